@@ -7,6 +7,7 @@
 #include "forbid-dumps.h"
 #include "inherited-listener.h"
 #include "nsm-request.h"
+#include "nvml-evidence.h"
 #include "p256-public-key.h"
 #include "peer-credentials.h"
 #include "qgs-exchange.h"
@@ -32,6 +33,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   exports.Set("tdxExtendRtmr", Napi::Function::New(env, dstack::TdxExtendRtmr, "tdxExtendRtmr"));
   exports.Set("sysfsExtendRtmr", Napi::Function::New(env, dstack::SysfsExtendRtmr, "sysfsExtendRtmr"));
   exports.Set("nsmRequest", Napi::Function::New(env, dstack::NsmRequest, "nsmRequest"));
+  exports.Set("nvmlEvidence", Napi::Function::New(env, dstack::NvmlEvidence, "nvmlEvidence"));
   exports.Set("qgsExchange", Napi::Function::New(env, dstack::QgsExchange, "qgsExchange"));
   exports.Set("execute", Napi::Function::New(env, dstack::Execute, "execute"));
   exports.Set("peerCredentials", Napi::Function::New(env, dstack::PeerCredentials, "peerCredentials"));

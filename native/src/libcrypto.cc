@@ -1,6 +1,6 @@
 #include "libcrypto.h"
 
-#include <dlfcn.h>
+#include "find-function.h"
 
 namespace dstack {
 
@@ -8,8 +8,7 @@ namespace {
 
 template <typename Function>
 bool Find(const char* name, Function** found) {
-  *found = reinterpret_cast<Function*>(dlsym(RTLD_DEFAULT, name));
-  return *found != nullptr;
+  return FindFunction(RTLD_DEFAULT, name, found);
 }
 
 const Libcrypto* Load() {

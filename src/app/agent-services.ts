@@ -94,8 +94,6 @@ const PUBLIC_MS = 1_000;
 /** GPUs have other work to do than to answer strangers. */
 const GPU_LIMIT: FreshLimitOptions = { perPeer: 2, perPeerMs: 30_000, total: 6, totalMs: 10_000, maxPeers: 4096 };
 
-const GPU_ATTESTATION = '/run/nvidia-gpu-attestation/attestation.out';
-
 export function createAgentServices(inputs: AgentServicesInputs): AgentServices {
   const { platform, keys, compose, vmConfig, log, machineName, machine, containers, build, now } = inputs;
   const { evidence, gpus } = platform;
@@ -127,11 +125,9 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const listed = new Recent(containers.list, { maxAgeMs: PUBLIC_MS, now });
   const domainKeys = createDomainKeyDeriver(keys);
   const allowGpus = createFreshLimit(now, GPU_LIMIT);
-  const readGpuRecord = (): Promise<Uint8Array> => readOrEmpty(GPU_ATTESTATION);
   const getGpuPage = createGpuPage({
     ...facts,
     gpus: inputs.publicGpus ? gpus : null,
-    readGpuRecord,
     allowFresh: (peer) => allowFresh(peer) && allowGpus(peer),
     now,
   });
@@ -144,12 +140,12 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       log,
       signer,
       getInfo,
-      readGpuRecord,
+      gpus,
       metrics: inputs.metrics,
       build,
       turns,
     },
-    guestV1: { domainKeys, gpus, tlsKeys, quoter, getInfo, readGpuRecord, build, turns },
+    guestV1: { domainKeys, gpus, tlsKeys, quoter, getInfo, build, turns },
     tappd: { keys: deriver, tlsKeys, quoter: createTaggedQuoter(quoter), getInfo, build, turns },
     worker: {
       getInfo: getWorkerInfo,

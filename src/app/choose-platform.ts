@@ -2,7 +2,7 @@ import { PLATFORM_NAMES, type TeeVariant } from '../attestation/tee-variant.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
 import { type AgentPlatform, appIdOf, type PlatformInputs } from './agent-platform.js';
 import { deviceEvidence } from '../attester/device-evidence.js';
-import { noGpus } from '../attester/gpu/no-gpus.js';
+import { deviceGpus } from '../attester/gpu/device-gpus.js';
 
 /**
  * The configured platform. `auto` never falls back to a simulated one.
@@ -41,6 +41,6 @@ async function devicePlatform(
       `this machine is ${PLATFORM_NAMES[evidence.variant]}, not ${PLATFORM_NAMES[wanted]} as default.core.platform says`,
     );
   }
-  const gpus = noGpus('this machine has none');
+  const gpus = deviceGpus();
   return { evidence, gpus, simulatorForm: false, measuresProvisioning: false, banner: [], collateral: null };
 }

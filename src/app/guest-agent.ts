@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type AttestationVerifier, createAttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import { explainedEvidence } from '../attester/explained-evidence.js';
+import { queuedGpus } from '../attester/gpu/queued-gpus.js';
 import { QuoteMetrics } from '../attester/quote-metrics.js';
 import { QuoteService } from '../attester/quote-service.js';
 import { queuedEvidence } from '../attester/queued-evidence.js';
@@ -211,7 +212,9 @@ async function prepare(
     ? chosen.evidence
     : explainedEvidence(chosen.evidence, () => (metrics.unexplained.add(), warnUnexplained()));
   const evidence = queuedEvidence(made, new QuoteService({ ...core.evidenceQueue, now, metrics }));
-  const platform = { ...chosen, evidence };
+  const gpuMetrics = new QuoteMetrics('dstack_gpu');
+  const gpus = queuedGpus(chosen.gpus, new QuoteService({ ...core.evidenceQueue, now, metrics: gpuMetrics }));
+  const platform = { ...chosen, evidence, gpus };
   for (const line of platform.banner) log.warn({}, line);
   const roots = trustRoots(core.rootCa, log);
   const site = siteServices(core, sys, log);
@@ -263,7 +266,13 @@ async function prepare(
     now,
     clock,
     metrics: {
-      text: () => metricsText([...metrics.metrics(), certificateEnds(shown), ...(overrides.processMetrics?.() ?? [])]),
+      text: () =>
+        metricsText([
+          ...metrics.metrics(),
+          ...gpuMetrics.metrics(),
+          certificateEnds(shown),
+          ...(overrides.processMetrics?.() ?? []),
+        ]),
     },
     getHealth: health.current,
     access: externalAccess(config, sys, log),

@@ -10,6 +10,7 @@ import type { AppCompose } from '../guest-agent/app-compose.js';
 import { developmentBanner } from '../simulator/banner.js';
 import type { DevelopmentApp } from '../simulator/boot-events.js';
 import { createFixtureEvidence } from '../simulator/fixture-platform.js';
+import { createDevelopmentGpus } from '../simulator/gpus.js';
 import { createMachine } from '../simulator/machines.js';
 import { assertNoTeeDevice } from '../simulator/refuse-real-tee.js';
 import { createDevelopmentCollateralGetter } from '../simulator/tdx-collateral.js';
@@ -45,7 +46,9 @@ export function developmentPlatform({ core, compose, vmConfig, clock }: Platform
   const seed = Buffer.from(core.simulator.mockAttestationSeed ?? '', 'hex');
   const appId = appIdOf(core, compose);
   const named = osImageHashOf(vmConfig, { unwrap: false });
-  const { evidence, roots } = createMachine(core.simulator.machine, {
+  const { machine, gpus: count } = core.simulator;
+  const gpus = count === 0 || machine === 'nitro-enclave' ? null : createDevelopmentGpus({ seed, count, clock });
+  const { evidence, roots } = createMachine(machine, {
     seed,
     clock,
     imageHash: named.length === 0 ? new Uint8Array(32) : named,
@@ -55,12 +58,13 @@ export function developmentPlatform({ core, compose, vmConfig, clock }: Platform
     // There is one machine for each seed, so an application's instance id on it is always the same: SHA-256(seed ‖ app
     // id), as in the boot flow.
     instanceId: Uint8Array.from(createHash('sha256').update(seed).update(appId).digest().subarray(0, 20)),
+    gpuEvent: gpus?.boot.event,
     keyProvider: keyProviderOf(compose),
     eventVersion: compose.eventLogVersion,
   });
   return {
     evidence: slowed(evidence, core.simulator.quoteDelayMs),
-    gpus: noGpus('this machine has none'),
+    gpus: gpus?.source ?? noGpus('this machine has none'),
     simulatorForm: false,
     measuresProvisioning: true,
     banner: developmentBanner(evidence.variant, roots),

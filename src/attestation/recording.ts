@@ -13,7 +13,7 @@ export interface RecordedAnswer {
   readonly body: Uint8Array;
 }
 
-const MAX_TEXT_LENGTH = 16 << 20;
+export const MAX_RECORDING_LENGTH = 16 << 20;
 const MAX_ANSWERS = 1024;
 
 /** Version of the recording format. */
@@ -25,7 +25,7 @@ const VERSION = 1;
  * @throws CollateralError COLLATERAL_ANSWER_INVALID for any other text or version
  */
 export function parseRecording(text: string): readonly RecordedAnswer[] {
-  if (text.length > MAX_TEXT_LENGTH) throw invalid(`${text.length} characters, at most ${MAX_TEXT_LENGTH}`);
+  if (text.length > MAX_RECORDING_LENGTH) throw invalid(`${text.length} characters, at most ${MAX_RECORDING_LENGTH}`);
   let value: unknown;
   try {
     value = JSON.parse(text);
@@ -63,7 +63,7 @@ function parseEntry(entry: unknown, index: number): RecordedAnswer {
 export function isRecordingText(text: string): boolean {
   if (/^\s*\[/.test(text)) return true;
   try {
-    const value: unknown = text.length > MAX_TEXT_LENGTH ? null : JSON.parse(text);
+    const value: unknown = text.length > MAX_RECORDING_LENGTH ? null : JSON.parse(text);
     return isJsonObject(value) && Object.hasOwn(value, 'answers');
   } catch {
     return false;

@@ -5,6 +5,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 export interface DevOptions {
   readonly once: boolean;
   readonly platform: string;
+  readonly gpus?: number;
   readonly dir?: string;
   readonly kmsPort?: number;
   readonly agentPort?: number;
@@ -25,6 +26,7 @@ export function devCommand(): Command {
         .choices(['tdx', 'gcp-tdx', 'nitro', 'sev-snp'])
         .default('tdx'),
     )
+    .option('--gpus <count>', 'give its machine 1 to 8 simulated NVIDIA GPUs', gpuCount)
     .addOption(directoryOption())
     .option('--kms-port <port>', 'port of the KMS; 0 takes a free one (default: 12001)', port)
     .option('--agent-port <port>', 'port of the external HTTPS listener of the guest agent (default: 8090)', port)
@@ -49,6 +51,11 @@ function envCommand(): Command {
 
 function directoryOption(): Option {
   return new Option('--dir <path>', 'where its configuration, keys, sockets and logs are (default: ~/.dstack-dev)');
+}
+
+function gpuCount(text: string): number {
+  if (!/^[1-8]$/.test(text)) throw new InvalidArgumentError('not a number of 1 to 8');
+  return Number(text);
 }
 
 function port(text: string): number {

@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { OnlinePlaces } from '../cli/online-sources.js';
-import { gpuProxy } from '../attestation/gpu/published.js';
+import type { GpuServices } from '../attestation/gpu/published.js';
 import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../attestation/certificate-fetcher.js';
 
 export interface OnlineOptions {
@@ -63,6 +63,12 @@ export function placesOf({ pccs, certificateHost, amdKds, nvidiaProxy }: OnlineO
     amdKdsUrl: amdKds,
     ...(nvidiaProxy === undefined ? {} : { gpus: gpuProxy(nvidiaProxy) }),
   };
+}
+
+/** A proxy with the paths of dstack's own (spec/gpu-evidence.md section 7). */
+function gpuProxy(url: string): GpuServices {
+  const base = url.replace(/\/$/, '');
+  return { rimUrl: `${base}/v1/rim`, ocspUrl: `${base}/ocsp` };
 }
 
 /** null when the network must not be used. */

@@ -23,6 +23,7 @@ export async function runDev(options: DevOptions, usualDirectory: string): Promi
   const run = {
     directory: resolve(temporary ?? dir ?? usualDirectory),
     platform: developmentPlatform(options.platform),
+    gpus: options.gpus ?? 0,
     kmsPort: options.kmsPort ?? ports.kms,
     agentPort: options.agentPort ?? ports.agent,
     say,

@@ -46,7 +46,7 @@ export function verifyCommand(): Command {
     .option('--gpus <count>', 'this many NVIDIA GPUs, genuine and with firmware that NVIDIA published')
     .option('--challenge <hex>', 'the 32 bytes that a file with evidence of GPUs was made for')
     .optionsGroup('What to compare with:')
-    .option('--collateral <file>', "the vendors' data about the machine, from `dstack collateral fetch`")
+    .option('--collateral <path>', "the vendors' data: a file or cache directory of `dstack collateral fetch`")
     .option(
       '--known-measurements <file>',
       'launch measurements of OS images, as core.image.known_measurements of a KMS',

@@ -10,6 +10,8 @@ export interface SimulatorConfig {
   readonly mockAttestationSeed: string | null;
   /** The machine that the development platform imitates. */
   readonly machine: 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'sev-snp';
+  /** Number of its imitated GPUs. */
+  readonly gpus: number;
   /** Milliseconds evidence of the development platform takes. */
   readonly quoteDelayMs: number;
 }
@@ -26,6 +28,7 @@ export const simulatorTable = z.strictObject({
     .nullable()
     .default(null),
   machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'sev-snp']).default('tdx'),
+  gpus: z.number().int().min(0).max(8).default(0),
   quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
 });
 
@@ -35,6 +38,7 @@ export function simulatorOf(raw: z.infer<typeof simulatorTable>): SimulatorConfi
     patchReportData: raw.patch_report_data,
     mockAttestationSeed: raw.mock_attestation_seed === '' ? null : raw.mock_attestation_seed,
     machine: raw.machine,
+    gpus: raw.gpus,
     quoteDelayMs: raw.quote_delay_ms,
   };
 }

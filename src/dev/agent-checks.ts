@@ -4,7 +4,7 @@ import { type Check, expectEqual, expectPrpcRefusal, expectTrue, success } from 
 import { evidenceChecks } from './evidence-checks.js';
 import { type Client, tlsClient, unixClient } from './http.js';
 import { CHALLENGE, MACHINE_KINDS, type MachineKind } from './platforms.js';
-import { acceptedByCommand } from './verify-evidence.js';
+import { acceptedByCommand, gpusAcceptedByCommand } from './verify-evidence.js';
 import type { Workspace } from './workspace.js';
 
 const CONNECT = '/dstack.guestagent.v1.GuestAgent';
@@ -34,6 +34,17 @@ export function agentChecks(
       run: () => externalListener(external, system, workspace),
     },
   ];
+  if (workspace.gpus > 0)
+    checks.push(
+      {
+        name: 'dstack verify --gpus: machine and GPUs, on the socket',
+        run: () => gpusAcceptedByCommand(system.agentSocket, workspace),
+      },
+      {
+        name: 'dstack verify --gpus: the same from outside',
+        run: () => gpusAcceptedByCommand(system.agentUrl, workspace),
+      },
+    );
   return { checks, close: async () => void (await Promise.all([socket.close(), tappd.close(), external.close()])) };
 }
 

@@ -6,14 +6,16 @@ import type { Workspace } from './workspace.js';
 /** Commands for a new user to try next. Each works as printed, in any folder. */
 export function newcomerLines(
   { agentSocket, agentUrl, kmsUrl, kmsCa, clients }: System,
-  { platform, directory, paths, image }: Workspace,
+  { platform, gpus, directory, paths, image }: Workspace,
   logFile: string,
 ): readonly string[] {
   const kind = MACHINE_KINDS[platform];
   const { composeHash, osImageHash } = kind.image(image);
   // An enclave measures its image, and no compose file.
   const expected = composeHash === null ? `--compose ${typed(paths.compose)}` : `--os-image ${osImageHash}`;
-  const roots = kind.roots.map((key) => `--root ${typed(paths.rootCa[key])}`).join(' ');
+  const rootFiles = [...kind.roots.map((key) => paths.rootCa[key]), ...(gpus > 0 ? Object.values(paths.gpuRoots) : [])];
+  const roots = rootFiles.map((file) => `--root ${typed(file)}`).join(' ');
+  const withGpus = gpus > 0 ? ` --gpus ${gpus}` : '';
   const client = `--cacert ${typed(kmsCa)} --cert ${typed(clients.app.cert)} --key ${typed(clients.app.key)}`;
   return [
     '',
@@ -24,7 +26,7 @@ export function newcomerLines(
     `  . ${typed(environmentFile(directory))}`,
     '  dstack key get my-api-key',
     '  dstack info',
-    `  dstack verify ${agentUrl} ${expected} --collateral ${typed(paths.collateral)} ${roots}`,
+    `  dstack verify ${agentUrl} ${expected}${withGpus} --collateral ${typed(paths.collateral)} ${roots}`,
     `  curl ${client} '${kmsUrl}/prpc/GetKey?json' -d '{"name":"my-api-key"}'`,
     '',
     `Logs are in ${typed(logFile)}. Ctrl-C stops the system; its keys stay in ${typed(directory)}.`,

@@ -15,6 +15,7 @@ import { createWorkspace, type Workspace } from './workspace.js';
 export interface DevelopmentRun {
   readonly directory: string;
   readonly platform: DevelopmentPlatform;
+  readonly gpus: number;
   /** 0 takes a free port. */
   readonly kmsPort: number;
   readonly agentPort: number;
@@ -61,11 +62,12 @@ export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
   run.say(`all of it in ${((performance.now() - started) / 1000).toFixed(1)} s`);
 }
 
-async function prepare({ directory, platform, kmsPort, agentPort, say }: DevelopmentRun): Promise<Workspace> {
+async function prepare({ directory, platform, gpus, kmsPort, agentPort, say }: DevelopmentRun): Promise<Workspace> {
   assertNoTeeDevice();
+  if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
   say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
-  return createWorkspace(directory, ports, Date.now() / 1000, platform);
+  return createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus });
 }
 
 async function listens(socketPath: string): Promise<boolean> {

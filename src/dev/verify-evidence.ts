@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { runVerify } from '../cli/verify/command.js';
+import { runVerify, type VerifyCommandOptions } from '../cli/verify/command.js';
 import { CheckFailed, expectEqual } from './checks.js';
 import { CHALLENGE } from './platforms.js';
 import type { Workspace } from './workspace.js';
@@ -24,16 +24,38 @@ export async function refusedByCommand(evidence: Buffer, workspace: Workspace): 
   expectEqual((await verify(evidence, workspace, [], CHALLENGE)).status, 1, 'exit status of dstack verify');
 }
 
+/** Checks that `dstack verify` accepts a machine together with its GPUs. @param agent its socket or URL */
+export async function gpusAcceptedByCommand(agent: string, { gpus, paths }: Workspace): Promise<void> {
+  const roots = [...Object.values(paths.rootCa), ...Object.values(paths.gpuRoots)];
+  const { status, lines } = await run({
+    file: agent,
+    collateral: paths.collateral,
+    roots,
+    reportData: null,
+    gpus: String(gpus),
+  });
+  if (status !== 0) throw new CheckFailed(`dstack verify refuses the GPUs: ${lines.join(' ')}`);
+}
+
+interface Outcome {
+  readonly status: number;
+  readonly lines: readonly string[];
+}
+
 async function verify(
   evidence: Buffer,
   { directory, paths }: Workspace,
   roots: readonly string[],
   reportData: string,
-): Promise<{ readonly status: number; readonly lines: readonly string[] }> {
+): Promise<Outcome> {
   const file = join(directory, 'evidence.bin');
   writeFileSync(file, evidence);
+  return run({ file, collateral: paths.collateral, roots, reportData });
+}
+
+async function run(given: Omit<VerifyCommandOptions, 'at' | 'json'>): Promise<Outcome> {
   const lines: string[] = [];
-  const options = { file, collateral: paths.collateral, at: null, roots, reportData, json: true };
+  const options = { ...given, at: null, json: true };
   const status = await runVerify(options, {
     readFile,
     now: () => Date.now() / 1000,

@@ -3,11 +3,14 @@ import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'n
 import { join, resolve } from 'node:path';
 import { stringify } from 'smol-toml';
 import { DEVELOPMENT_KMS_IMAGE } from '../app/kms-development-evidence.js';
+import type { GpuRoots } from '../attestation/roots/nvidia-roots.js';
 import { hex } from '../encoding/hex.js';
 import { developmentGcpPcr0 } from '../simulator/gcp-firmware.js';
+import { createDevelopmentGpus } from '../simulator/gpus.js';
 import { DEVELOPMENT_ROOT_FILES, type DevelopmentRootKey, writeDevelopmentRoots } from '../simulator/roots.js';
 import { recordingJson } from '../attestation/recording.js';
 import { vendorAnswers } from '../simulator/vendor-answers.js';
+import { certificatePem } from '../x509/pem.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
 
 /** Files and settings of one development system; every path is absolute. */
@@ -15,6 +18,8 @@ export interface Workspace {
   readonly directory: string;
   /** The platform of the guest agent and the KMS's other clients. */
   readonly platform: DevelopmentPlatform;
+  /** Number of GPUs in the guest agent's machine. */
+  readonly gpus: number;
   /** 32 bytes; every development key is derived from it. */
   readonly seed: Uint8Array;
   /** Identifies the OS image of the applications' machines, 32 bytes. */
@@ -31,6 +36,8 @@ export interface Workspace {
     readonly collateral: string;
     /** Trust anchors of the development platform, by their names in a `root_ca` table. */
     readonly rootCa: Readonly<Record<DevelopmentRootKey, string>>;
+    /** Trust anchors of its GPUs; written only if it has some. */
+    readonly gpuRoots: Readonly<Record<keyof GpuRoots, string>>;
     readonly compose: string;
     readonly agentSocket: string;
     readonly tappdSocket: string;
@@ -54,15 +61,15 @@ export function createWorkspace(
   directory: string,
   ports: { readonly kms: number; readonly agent: number },
   now: number,
-  platform: DevelopmentPlatform = 'tdx',
+  machine: Pick<Workspace, 'platform' | 'gpus'> = { platform: 'tdx', gpus: 0 },
 ): Workspace {
-  const workspace = describe(resolve(directory), platform, ports);
+  const workspace = describe(resolve(directory), machine, ports);
   const { paths, seed } = workspace;
   for (const folder of [workspace.directory, paths.clients, join(workspace.directory, 'agent')])
     mkdirSync(folder, { recursive: true, mode: 0o700 });
   writeFileSync(join(workspace.directory, 'seed'), hex(seed), { mode: 0o600 });
   writeDevelopmentRoots(workspace.directory, seed);
-  writeFileSync(paths.collateral, recordingJson(vendorAnswers(seed, { now })));
+  writeCollateral(workspace, now);
   writeFileSync(join(workspace.directory, 'images.json'), JSON.stringify(knownImages(workspace), null, 2));
   writeFileSync(
     join(workspace.directory, 'agent', 'sys-config.json'),
@@ -98,9 +105,17 @@ export function writeApplication({ paths }: Workspace, keyProviderId: string): A
   return { composeHash, appId: composeHash.slice(0, 40) };
 }
 
+function writeCollateral({ seed, gpus: count, paths }: Workspace, now: number): void {
+  const gpus = count === 0 ? null : createDevelopmentGpus({ seed, count, clock: () => now, statusDays: 30 });
+  writeFileSync(paths.collateral, recordingJson([...vendorAnswers(seed, { now }), ...(gpus?.recording() ?? [])]));
+  if (gpus === null) return;
+  writeFileSync(paths.gpuRoots.device, certificatePem(gpus.roots.device));
+  writeFileSync(paths.gpuRoots.reference, certificatePem(gpus.roots.reference));
+}
+
 function describe(
   directory: string,
-  platform: DevelopmentPlatform,
+  { platform, gpus }: Pick<Workspace, 'platform' | 'gpus'>,
   ports: { readonly kms: number; readonly agent: number },
 ): Workspace {
   const image = createHash('sha256').update('development image').digest();
@@ -108,6 +123,7 @@ function describe(
   return {
     directory,
     platform,
+    gpus,
     seed: storedSeed(at('seed')) ?? randomBytes(32),
     image,
     vmConfig: JSON.stringify({
@@ -126,6 +142,7 @@ function describe(
       rootCa: Object.fromEntries(
         Object.entries(DEVELOPMENT_ROOT_FILES).map(([key, file]) => [key, at(file)]),
       ) as Record<DevelopmentRootKey, string>,
+      gpuRoots: { device: at('gpu-root.pem'), reference: at('rim-root.pem') },
       compose: at('agent', 'app-compose.json'),
       agentSocket: at('agent', 'dstack.sock'),
       tappdSocket: at('agent', 'tappd.sock'),
@@ -177,7 +194,7 @@ function kmsConfig({ directory, platform, kmsPort, paths }: Workspace): Record<s
   };
 }
 
-function agentConfig({ directory, platform, seed, agentPort, paths }: Workspace): Record<string, unknown> {
+function agentConfig({ directory, platform, gpus, seed, agentPort, paths }: Workspace): Record<string, unknown> {
   return {
     default: {
       log_level: 'warn',
@@ -189,6 +206,7 @@ function agentConfig({ directory, platform, seed, agentPort, paths }: Workspace)
         simulator: {
           mock_attestation_seed: hex(seed),
           machine: MACHINE_KINDS[platform].machine,
+          gpus,
         },
         insecure_allow_external_trust_anchors: true,
         root_ca: paths.rootCa,

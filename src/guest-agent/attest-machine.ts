@@ -24,8 +24,6 @@ export interface MachineEvidence {
 export interface MachineParts {
   readonly quoter: Pick<Quoter, 'attestV1'>;
   readonly gpus: GpuSource;
-  /** GPU evidence written at boot; empty without a GPU. */
-  readonly readGpuRecord: () => Promise<Uint8Array>;
 }
 
 /**
@@ -33,7 +31,7 @@ export interface MachineParts {
  * @throws ServiceError INVALID_ARGUMENT naming the field; else as `Quoter.attestV1` and `GpuSource.collect`
  */
 export async function attestMachine(
-  { quoter, gpus, readGpuRecord }: MachineParts,
+  { quoter, gpus }: MachineParts,
   question: MachineQuestion,
   options: EvidenceOptions,
 ): Promise<MachineEvidence> {
@@ -44,7 +42,7 @@ export async function attestMachine(
     gpuChallenge.length > 0 ? await bindGpus(gpus, gpuChallenge, sessionKey, options) : { reportData, evidence: [] };
   return {
     attestation: await quoter.attestV1(bound.reportData, options),
-    boottimeGpuEvidence: question.includeBoottimeGpuEvidence ? boottimeGpuEvidence(await readGpuRecord()) : [],
+    boottimeGpuEvidence: question.includeBoottimeGpuEvidence ? boottimeGpuEvidence(await gpus.bootRecord()) : [],
     gpuEvidence: bound.evidence,
   };
 }

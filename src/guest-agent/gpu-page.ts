@@ -13,8 +13,6 @@ export interface GpuPage extends AttestationPage {
 export interface GpuPageOptions extends PageFacts {
   /** null where strangers may not have them attested. */
   readonly gpus: GpuSource | null;
-  /** GPU evidence written at boot; empty without a GPU. */
-  readonly readGpuRecord: () => Promise<Uint8Array>;
   /** Returns whether this peer may have evidence of GPUs now; a permission given counts against its limit. */
   readonly allowFresh: (peer: string) => boolean;
   /** Milliseconds, monotonic. */
@@ -42,7 +40,7 @@ export function createGpuPage(options: GpuPageOptions): GetGpuPage {
     return {
       ...page(attestation, challenge, now() - begunAt, options),
       gpuEvidence: bound.evidence,
-      boottimeGpuEvidence: boottimeGpuEvidence(await options.readGpuRecord()),
+      boottimeGpuEvidence: boottimeGpuEvidence(await gpus.bootRecord()),
     };
   };
 }

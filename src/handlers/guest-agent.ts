@@ -1,5 +1,6 @@
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import type { GpuSource } from '../attestation/evidence/gpu-source.js';
 import { type KeyDeriver, keyPath } from '../guest-agent/derive-key.js';
 import type { InstanceInfo } from '../guest-agent/info.js';
 import type { MeasuredLog } from '../guest-agent/measured-log.js';
@@ -26,8 +27,7 @@ export interface GuestAgentDependencies {
   readonly log: MeasuredLog;
   readonly signer: AppSigner;
   readonly getInfo: () => Promise<InstanceInfo>;
-  /** GPU evidence written at boot; empty without a GPU. */
-  readonly readGpuRecord: () => Promise<Uint8Array>;
+  readonly gpus: GpuSource;
   readonly metrics: MetricsText;
   readonly build: BuildVersion;
   /** Shared by the process: calls that make keys, sign or issue certificates take turns. */
@@ -40,19 +40,7 @@ export interface GuestAgentDependencies {
  * @param getQuoteEncoding of `GET /GetQuote` when a request names none
  */
 export function guestAgentService(
-  {
-    evidence,
-    keys,
-    tlsKeys,
-    quoter,
-    log,
-    signer,
-    getInfo,
-    readGpuRecord,
-    metrics,
-    build,
-    turns,
-  }: GuestAgentDependencies,
+  { evidence, keys, tlsKeys, quoter, log, signer, getInfo, gpus, metrics, build, turns }: GuestAgentDependencies,
   getQuoteEncoding: 'base64' | 'hex' = 'base64',
 ): Served {
   return rpcs(
@@ -90,7 +78,7 @@ export function guestAgentService(
 
       info: anonymous(async () => infoMessage(await getInfo())),
 
-      gpuInfo: anonymous(async () => ({ attestation: Buffer.from(await readGpuRecord()).toString('utf8') })),
+      gpuInfo: anonymous(async () => ({ attestation: Buffer.from(await gpus.bootRecord()).toString('utf8') })),
 
       emitEvent: anonymous(async ({ event, payload }) => {
         await log.emit(event, payload);

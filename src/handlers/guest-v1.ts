@@ -2,7 +2,6 @@ import { DstackGuest } from '../../gen/dstack/guest/v1/guest_pb.js';
 import type { DomainKeyDeriver } from '../guest-agent/domain-key.js';
 import { attestMachine } from '../guest-agent/attest-machine.js';
 import { attestGpu } from '../guest-agent/gpu-evidence.js';
-import type { GpuSource } from '../attestation/evidence/gpu-source.js';
 import { infoMessageV1 } from './instance.js';
 import { inTurn } from './in-turn.js';
 import type { GuestAgentDependencies } from './guest-agent.js';
@@ -12,10 +11,9 @@ import { wantedCertificate } from './wanted-certificate.js';
 
 export interface GuestV1Dependencies extends Pick<
   GuestAgentDependencies,
-  'tlsKeys' | 'quoter' | 'getInfo' | 'readGpuRecord' | 'build' | 'turns'
+  'tlsKeys' | 'quoter' | 'getInfo' | 'gpus' | 'build' | 'turns'
 > {
   readonly domainKeys: DomainKeyDeriver;
-  readonly gpus: GpuSource;
 }
 
 /** The guest socket, in its newer generation (spec/guest-api-v1.md). It is as open as the older one. */
@@ -25,7 +23,6 @@ export function guestV1Service({
   tlsKeys,
   quoter,
   getInfo,
-  readGpuRecord,
   build,
   turns,
 }: GuestV1Dependencies): Served {
@@ -46,7 +43,7 @@ export function guestV1Service({
 
       attest: anonymous(
         async (request, call) => {
-          const made = await attestMachine({ quoter, gpus, readGpuRecord }, request, evidenceOptions(call));
+          const made = await attestMachine({ quoter, gpus }, request, evidenceOptions(call));
           return {
             ...made,
             boottimeGpuEvidence: [...made.boottimeGpuEvidence],

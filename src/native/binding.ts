@@ -53,6 +53,25 @@ export interface NsmDeviceRequest {
   readonly deadlineMs: number;
 }
 
+/** spec/gpu-evidence.md section 1.1. */
+export interface NvmlRequest {
+  /** libnvidia-ml.so.1; it stays loaded. */
+  readonly libraryPath: string;
+  /** 32 bytes. */
+  readonly nonce: Uint8Array;
+  /** No further GPU is asked after it. */
+  readonly deadlineMs: number;
+}
+
+export interface NvmlGpu {
+  /** NVML's number for it. */
+  readonly architecture: number;
+  /** 1 to 8192 bytes. */
+  readonly report: Uint8Array;
+  /** PEM, at most 5120 bytes. */
+  readonly certificates: Uint8Array;
+}
+
 /** spec/attestation.md section 1.3. */
 export interface QgsExchangeRequest {
   /** vsock address; 2 is the host. */
@@ -196,6 +215,8 @@ export interface NativeBinding {
   sysfsExtendRtmr(request: SysfsExtendRequest): Promise<null>;
   /** The NSM's CBOR answer, 1 to 12 288 bytes. */
   nsmRequest(request: NsmDeviceRequest): Promise<Uint8Array>;
+  /** Evidence of 1 to 64 GPUs; DEVICE_ABSENT without any in confidential mode. */
+  nvmlEvidence(request: NvmlRequest): Promise<readonly NvmlGpu[]>;
   /** The quote generation service's answer without its length, 1 to 16 384 bytes. */
   qgsExchange(request: QgsExchangeRequest): Promise<Uint8Array>;
   /** Credentials of the peer of a connected unix socket. The caller keeps `fd`. */

@@ -31,6 +31,7 @@ export function loadNative(addonPath: string = defaultAddonPath()): NativeBindin
     tdxExtendRtmr: asynchronous(addon, 'tdxExtendRtmr'),
     sysfsExtendRtmr: asynchronous(addon, 'sysfsExtendRtmr'),
     nsmRequest: asynchronous(addon, 'nsmRequest'),
+    nvmlEvidence: asynchronous(addon, 'nvmlEvidence'),
     qgsExchange: asynchronous(addon, 'qgsExchange'),
     lockFile: asynchronous(addon, 'lockFile'),
     forbidDumps: throwing(operation(addon, 'forbidDumps') as () => void),

@@ -12,6 +12,8 @@ export interface DevelopmentApp {
   readonly keyProvider: { readonly name: 'none' | 'local-sgx' | 'tpm' | 'kms'; readonly id: string } | null;
   /** e.g. `zfs`; read only when there is a key provider. */
   readonly storageFs: string;
+  /** Payload of the event `gpu-attestation`; missing on a machine without GPUs. */
+  readonly gpuEvent?: Uint8Array | undefined;
 }
 
 /**
@@ -28,6 +30,7 @@ export function bootEvents(app: DevelopmentApp, version: 1 | 2): RuntimeEvent[] 
     ['system-preparing', ''],
     ['app-id', app.appId],
     ['compose-hash', app.composeHash],
+    ...(app.gpuEvent === undefined ? [] : [['gpu-attestation', app.gpuEvent] as const]),
     ['instance-id', app.instanceId],
     ['boot-mr-done', ''],
   ];

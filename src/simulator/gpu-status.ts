@@ -20,15 +20,15 @@ const DAY = 86_400;
 const REASONS = { revoked: 1, 'on-hold': 6 } as const;
 
 /**
- * What the issuer of a certificate says about it, valid for one day (RFC 6960 section 4.2.1).
+ * What the issuer of a certificate says about it, valid for `days` (RFC 6960 section 4.2.1).
  * @param now unix seconds
  */
-export function signStatus(issued: IssuedCertificate, status: DevelopmentStatus, now: number): Uint8Array {
+export function signStatus(issued: IssuedCertificate, status: DevelopmentStatus, now: number, days = 1): Uint8Array {
   const data = sequence(
     contextConstructed(2, octetString(new Uint8Array(20))),
     time(now),
     sequence(
-      sequence(certificateId(issued), statusDer(status, now), time(now), contextConstructed(0, time(now + DAY))),
+      sequence(certificateId(issued), statusDer(status, now), time(now), contextConstructed(0, time(now + days * DAY))),
     ),
   );
   const signature = bitString(sign('sha384', data, issued.issuerKey.privateKey));

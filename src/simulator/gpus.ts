@@ -1,11 +1,17 @@
 import { randomBytes } from 'node:crypto';
-import type { GpuQuestion } from '../attestation/gpu/options.js';
-import type { GpuAnswers } from '../attestation/gpu/options.js';
+import type { GpuSource } from '../attestation/evidence/gpu-source.js';
+import type { GpuAnswers, GpuQuestion } from '../attestation/gpu/options.js';
+import { certificateQuestions, GpuMemory, ReferenceQuestion } from '../attestation/gpu/questions.js';
+import { recordedGpuAnswer } from '../attestation/gpu/recorded-answers.js';
+import type { RecordedAnswer } from '../attestation/recording.js';
 import type { GpuRoots } from '../attestation/roots/nvidia-roots.js';
+import { encodeBundle, nvidiaEvidence } from '../attester/gpu/nvidia-bundle.js';
 import { hex } from '../encoding/hex.js';
-import { encodePem } from '../encoding/pem.js';
 import { CollateralError } from '../errors/collateral-error.js';
+import { parseCertificate } from '../x509/certificate.js';
 import { ocspRequest } from '../x509/ocsp-request.js';
+import { certificatePem } from '../x509/pem.js';
+import { type GpuBoot, gpuBoot } from './gpu-boot.js';
 import { developmentFwid, developmentGpuChain, developmentGpuRoots, developmentReferenceChain } from './gpu-pki.js';
 import { signReference } from './gpu-reference.js';
 import { DEVELOPMENT_DRIVER, DEVELOPMENT_VBIOS, signGpuReport } from './gpu-report.js';
@@ -25,6 +31,8 @@ export interface DevelopmentGpuOptions {
   readonly clock: () => number;
   /** What the issuer of a certificate says about it, by its serial number in hex (default good). */
   readonly statusOf?: (serial: string) => DevelopmentStatus;
+  /** Days for which that is valid (default 1, like NVIDIA's). */
+  readonly statusDays?: number;
 }
 
 /** Imitated H100 GPUs, with everything that NVIDIA would publish about them, signed under a seeded PKI. */
@@ -32,7 +40,12 @@ export interface DevelopmentGpus {
   readonly roots: GpuRoots;
   /** Evidence over 32 bytes, as `AttestGpu` returns it. */
   collect(nonce: Uint8Array): Uint8Array;
+  readonly boot: GpuBoot;
+  /** Both, for a guest agent. */
+  readonly source: GpuSource;
   readonly answers: GpuAnswers;
+  /** All answers that a verdict on them needs, for a file of collateral. */
+  recording(): readonly RecordedAnswer[];
 }
 
 /** @throws TypeError unless `seed` is 32 bytes */
@@ -41,39 +54,51 @@ export function createDevelopmentGpus({
   count,
   clock,
   statusOf = () => 'good',
+  statusDays = 1,
 }: DevelopmentGpuOptions): DevelopmentGpus {
   const chains = range(0, count).map((index) => developmentGpuChain(seed, index));
   const signer = developmentReferenceChain(seed);
   const issued = [...chains, signer].flatMap((chain) => chain.issued);
   const fwid = developmentFwid(seed);
-  return {
-    roots: developmentGpuRoots(seed),
-    collect(nonce) {
-      const entries = chains.map(({ key, certificates }) => ({
+  const roots = developmentGpuRoots(seed);
+  const boot = gpuBoot(chains);
+  const collect = (nonce: Uint8Array): Uint8Array =>
+    encodeBundle(
+      nonce,
+      chains.map(({ key, certificates }) => ({
         arch: 'HOPPER',
-        nonce: hex(nonce),
-        evidence: base64(signGpuReport(key, { nonce, responderNonce: randomBytes(32), fwid })),
-        certificate: base64(Buffer.from(certificates.map((der) => encodePem('CERTIFICATE', der)).join(''))),
-      }));
-      return Buffer.from(JSON.stringify(entries));
-    },
-    answers: {
-      async lookUp({ key, request }: GpuQuestion) {
-        const listed = LISTED[key];
-        if (listed !== undefined) return signReference(signer, listed);
-        const asked = issued.find((candidate) => request !== null && hex(ocspRequest(candidate)) === hex(request));
-        if (asked === undefined)
-          throw new CollateralError('COLLATERAL_UNAVAILABLE', `nothing is published under ${key}`);
-        return signStatus(asked, statusOf(hex(asked.certificate.serial)), clock());
-      },
+        report: signGpuReport(key, { nonce, responderNonce: randomBytes(32), fwid }),
+        certificates: Buffer.from(certificates.map(certificatePem).join('')),
+      })),
+    );
+  const answerTo = ({ key, request }: GpuQuestion): Uint8Array => {
+    const listed = LISTED[key];
+    if (listed !== undefined) return signReference(signer, listed);
+    const asked = issued.find((candidate) => request !== null && hex(ocspRequest(candidate)) === hex(request));
+    if (asked === undefined) throw new CollateralError('COLLATERAL_UNAVAILABLE', `nothing is published under ${key}`);
+    return signStatus(asked, statusOf(hex(asked.certificate.serial)), clock(), statusDays);
+  };
+  return {
+    roots,
+    collect,
+    boot,
+    source: { collect: async (nonce) => [nvidiaEvidence(collect(nonce))], bootRecord: async () => boot.record },
+    answers: { lookUp: async (question) => answerTo(question) },
+    recording() {
+      const memory = new GpuMemory();
+      const questions = [
+        ...Object.keys(LISTED).map((id) => new ReferenceQuestion(id, { referenceRoot: roots.reference }, memory)),
+        // NVIDIA says nothing about the first certificate of a device, which the device makes itself.
+        ...[signer.certificates, ...chains.map(({ certificates }) => certificates.slice(1))].flatMap((chain) =>
+          certificateQuestions(chain.map(parseCertificate), memory),
+        ),
+      ];
+      const distinct = new Map(questions.map((question) => [question.key, question]));
+      return [...distinct.values()].map((question) => recordedGpuAnswer(question, answerTo(question)));
     },
   };
 }
 
 function range(from: number, until: number): readonly number[] {
   return Array.from({ length: until - from }, (_, i) => from + i);
-}
-
-function base64(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString('base64');
 }

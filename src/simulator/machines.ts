@@ -10,7 +10,7 @@ import { createDevelopmentTdx } from './tdx-platform.js';
 export type MachineName = 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'sev-snp';
 
 /** An application on a machine at the start of provisioning. */
-export interface MachineInputs extends Pick<DevelopmentApp, 'appId' | 'composeHash' | 'instanceId'> {
+export interface MachineInputs extends Pick<DevelopmentApp, 'appId' | 'composeHash' | 'instanceId' | 'gpuEvent'> {
   /** 32 bytes. */
   readonly seed: Uint8Array;
   /** Unix seconds. */
@@ -63,12 +63,12 @@ export function createMachine(name: MachineName, inputs: MachineInputs): Machine
 }
 
 /** Later events are emitted as provisioning proceeds, so the first ones have no key provider. */
-function bootOf({ appId, composeHash, instanceId, vmConfig }: MachineInputs): {
+function bootOf({ appId, composeHash, instanceId, gpuEvent, vmConfig }: MachineInputs): {
   readonly app: DevelopmentApp;
   readonly vmConfig: string | null;
 } {
   return {
-    app: { appId, composeHash, instanceId, keyProvider: null, storageFs: '' },
+    app: { appId, composeHash, instanceId, gpuEvent, keyProvider: null, storageFs: '' },
     vmConfig: vmConfig === '' ? null : vmConfig,
   };
 }

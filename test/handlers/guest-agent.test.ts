@@ -41,7 +41,6 @@ const agent = {
   log: createMeasuredLog(evidence),
   signer: createAppSigner(keys),
   getInfo,
-  readGpuRecord: unused,
   gpus: noGpus('this is a test'),
   metrics: { text: () => '' },
   build,
@@ -73,7 +72,7 @@ describe('the services of the agent', () => {
 
 it.each([true, false])('Attest hands out the GPU evidence of the boot if asked: %j', async (asked) => {
   const record = Buffer.from('{"evidence": "\u00ff"}', 'latin1');
-  const services = { ...agent, readGpuRecord: async () => record };
+  const services = { ...agent, gpus: { ...agent.gpus, bootRecord: async () => record } };
   const { bindings } = guestV1Service({ ...services, domainKeys: createDomainKeyDeriver(fixtureKeys()) });
   const attest = bindings.find(({ method }) => method.name === 'Attest');
   const call = { caller: { peer: { kind: 'unix' } }, waitMs: 1000 } as unknown as CallContext;

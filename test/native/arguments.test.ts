@@ -17,6 +17,7 @@ const VALID: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
   tdxExtendRtmr: { devicePath: '/nowhere/tdx_guest', index: 3, digest: bytes(48), deadlineMs: 100 },
   sysfsExtendRtmr: { directory: '/nowhere/measurements', index: 3, digest: bytes(48), deadlineMs: 100 },
   nsmRequest: { devicePath: '/nowhere/nsm', request: bytes(1), deadlineMs: 100 },
+  nvmlEvidence: { libraryPath: '/nowhere/libnvidia-ml.so.1', nonce: bytes(32), deadlineMs: 100 },
   qgsExchange: { cid: 2, port: 4050, message: bytes(1), deadlineMs: 100 },
   lockFile: { path: '/nowhere/lock', pollIntervalMs: 1, deadlineMs: 100 },
   openTpm: { devicePath: '/nowhere/tpmrm0', deadlineMs: 100 },
@@ -47,6 +48,8 @@ const WRONG_INDEX = [...ANYTHING_ELSE, '3', -1, 4, 2.5, NaN, 259];
 const WRONG: Readonly<Record<string, readonly unknown[]>> = {
   entryPath: WRONG_PATH,
   devicePath: WRONG_PATH,
+  libraryPath: WRONG_PATH,
+  nonce: wrongBytes(0, 31, 33),
   directory: WRONG_PATH,
   path: WRONG_PATH,
   reportData: wrongBytes(0, 63, 65),
@@ -164,6 +167,8 @@ describe('arguments of the addon', () => {
     'vsockListen',
     'vsockConnect',
     'p256PublicKey',
+    // dlopen(3) gives no errno.
+    'nvmlEvidence',
   ]);
   test.each(Object.keys(VALID).filter((name) => !WITHOUT_PATH.has(name)))(
     '%s with valid arguments fails on the missing path only',

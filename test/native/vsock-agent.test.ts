@@ -9,12 +9,12 @@ import { Agent, request } from 'undici';
 import { expect, onTestFinished, test } from 'vitest';
 import { type AgentDirectory, createAgentDirectory } from '../support/agent-directory.js';
 import { scratch } from '../support/native/addon.js';
-import { buildShim } from '../support/native/with-shim.js';
+import { buildLibrary } from '../support/native/with-shim.js';
 
 // The real process of the agent, configured to listen on vsock. Only the library that imitates vsock is not production
 // code.
 
-const shim = buildShim();
+const shim = buildLibrary('vsock-shim');
 const ANY_CID = 0xffff_ffff;
 
 interface RunningAgent {

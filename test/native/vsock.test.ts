@@ -11,11 +11,11 @@ import { loadNative } from '../../src/native/loader.js';
 import { connectVsock, listenOnVsock } from '../../src/native/vsock.js';
 import { scratch } from '../support/native/addon.js';
 import { closed, everything, type VsockChild, vsockChild } from '../support/native/vsock-child.js';
-import { buildShim } from '../support/native/with-shim.js';
+import { buildLibrary } from '../support/native/with-shim.js';
 
 // The real addon, in a process whose vsock system calls use unix sockets; its clients connect from here.
 
-const shim = buildShim();
+const shim = buildLibrary('vsock-shim');
 const MIB = 1 << 20;
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('hex');
 

@@ -14,7 +14,7 @@ import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
 import { bytes } from '../support/agent-fixture.js';
 import { type AgentDirectory, createAgentDirectory, SEED } from '../support/agent-directory.js';
 import { scratch } from '../support/native/addon.js';
-import { buildShim } from '../support/native/with-shim.js';
+import { buildLibrary } from '../support/native/with-shim.js';
 import { portOf } from '../support/recorded-kms.js';
 import { clock, startAgent } from '../support/running-agent.js';
 import { startTestRelay, type TestRelay } from '../support/connect-relay.js';
@@ -25,7 +25,7 @@ import { startTestRelay, type TestRelay } from '../support/connect-relay.js';
 // Six processes, each of which may start slowly on a busy machine.
 vi.setConfig({ testTimeout: 60_000 });
 
-const shim = buildShim();
+const shim = buildLibrary('vsock-shim');
 const seed = bytes(SEED);
 const DSTACK = fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url));
 

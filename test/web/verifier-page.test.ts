@@ -4,10 +4,13 @@ import { tmpdir } from 'node:os';
 import { extname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { hex } from '../../src/encoding/hex.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
+import { CHALLENGE, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { h100, h100Bundle } from '../support/attestation/gpu-vectors.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
 import { needChromium, type Page, serve, withPage } from '../support/chromium.js';
+import { clock } from '../support/development-kms.js';
 import { expectAccessible } from '../support/looking.js';
 import { root } from '../support/packed-package.js';
 
@@ -93,6 +96,27 @@ test('the page says first which application it is, or the one reason why not', a
     expect(gpu.headline).toBe('1 genuine NVIDIA GPU, not everything was checked');
     expect(gpu.checks.find((row) => /firmware/i.test(row))).toContain('Passed');
     expect(gpu.checks.find((row) => /in one machine/i.test(row))).toContain('Not checked');
+
+    const at = (name: string): string => join(folder, name);
+    const enter = (id: string, text: string): Promise<unknown> =>
+      page.evaluate(`document.getElementById('${id}').value = '${text}'`);
+    await writeMachineWithGpus(folder);
+    await enter('at', new Date(clock() * 1000).toISOString().slice(0, 19));
+    await enter('app-id', '');
+    await choose(page, 'collateral', [at('both.json')]);
+    await choose(page, 'roots', ['tdx.der', 'device.der', 'reference.der'].map(at));
+    for (const [count, challenge, headline] of [
+      ['3', hex(CHALLENGE), /^Refused: evidence of 2 GPUs, 3 are expected/],
+      ['2', 'ab'.repeat(32), /^Refused: /],
+      ['', hex(CHALLENGE), /^This says it is application/],
+    ] as const) {
+      await Promise.all([enter('evidence', ''), enter('gpus', count), enter('report-data', challenge)]);
+      expect((await verdictOn(page, at('answer.json'))).headline).toMatch(headline);
+    }
+    const facts = await page.evaluate(
+      "[...document.querySelectorAll('#gpu-facts dt')].map((term) => term.textContent)",
+    );
+    expect(facts).toEqual(['GPU', 'GPU', 'proven', 'claimed', 'unproven']);
 
     const resources = await page.evaluate<readonly string[]>(
       "performance.getEntriesByType('resource').map(({ name }) => new URL(name).origin)",

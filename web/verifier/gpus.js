@@ -1,19 +1,43 @@
-import { judgeGpus, nvidiaRoots, parseGpuBundle } from '../../src/attestation/index.ts';
+import { bytesOfHex } from '../../src/attestation/forms/byte-text.ts';
+import { gpusInAnswer, judgeGpus, nvidiaRoots, parseGpuBundle } from '../../src/attestation/index.ts';
 import { parseReport } from '../../src/attestation/gpu/report.ts';
-import { parseHex } from '../../src/encoding/hex.ts';
+import { expectedGpus } from '../../src/cli/verify/gpus.ts';
 import { messageChain } from '../../src/errors/base.ts';
 import { VerificationError } from '../../src/errors/verification-error.ts';
 
-/** Judges evidence of GPUs. Returns what the page shows. */
-export async function judgeGpuFile(bytes, { at, sources, expected }) {
+/**
+ * Adds the GPUs of a machine to what is demanded of it, if its answer has some or the reader expects some.
+ * @param count null for as many as it booted with
+ */
+export function withGpus(answer, count, options) {
+  const { bundles, challenge: repeated } = gpusInAnswer(answer);
+  if (count === null && bundles.length === 0) return { demands: options, freshBy: 'report data' };
+  const { reportData, ...expected } = options.expected;
+  const challenge = challengeOf(reportData);
+  if (bundles.length > 0 && (challenge ?? repeated) === null)
+    throw new Error('enter the challenge that this machine was sent, under "What you expect of it"');
+  const gpus = expectedGpus(answer, count, challenge);
+  return { demands: { ...options, expected, gpus }, freshBy: challenge === null ? 'nothing' : 'challenge' };
+}
+
+function challengeOf(text) {
+  if (text === undefined) return null;
+  const bytes = bytesOfHex(text.trim());
+  if (bytes?.length !== 32) throw new Error('a challenge to GPUs is 64 hex digits');
+  return bytes;
+}
+
+/** Judges evidence of GPUs without their machine. Returns what the page shows. */
+export async function judgeGpuFile(bytes, count, { at, sources, expected }) {
   try {
     const evidence = parseGpuBundle(bytes);
-    const wanted = expected.reportData === undefined ? null : parseHex(expected.reportData.trim());
+    const wanted = challengeOf(expected.reportData);
     const verdict = await judgeGpus(evidence, {
       now: at.getTime() / 1000,
       // Without an expected nonce, the devices must at least agree on one.
       nonce: wanted ?? parseReport(evidence[0].report).nonce,
       roots: nvidiaRoots(),
+      expectedGpus: count,
       answers: sources.gpus,
     });
     return answerOf(verdict, wanted !== null);

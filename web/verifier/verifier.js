@@ -6,10 +6,11 @@ import {
   publicServices,
   recordedSources,
 } from '../../src/attestation/index.ts';
+import { gpuFacts } from '../../src/cli/verify/gpus.ts';
 import { isUndecided } from '../../src/cli/verify/headline.ts';
 import { hardwareOf, rowsOf } from '../../src/cli/verify/rows.ts';
 import { messageChain } from '../../src/errors/base.ts';
-import { judgeGpuFile } from './gpus.js';
+import { judgeGpuFile, withGpus } from './gpus.js';
 
 const element = (id) => document.getElementById(id);
 const bytesOf = async (file) => new Uint8Array(await file.arrayBuffer());
@@ -62,11 +63,14 @@ async function run() {
 async function judge(file) {
   const options = await optionsFromForm();
   const evidence = await bytesOf(file);
-  if (isGpuBundle(evidence)) return judgeGpuFile(evidence, options);
-  const verdict = await judgeEvidence(evidence, options);
-  const rows = rowsOf(verdict, 'report data');
+  const count = element('gpus').value === '' ? null : Number(element('gpus').value);
+  if (isGpuBundle(evidence)) return judgeGpuFile(evidence, count, options);
+  const { demands, freshBy } = withGpus(evidence, count, options);
+  const verdict = await judgeEvidence(evidence, demands);
+  const rows = rowsOf(verdict, freshBy);
   const { accepted, claims } = verdict;
-  if (accepted) return { ...answerOf(verdict, rows, options.roots.length > 0), rows, claims };
+  if (accepted)
+    return { ...answerOf(verdict, rows, options.roots.length > 0), rows, claims, gpus: gpuFacts(verdict.gpus) };
   return { ...refusalOf(verdict), state: 'refused', rows, claims };
 }
 
@@ -80,7 +84,7 @@ function answerOf({ application, checks }, rows, hasOwnRoots) {
   return {
     headline: [
       isProven ? 'This is application ' : 'This says it is application ',
-      codeOf(application.appId),
+      tagged('code', application.appId),
       `, on ${hardware}`,
     ],
     reason,
@@ -101,30 +105,33 @@ function refusalOf(verdict) {
   };
 }
 
-function codeOf(text) {
-  const code = document.createElement('code');
-  code.textContent = text;
-  return code;
+function tagged(tag, text) {
+  const made = document.createElement(tag);
+  made.textContent = text;
+  return made;
 }
 
-function show({ headline, reason, state, rows = [], claims = null }) {
+function show({ headline, reason, state, rows = [], claims = null, gpus = [] }) {
   element('verdict').className = `verdict ${state}`;
   element('headline').replaceChildren(...headline);
   element('reason').textContent = reason;
   element('checks').replaceChildren(...rows.map(itemOf));
+  element('gpu-section').hidden = gpus.length === 0;
+  element('gpu-facts').replaceChildren(...gpus.map(factOf));
   element('details').hidden = claims === null || Object.keys(claims).length === 0;
   element('claims').textContent = JSON.stringify(claims, null, 2);
+}
+
+function factOf([name, text]) {
+  const fact = document.createElement('div');
+  fact.append(tagged('dt', name), tagged('dd', text));
+  return fact;
 }
 
 function itemOf({ name, result, detail }) {
   const item = document.createElement('li');
   item.className = result.replace(' ', '-');
-  const parts = [
-    ['strong', RESULTS[result]],
-    ['span', name],
-    ['small', detail],
-  ];
-  for (const [tag, text] of parts) item.appendChild(document.createElement(tag)).textContent = text;
+  item.append(tagged('strong', RESULTS[result]), tagged('span', name), tagged('small', detail));
   return item;
 }
 

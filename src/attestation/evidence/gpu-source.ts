@@ -11,8 +11,10 @@ export interface GpuEvidence {
 /** Port: has the GPUs of this machine sign 32 bytes. */
 export interface GpuSource {
   /**
-   * Evidence made for this call, one bundle for each vendor.
+   * Evidence made for this call. Switches between GPUs have a bundle of their own.
    * @throws EvidenceSourceError NOT_THIS_PLATFORM on a machine without GPUs that sign; else as an EvidenceSource
    */
   collect(nonce: Uint8Array, options?: EvidenceOptions): Promise<readonly GpuEvidence[]>;
+  /** The record of their attestation at boot, to the byte; empty without one. Never fails. */
+  bootRecord(): Promise<Uint8Array>;
 }

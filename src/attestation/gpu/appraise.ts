@@ -4,7 +4,7 @@ import type { DeviceClaims, MeasurementClaims } from './claims.js';
 import { compareMeasurements } from './compare.js';
 import type { GenuineDevice } from './device.js';
 import type { GpuQuestion } from './options.js';
-import { CertificateQuestion, type GpuMemory, ReferenceQuestion } from './questions.js';
+import { certificateQuestions, type GpuMemory, ReferenceQuestion } from './questions.js';
 import type { VerifiedReference } from './reference.js';
 import type { ReferenceName } from './report-fields.js';
 
@@ -123,8 +123,7 @@ export function certificateStates(
   allowOnHold = false,
 ): Appraised<DeviceClaims['revocation']> {
   const missing: GpuQuestion[] = [];
-  const states = chain.slice(0, -1).map((certificate, i): DeviceClaims['revocation'] => {
-    const question = new CertificateQuestion({ certificate, issuer: chain[i + 1] ?? certificate }, memory);
+  const states = certificateQuestions(chain, memory).map((question): DeviceClaims['revocation'] => {
     const known = answer(question);
     if (known === null) {
       missing.push(question);

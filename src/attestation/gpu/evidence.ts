@@ -17,7 +17,7 @@ export interface DeviceEvidence {
 export const MAX_DEVICES = 64;
 const MAX_CERTIFICATES = 8;
 const MAX_PEM_LENGTH = 64 * 1024;
-const MAX_BUNDLE_LENGTH = MAX_DEVICES * 64 * 1024;
+export const MAX_BUNDLE_LENGTH = MAX_DEVICES * 64 * 1024;
 
 /** True for evidence of GPUs, as `AttestGpu` returns it; nothing else about it is checked. */
 export function isGpuBundle(bytes: Uint8Array): boolean {

@@ -12,6 +12,8 @@ export interface GpuQuestion {
   readonly key: string;
   /** OCSPRequest, DER, to be sent; null for reference measurements. */
   readonly request: Uint8Array | null;
+  /** The certificate in question and its issuers up to the root, DER; empty for reference measurements. */
+  readonly chain: readonly Uint8Array[];
   /**
    * Verifies an answer, so that none is kept that would be refused.
    * @param now unix seconds

@@ -17,12 +17,6 @@ export const NVIDIA_SERVICES: GpuServices = {
   ocspUrl: 'https://ocsp.ndis.nvidia.com',
 };
 
-/** A proxy with the paths of dstack's own (spec/gpu-evidence.md section 7). */
-export function gpuProxy(url: string): GpuServices {
-  const base = url.replace(/\/$/, '');
-  return { rimUrl: `${base}/v1/rim`, ocspUrl: `${base}/ocsp` };
-}
-
 /** Bytes of the longest answer; files of reference measurements come as base64 in JSON. */
 export const MAX_PUBLISHED_LENGTH: Readonly<Record<GpuQuestion['kind'], number>> = {
   reference: 2 * MAX_REFERENCE_LENGTH,

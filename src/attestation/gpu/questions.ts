@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { perObject } from '../../cache/per-object.js';
 import { hex } from '../../encoding/hex.js';
+import type { Certificate } from '../../x509/certificate.js';
 import { ocspRequest, type StatusQuestion } from '../../x509/ocsp-request.js';
 import { type CertificateStatus, verifyCertificateStatus } from '../../x509/ocsp.js';
 import { earliestEnd } from '../../x509/time-window.js';
@@ -27,6 +28,7 @@ export class ReferenceQuestion implements GpuQuestion {
   readonly kind = 'reference';
   readonly key: string;
   readonly request = null;
+  readonly chain = [];
   readonly #root: Uint8Array;
   readonly #extraRoots: readonly Uint8Array[];
   readonly #memory: GpuMemory;
@@ -56,10 +58,12 @@ export class CertificateQuestion implements GpuQuestion {
   readonly kind = 'status';
   readonly key: string;
   readonly request: Uint8Array;
+  readonly chain: readonly Uint8Array[];
   readonly #about: StatusQuestion;
   readonly #memory: GpuMemory;
 
-  constructor(about: StatusQuestion, memory: GpuMemory) {
+  constructor(about: StatusQuestion, chain: readonly Uint8Array[], memory: GpuMemory) {
+    this.chain = chain;
     this.request = ocspRequest(about);
     this.key = hex(createHash('sha256').update(this.request).digest());
     this.#about = about;
@@ -78,6 +82,17 @@ export class CertificateQuestion implements GpuQuestion {
     const { issuedAt, windows } = this.read(answer, now);
     return { issuedAt, endsAt: earliestEnd(windows) };
   }
+}
+
+/** A question about each certificate of a chain but the root, which is last. */
+export function certificateQuestions(chain: readonly Certificate[], memory: GpuMemory): CertificateQuestion[] {
+  const ders = chain.map(({ raw }) => raw);
+  return chain
+    .slice(0, -1)
+    .map(
+      (certificate, i) =>
+        new CertificateQuestion({ certificate, issuer: chain[i + 1] ?? certificate }, ders.slice(i), memory),
+    );
 }
 
 /** The memory that belongs to an object of the caller's. */

@@ -5,7 +5,7 @@ import type { DeviceClaims } from '../gpu/claims.js';
 export interface GpuStatement {
   /** NVIDIA certified the device, it signed the challenge, and its firmware is as published. */
   readonly proven: DeviceClaims;
-  /** Nothing but code in the machine says so, and that when it booted. null where the hardware measures no such word. */
+  /** Nothing but code in the machine says so. Modes are those at boot; null where the hardware does not measure them. */
   readonly claimed: {
     /** `expected` if both application and OS image are those that the caller named. */
     readonly by: 'expected-code' | 'unknown-code';
@@ -16,10 +16,15 @@ export interface GpuStatement {
   readonly unproven: readonly UnprovenAboutGpu[];
 }
 
-/** That the device is still in the machine; which code uses it; and what `claimed` has no word about. */
+/**
+ * Always: that the answers of the device are not passed on from another computer, that it is still there, and which code
+ * uses it. The others where no event about GPUs is measured.
+ */
 export type UnprovenAboutGpu =
+  | 'not-relayed'
   | 'still-plugged-in'
   | 'what-runs-on-it'
+  | 'there-at-boot'
   | 'confidential-computing'
   | 'developer-tools-off';
 
@@ -31,11 +36,11 @@ export function notProven(
   event: GpuBootEvent | null,
   by: GpuStatement['claimed']['by'],
 ): Pick<GpuStatement, 'claimed' | 'unproven'> {
-  const always = ['still-plugged-in', 'what-runs-on-it'] as const;
+  const always = ['not-relayed', 'still-plugged-in', 'what-runs-on-it'] as const;
   if (event === null)
     return {
       claimed: { by, inThisMachine: true, confidentialComputing: null, developerTools: null },
-      unproven: [...always, 'confidential-computing', 'developer-tools-off'],
+      unproven: [...always, 'there-at-boot', 'confidential-computing', 'developer-tools-off'],
     };
   return {
     claimed: { by, inThisMachine: true, confidentialComputing: event.ccMode, developerTools: false },

@@ -1,11 +1,11 @@
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
 
-/** The GPUs of a machine without any. @param reason completes "no evidence of GPUs:" */
+/** The source of a machine without GPUs. */
 export function noGpus(reason: string): GpuSource {
-  return {
-    async collect() {
-      throw new EvidenceSourceError('NOT_THIS_PLATFORM', `no evidence of GPUs: ${reason}`);
-    },
-  };
+  return { collect: () => Promise.reject(noGpuEvidence(reason)), bootRecord: async () => new Uint8Array() };
+}
+
+export function noGpuEvidence(reason: string): EvidenceSourceError {
+  return new EvidenceSourceError('NOT_THIS_PLATFORM', `no evidence of GPUs: ${reason}`);
 }

@@ -18,6 +18,7 @@ import {
   type StoredAnswer,
 } from '../../outbound/collateral/certificate-store.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { GPUS_FILE, loadGpuAnswers } from '../../outbound/collateral/gpu-store.js';
 import { type CollateralCommandIo, read } from './command.js';
 import { publishedInRecording } from './published.js';
 import { subjectOf, subjectsOfRecording } from './request.js';
@@ -88,7 +89,8 @@ export async function contentsOfDirectory(path: string, io: CollateralCommandIo)
   const published: StoredAnswer[] = [];
   for (const name of [PUBLISHED_FILE, IMPORTED_FILE] as const)
     published.push(...(await orNothing(name, () => createCertificateStore(path, name).load())));
-  return { sets, published, gpus: [], unreadable };
+  const gpus = await orNothing(GPUS_FILE, () => loadGpuAnswers(path));
+  return { sets, published, gpus, unreadable };
 }
 
 function ignoreUnavailable(error: unknown): null {

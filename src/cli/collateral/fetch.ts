@@ -6,7 +6,6 @@ import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
 import { gpusInAnswer } from '../../attestation/forms/gpu-answer.js';
 import { isGpuBundle } from '../../attestation/gpu/evidence.js';
 import { recordingJson } from '../../attestation/recording.js';
-import { explicitRootsOf } from '../../attestation/roots/given-roots.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
 import { messageChain } from '../../errors/base.js';
 import type { CollateralError } from '../../errors/collateral-error.js';
@@ -25,7 +24,7 @@ import {
 } from './command.js';
 import { contentsOfText } from './contents.js';
 import { describeCollateral } from './describe.js';
-import { type GpuRecording, recordGpuAnswers } from './gpus.js';
+import { type GpuRecording, gpuRootsAmong, recordGpuAnswers } from './gpus.js';
 import { importContents } from './import.js';
 import { addToRecording, type Answer, recordAnswers, recordChip } from './record.js';
 import { wantedByEvidence, wantedByName, wantedChip, type WantedChip } from './request.js';
@@ -64,14 +63,15 @@ export function runCollateralFetch(options: FetchOptions, io: CollateralCommandI
     const gpus = await gpusWanted(options, io);
     const answers = gpus.isAll ? [] : await answersOf(options, io);
     const ofGpus = await answersAboutGpus(gpus.bundles, options, io);
-    if (recording !== null) await record(recording, [...answers, ...ofGpus.answers], io);
-    if (ofGpus.refusal !== null) throw ofGpus.refusal;
+    const all = [...answers, ...ofGpus.answers];
+    if (recording !== null) await record(recording, all, io);
     if (cacheDir !== null)
       await importContents(
-        await contentsOfText(recordingJson(answers)),
+        await contentsOfText(recordingJson(all)),
         { cacheDir, roots, certificateHosts: places.certificateHosts },
         io,
       );
+    if (ofGpus.refusal !== null) throw ofGpus.refusal;
     return 0;
   });
 }
@@ -91,10 +91,10 @@ async function gpusWanted(
   const file = await read(evidence, io);
   const isAll = isGpuBundle(file);
   const bundles = isAll ? [file] : gpusInAnswer(file).bundles;
-  if (isAll && (out !== null || cacheDir !== null))
-    throw new VerifyInputError('USAGE', 'what is published about GPUs goes to --recording only');
-  if (recording !== null || bundles.length === 0) return { bundles, isAll };
-  io.err('left out what is published about the GPUs: it goes to --recording only');
+  const elsewhere = '--out is for DCAP collateral; answers about GPUs go to --recording or --cache-dir';
+  if (isAll && out !== null) throw new VerifyInputError('USAGE', elsewhere);
+  if (recording !== null || cacheDir !== null || bundles.length === 0) return { bundles, isAll };
+  io.err(elsewhere);
   return { bundles: [], isAll };
 }
 
@@ -103,9 +103,10 @@ async function answersAboutGpus(
   { recording, places, roots }: FetchOptions,
   io: CollateralCommandIo,
 ): Promise<GpuRecording> {
-  if (bundles.length === 0 || recording === null) return { answers: [], refusal: null };
-  const extraRoots = explicitRootsOf('gpu', await explicitRoots(roots, io)).map(({ raw }) => raw);
-  return recordGpuAnswers(bundles, { services: places.gpus, extraRoots, before: await present(recording, io) }, io);
+  if (bundles.length === 0) return { answers: [], refusal: null };
+  const extraRoots = gpuRootsAmong(await explicitRoots(roots, io));
+  const before = recording === null ? null : await present(recording, io);
+  return recordGpuAnswers(bundles, { services: places.gpus, extraRoots, before }, io);
 }
 
 /** Fetches everything requested, and writes `out`. */

@@ -1,19 +1,20 @@
 import { parseGpuBundle } from '../../attestation/gpu/evidence.js';
 import { KeptGpuAnswers } from '../../attestation/gpu/kept-answers.js';
-import { type GpuServices, publishedBody, publishedUrl, readPublished } from '../../attestation/gpu/published.js';
-import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.js';
-import { GpuMemory, ReferenceQuestion } from '../../attestation/gpu/questions.js';
-import { parseReferenceXml, readReference } from '../../attestation/gpu/reference.js';
+import { type GpuServices, readPublished } from '../../attestation/gpu/published.js';
+import { recordedGpuAnswer, recordedGpuAnswers, recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import { parseReport } from '../../attestation/gpu/report.js';
-import type { GpuAnswers } from '../../attestation/gpu/options.js';
+import type { AnswerValidity, GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
 import { judgeGpus } from '../../attestation/gpu/verify.js';
 import { publicServices } from '../../attestation/public-services.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
+import { type ExplicitRoot, explicitRootsOf } from '../../attestation/roots/given-roots.js';
 import { nvidiaRoots } from '../../attestation/roots/nvidia-roots.js';
+import { hex } from '../../encoding/hex.js';
 import { printable } from '../../encoding/printable.js';
 import { messageChain } from '../../errors/base.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { parseCertificate } from '../../x509/certificate.js';
 import type { CollateralCommandIo } from './command.js';
 import type { Answer } from './record.js';
 
@@ -51,7 +52,7 @@ export async function recordGpuAnswers(
   const recording: GpuAnswers = {
     async lookUp(question) {
       const answer = await kept.lookUp(question);
-      answers.push({ url: publishedUrl(question), status: 200, headers: {}, body: publishedBody(question, answer) });
+      answers.push(recordedGpuAnswer(question, answer));
       return answer;
     },
   };
@@ -70,41 +71,40 @@ export async function recordGpuAnswers(
   }
 }
 
-/** True for a file of reference measurements, false for an OCSP answer. */
-export function isReferenceAnswer(answer: Pick<RecordedAnswer, 'target'>): boolean {
-  return referenceId(answer) !== null;
-}
-
-/** Describes reference measurements for people. @throws CollateralError, VerificationError when they cannot be read */
-export function describeReference(answer: RecordedAnswer): readonly string[] {
-  const { question, file } = referenceIn(answer);
-  const { product, version, measurements } = readReference(parseReferenceXml(file));
-  return [
-    `Reference measurements ${question.key}`,
-    `  ${printable(product)}, version ${printable(version)}, ${measurements.size} measurements`,
-  ];
+/** An entry of a recording that verifies. */
+export interface VerifiedGpuAnswer extends AnswerValidity {
+  readonly question: GpuQuestion;
+  /** The entry as `dstack collateral fetch` writes it. */
+  readonly recorded: RecordedAnswer;
+  /** Its content in a few words. */
+  readonly summary: string;
 }
 
 /**
  * @param extraRoots trust anchors beside NVIDIA's, DER
  * @param now unix seconds
- * @returns unix seconds until which they are valid
  * @throws CollateralError, VerificationError
  */
-export function verifyReferenceAnswer(answer: RecordedAnswer, extraRoots: readonly Uint8Array[], now: number): number {
-  const { question, file } = referenceIn(answer, extraRoots);
-  return question.verify(file, now).endsAt;
+export function verifyGpuAnswer(
+  entry: RecordedAnswer,
+  extraRoots: readonly Uint8Array[],
+  now: number,
+): VerifiedGpuAnswer {
+  const question = recordedGpuQuestion(entry, extraRoots);
+  const answer = readPublished(question, entry.body);
+  const verified = { question, recorded: recordedGpuAnswer(question, answer), ...question.verify(answer, now) };
+  if (question.kind === 'status') return { ...verified, summary: `status ${question.read(answer, now).state}` };
+  const { product, version, measurements } = question.read(answer, now);
+  return { ...verified, summary: printable(`${product}, version ${version}, ${measurements.size} measurements`) };
 }
 
-function referenceIn(
-  answer: RecordedAnswer,
-  extraRoots: readonly Uint8Array[] = [],
-): { readonly question: ReferenceQuestion; readonly file: Uint8Array } {
-  const roots = { referenceRoot: nvidiaRoots().reference, extraRoots };
-  const question = new ReferenceQuestion(referenceId(answer) ?? '', roots, new GpuMemory());
-  return { question, file: readPublished(question, answer.body) };
+/** Names an answer for people. */
+export function gpuAnswerName({ key, chain: [certificate] }: GpuQuestion): string {
+  if (certificate === undefined) return `Reference measurements ${key}`;
+  return `OCSP answer about the certificate with serial number ${hex(parseCertificate(certificate).serial)}`;
 }
 
-function referenceId({ target }: Pick<RecordedAnswer, 'target'>): string | null {
-  return /\/v1\/rim\/([\w.]+)$/.exec(target)?.[1] ?? null;
+/** DER of the given roots that could be in place of NVIDIA's. */
+export function gpuRootsAmong(explicit: readonly ExplicitRoot[]): readonly Uint8Array[] {
+  return explicitRootsOf('gpu', explicit).map(({ raw }) => raw);
 }

@@ -11,6 +11,8 @@ import {
   reported,
 } from './command.js';
 import { type Contents, contentsOfFile } from './contents.js';
+import { gpuRootsAmong } from './gpus.js';
+import { importableGpuAnswers } from './import-gpus.js';
 import { importablePublished } from './import-published.js';
 
 export interface ImportOptions {
@@ -40,8 +42,6 @@ export async function importContents(
   { cacheDir, roots, certificateHosts }: Omit<ImportOptions, 'file'>,
   io: CollateralCommandIo,
 ): Promise<void> {
-  if (gpus.length > 0)
-    io.err(`left out ${gpus.length} answers about GPUs, which only verifiers need: dstack verify --collateral`);
   const accept = await acceptanceUnder(roots, io);
   const directory = createCollateralDirectory(cacheDir);
   const accepted = sets.map(([wanted, collateral]) => [wanted, accept(collateral, wanted)] as const);
@@ -53,16 +53,15 @@ export async function importContents(
         `${cacheDir} holds newer collateral than this for ${collateralKey(wanted)}`,
       );
   }
-  const save = await importablePublished(
-    published,
-    { cacheDir, certificateHosts, explicit: await explicitRoots(roots, io) },
-    io,
-  );
+  const explicit = await explicitRoots(roots, io);
+  const saveGpus = await importableGpuAnswers(gpus, { cacheDir, extraRoots: gpuRootsAmong(explicit) }, io);
+  const savePublished = await importablePublished(published, { cacheDir, certificateHosts, explicit }, io);
   for (const [wanted, { collateral }] of accepted) {
     await directory.write(collateralKey(wanted), collateral);
     io.out(`imported ${collateralKey(wanted)}`);
   }
-  await save();
+  await savePublished();
+  await saveGpus();
 }
 
 async function stillGood(

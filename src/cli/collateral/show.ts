@@ -1,8 +1,7 @@
+import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
-import { parseOcspAnswer } from '../../x509/ocsp.js';
 import { DstackError, messageChain } from '../../errors/base.js';
 import type { CollateralError } from '../../errors/collateral-error.js';
-import { explicitRootsOf } from '../../attestation/roots/given-roots.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import {
   acceptanceUnder,
@@ -13,7 +12,7 @@ import {
 } from './command.js';
 import { contentsOfDirectory, contentsOfFile } from './contents.js';
 import { dateText, describeCollateral, describePublished } from './describe.js';
-import { describeReference, isReferenceAnswer, verifyReferenceAnswer } from './gpus.js';
+import { gpuAnswerName, gpuRootsAmong, verifyGpuAnswer } from './gpus.js';
 import { judgePublished, publishedAnchors } from './published.js';
 
 export interface ShowOptions {
@@ -52,7 +51,7 @@ export function runCollateralShow(
       const until = (): number => validity?.endsAt ?? refuse(refusal);
       verdicts.push(show(io, () => describePublished(answer, io.now()), until));
     }
-    const gpuRoots = explicitRootsOf('gpu', explicit).map(({ raw }) => raw);
+    const gpuRoots = gpuRootsAmong(explicit);
     for (const answer of contents.gpus) verdicts.push(showGpuAnswer(io, answer, gpuRoots));
     return contents.unreadable === 0 && verdicts.every(Boolean) ? 0 : 1;
   });
@@ -63,18 +62,15 @@ export function runCollateralShow(
  * @returns false if it does not verify, or has expired
  */
 function showGpuAnswer(io: CollateralCommandIo, answer: RecordedAnswer, extraRoots: readonly Uint8Array[]): boolean {
-  if (isReferenceAnswer(answer)) {
-    return show(
-      io,
-      () => describeReference(answer),
-      () => verifyReferenceAnswer(answer, extraRoots, io.now()),
-    );
-  }
-  const { window } = parseOcspAnswer(answer.body);
-  const isValid = io.now() <= window.until;
-  io.out('OCSP answer about a certificate behind GPU evidence');
-  io.out(`  valid until ${dateText(window.until)}${isValid ? ', verified together with the evidence' : ': expired'}`);
-  return isValid;
+  return show(
+    io,
+    () => [gpuAnswerName(recordedGpuQuestion(answer, extraRoots))],
+    () => {
+      const { summary, endsAt } = verifyGpuAnswer(answer, extraRoots, io.now());
+      io.out(`  ${summary}`);
+      return endsAt;
+    },
+  );
 }
 
 /**

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
 import { CommandError } from '../../errors/command-error.js';
 import { callUrl } from '../call-url.js';
-import { answerMs, CHALLENGE_BYTES, refusalOf, type ServerEvidence } from './ask-url.js';
+import { ANSWER_MS, CHALLENGE_BYTES, NO_GPUS, refusalOf, type ServerEvidence } from './ask-url.js';
 
 export async function isSocket(path: string): Promise<boolean> {
   return (await stat(path).catch(() => null))?.isSocket() ?? false;
@@ -16,9 +16,10 @@ export async function askSocket(socket: string, withGpus: boolean): Promise<Serv
   const answer = await callUrl(new URL('http://localhost/v1/Attest'), {
     message: withGpus ? { gpu_challenge: hex, include_boottime_gpu_evidence: true } : { report_data: hex },
     socket,
-    timeoutMs: answerMs(withGpus),
+    timeoutMs: ANSWER_MS,
     maxAnswer: MAX_INPUT_BYTES,
   });
+  if (withGpus && NO_GPUS.includes(answer.status)) return askSocket(socket, false);
   if (answer.status !== 200) throw new CommandError('UNAVAILABLE', `${socket} gives no evidence: ${refusalOf(answer)}`);
   return { evidence: answer.body, challenge, reportData: challenge, certificate: null, isLocal: true };
 }

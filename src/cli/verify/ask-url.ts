@@ -4,14 +4,11 @@ import { REPORT_DATA_TAG, taggedReportData } from '../../crypto/report-data.js';
 import { CommandError } from '../../errors/command-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 
-/**
- * Milliseconds to wait for evidence. The hardware needs about a second, and a busy machine several. GPUs are asked one
- * after the other, by a tool that may look things up.
- */
-export const answerMs = (withGpus: boolean): number => (withGpus ? 300_000 : 30_000);
+/** Milliseconds to wait for evidence. A guest agent answers within 30 seconds, if only with the reason why it has none. */
+export const ANSWER_MS = 35_000;
 export const CHALLENGE_BYTES = 32;
-/** Of a machine without GPUs. */
-const NO_GPUS: readonly number[] = [400, 501];
+/** HTTP statuses of a machine without GPUs. */
+export const NO_GPUS: readonly number[] = [400, 501];
 const MAX_REFUSAL = 300;
 
 /** Evidence of a server. */
@@ -42,7 +39,7 @@ export async function askUrl(text: string, withGpus = false): Promise<ServerEvid
   const url = pageUrl(text);
   url.searchParams.set('challenge', challenge.toString('hex'));
   if (withGpus) url.searchParams.set('gpus', 'true');
-  const answer = await callUrl(url, { timeoutMs: answerMs(withGpus), maxAnswer: MAX_INPUT_BYTES });
+  const answer = await callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_INPUT_BYTES });
   const { status, body, certificate } = answer;
   const reportData = taggedReportData(REPORT_DATA_TAG.appData, challenge);
   if (status === 200) return { evidence: body, challenge, reportData, certificate, isLocal: false };

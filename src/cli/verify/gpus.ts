@@ -26,15 +26,16 @@ export function challengeOption(text: string | null): Uint8Array | null {
 
 /**
  * What the GPUs in an answer must prove.
+ * @param count null for as many as the machine booted with
  * @param challenge that was sent; null to take the answer's word for it
  * @throws VerifyInputError
  */
-export function expectedGpus(answer: Uint8Array, count: number, challenge: Uint8Array | null): ExpectedGpus {
+export function expectedGpus(answer: Uint8Array, count: number | null, challenge: Uint8Array | null): ExpectedGpus {
   const { bundles, bootRecord, challenge: repeated } = gpusInAnswer(answer);
   const asked = challenge ?? repeated;
   if (asked === null && bundles.length > 0)
     throw new VerifyInputError('USAGE', 'name the 32 bytes that this machine was asked over, with --challenge');
-  return { count, bundles, bootRecord, challenge: asked ?? new Uint8Array(32) };
+  return { ...(count === null ? {} : { count }), bundles, bootRecord, challenge: asked ?? new Uint8Array(32) };
 }
 
 /** The GPUs, and by how sure it is what is said about them. */
@@ -44,7 +45,7 @@ export function gpuFacts(gpus: readonly GpuStatement[]): readonly (readonly [str
   const { claimed } = first;
   const speaker =
     claimed.by === 'expected-code' ? 'The application and its system say' : 'Code that you did not name says';
-  const mode = claimed.confidentialComputing === null ? '' : ', with confidential computing on and developer tools off';
+  const words = claimed.confidentialComputing === null ? UNMEASURED : MEASURED;
   return [
     ...gpus.map(({ proven }): readonly [string, string] => [
       proven.kind === 'gpu' ? 'GPU' : 'switch',
@@ -55,12 +56,17 @@ export function gpuFacts(gpus: readonly GpuStatement[]): readonly (readonly [str
       ].join(', '),
     ]),
     ['proven', 'NVIDIA made them, they signed this challenge, and their firmware is as NVIDIA published it'],
-    ['claimed', `${speaker} that they were in this machine when it booted${mode}`],
-    [
-      'unproven',
-      mode === '' ? `${UNPROVEN}, and whether they protect their data: nothing here measures that` : UNPROVEN,
-    ],
+    ['claimed', `${speaker} that ${words.claimed}`],
+    ['unproven', words.unproven],
   ];
 }
 
-const UNPROVEN = 'whether they are still plugged in, and what runs on them';
+const MEASURED = {
+  claimed: 'this machine booted with them, in confidential mode, without developer tools',
+  unproven: 'that the host does not relay them from elsewhere, that they are still there, and what runs on them',
+};
+/** On SEV-SNP no event about GPUs is measured. */
+const UNMEASURED = {
+  claimed: 'this machine asked them itself',
+  unproven: `${MEASURED.unproven}; on this platform also that it booted with them, and their confidential mode`,
+};

@@ -4,15 +4,16 @@ import { CollateralError } from '../../errors/collateral-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
+import { directorySources, isDirectory } from './directory-sources.js';
 
 export interface SourceOptions {
-  /** File of a QuoteCollateralV3 JSON object or of recorded HTTP answers. */
+  /** File of a QuoteCollateralV3 JSON object or of recorded HTTP answers, or a cache directory. */
   readonly collateral: string | null;
   /** Services to use instead of a file; without this option there is no network access. */
   readonly online?: OnlinePlaces | null;
 }
 
-/** Where to look up what the vendors publish: one file, or the network. @throws VerifyInputError */
+/** Where to look up what the vendors publish: a file, a directory, or the network. @throws VerifyInputError */
 export async function sourcesOf(
   { collateral, online = null }: SourceOptions,
   { explicit, at }: { readonly explicit: readonly ExplicitRoot[]; readonly at: Date },
@@ -20,6 +21,7 @@ export async function sourcesOf(
 ): Promise<Sources> {
   if (collateral !== null && online !== null)
     throw new VerifyInputError('USAGE', '--collateral and --online are two answers to one question');
+  if (collateral !== null && (await isDirectory(collateral))) return directorySources(collateral, io);
   if (collateral !== null) return parseSources(await readInput(collateral, io), collateral);
   if (online === null) return NOTHING;
   return {

@@ -1,7 +1,7 @@
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isOfKeyService, type CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
-import { parseRecording, recordingJson, targetOf } from '../../attestation/recording.js';
+import { MAX_RECORDING_LENGTH, parseRecording, recordingJson, targetOf } from '../../attestation/recording.js';
 import { fileVersion, readFileBounded } from '../bounded-file.js';
 import { DurableFiles } from '../store/durable-files.js';
 
@@ -27,10 +27,7 @@ export interface CertificateStore {
  */
 export const PUBLISHED_FILE = 'published.json';
 export const IMPORTED_FILE = 'imported.json';
-/**
- * Largest file that `parseRecording` reads, and the limit for all bodies, which in base64 stay well below it. Bytes.
- */
-const MAX_FILE_BYTES = 16 << 20;
+/** Bytes of all bodies. In base64 they stay well below the largest recording. */
 export const MAX_STORED_BYTES = 8 << 20;
 const KIND_HEADER = 'Published-Kind';
 const KINDS: ReadonlySet<string> = new Set<CertificateSourceKind>(['certificate', 'crl', 'amd-chain', 'amd-vcek']);
@@ -53,7 +50,7 @@ export function createCertificateStore(
   return {
     version: () => fileVersion(path),
     async load() {
-      const text = await readFileBounded(path, MAX_FILE_BYTES);
+      const text = await readFileBounded(path, MAX_RECORDING_LENGTH);
       return text === null
         ? []
         : parseRecording(text.toString('utf8')).flatMap(({ url, headers, body }) =>

@@ -113,6 +113,7 @@ describe('of two answers about a certificate', () => {
   const validity = { good: { issuedAt: 0, endsAt: 90_000 }, revoked: { issuedAt: 3_600, endsAt: 50_000 } };
   const question: GpuQuestion = {
     kind: 'status',
+    chain: [],
     key: 'certificate',
     request: new Uint8Array(),
     verify: (answer) => validity[Buffer.from(answer).toString() as keyof typeof validity],

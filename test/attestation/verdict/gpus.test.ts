@@ -60,7 +60,7 @@ describe('a machine that vouches for its GPUs', () => {
     expect(verdict.gpus[0]).toMatchObject({
       proven: { chip: 'GH100', measurements: { result: 'match' }, revocation: 'good' },
       claimed: { by: 'expected-code', inThisMachine: true, confidentialComputing: 'on', developerTools: false },
-      unproven: ['still-plugged-in', 'what-runs-on-it'],
+      unproven: ['not-relayed', 'still-plugged-in', 'what-runs-on-it'],
     });
   });
 
@@ -90,7 +90,14 @@ it('says that on SEV-SNP nothing measures the mode of the GPUs', async () => {
   expect([accepted, gpus.length]).toEqual([true, 2]);
   expect(gpus[0]).toMatchObject({
     claimed: { inThisMachine: true, confidentialComputing: null, developerTools: null },
-    unproven: ['still-plugged-in', 'what-runs-on-it', 'confidential-computing', 'developer-tools-off'],
+    unproven: [
+      'not-relayed',
+      'still-plugged-in',
+      'what-runs-on-it',
+      'there-at-boot',
+      'confidential-computing',
+      'developer-tools-off',
+    ],
   });
 });
 

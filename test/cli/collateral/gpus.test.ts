@@ -1,17 +1,19 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
+import { runCollateralImport } from '../../../src/cli/collateral/import.js';
 import { wantedByEvidence } from '../../../src/cli/collateral/request.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
 import { recordedGpuAnswers } from '../../../src/attestation/gpu/recorded-answers.js';
 import { judgeGpus } from '../../../src/attestation/gpu/verify.js';
-import { recordingJson } from '../../../src/attestation/recording.js';
+import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
 import { recordedSources } from '../../../src/attestation/sources.js';
 import type { DevelopmentStatus } from '../../../src/simulator/gpu-status.js';
 import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { certificatePem, parsePemChain } from '../../../src/x509/pem.js';
 import {
   answerWithGpus,
   bootRecordOf,
@@ -59,25 +61,28 @@ test('expired answers are shown as such', async () => {
   await runCollateralFetch({ ...options, recording }, io(h100.at));
   const later = io(h100.at + 2 * 86_400);
   expect(await runCollateralShow({ file: recording, cacheDir: null, roots: [] }, later)).toBe(1);
-  expect(later.lines).toContain('  valid until 2025-08-22T06:47:07Z: expired');
+  expect(later.lines).toContainEqual(expect.stringMatching(/^ {2}verified: no, OCSP_\w*EXPIRED/));
 });
 
 describe('for a machine with GPUs', () => {
   const gpus = testGpus(1);
   const record = bootRecordOf(gpus);
 
-  /** Fetches into `all.json` for an answer of the guest agent, from services that say this about the GPU's boot ROM. */
-  async function fetchWhen(state: DevelopmentStatus): Promise<{ status: number; errors: readonly string[] }> {
+  /** Fetches for an answer of the guest agent, from services that say this about the GPU's boot ROM. */
+  async function fetchWhen(
+    state: DevelopmentStatus,
+    { age = 0, into = { recording: at('all.json') } as object } = {},
+  ): Promise<{ status: number; errors: readonly string[] }> {
     const page = file('page.json', await answerWithGpus(machineWith([gpuEvent(record, 1)]), gpus, { record }));
     const statusOf = (serial: string): DevelopmentStatus => (serial.startsWith('41') ? state : 'good');
-    const published = createDevelopmentGpus({ seed: SEED, count: 1, clock, statusOf });
+    const published = createDevelopmentGpus({ seed: SEED, count: 1, clock: () => clock() - age, statusOf });
     const { server, services } = await startNvidiaServices(await gpuQuestionsOf(published));
     fakes.push(server);
     const intel = recordedSources(recordingJson(vendorAnswers(SEED, { now: clock() }))).collateral;
     const collateral = await intel.getCollateral(wantedByEvidence(readFileSync(page)));
     const options = { ...NO_OPTIONS, places: { ...places(await pccs(collateral)), gpus: services }, evidence: page };
     const fetching = io(clock());
-    const status = await runCollateralFetch({ ...options, roots: roots(), recording: at('all.json') }, fetching);
+    const status = await runCollateralFetch({ ...options, roots: roots(), ...into }, fetching);
     return { status, errors: fetching.errors };
   }
 
@@ -87,8 +92,8 @@ describe('for a machine with GPUs', () => {
     file('device.der', gpus.roots.device),
     file('reference.der', gpus.roots.reference),
   ];
-  const verdict = async (): Promise<string> => {
-    const trust = { collateral: at('all.json'), roots: roots() };
+  const verdict = async (collateral = 'all.json'): Promise<string> => {
+    const trust = { collateral: at(collateral), roots: roots() };
     return (await verify({ trust }, at('page.json'), { gpus: '1' })).lines[0] ?? '';
   };
 
@@ -103,6 +108,47 @@ describe('for a machine with GPUs', () => {
     expect((await fetchWhen('good')).status).toBe(0);
     const revoked = { status: 1, errors: [expect.stringContaining('CERTIFICATE_REVOKED')] };
     expect(await fetchWhen('revoked')).toEqual(revoked);
+    expect(await fetchWhen('good', { age: 3_600 })).toEqual(revoked);
     expect(await verdict()).toContain('REFUSED CERTIFICATE_REVOKED');
+  });
+
+  async function imported(name: string): Promise<string> {
+    const importing = io(clock());
+    const options = { file: at(name), cacheDir: at('cache'), roots: roots(), certificateHosts: [] };
+    return (await runCollateralImport(options, importing)) === 0 ? 'imported' : importing.errors.join();
+  }
+
+  test('a cache directory is filled by import, refreshed by fetch, and never set back', async () => {
+    await fetchWhen('good', { age: 3_600 });
+    expect(await imported('all.json')).toBe('imported');
+    expect(await verdict('cache')).toBe('GENUINE, application not checked');
+
+    expect((await fetchWhen('revoked', { into: { cacheDir: at('cache') } })).status).toBe(1);
+    expect(await imported('all.json')).toMatch(/^COLLATERAL_REJECTED: .* holds a newer OCSP answer/);
+    expect(await verdict('cache')).toContain('REFUSED CERTIFICATE_REVOKED');
+    const showing = io(clock());
+    expect(await runCollateralShow({ file: null, cacheDir: at('cache'), roots: roots() }, showing)).toBe(0);
+    expect(showing.lines).toContain('  status revoked');
+  });
+
+  test('nothing is imported from a file with an answer that does not verify', async () => {
+    const all = gpus.recording();
+    const [status, other] = all.slice(-3) as [RecordedAnswer, RecordedAnswer];
+    const foreign = testGpus(1, new Uint8Array(32)).recording().at(-3) as RecordedAnswer;
+    const underOurRoot = parsePemChain(foreign.headers['Certificate-Chain'] ?? '', 4).with(3, gpus.roots.device);
+    for (const [wrong, code] of [
+      [{ ...status, body: Uint8Array.of(...status.body.subarray(0, -1), (status.body.at(-1) ?? 0) ^ 1) }, 'OCSP_SIGN'],
+      [{ ...status, headers: {} }, 'COLLATERAL_ANSWER_INVALID'],
+      [{ ...other, url: status.url }, 'COLLATERAL_ANSWER_INVALID'],
+      [foreign, 'GPU_CHAIN_ROOT_UNKNOWN'],
+      [
+        { ...foreign, headers: { 'Certificate-Chain': underOurRoot.map(certificatePem).join('') } },
+        'GPU_CHAIN_ROOT_UNKNOWN',
+      ],
+    ] as const) {
+      file('wrong.json', recordingJson([...all, wrong]));
+      expect(await imported('wrong.json')).toContain(code);
+    }
+    expect(existsSync(at('cache'))).toBe(false);
   });
 });

@@ -16,7 +16,6 @@ import {
   answerWithGpus,
   APP_ID,
   bootRecordOf,
-  gpuAnswersOf,
   gpuEvent,
   machineWith,
   testGpus,
@@ -36,15 +35,12 @@ const trust = {
 };
 const known = { appId: APP_ID, osImage: hex(IMAGE) };
 
-beforeAll(async () => {
+beforeAll(() => {
   writeDevelopmentRoots(directory, SEED);
   writeFileSync(at('gpu.pem'), certificatePem(GPUS.roots.device));
   writeFileSync(at('rim.pem'), certificatePem(GPUS.roots.reference));
   writeFileSync(at('images.json'), JSON.stringify({ [hex(IMAGE)]: [launchMeasurements(IMAGE)] }));
-  writeFileSync(
-    at('collateral.json'),
-    recordingJson([...vendorAnswers(SEED, { now: NOW }), ...(await gpuAnswersOf(GPUS))]),
-  );
+  writeFileSync(at('collateral.json'), recordingJson([...vendorAnswers(SEED, { now: NOW }), ...GPUS.recording()]));
 });
 
 /** The page of a machine with two GPUs, as its guest agent serves it. */
@@ -90,7 +86,7 @@ it('has the same in JSON', async () => {
       {
         proven: { chip: 'GH100', measurements: { result: 'match' } },
         claimed: { by: 'expected-code', confidentialComputing: 'on', developerTools: false },
-        unproven: ['still-plugged-in', 'what-runs-on-it'],
+        unproven: ['not-relayed', 'still-plugged-in', 'what-runs-on-it'],
       },
       {},
     ],

@@ -5,9 +5,8 @@ import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-
 import { gpuBindingReportData, gpuNonce } from '../../../src/attestation/gpu/binding.js';
 import { parseGpuBundle } from '../../../src/attestation/gpu/evidence.js';
 import type { GpuAnswers, GpuQuestion } from '../../../src/attestation/gpu/options.js';
-import { publishedBody, publishedUrl } from '../../../src/attestation/gpu/published.js';
 import { judgeGpus } from '../../../src/attestation/gpu/verify.js';
-import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
+import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { sha256 } from '../../../src/crypto/sha256.js';
 import { hex } from '../../../src/encoding/hex.js';
@@ -16,7 +15,6 @@ import { createDevelopmentGpus, type DevelopmentGpus } from '../../../src/simula
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { createDevelopmentTdx } from '../../../src/simulator/tdx-platform.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { parseCertificate } from '../../../src/x509/certificate.js';
 import { clock, IMAGE, SEED } from '../development-kms.js';
 
 export const CHALLENGE = sha256('challenge of a verifier');
@@ -27,21 +25,11 @@ export const COMPOSE_HASH = 'c0'.repeat(32);
 export const testGpus = (count: number, seed: Uint8Array = SEED): DevelopmentGpus =>
   createDevelopmentGpus({ seed, count, clock });
 
-/** The record that `nvattest` writes at boot, with the claims that matter. */
-export function bootRecordOf(gpus: DevelopmentGpus, changes: object = {}): Uint8Array {
-  const claims = parseGpuBundle(gpus.collect(new Uint8Array(32))).map(
-    ({ certificates: [leaf = new Uint8Array()] }) => ({
-      measres: 'success',
-      secboot: true,
-      dbgstat: 'disabled',
-      ueid: BigInt(`0x${hex(parseCertificate(leaf).serial)}`).toString(),
-      'x-nvidia-device-type': 'gpu',
-      'x-nvidia-gpu-driver-version': '550.90.07',
-      'x-nvidia-gpu-vbios-version': '96.00.9F.00.01',
-      ...changes,
-    }),
-  );
-  return Buffer.from(`${JSON.stringify({ claims, detached_eat: [], result_code: 0, result_message: 'Ok' })}\n`);
+/** Their boot record, with other claims about each GPU. */
+export function bootRecordOf({ boot }: DevelopmentGpus, changes: object = {}): Uint8Array {
+  const record = JSON.parse(Buffer.from(boot.record).toString()) as { readonly claims: readonly object[] };
+  for (const claims of record.claims) Object.assign(claims, changes);
+  return Buffer.from(`${JSON.stringify(record)}\n`);
 }
 
 /** The event that a machine measures about that record. */
@@ -109,16 +97,6 @@ export async function gpuQuestionsOf(gpus: DevelopmentGpus): Promise<(readonly [
   return asked;
 }
 
-/** The same as recorded HTTP answers. */
-export async function gpuAnswersOf(gpus: DevelopmentGpus): Promise<readonly Omit<RecordedAnswer, 'target'>[]> {
-  return (await gpuQuestionsOf(gpus)).map(([question, answer]) => ({
-    url: publishedUrl(question),
-    status: 200,
-    headers: {},
-    body: publishedBody(question, answer),
-  }));
-}
-
 /** Writes the evidence of a machine with two GPUs, and all that is needed to judge it. */
 export async function writeMachineWithGpus(folder: string): Promise<void> {
   const gpus = testGpus(2);
@@ -126,7 +104,7 @@ export async function writeMachineWithGpus(folder: string): Promise<void> {
   const files = {
     'answer.json': await answerWithGpus(machineWith([gpuEvent(record, 2)]), gpus, { record }),
     'challenge.bin': CHALLENGE,
-    'both.json': recordingJson([...vendorAnswers(SEED, { now: clock() }), ...(await gpuAnswersOf(gpus))]),
+    'both.json': recordingJson([...vendorAnswers(SEED, { now: clock() }), ...gpus.recording()]),
     'tdx.der': developmentRoots(SEED).tdx,
     'device.der': gpus.roots.device,
     'reference.der': gpus.roots.reference,

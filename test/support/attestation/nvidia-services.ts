@@ -1,5 +1,6 @@
-import { type GpuServices, publishedBody, publishedUrl } from '../../../src/attestation/gpu/published.js';
+import { type GpuServices, publishedBody } from '../../../src/attestation/gpu/published.js';
 import type { GpuQuestion } from '../../../src/attestation/gpu/options.js';
+import { recordedGpuAnswer } from '../../../src/attestation/gpu/recorded-answers.js';
 import { verifyGpus } from '../../../src/attestation/gpu/verify.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { type FakeServer, startFakeServer } from '../http-fake.js';
@@ -23,14 +24,7 @@ function questions(): readonly (readonly [GpuQuestion, Uint8Array])[] {
 
 /** NVIDIA's answers about the H100 as a recording. */
 export function nvidiaRecording(): string {
-  return recordingJson(
-    questions().map(([question, answer]) => ({
-      url: publishedUrl(question),
-      status: 200,
-      headers: {},
-      body: publishedBody(question, answer),
-    })),
-  );
+  return recordingJson(questions().map(([question, answer]) => recordedGpuAnswer(question, answer)));
 }
 
 /** A server that answers as NVIDIA's do, by default about the H100. */

@@ -1,16 +1,17 @@
 import { writeFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from '../../../src/dev/platforms.js';
-import { terminalIo } from '../../../src/bin/terminal-io.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
+import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
 import { DEVELOPMENT_ROOT_FILES, writeDevelopmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { bytes, hex } from '../agent-fixture.js';
 import { SEED } from '../agent-directory.js';
-import { agentDirectory, call, type RunningAgent, startAgent } from '../running-agent.js';
+import { agentDirectory, call, clock, type RunningAgent, startAgent } from '../running-agent.js';
 
 export const PLATFORMS = Object.keys(MACHINE_KINDS) as readonly DevelopmentPlatform[];
 
@@ -30,6 +31,7 @@ export interface VerifiableMachine {
 export async function startMachine(
   platform: DevelopmentPlatform,
   external: Readonly<Record<string, unknown>> = {},
+  gpus = 0,
 ): Promise<VerifiableMachine> {
   const { path } = agentDirectory();
   const at = (name: string): string => join(path, name);
@@ -37,9 +39,13 @@ export async function startMachine(
   const { vmConfig, osImageHash, launches } = image(IMAGE);
   writeFileSync(at('sys-config.json'), JSON.stringify({ kms_urls: [], vm_config: JSON.stringify(vmConfig) }));
   writeFileSync(at('images.json'), JSON.stringify({ [osImageHash]: launches }));
-  writeFileSync(at('collateral.json'), recordingJson(vendorAnswers(bytes(SEED), { now: Date.now() / 1000 })));
+  const nvidia = gpus === 0 ? null : createDevelopmentGpus({ seed: bytes(SEED), count: gpus, clock });
+  const gpuRoots: Readonly<Record<string, Uint8Array>> = { ...nvidia?.roots };
+  for (const [name, der] of Object.entries(gpuRoots)) writeFileSync(at(name), der);
+  const published = [...vendorAnswers(bytes(SEED), { now: clock() }), ...(nvidia?.recording() ?? [])];
+  writeFileSync(at('collateral.json'), recordingJson(published));
   writeDevelopmentRoots(path, bytes(SEED));
-  const core = { sys_config_file: at('sys-config.json'), simulator: { machine } };
+  const core = { sys_config_file: at('sys-config.json'), simulator: { machine, gpus } };
   const agent = await startAgent({}, { default: { core }, external: { tls: 'ra-tls', ...external } });
   const address = agent.listeners.external?.address;
   if (address?.kind !== 'tcp') throw new Error('the agent has no listener for the public');
@@ -47,7 +53,7 @@ export async function startMachine(
     agent,
     url: `${external['tls'] === 'off' ? 'http' : 'https'}://127.0.0.1:${address.port}`,
     trust: {
-      roots: Object.values(DEVELOPMENT_ROOT_FILES).map(at),
+      roots: [...Object.values(DEVELOPMENT_ROOT_FILES), ...Object.keys(gpuRoots)].map(at),
       collateral: at('collateral.json'),
       knownMeasurements: at('images.json'),
       gcpPcr0: [hex(developmentGcpPcr0())],
@@ -70,7 +76,12 @@ export async function verify(
 ): Promise<Verdict> {
   const lines: string[] = [];
   const given = { file, at: null, reportData: null, json: false, ...trust, ...options };
-  const status = await runVerify(given, { ...terminalIo(), out: (line) => lines.push(line), err: () => undefined });
+  const status = await runVerify(given, {
+    readFile,
+    now: clock,
+    out: (line) => lines.push(line),
+    err: () => undefined,
+  });
   return { status, lines };
 }
 

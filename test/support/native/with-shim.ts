@@ -14,15 +14,13 @@ export type ShimCall = (
 
 const here = (name: string): string => fileURLToPath(new URL(name, import.meta.url));
 
-/**
- * Compiles vsock-shim.cc for the tests of this file. Returns a function that gives the library's path, for preloading.
- */
-export function buildShim(): () => string {
-  const folder = mkdtempSync(join(tmpdir(), 'vsock-shim-'));
-  const shim = join(folder, 'vsock-shim.so');
+/** Compiles `<name>.cc` for the tests of this file. Returns a function that gives the library's path. */
+export function buildLibrary(name: 'vsock-shim' | 'fake-nvml'): () => string {
+  const folder = mkdtempSync(join(tmpdir(), `${name}-`));
+  const shim = join(folder, `${name}.so`);
   beforeAll(() => {
     const flags = ['-std=c++17', '-O1', '-fPIC', '-shared', '-Wall', '-Wextra', '-Werror'];
-    execFileSync(process.env['CXX'] ?? 'c++', [...flags, here('vsock-shim.cc'), '-o', shim, '-ldl'], {
+    execFileSync(process.env['CXX'] ?? 'c++', [...flags, here(`${name}.cc`), '-o', shim, '-ldl'], {
       stdio: 'inherit',
     });
   });
@@ -32,6 +30,6 @@ export function buildShim(): () => string {
 
 /** Each call runs the addon in a process whose vsock connections go to the shim. */
 export function withShim(): ShimCall {
-  const shim = buildShim();
+  const shim = buildLibrary('vsock-shim');
   return (env, operation, options) => callElsewhere(operation, options, { ...env, LD_PRELOAD: shim() });
 }

@@ -1,0 +1,46 @@
+import { existsSync } from 'node:fs';
+import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
+import { MAX_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
+import { readWholeFile } from '../../files/read-file.js';
+import { noGpuEvidence } from './no-gpus.js';
+import { nvidiaEvidence } from './nvidia-bundle.js';
+import { askNvml } from './nvml.js';
+
+export interface GpuDeviceOptions {
+  /** Exists while NVIDIA's driver is loaded. */
+  readonly driver: string;
+  /** Places of NVIDIA's tool, and of the driver's library. The first that exists is used. */
+  readonly nvattest: readonly string[];
+  readonly nvml: readonly string[];
+  readonly bootRecord: string;
+  /** Milliseconds after which a collection is given up. Callers leave earlier, at their own deadlines. */
+  readonly timeoutMs: number;
+}
+
+/** Places in the measured image. No search path chooses the code whose answer the machine vouches for. */
+export const GPU_DEFAULTS: GpuDeviceOptions = {
+  driver: '/proc/driver/nvidia',
+  nvattest: ['/usr/bin/nvattest', '/usr/local/bin/nvattest'],
+  nvml: ['lib/x86_64-linux-gnu', 'lib/aarch64-linux-gnu', 'lib64', 'lib'].map((lib) => `/usr/${lib}/libnvidia-ml.so.1`),
+  bootRecord: '/run/nvidia-gpu-attestation/attestation.out',
+  timeoutMs: 300_000,
+};
+
+/** The NVIDIA GPUs of this machine. They are looked for at each call: the driver may be loaded after the agent. */
+export function deviceGpus({ driver, nvattest, nvml, bootRecord, timeoutMs } = GPU_DEFAULTS): GpuSource {
+  return {
+    async collect(nonce) {
+      if (!existsSync(driver)) throw noGpuEvidence("NVIDIA's driver is not loaded");
+      const tool = nvattest.find((path) => existsSync(path));
+      if (tool !== undefined) {
+        const { askNvattest } = await import('./nvattest.js');
+        return (await askNvattest(tool, nonce, timeoutMs)).map(nvidiaEvidence);
+      }
+      const library = nvml.find((path) => existsSync(path));
+      if (library === undefined) throw noGpuEvidence('this image has neither nvattest nor libnvidia-ml.so.1');
+      return [nvidiaEvidence(await askNvml(library, nonce, timeoutMs))];
+    },
+    // An unreadable record must not cost an application its keys or quotes. Verifiers refuse GPUs without one.
+    bootRecord: () => readWholeFile(bootRecord, MAX_BOOT_RECORD).catch(() => new Uint8Array()),
+  };
+}

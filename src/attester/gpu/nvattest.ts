@@ -1,0 +1,63 @@
+import { execFile, type ExecFileException } from 'node:child_process';
+import { MAX_BUNDLE_LENGTH, parseGpuBundle } from '../../attestation/gpu/evidence.js';
+import { readOpaqueData } from '../../attestation/gpu/opaque-data.js';
+import { FIELD, isOn } from '../../attestation/gpu/report-fields.js';
+import { parseReport } from '../../attestation/gpu/report.js';
+import { hex } from '../../encoding/hex.js';
+import { isJsonObject } from '../../encoding/json-fields.js';
+import { printable } from '../../encoding/printable.js';
+import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { VerificationError } from '../../errors/verification-error.js';
+
+/** Characters of the tool's own words in an error. */
+const MAX_COMPLAINT = 300;
+
+/**
+ * Has NVIDIA's tool collect a bundle of the GPUs, and in protected-PCIe mode a second one of their switches.
+ * @param timeoutMs for each run; the tool is killed after it
+ * @throws EvidenceSourceError DEVICE_FAILED, DEVICE_TIMEOUT
+ */
+export async function askNvattest(path: string, nonce: Uint8Array, timeoutMs: number): Promise<readonly Uint8Array[]> {
+  const collect = (device: 'gpu' | 'nvswitch'): Promise<Uint8Array> =>
+    new Promise((resolve, reject) => {
+      const args = ['collect-evidence', '--device', device, '--nonce', hex(nonce), '--format', 'json'];
+      const limits = { timeout: timeoutMs, killSignal: 'SIGKILL', maxBuffer: MAX_BUNDLE_LENGTH } as const;
+      execFile(path, args, limits, (error, stdout, stderr) => {
+        const { evidences, result_code: code, result_message: message } = objectIn(stdout);
+        if (error === null && code === 0 && Array.isArray(evidences) && evidences.length > 0)
+          resolve(Buffer.from(JSON.stringify(evidences)));
+        else reject(failure(error, code !== 0 && typeof message === 'string' ? message : stderr));
+      });
+    });
+  const gpus = await collect('gpu');
+  return isProtectedPcie(gpus) ? [gpus, await collect('nvswitch')] : [gpus];
+}
+
+function objectIn(output: string): Readonly<Record<string, unknown>> {
+  try {
+    const value: unknown = JSON.parse(output);
+    return isJsonObject(value) ? value : {};
+  } catch {
+    return {};
+  }
+}
+
+function failure(error: ExecFileException | null, complaint: string): EvidenceSourceError {
+  if (error?.killed === true) return new EvidenceSourceError('DEVICE_TIMEOUT', 'nvattest did not end in time');
+  const what = error === null ? 'nvattest printed no evidence' : `nvattest failed (${error.code ?? error.signal})`;
+  const why = printable(complaint.trim().slice(-MAX_COMPLAINT));
+  return new EvidenceSourceError('DEVICE_FAILED', why === '' ? what : `${what}: ${why}`);
+}
+
+/** Reports of a model that this release cannot read are handed out all the same. */
+function isProtectedPcie(bundle: Uint8Array): boolean {
+  try {
+    return parseGpuBundle(bundle).some(({ report }) => {
+      const { opaque } = parseReport(report, { allowTrailingZeros: true });
+      return isOn(readOpaqueData(opaque), FIELD.protectedPcie);
+    });
+  } catch (error) {
+    if (error instanceof VerificationError) return false;
+    throw error;
+  }
+}

@@ -1,0 +1,65 @@
+import type { RecordedAnswer } from '../../attestation/recording.js';
+import { DstackError, messageChain } from '../../errors/base.js';
+import { CollateralError } from '../../errors/collateral-error.js';
+import { GPUS_FILE, loadGpuAnswers, saveGpuAnswers } from '../../outbound/collateral/gpu-store.js';
+import type { CollateralCommandIo } from './command.js';
+import { gpuAnswerName, type VerifiedGpuAnswer, verifyGpuAnswer } from './gpus.js';
+
+/** One for each GPU, and a few for each version of firmware. */
+const MAX_ANSWERS = 512;
+
+interface Destination {
+  readonly cacheDir: string;
+  /** Trust anchors beside NVIDIA's, DER. */
+  readonly extraRoots: readonly Uint8Array[];
+}
+
+/**
+ * Checks reference measurements and OCSP answers for import into a cache directory.
+ * @returns writes them, together with earlier ones that still verify
+ * @throws VerificationError, CollateralError for one that does not verify; CollateralError COLLATERAL_REJECTED for one
+ *   that is older than the present one, and for too many
+ */
+export async function importableGpuAnswers(
+  entries: readonly RecordedAnswer[],
+  destination: Destination,
+  io: CollateralCommandIo,
+): Promise<() => Promise<void>> {
+  if (entries.length === 0) return async () => undefined;
+  const { cacheDir, extraRoots } = destination;
+  const arriving = entries.map((entry) => verifyGpuAnswer(entry, extraRoots, io.now()));
+  const kept = new Map((await stillGood(destination, io)).map((answer) => [answer.question.key, answer]));
+  for (const answer of arriving) {
+    const { question, issuedAt } = answer;
+    // An older answer could undo a revocation.
+    if ((issuedAt ?? 0) < (kept.get(question.key)?.issuedAt ?? 0))
+      throw new CollateralError('COLLATERAL_REJECTED', `${cacheDir} holds a newer ${gpuAnswerName(question)}`);
+    kept.set(question.key, answer);
+  }
+  if (kept.size > MAX_ANSWERS)
+    throw new CollateralError(
+      'COLLATERAL_REJECTED',
+      `${cacheDir} would hold ${kept.size} answers about GPUs, at most ${MAX_ANSWERS}`,
+    );
+  const all = [...kept.values()].map(({ recorded }) => recorded);
+  return async () => {
+    await saveGpuAnswers(cacheDir, all);
+    for (const { question } of arriving) io.out(`imported ${gpuAnswerName(question)}`);
+  };
+}
+
+async function stillGood({ cacheDir, extraRoots }: Destination, io: CollateralCommandIo): Promise<VerifiedGpuAnswer[]> {
+  const present = await loadGpuAnswers(cacheDir).catch((error: unknown) => {
+    if (!(error instanceof CollateralError)) throw error;
+    io.err(`${GPUS_FILE} is replaced: ${messageChain(error)}`);
+    return [];
+  });
+  return present.flatMap((entry) => {
+    try {
+      return [verifyGpuAnswer(entry, extraRoots, io.now())];
+    } catch (error) {
+      if (error instanceof DstackError) return [];
+      throw error;
+    }
+  });
+}

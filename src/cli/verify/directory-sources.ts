@@ -1,0 +1,45 @@
+import { stat } from 'node:fs/promises';
+import { collateralKey } from '../../attestation/collateral.js';
+import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.js';
+import { recordedCertificates } from '../../attestation/recorded-certificates.js';
+import { recordingJson } from '../../attestation/recording.js';
+import type { Sources } from '../../attestation/sources.js';
+import { CollateralError } from '../../errors/collateral-error.js';
+import type { StoredAnswer } from '../../outbound/collateral/certificate-store.js';
+import { validityOf } from '../../outbound/collateral/certificate-validity.js';
+import { contentsOfDirectory } from '../collateral/contents.js';
+import type { CommandIo } from '../command-io.js';
+
+export async function isDirectory(path: string): Promise<boolean> {
+  return (await stat(path).catch(() => null))?.isDirectory() ?? false;
+}
+
+/** Collateral from a cache directory, which a service or `dstack collateral` has filled. */
+export async function directorySources(path: string, io: CommandIo): Promise<Sources> {
+  const { sets, published, gpus } = await contentsOfDirectory(path, io);
+  const byKey = new Map(sets.map(([wanted, collateral]) => [collateralKey(wanted), collateral]));
+  // A revocation list may be there twice, fetched and imported. The first in a recording counts.
+  const newestFirst = published.toSorted((a, b) => issuedAt(b) - issuedAt(a));
+  return {
+    collateral: {
+      async getCollateral(wanted) {
+        const found = byKey.get(collateralKey(wanted));
+        if (found !== undefined) return found;
+        throw new CollateralError('COLLATERAL_UNAVAILABLE', `${path} has no collateral for ${collateralKey(wanted)}`);
+      },
+    },
+    certificates: recordedCertificates(
+      recordingJson(newestFirst.map(({ url, body }) => ({ url, status: 200, headers: {}, body }))),
+    ),
+    gpus: recordedGpuAnswers(recordingJson(gpus)),
+  };
+}
+
+function issuedAt({ body, kind, url }: StoredAnswer): number {
+  try {
+    return validityOf(body, kind, url).issuedAt;
+  } catch (error) {
+    if (error instanceof CollateralError) return 0;
+    throw error;
+  }
+}
