@@ -1,5 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import { expect, test } from 'vitest';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { startKms } from '../support/bin/kms.js';
@@ -63,7 +64,8 @@ test('SIGTERM ends a KMS that waits for its key directory at once', async () => 
   const waiting = startService(['kms', '-c', configFile]);
   await waiting.logged('is in use by');
   waiting.child.kill('SIGTERM');
-  expect(await waiting.ended).toBe(130);
+  // It would wait 15 seconds for the directory.
+  expect(await Promise.race([waiting.ended, delay(10_000, 'still waiting', { ref: false })])).toBe(130);
 });
 
 test('SIGTERM stops a service also when it arrives at the very end of the start', () => {

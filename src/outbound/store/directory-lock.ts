@@ -28,6 +28,7 @@ export interface DirectoryLockOptions {
 /** Never removed: otherwise two processes could lock two different files of this name. */
 const LOCK_FILE = '.lock';
 const POLL_MS = 20;
+const STEP_MS = 200;
 
 /** Keeps every held lock referenced: garbage collection would release it while the process runs. */
 const held = new Set<object>();
@@ -70,7 +71,7 @@ export class DirectoryLock {
         this.#options.warn(
           `${this.#directory} is in use by ${await this.#holder()}; waiting ${this.#options.waitMs / 1000} s for its end`,
         );
-        return this.#lock(this.#options.waitMs);
+        return this.#awaitLock();
       });
       held.add(lock);
       this.#release = () => {
@@ -88,6 +89,17 @@ export class DirectoryLock {
       const reason = error instanceof Error ? error.message : String(error);
       this.#options.warn(`${this.#directory} cannot be locked, so its keys are read and none are made: ${reason}`);
       return reason;
+    }
+  }
+
+  /** Waits in short steps: a process cannot exit while the addon waits on one of its threads. */
+  async #awaitLock(): Promise<{ release(): void }> {
+    for (let leftMs = this.#options.waitMs; ; leftMs -= STEP_MS) {
+      try {
+        return await this.#lock(Math.min(leftMs, STEP_MS));
+      } catch (error) {
+        if (!isBusy(error) || leftMs <= STEP_MS) throw error;
+      }
     }
   }
 
