@@ -1,12 +1,11 @@
-// Compiler flags of the native addon, and one incremental build per target (docs/decisions/0003-native-build.md).
+// Compiler flags of the native addon, and one build per target (docs/decisions/0003-native-build.md).
 // Headers come from the packages node-api-headers and node-addon-api, so neither Node's own headers nor a network are
 // needed.
 import { spawn, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { availableParallelism } from 'node:os';
-import { basename, dirname, join, relative } from 'node:path';
+import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -120,40 +119,27 @@ export async function compileLauncher(target, { smallMemory = false } = {}) {
 }
 
 /**
- * Compiles native/src/*.cc for Linux on `arch` into build/native/linux-<arch>, unless that was done. What an object file
- * is made of is in its name, so a copy of the folder serves another checkout. Returns the addon's path.
+ * Compiles native/src/*.cc for Linux on `arch` into build/native/linux-<arch>, unless that was done from the same sources,
+ * in this checkout or another. Returns the addon's path.
  */
 export async function compileAddon(arch) {
   const out = join(root, 'build', 'native', `linux-${arch}`);
   const addon = join(out, ADDON);
   const files = readdirSync(sources).sort();
-  const headers = files.filter((file) => file.endsWith('.h')).map((file) => join(sources, file));
-  const shared = digest([FLAGS.filter((flag) => !flag.includes(root)), LINK_FLAGS], [...headers, ...headerPackages()]);
-  const units = files
-    .filter((file) => file.endsWith('.cc'))
-    .map((file) => {
-      const source = join(sources, file);
-      return { source, object: join(out, file.replace(/\.cc$/, `-${digest([shared], [source])}.o`)) };
-    });
-  const record = join(out, 'objects.json');
-  const objects = JSON.stringify(units.map(({ object }) => basename(object)));
-  if (existsSync(addon) && existsSync(record) && readFileSync(record, 'utf8') === objects) return addon;
+  const madeOf = digest(
+    [FLAGS.filter((flag) => !flag.includes(root)), LINK_FLAGS, files],
+    [...files.map((file) => join(sources, file)), ...headerPackages()],
+  );
+  const record = join(out, 'made-of');
+  if (existsSync(addon) && existsSync(record) && readFileSync(record, 'utf8') === madeOf) return addon;
 
   const compiler = findCompiler(arch);
   mkdirSync(out, { recursive: true });
-  const includes = includeFlags();
-  const stale = units.filter(({ object }) => !existsSync(object));
-  console.error(`build-native: compiling ${stale.length} of ${units.length} files with ${compiler} …`);
-  const next = stale.values();
-  const worker = async () => {
-    for (const { source, object } of next)
-      await produce(compiler, [...FLAGS, ...includes, '-c', relative(root, source)], object);
-  };
-  await Promise.all(Array.from({ length: Math.min(availableParallelism(), 8) }, worker));
+  console.error(`build-native: compiling with ${compiler} …`);
+  // All files as one unit: most of the time goes into the headers of Node-API, which are then read once.
+  const units = files.filter((file) => file.endsWith('.cc')).flatMap((file) => ['-include', `native/src/${file}`]);
   rmSync(record, { force: true });
-  await produce(compiler, [...LINK_FLAGS, ...units.map(({ object }) => relative(root, object))], addon);
-  writeFileSync(record, objects);
-  for (const file of readdirSync(out))
-    if (file.endsWith('.o') && !objects.includes(file)) rmSync(join(out, file), { force: true });
+  await produce(compiler, [...FLAGS, ...includeFlags(), ...LINK_FLAGS, ...units, '-x', 'c++', '/dev/null'], addon);
+  writeFileSync(record, madeOf);
   return addon;
 }

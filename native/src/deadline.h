@@ -5,6 +5,9 @@
 
 namespace dstack {
 
+// Pause before another try while a device is busy.
+constexpr uint32_t kBusyWaitMs = 10;
+
 // The moment an operation gives up, counted from the call in JavaScript, so that time spent waiting for a
 // thread of the pool counts too. Monotonic.
 class Deadline {

@@ -9,12 +9,6 @@
 
 namespace dstack {
 
-namespace {
-
-constexpr uint32_t kBusyWaitMs = 10;
-
-}  // namespace
-
 std::optional<Failure> DeviceIoctl(const std::string& path, unsigned long request, void* argument, const Deadline& deadline) {
   if (deadline.Passed()) return TimedOut("ioctl " + path);
   const InterruptAt interruption(deadline);

@@ -16,7 +16,7 @@ namespace dstack {
 
 namespace {
 
-constexpr char kWhat[] = "inherited socket";
+constexpr char kInheritedSocket[] = "inherited socket";
 
 // 0, or the errno with which the option cannot be read or differs.
 int Require(int fd, int option, int expected) {
@@ -36,14 +36,16 @@ Napi::Value InheritedListener(const Napi::CallbackInfo& info) {
   int error = Require(fd, SO_DOMAIN, AF_UNIX);
   if (error == 0) error = Require(fd, SO_TYPE, SOCK_STREAM);
   if (error == 0) error = Require(fd, SO_ACCEPTCONN, 1);
-  if (error != 0) return Throw(env, FromErrno(kWhat, error));
+  if (error != 0) return Throw(env, FromErrno(kInheritedSocket, error));
   // One byte more than the kernel writes, which need not end a path with zero.
   struct {
     sockaddr_un name;
     char end;
   } address{};
   socklen_t size = sizeof address.name;
-  if (getsockname(fd, reinterpret_cast<sockaddr*>(&address.name), &size) != 0) return Throw(env, FromErrno(kWhat, errno));
+  if (getsockname(fd, reinterpret_cast<sockaddr*>(&address.name), &size) != 0) {
+    return Throw(env, FromErrno(kInheritedSocket, errno));
+  }
   Napi::Object result = Napi::Object::New(env);
   // Empty for an abstract address, which begins with zero.
   result.Set("path", Napi::String::New(env, address.name.sun_path));

@@ -16,8 +16,8 @@ namespace dstack {
 
 namespace {
 
-constexpr size_t kMaxRequest = 0x1000;
-constexpr size_t kMaxResponse = 0x3000;
+constexpr size_t kMaxNsmRequest = 0x1000;
+constexpr size_t kMaxNsmResponse = 0x3000;
 
 struct NsmBuffer {
   uint64_t address;
@@ -43,7 +43,7 @@ class NsmRequestWorker final : public DeviceWorker {
 
  private:
   std::optional<Failure> Run() override {
-    response_.assign(kMaxResponse, 0);
+    response_.assign(kMaxNsmResponse, 0);
     NsmRaw raw{{reinterpret_cast<uintptr_t>(request_.data()), request_.size()},
                {reinterpret_cast<uintptr_t>(response_.data()), response_.size()}};
     auto failure = DeviceIoctl(path_, kNsmRaw, &raw, deadline_);
@@ -71,7 +71,7 @@ class NsmRequestWorker final : public DeviceWorker {
 Napi::Value NsmRequest(const Napi::CallbackInfo& info) {
   Arguments arguments(info);
   std::string path = arguments.Path("devicePath");
-  std::vector<uint8_t> request = arguments.Bytes("request", 1, kMaxRequest);
+  std::vector<uint8_t> request = arguments.Bytes("request", 1, kMaxNsmRequest);
   const Deadline deadline(arguments.Milliseconds("deadlineMs"));
   if (arguments.failed()) return Napi::Value();
   return (new NsmRequestWorker(info.Env(), std::move(path), std::move(request), deadline))->Start();

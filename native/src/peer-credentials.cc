@@ -13,7 +13,7 @@ namespace dstack {
 
 namespace {
 
-constexpr char kWhat[] = "peer credentials";
+constexpr char kPeerCredentials[] = "peer credentials";
 
 }  // namespace
 
@@ -24,14 +24,16 @@ Napi::Value PeerCredentials(const Napi::CallbackInfo& info) {
   if (arguments.failed()) return Napi::Value();
   int domain = 0;
   socklen_t size = sizeof domain;
-  if (getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &size) != 0) return Throw(env, FromErrno(kWhat, errno));
+  if (getsockopt(fd, SOL_SOCKET, SO_DOMAIN, &domain, &size) != 0) return Throw(env, FromErrno(kPeerCredentials, errno));
   // Other families answer too, with values that mean nothing.
-  if (domain != AF_UNIX) return Throw(env, FromErrno(kWhat, EAFNOSUPPORT));
+  if (domain != AF_UNIX) return Throw(env, FromErrno(kPeerCredentials, EAFNOSUPPORT));
   ucred peer{};
   size = sizeof peer;
-  if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) return Throw(env, FromErrno(kWhat, errno));
+  if (getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &peer, &size) != 0) return Throw(env, FromErrno(kPeerCredentials, errno));
   // An unconnected socket has no peer: user (uid_t)-1.
-  if (size != sizeof peer || peer.uid == static_cast<uid_t>(-1)) return Throw(env, FromErrno(kWhat, ENOTCONN));
+  if (size != sizeof peer || peer.uid == static_cast<uid_t>(-1)) {
+    return Throw(env, FromErrno(kPeerCredentials, ENOTCONN));
+  }
   Napi::Object result = Napi::Object::New(env);
   result.Set("pid", Napi::Number::New(env, peer.pid));
   result.Set("uid", Napi::Number::New(env, peer.uid));

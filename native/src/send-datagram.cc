@@ -19,7 +19,7 @@ namespace dstack {
 
 namespace {
 
-constexpr char kWhat[] = "send a datagram";
+constexpr char kSending[] = "send a datagram";
 constexpr size_t kMaxMessage = 4096;
 // The receiver usually takes it at once. While its queue is full, this thread waits.
 constexpr timeval kLongestWait{1, 0};
@@ -39,15 +39,15 @@ Napi::Value SendDatagram(const Napi::CallbackInfo& info) {
   const socklen_t length = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + name.size());
 
   const UniqueFd fd(socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0));
-  if (!fd.valid()) return Throw(env, FromErrno(kWhat, errno));
+  if (!fd.valid()) return Throw(env, FromErrno(kSending, errno));
   if (setsockopt(fd.get(), SOL_SOCKET, SO_SNDTIMEO, &kLongestWait, sizeof kLongestWait) != 0)
-    return Throw(env, FromErrno(kWhat, errno));
+    return Throw(env, FromErrno(kSending, errno));
   ssize_t sent = -1;
   do {
     sent = sendto(fd.get(), message.data(), message.size(), MSG_NOSIGNAL, reinterpret_cast<const sockaddr*>(&address),
                   length);
   } while (sent < 0 && errno == EINTR);
-  if (sent < 0) return Throw(env, FromErrno(kWhat, errno));
+  if (sent < 0) return Throw(env, FromErrno(kSending, errno));
   return env.Undefined();
 }
 

@@ -18,14 +18,14 @@ namespace dstack {
 
 namespace {
 
-constexpr size_t kReportData = 64;
+constexpr size_t kSnpReportData = 64;
 constexpr size_t kReport = 1184;
 constexpr size_t kReportOffset = 32;
 // The most the driver takes, SEV_FW_BLOB_MAX_SIZE.
 constexpr size_t kCertificates = 0x4000;
 
 struct ReportRequest {
-  uint8_t user_data[kReportData];
+  uint8_t user_data[kSnpReportData];
   uint32_t vmpl;
   uint8_t reserved[28];
 };
@@ -110,7 +110,7 @@ class SnpExtendedReportWorker final : public DeviceWorker {
 Napi::Value SnpExtendedReport(const Napi::CallbackInfo& info) {
   Arguments arguments(info);
   std::string path = arguments.Path("devicePath");
-  std::vector<uint8_t> report_data = arguments.Bytes("reportData", kReportData, kReportData);
+  std::vector<uint8_t> report_data = arguments.Bytes("reportData", kSnpReportData, kSnpReportData);
   const Deadline deadline(arguments.Milliseconds("deadlineMs"));
   if (arguments.failed()) return Napi::Value();
   return (new SnpExtendedReportWorker(info.Env(), std::move(path), std::move(report_data), deadline))->Start();

@@ -18,8 +18,6 @@ namespace dstack {
 
 namespace {
 
-constexpr uint32_t kBusyWaitMs = 10;
-
 class SysfsExtendRtmrWorker final : public DeviceWorker {
  public:
   SysfsExtendRtmrWorker(Napi::Env env, std::string path, std::vector<uint8_t> digest, Deadline deadline)

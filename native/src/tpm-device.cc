@@ -17,7 +17,6 @@ namespace {
 
 constexpr size_t kMinCommand = 10;
 constexpr size_t kMaxCommand = 4096;
-constexpr uint32_t kBusyWaitMs = 10;
 
 class OpenTpmWorker final : public DeviceWorker {
  public:

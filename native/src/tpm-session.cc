@@ -11,7 +11,6 @@ namespace dstack {
 namespace {
 
 constexpr size_t kMaxResponse = 4096;
-constexpr uint32_t kBusyWaitMs = 10;
 
 }  // namespace
 
