@@ -1,3 +1,5 @@
+import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
 
@@ -5,9 +7,15 @@ export default defineConfig({
   test: {
     include: ['test/**/*.test.ts'],
     exclude: ['test/interop/**', '**/node_modules/**'],
-    setupFiles: ['test/support/use-native-p256.ts'],
-    // Tests wait a lot, for processes and sockets: by default a machine with two cores would use one.
-    maxWorkers: '100%',
+    setupFiles: ['test/support/setup.ts'],
+    // Tests wait a lot, for processes and sockets, so there is more than one worker for each core.
+    maxWorkers: availableParallelism() + 1,
+    // A worker loads the sources once for all its files. They have no state of their own.
+    isolate: false,
+    restoreMocks: true,
+    unstubEnvs: true,
+    // Tests start the commands hundreds of times.
+    env: { NODE_COMPILE_CACHE: join(import.meta.dirname, 'build/compile-cache') },
     testTimeout: 20_000,
     hookTimeout: 30_000,
     passWithNoTests: false,

@@ -6,8 +6,9 @@ import type { GpuSource } from '../../src/attestation/evidence/gpu-source.js';
 import { gpuBindingReportData, gpuNonce } from '../../src/attestation/gpu/binding.js';
 import { hex } from '../../src/encoding/hex.js';
 import { CHALLENGE, machineWith, testGpus } from '../support/attestation/gpu-machine.js';
+import { cleanups } from '../support/cleanups.js';
 import { startMachine, type VerifiableMachine, verify } from '../support/cli/machines.js';
-import { call, cleanups, onSocket, startAgent } from '../support/running-agent.js';
+import { call, onSocket, startAgent } from '../support/running-agent.js';
 
 const attest = async ({ agent }: VerifiableMachine, fields: object): Promise<Record<string, unknown>> =>
   (await onSocket(agent, '/v1/Attest', { include_boottime_gpu_evidence: true, ...fields })).json;

@@ -10,11 +10,12 @@ import { parseAppKeys } from '../../src/guest-agent/app-keys.js';
 import { DEVELOPMENT_ROOT_FILES, writeDevelopmentRoots } from '../../src/simulator/roots.js';
 import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
 import { SEED } from '../support/agent-directory.js';
+import { cleanups } from '../support/cleanups.js';
 import { startTestRelay } from '../support/connect-relay.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { APP_KEY_ANSWER, ROOT_KEY, startTestKms, type TestKms } from '../support/test-kms.js';
 import { bytes, hex } from '../support/agent-fixture.js';
-import { agentDirectory, call, cleanups, clock, onSocket, startAgent, verifier } from '../support/running-agent.js';
+import { agentDirectory, call, clock, onSocket, startAgent, verifier } from '../support/running-agent.js';
 
 /** Compose file of an application whose keys come from the test KMS. */
 const PINNED = { key_provider: 'kms', key_provider_id: hex(ROOT_KEY.spki) };

@@ -4,7 +4,8 @@ import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { describe, expect, it } from 'vitest';
 import { verifyCertificate } from '../support/attestation/certificate-evidence.js';
-import { agentDirectory, call, cleanups, type RunningAgent, startAgent, verifier } from '../support/running-agent.js';
+import { cleanups } from '../support/cleanups.js';
+import { agentDirectory, call, type RunningAgent, startAgent, verifier } from '../support/running-agent.js';
 
 function placeOf({ listeners }: RunningAgent): string {
   const address = listeners.external?.address;

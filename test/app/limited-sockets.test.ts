@@ -14,7 +14,8 @@ import { GUEST_METHODS } from '../../src/config/sockets-config.js';
 import { P256Key } from '../../src/crypto/p256.js';
 import { certificateReportData } from '../../src/crypto/report-data.js';
 import { hex } from '../support/agent-fixture.js';
-import { agentDirectory, call, cleanups } from '../support/running-agent.js';
+import { cleanups } from '../support/cleanups.js';
+import { agentDirectory, call } from '../support/running-agent.js';
 
 type Ask = (path: string, body?: unknown) => ReturnType<typeof call>;
 

@@ -4,6 +4,7 @@ import { Validator } from '@seriousme/openapi-schema-validator';
 import { Agent, request } from 'undici';
 import { describe, expect, it } from 'vitest';
 import { createKmsApp } from '../../src/app/kms.js';
+import { cleanups } from '../support/cleanups.js';
 import {
   attestedIdentity,
   clock,
@@ -15,7 +16,7 @@ import {
 } from '../support/development-kms.js';
 import { type DescribedCall, OpenapiDocument, type ReceivedAnswer } from '../support/openapi.js';
 import { portOf } from '../support/recorded-kms.js';
-import { agentDirectory, cleanups, startAgent } from '../support/running-agent.js';
+import { agentDirectory, startAgent } from '../support/running-agent.js';
 
 type Send = (call: DescribedCall) => Promise<ReceivedAnswer>;
 

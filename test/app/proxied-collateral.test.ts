@@ -2,21 +2,13 @@ import { expect, it, vi } from 'vitest';
 import { createCollateralSources } from '../../src/app/collateral-sources.js';
 import { SILENT } from '../../src/app/log.js';
 import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
-
-// As when no more files can be opened.
-let isLoadable = false;
-vi.mock(import('../../src/outbound/proxy/http.js'), async (original) => {
-  const module = await original();
-  return {
-    ...module,
-    dispatcherThrough: (openTransport) => {
-      if (!isLoadable) throw new Error('EMFILE');
-      return module.dispatcherThrough(openTransport);
-    },
-  };
-});
+import * as proxied from '../../src/outbound/proxy/http.js';
 
 it('the way through a proxy that could not be loaded for one request is loaded for the next', async () => {
+  // As when no more files can be opened.
+  const load = vi.spyOn(proxied, 'dispatcherThrough').mockImplementation(() => {
+    throw new Error('EMFILE');
+  });
   const openTransport = vi.fn(async () => {
     throw new Error('no tunnel');
   });
@@ -33,7 +25,7 @@ it('the way through a proxy that could not be loaded for one request is loaded f
     sources.certificates.fetch(`http://${host}/a.crt`, 'certificate').catch(() => undefined);
   await ask('a.test');
   expect(openTransport).not.toHaveBeenCalled();
-  isLoadable = true;
+  load.mockRestore();
   await ask('b.test');
   expect(openTransport).toHaveBeenCalled();
   await sources.close();

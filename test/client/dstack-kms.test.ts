@@ -17,8 +17,9 @@ import { readEvidence } from '../../src/x509/dstack-extensions.js';
 import { parsePemChain } from '../../src/x509/pem.js';
 import { bytes, hex } from '../support/agent-fixture.js';
 import { SEED } from '../support/agent-directory.js';
+import { cleanups } from '../support/cleanups.js';
 import { portOf } from '../support/recorded-kms.js';
-import { cleanups, startAgent, verifier } from '../support/running-agent.js';
+import { startAgent, verifier } from '../support/running-agent.js';
 import { ROOT_PEM, startTestKms, type TestKms } from '../support/test-kms.js';
 
 const trustRoots = developmentRoots(bytes(SEED));

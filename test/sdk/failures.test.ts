@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { afterEach, describe, expect, it, vi } from 'vitest';
 import { DerivedKey, DstackClient, DstackClientV1, TlsKey } from '../../sdk/typescript/src/index.js';
+import { cleanups } from '../support/cleanups.js';
 import { OTHER_PROTOCOL } from '../support/http/other-protocol.js';
-import { cleanups } from '../support/running-agent.js';
 
 const KEY = { key: '66'.repeat(32), signature_chain: [] };
 

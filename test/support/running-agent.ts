@@ -1,5 +1,4 @@
 import { Agent, request } from 'undici';
-import { afterEach } from 'vitest';
 import type { AgentListeners } from '../../src/app/agent-listeners.js';
 import { type AgentOverrides, createGuestAgentApp, type GuestAgentApp } from '../../src/app/guest-agent.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
@@ -8,6 +7,7 @@ import { createDevelopmentCollateral } from '../../src/simulator/tdx-collateral.
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
 import { bytes } from './agent-fixture.js';
 import { type AgentDirectory, createAgentDirectory, type DirectoryOptions, SEED } from './agent-directory.js';
+import { cleanups } from './cleanups.js';
 
 export const clock = (): number => Date.now() / 1000;
 const pki = createDevelopmentTdxPki(bytes(SEED));
@@ -16,12 +16,6 @@ export const verifier = createAttestationVerifier({
   roots: developmentRoots(bytes(SEED)),
   collateral: { getCollateral: async () => createDevelopmentCollateral(pki, { now: Math.floor(clock()) }) },
   clock,
-});
-
-/** Run after the test, the last one first. */
-export const cleanups: (() => Promise<void> | void)[] = [];
-afterEach(async () => {
-  for (const clean of cleanups.splice(0).toReversed()) await clean();
 });
 
 /** A directory that is gone after the test. */

@@ -1,9 +1,10 @@
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { needChromium, withPage } from '../support/chromium.js';
+import { cleanups } from '../support/cleanups.js';
 import { expectAccessible, shows } from '../support/looking.js';
 import { startFakeServer } from '../support/http-fake.js';
-import { agentDirectory, call, cleanups, type RunningAgent, startAgent } from '../support/running-agent.js';
+import { agentDirectory, call, type RunningAgent, startAgent } from '../support/running-agent.js';
 
 function pageOf({ listeners }: RunningAgent): string {
   const address = listeners.external?.address;

@@ -26,7 +26,10 @@ import {
   pccs,
   places,
   root,
+  useFixture,
 } from '../../support/cli/collateral-fixture.js';
+
+useFixture();
 
 const KEY = collateralKey(WANTED);
 

@@ -24,9 +24,20 @@ import {
 } from '../../support/attestation/gpu-machine.js';
 import { gpuRoots, h100, h100Bundle } from '../../support/attestation/gpu-vectors.js';
 import { startNvidiaServices } from '../../support/attestation/nvidia-services.js';
-import { directory, fakes, file, io, NO_OPTIONS, pccs, places } from '../../support/cli/collateral-fixture.js';
+import {
+  directory,
+  fakes,
+  file,
+  io,
+  NO_OPTIONS,
+  pccs,
+  places,
+  useFixture,
+} from '../../support/cli/collateral-fixture.js';
 import { verify } from '../../support/cli/machines.js';
 import { clock, SEED } from '../../support/development-kms.js';
+
+useFixture();
 
 test('what NVIDIA publishes about a GPU is fetched, shown, and enough for a verdict elsewhere', async () => {
   const { server, services } = await startNvidiaServices();

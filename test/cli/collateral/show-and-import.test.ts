@@ -8,7 +8,9 @@ import { runCollateralImport } from '../../../src/cli/collateral/import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
 import { pccsAnswer } from '../../../src/simulator/pccs-answers.js';
 import { DAY, forged, NOW, signedCollateral, WANTED } from '../../support/signed-collateral.js';
-import { directory, file, FMSPC, io, root } from '../../support/cli/collateral-fixture.js';
+import { directory, file, FMSPC, io, root, useFixture } from '../../support/cli/collateral-fixture.js';
+
+useFixture();
 
 const KEY = collateralKey(WANTED);
 

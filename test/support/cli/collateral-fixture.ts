@@ -18,11 +18,15 @@ export let directory: string;
 export let root: string;
 /** Servers that are closed after the test. */
 export const fakes: FakeServer[] = [];
-beforeEach(() => {
-  directory = mkdtempSync(join(tmpdir(), 'collateral-command-'));
-  root = file('root.der', pki.root);
-});
-afterEach(() => fakes.splice(0).forEach((fake) => fake.close()));
+
+/** Sets these up for each test of the file that calls it. */
+export function useFixture(): void {
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'collateral-command-'));
+    root = file('root.der', pki.root);
+  });
+  afterEach(() => fakes.splice(0).forEach((fake) => fake.close()));
+}
 
 export function file(name: string, content: string | Uint8Array): string {
   writeFileSync(join(directory, name), content);
