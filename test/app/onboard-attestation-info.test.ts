@@ -18,7 +18,7 @@ beforeAll(async () => {
     let text = '';
     request.setEncoding('utf8').on('data', (piece: string) => (text += piece));
     request.once('end', () => {
-      if (request.method === 'POST') asked.push(JSON.parse(text) as Json);
+      if (request.url === '/bootAuth/kms') asked.push(JSON.parse(text) as Json);
       response.end(JSON.stringify({ isAllowed: true, gatewayAppId: '', reason: '' }));
     });
   });

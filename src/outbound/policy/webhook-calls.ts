@@ -57,10 +57,10 @@ export function bootAuthCall(as: 'app' | 'kms', info: BootInfo): DecisionCall {
   return { path: `bootAuth/${as}`, body: JSON.stringify(bootInfoJson(info)), answer: bootAuthAnswer };
 }
 
-/** The calls since then (spec/epochs.md section 8). */
+/** The calls since then (spec/epochs.md section 8). No policy service is told about GPUs. */
 export function authorizeCall(
   as: 'app' | 'kms',
-  info: BootInfo,
+  { gpus: _gpus, ...info }: BootInfo,
   operation: AppOperation | KmsOperation,
   { rootEpoch, appEpoch }: WantedEpochs = {},
 ): DecisionCall {

@@ -73,6 +73,11 @@ describe('an auth service that knows launch tickets', () => {
     ]);
   });
 
+  it('is not told about GPUs', async () => {
+    await decide({ ...info, gpus: {} } as BootInfo);
+    expect(service.take().at(-1)?.body).toEqual({ ...info, operation: 'app_get_key' });
+  });
+
   it('refuses by them, whatever its older calls say', async () => {
     service.tickets = [TICKET_HASH];
     expect(await decide()).toBe('NOT_REGISTERED');
