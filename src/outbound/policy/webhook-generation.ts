@@ -41,6 +41,8 @@ export interface WebhookGenerationsOptions {
 export class WebhookGenerations {
   /** The one found last; null before the first look. */
   known: WebhookGeneration | null = null;
+  /** True once the service has answered a newer call, also if no roots were registered. */
+  hasNewerCalls = false;
   #lookedAt = 0;
   readonly #exchange: WebhookExchange;
   readonly #onChange: (generation: WebhookGeneration) => void;
@@ -60,7 +62,9 @@ export class WebhookGenerations {
   }
 
   async #look(): Promise<WebhookGeneration> {
-    const found = await lookAt(this.#exchange);
+    const decision = await lookAt(this.#exchange);
+    this.hasNewerCalls ||= decision !== null;
+    const found = decision === null || hasNoRoots(decision) ? 'bootAuth' : 'authorize';
     this.#lookedAt = this.#now();
     // Two looks can overlap, and the later answer may be the older one.
     if (this.known === 'authorize' || this.known === found) return this.known;
@@ -70,12 +74,13 @@ export class WebhookGenerations {
   }
 }
 
-async function lookAt(exchange: WebhookExchange): Promise<WebhookGeneration> {
+/** The answer to a newer call; null from a service without it. */
+async function lookAt(exchange: WebhookExchange): Promise<Decision | null> {
   const { path, body } = authorizeCall('app', NOBODY, 'app_get_key');
   const answer = await exchange(path, body);
   const decision = authorizeAnswer.safeParse(answer.json);
-  if (decision.success) return hasNoRoots(decision.data) ? 'bootAuth' : 'authorize';
-  if (isWithoutCall(answer)) return 'bootAuth';
+  if (decision.success) return decision.data;
+  if (isWithoutCall(answer)) return null;
   throw new PolicyError(
     'BACKEND_UNAVAILABLE',
     `the auth api answered ${path} with ${answer.status}, which does not tell whether it has this call; core.auth_api.webhook.calls can`,
@@ -83,7 +88,7 @@ async function lookAt(exchange: WebhookExchange): Promise<WebhookGeneration> {
 }
 
 /**
- * Before somebody registers the roots, the newer calls refuse everybody, and the older ones go on deciding
+ * Before somebody registers the roots, the newer calls refuse all but a bootstrap, and the older ones go on deciding
  * (spec/epochs.md sections 8 and 15).
  */
 function hasNoRoots({ isAllowed, reason, epochs }: Decision): boolean {

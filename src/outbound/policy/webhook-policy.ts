@@ -58,17 +58,20 @@ export function createWebhookPolicy({
   const questions = new SharedQuestions();
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
   const generation = async (): Promise<WebhookGeneration> => (calls === 'auto' ? generations.current() : calls);
+  const hasNewerCalls = (): boolean => calls === 'authorize' || generations.hasNewerCalls;
   const decide = async (
     as: 'app' | 'kms',
     info: BootInfo,
     operation: AppOperation | KmsOperation,
     wanted?: WantedEpochs,
   ): Promise<Authorization> => {
+    // A bootstrap needs no registered roots, and the older calls refuse it where tickets are required.
+    const isNewer = (await generation()) === 'authorize' || (operation === 'kms_bootstrap' && hasNewerCalls());
     const {
       path,
       body,
       answer: schema,
-    } = (await generation()) === 'authorize' ? authorizeCall(as, info, operation, wanted) : bootAuthCall(as, info);
+    } = isNewer ? authorizeCall(as, info, operation, wanted) : bootAuthCall(as, info);
     const answer = await questions.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
     const { isAllowed, gatewayAppId, reason, epochs } = answer;
     if (isAllowed) return { gatewayAppId, ...(epochs === undefined ? {} : { epochs }) };

@@ -110,6 +110,12 @@ describe('an auth service that knows launch tickets', () => {
     },
   );
 
+  it('decides about a bootstrap by them before root keys are registered', async () => {
+    service.rootEpochHash = '00'.repeat(32);
+    expect(await policy.authorizeKms(info, 'kms_bootstrap')).toMatchObject({ gatewayAppId: 'newer' });
+    expect(await decide()).toBe('older');
+  });
+
   it('decides by its older calls until root keys are registered', async () => {
     service.rootEpochHash = '00'.repeat(32);
     expect(await decide()).toBe('older');
