@@ -41,6 +41,7 @@ afterAll(async () => {
 
 beforeEach(() => {
   Object.assign(service, { rootEpoch: 0, appEpoch: 0, rootEpochHash: roots, tickets: [APP_HASH, KMS_HASH] });
+  service.refusals = {};
   service.take();
   logged.length = 0;
 });

@@ -10,7 +10,7 @@ const NO_ROOTS = '00'.repeat(32);
 
 /**
  * An auth service with the calls of spec/epochs.md section 8, and with the older ones, for which launch tickets do not
- * exist. It decides by tickets alone.
+ * exist. It decides by tickets and operations alone.
  */
 export class PolicyService {
   /** How a service before dstack 0.6.4 answers the newer calls; null for a newer one. */
@@ -25,6 +25,8 @@ export class PolicyService {
   nextRootEpochHash: string | null = null;
   /** Hashes, of which a machine must present one; null where none is needed. */
   tickets: readonly string[] | null = null;
+  /** Reasons for which it refuses everybody, by operation. */
+  refusals: Readonly<Record<string, string>> = {};
   /** All requests since the last `take`. */
   #asked: PolicyRequest[] = [];
   readonly #server: Server;
@@ -79,6 +81,8 @@ export class PolicyService {
   }
 
   #objection({ operation, launchTicketHash }: PolicyRequest['body']): string {
+    const refusal = this.refusals[String(operation)];
+    if (refusal !== undefined) return refusal;
     if (operation === 'kms_bootstrap') return '';
     if (this.rootEpochHash === NO_ROOTS) return 'Root epoch not registered';
     if (this.tickets === null || operation === 'kms_serve') return '';

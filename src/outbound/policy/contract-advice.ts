@@ -1,19 +1,34 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../errors/policy-error.js';
-import type { PolicyAdvice, PolicyChange } from '../../kms/app-authorizer.js';
+import type { KeyEpochs, PolicyAdvice, PolicyChange, WantedEpochs } from '../../kms/app-authorizer.js';
 
 const KMS_CONTRACT = 'contract DstackKms';
+
+/** What is known about the epochs of a refusal. */
+export interface RefusedEpochs {
+  /** As in the answer; missing where the policy was not asked. */
+  readonly current?: KeyEpochs | undefined;
+  readonly wanted?: WantedEpochs | undefined;
+}
+
+/** Epochs as arguments of the functions; null for contracts without them. */
+type Rows = { readonly root: string; readonly app: string } | null;
 
 /**
  * Advice for a policy that is asked over HTTP, in terms of the contracts behind the existing auth services (spec/kms.md
  * section 17). They answer with the first check that failed, so the calls are those for this check and for the later
  * ones, which may be missing too.
- * @param hasEpochs true for contracts since dstack 0.6.4, whose functions name the generation of keys (spec/epochs.md
- *   section 9.5); this KMS has the first only
+ * @param epochs null for contracts before dstack 0.6.4. The functions of later ones name an epoch (spec/epochs.md
+ *   section 9.5)
  */
-export function contractAdvice(as: 'app' | 'kms', info: BootInfo, refusal: Error, hasEpochs: boolean): PolicyAdvice {
+export function contractAdvice(
+  as: 'app' | 'kms',
+  info: BootInfo,
+  refusal: Error,
+  epochs: RefusedEpochs | null,
+): PolicyAdvice {
   const reason = refusal instanceof PolicyError ? refusal.message : '';
-  const steps = (as === 'app' ? appSteps : kmsSteps)(info, hasEpochs);
+  const steps = (as === 'app' ? appSteps : kmsSteps)(info, epochs === null ? null : rowsOf(epochs, reason));
   const failed = steps.findIndex(({ check }) => check.test(reason));
   const image = steps.findIndex(({ check }) => check === IMAGE);
   // Neither is changed by registering what the machine shows.
@@ -33,24 +48,36 @@ interface Step {
 
 const IMAGE = /os image/i;
 
+function rowsOf({ current, wanted }: RefusedEpochs, reason: string): Rows {
+  // DstackKms refuses without asking the contract of the application, which has its epoch.
+  const appEpoch = /compose hash|device/i.test(reason) ? current?.appEpoch : undefined;
+  return { root: row('root', current?.rootEpoch, wanted?.rootEpoch), app: row('app', appEpoch, wanted?.appEpoch) };
+}
+
+/** An entry gives the keys of its epoch. So any but the current one is left for the operator to fill in. */
+function row(kind: 'root' | 'app', current: number | undefined, wanted: number | null = null): string {
+  if (wanted !== null && wanted !== current) return `<${wanted}, if it may have the keys of that ${kind} epoch>`;
+  return current === undefined ? `<current ${kind} epoch>` : String(current);
+}
+
 /** In the order in which the contracts check. */
-function appSteps({ appId, osImageHash, composeHash, deviceId }: BootInfo, hasEpochs: boolean): readonly Step[] {
+function appSteps({ appId, osImageHash, composeHash, deviceId }: BootInfo, rows: Rows): readonly Step[] {
   const place = `contract DstackApp 0x${appId}`;
   const add = (what: string, hash: string): string =>
-    hasEpochs ? `add${what}AtEpoch(0, 0x${hash})` : `add${what}(0x${hash})`;
+    rows === null ? `add${what}(0x${hash})` : `add${what}AtEpoch(${rows.app}, 0x${hash})`;
   return [
     { check: /app not registered/i, change: { place: KMS_CONTRACT, text: `registerApp(0x${appId})` } },
-    { check: IMAGE, change: { place: KMS_CONTRACT, text: addToKms('OsImageHash', `0x${osImageHash}`, hasEpochs) } },
+    { check: IMAGE, change: { place: KMS_CONTRACT, text: addToKms('OsImageHash', `0x${osImageHash}`, rows) } },
     { check: /compose hash/i, change: { place, text: add('ComposeHash', composeHash) } },
     { check: /device/i, change: { place, text: add('Device', deviceId) } },
   ];
 }
 
 /** Measurement and image of a KMS are for its operator to compute: whoever is registered gets the root keys. */
-function kmsSteps({ deviceId }: BootInfo, hasEpochs: boolean): readonly Step[] {
+function kmsSteps({ deviceId }: BootInfo, rows: Rows): readonly Step[] {
   const change = (what: string, hash: string): PolicyChange => ({
     place: KMS_CONTRACT,
-    text: addToKms(what, hash, hasEpochs),
+    text: addToKms(what, hash, rows),
   });
   return [
     { check: IMAGE, change: change('OsImageHash', '<hash of your image>') },
@@ -60,6 +87,6 @@ function kmsSteps({ deviceId }: BootInfo, hasEpochs: boolean): readonly Step[] {
 }
 
 /** A function of DstackKms; with epochs, for the first to the last one named. */
-function addToKms(what: string, hash: string, hasEpochs: boolean): string {
-  return hasEpochs ? `add${what}AtEpochs(0, 0, ${hash})` : `add${what}(${hash})`;
+function addToKms(what: string, hash: string, rows: Rows): string {
+  return rows === null ? `add${what}(${hash})` : `add${what}AtEpochs(${rows.root}, ${rows.root}, ${hash})`;
 }

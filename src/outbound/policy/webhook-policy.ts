@@ -9,7 +9,7 @@ import type {
   WantedEpochs,
 } from '../../kms/app-authorizer.js';
 import { isChainOutage } from './chain-outage.js';
-import { contractAdvice } from './contract-advice.js';
+import { contractAdvice, type RefusedEpochs } from './contract-advice.js';
 import { SharedQuestions } from './shared-questions.js';
 import { appEpochAnswer, authorizeCall, bootAuthCall } from './webhook-calls.js';
 import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
@@ -59,6 +59,7 @@ export function createWebhookPolicy({
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
   const generation = async (): Promise<WebhookGeneration> => (calls === 'auto' ? generations.current() : calls);
   const hasNewerCalls = (): boolean => calls === 'authorize' || generations.hasNewerCalls;
+  const refused = new WeakMap<Error, RefusedEpochs>();
   const decide = async (
     as: 'app' | 'kms',
     info: BootInfo,
@@ -76,7 +77,9 @@ export function createWebhookPolicy({
     const { isAllowed, gatewayAppId, reason, epochs } = answer;
     if (isAllowed) return { gatewayAppId, ...(epochs === undefined ? {} : { epochs }) };
     if (isChainOutage(answer)) throw chainOutage(reason);
-    throw new PolicyError('NOT_REGISTERED', reason);
+    const refusal = new PolicyError('NOT_REGISTERED', reason);
+    refused.set(refusal, { current: epochs, wanted });
+    throw refusal;
   };
   return {
     development: false,
@@ -90,7 +93,7 @@ export function createWebhookPolicy({
       return answer.status === 404 ? 0 : answer.read(appEpochAnswer).currentAppEpoch;
     },
     advise: (as, info, refusal) =>
-      contractAdvice(as, info, refusal, (calls === 'auto' ? generations.known : calls) === 'authorize'),
+      contractAdvice(as, info, refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
     async info() {
       const answer = await questions.ask('', async () => (await exchange('', null)).read(about));
       return {

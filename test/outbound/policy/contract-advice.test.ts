@@ -22,19 +22,19 @@ it.each([
   ['TEE variant not allowed', [], false],
   ['a reason of its own', [register, image, compose, device], false],
 ])('an application refused with "%s" may need these calls', (reason, calls, allowsImage) => {
-  const advice = contractAdvice('app', info, denied(reason), false);
+  const advice = contractAdvice('app', info, denied(reason), null);
   expect(advice.changes.map(({ place, text }) => `${place}: ${text}`)).toEqual(calls);
   expect(advice).toMatchObject({ allowsImage, reasons: [{ message: reason }] });
 });
 
 it('a machine that the policy was not asked about may need all of them', () => {
-  const advice = contractAdvice('app', info, new AppraisalError('TCB_STATUS_NOT_ACCEPTED', 'old TCB'), false);
+  const advice = contractAdvice('app', info, new AppraisalError('TCB_STATUS_NOT_ACCEPTED', 'old TCB'), null);
   expect(advice).toMatchObject({ reasons: [], allowsImage: false });
   expect(advice.changes).toHaveLength(4);
 });
 
 it('measurement and image of a KMS are not taken from the machine', () => {
-  const { changes } = contractAdvice('kms', { ...info, mrAggregated: 'a1' }, denied('OS image is not allowed'), false);
+  const { changes } = contractAdvice('kms', { ...info, mrAggregated: 'a1' }, denied('OS image is not allowed'), null);
   expect(changes.map(({ text }) => text)).toEqual([
     'addOsImageHash(<hash of your image>)',
     'addKmsAggregatedMr(<measurement that you computed>)',
@@ -44,15 +44,27 @@ it('measurement and image of a KMS are not taken from the machine', () => {
 
 it('contracts that know generations of keys have functions that name them', () => {
   const texts = (as: 'app' | 'kms'): readonly string[] =>
-    contractAdvice(as, info, denied('OS image is not allowed'), true).changes.map(({ text }) => text);
+    contractAdvice(as, info, denied('OS image is not allowed'), { current: { rootEpoch: 2, appEpoch: 0 } }).changes.map(
+      ({ text }) => text,
+    );
   expect(texts('app')).toEqual([
-    'addOsImageHashAtEpochs(0, 0, 0x05)',
-    'addComposeHashAtEpoch(0, 0xc0)',
-    'addDeviceAtEpoch(0, 0xdd)',
+    'addOsImageHashAtEpochs(2, 2, 0x05)',
+    'addComposeHashAtEpoch(<current app epoch>, 0xc0)',
+    'addDeviceAtEpoch(<current app epoch>, 0xdd)',
   ]);
   expect(texts('kms')).toEqual([
-    'addOsImageHashAtEpochs(0, 0, <hash of your image>)',
-    'addKmsAggregatedMrAtEpochs(0, 0, <measurement that you computed>)',
-    'addKmsDeviceAtEpochs(0, 0, 0xdd)',
+    'addOsImageHashAtEpochs(2, 2, <hash of your image>)',
+    'addKmsAggregatedMrAtEpochs(2, 2, <measurement that you computed>)',
+    'addKmsDeviceAtEpochs(2, 2, 0xdd)',
+  ]);
+});
+
+it('an epoch that is unknown, or not the current one, cannot be pasted', () => {
+  expect(contractAdvice('kms', info, denied('Device not allowed'), {}).changes).toMatchObject([
+    { text: 'addKmsDeviceAtEpochs(<current root epoch>, <current root epoch>, 0xdd)' },
+  ]);
+  const earlier = { current: { rootEpoch: 0, appEpoch: 3 }, wanted: { appEpoch: 0 } };
+  expect(contractAdvice('app', info, denied('Device not allowed'), earlier).changes).toMatchObject([
+    { text: 'addDeviceAtEpoch(<0, if it may have the keys of that app epoch>, 0xdd)' },
   ]);
 });

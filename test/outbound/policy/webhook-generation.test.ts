@@ -78,6 +78,14 @@ describe('an auth service that knows launch tickets', () => {
     expect(service.take().at(-1)?.body).toEqual({ ...info, operation: 'app_get_key' });
   });
 
+  it('names the epoch at which a refused machine is to be registered', async () => {
+    Object.assign(service, { appEpoch: 3, refusals: { app_get_key: 'Device not allowed' } });
+    const refusal = await policy.authorizeApp(info, 'app_get_key').catch((error: unknown) => error);
+    expect(policy.advise('app', info, refusal as Error).changes).toMatchObject([
+      { text: `addDeviceAtEpoch(3, 0x${info.deviceId})` },
+    ]);
+  });
+
   it('refuses by them, whatever its older calls say', async () => {
     service.tickets = [TICKET_HASH];
     expect(await decide()).toBe('NOT_REGISTERED');
