@@ -44,7 +44,7 @@ export async function releaseKmsKeys(
 ): Promise<ReleasedKmsKeys> {
   if (rules.authorizer.development)
     throw new PolicyError('NOT_REGISTERED', 'Boot denied: a development policy hands root keys to nobody');
-  await self.check();
+  await self.check('kms_export_keys');
   const { epochs: held } = keyring;
   const epochs = { rootEpoch: held.length - 1 };
   const admission = await admit(

@@ -3,7 +3,7 @@ import type { AttestationVerifier } from '../attestation/evidence/attestation-ve
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import { Recent } from '../cache/recent.js';
 import { ServiceError } from '../errors/service-error.js';
-import type { AppAuthorizer } from './app-authorizer.js';
+import type { AppAuthorizer, KmsOperation } from './app-authorizer.js';
 import { isDenial } from './denial.js';
 import { type OwnEvidence, ownBootInfo } from './own-evidence.js';
 import { assertGateOpen } from './release-gate.js';
@@ -18,9 +18,10 @@ export const PUBLIC_ANSWER_MS = 1_000;
 export interface SelfAuthorization {
   /**
    * Asks the policy; called before every release.
+   * @param operation by default `kms_serve`
    * @throws ServiceError INTERNAL_ERROR: the KMS, not its caller, is at fault
    */
-  check(): Promise<void>;
+  check(operation?: KmsOperation): Promise<void>;
   /** For calls that anybody may make: reuses an answer for a second. @throws as `check` */
   checkRecent(): Promise<void>;
   /**
@@ -58,10 +59,10 @@ export function createSelfAuthorization({
       throw failed('KMS self authorization failed: Failed to load cached self boot info', cause);
     }),
   );
-  const authorized = async (): Promise<BootInfo> => {
+  const authorized = async (operation: KmsOperation = 'kms_serve'): Promise<BootInfo> => {
     const info = await own.get();
     try {
-      await authorizer.authorizeKms(info, 'kms_serve');
+      await authorizer.authorizeKms(info, operation);
       return info;
     } catch (cause) {
       throw failed(
@@ -72,7 +73,7 @@ export function createSelfAuthorization({
   };
   const recent = new Recent(authorized, { maxAgeMs: PUBLIC_ANSWER_MS });
   return {
-    check: async () => void (await authorized()),
+    check: async (operation) => void (await authorized(operation)),
     checkRecent: async () => void (await recent.get()),
     checkGate: async () => assertGateOpen((await recent.get()).teeVariant, { sevSnpKeyRelease }),
   };

@@ -73,7 +73,7 @@ describe('a policy service that wants launch tickets', () => {
     expect(await ask(method, { ...message, launch_ticket: TICKET })).not.toHaveProperty('error');
     const asked = service.take();
     expect(asked.map((request) => [request.path, request.body['operation']])).toEqual([
-      ['/authorizeKms', 'kms_serve'],
+      ['/authorizeKms', method === 'GetKmsKey' ? 'kms_export_keys' : 'kms_serve'],
       [path, more.operation],
     ]);
     expect(asked[1]?.body).toMatchObject({ ...more, launchTicketHash: hash });
@@ -88,7 +88,7 @@ describe('a policy service that wants launch tickets', () => {
       expect(await ask(method, { ...message, launch_ticket: 't'.repeat(31) })).toMatchObject({
         code: 'INVALID_ARGUMENT',
       });
-    expect(service.take().map(({ body }) => body['operation'])).toEqual(['kms_serve', 'kms_serve']);
+    expect(service.take().map(({ body }) => body['operation'])).toEqual(['kms_serve', 'kms_export_keys']);
   });
 
   it('refuses without one, and operator and caller learn why', async () => {
@@ -110,4 +110,10 @@ describe('a policy service that wants launch tickets', () => {
       error: expect.stringContaining('the root keys up to epoch 0 are not the registered ones'),
     });
   });
+});
+
+it('a KMS that may serve, but not export its keys, hands none over', async () => {
+  service.refusals = { kms_export_keys: 'no export' };
+  expect(await ask('GetKmsKey', { launch_ticket: TICKET })).toMatchObject({ code: 'INTERNAL_ERROR' });
+  expect(await ask('GetKey', { name: 'a', launch_ticket: TICKET })).toEqual({ key: expect.any(String) });
 });

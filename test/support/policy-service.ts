@@ -85,7 +85,7 @@ export class PolicyService {
     if (refusal !== undefined) return refusal;
     if (operation === 'kms_bootstrap') return '';
     if (this.rootEpochHash === NO_ROOTS) return 'Root epoch not registered';
-    if (this.tickets === null || operation === 'kms_serve') return '';
+    if (this.tickets === null || operation === 'kms_serve' || operation === 'kms_export_keys') return '';
     return this.tickets.includes(String(launchTicketHash)) ? '' : 'Invalid launch ticket';
   }
 }
