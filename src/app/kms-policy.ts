@@ -48,7 +48,7 @@ const CALLS: Readonly<Record<WebhookGeneration, string>> = {
 type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Format<T>) => WatchedJsonFile<T>;
 
 /** @param version for the User-Agent of webhook requests */
-export function createKmsPolicy({ authApi, image }: KmsConfig, version: string, log: Log): KmsPolicy {
+export function createKmsPolicy({ authApi, image, rpc }: KmsConfig, version: string, log: Log): KmsPolicy {
   const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'news'>[] = [];
   const now = (): number => performance.now();
   const watch: Watch = (path, graceSeconds, format) => {
@@ -58,7 +58,7 @@ export function createKmsPolicy({ authApi, image }: KmsConfig, version: string, 
   };
   const imageCache = image.verify ? imageCacheOf(image, { log, now }) : null;
   const policy = {
-    ...whoDecides(authApi, { version, watch, log }),
+    ...whoDecides(authApi, rpc.peerShare, { version, watch, log }),
     images: imageCache === null ? null : imageRules(image, imageCache, watch),
     imageCache,
   };
@@ -78,6 +78,7 @@ export function createKmsPolicy({ authApi, image }: KmsConfig, version: string, 
 
 function whoDecides(
   config: AuthApiConfig,
+  peerShare: number,
   { version, watch, log }: { readonly version: string; readonly watch: Watch; readonly log: Log },
 ): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> {
   switch (config.type) {
@@ -92,6 +93,7 @@ function whoDecides(
         authorizer: createWebhookPolicy({
           ...config,
           version,
+          peerShare,
           onGeneration: (generation) => log.info({ generation }, CALLS[generation]),
         }),
         names: ANY_KEY_NAME,

@@ -107,9 +107,9 @@ export function kmsService(
         { maxBody: EVIDENCE_BODY, releases: true },
       ),
 
-      getAppEnvEncryptPubKey: anonymous(({ appId }) => environment.get(appId)),
+      getAppEnvEncryptPubKey: anonymous(({ appId }, { caller }) => environment.get(appId, rateLimitKey(caller.peer))),
 
-      getSealedEnvPubKey: anonymous(({ appId }) => environment.getSealed(appId)),
+      getSealedEnvPubKey: anonymous(({ appId }, { caller }) => environment.getSealed(appId, rateLimitKey(caller.peer))),
 
       getTempCaCert: anonymous(async () => {
         const { tempCaCert, tempCaKey, rootCaCert } = await tempCa();

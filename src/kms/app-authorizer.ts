@@ -73,8 +73,12 @@ export interface AppAuthorizer {
   readonly development: boolean;
   authorizeApp(bootInfo: BootInfo, operation: AppOperation, wanted?: WantedEpochs): Promise<Authorization>;
   authorizeKms(bootInfo: BootInfo, operation: KmsOperation, wanted?: WantedEpochs): Promise<Authorization>;
-  /** The current one of an application (20 bytes, lower-case hex); 0 unless the policy knows another. */
-  appEpoch(appId: string): Promise<number>;
+  /**
+   * The current one of an application (20 bytes, lower-case hex), up to a second old; 0 unless the policy knows another.
+   * @param sender who wants to know; see caller/peer-key.ts
+   * @throws ServiceError RESOURCE_EXHAUSTED, too
+   */
+  appEpoch(appId: string, sender: string): Promise<number>;
   info(): Promise<AuthorizerInfo>;
   /** @param refusal why the machine was refused, by this policy or by an earlier check */
   advise(as: 'app' | 'kms', bootInfo: BootInfo, refusal: Error): PolicyAdvice;

@@ -1,12 +1,11 @@
 import { BoundedMap } from '../cache/bounded-map.js';
-import { Recent } from '../cache/recent.js';
 import { SIGNED_MESSAGE_PREFIX, signMessage, signTimestampedMessage } from '../crypto/sign-message.js';
 import { uint32 } from '../encoding/bytes.js';
 import { hex } from '../encoding/hex.js';
 import { invalidArgument } from '../errors/service-error.js';
 import type { AppAuthorizer, KeyEpochs } from './app-authorizer.js';
 import type { Keyring } from './keyring.js';
-import { PUBLIC_ANSWER_MS, type SelfAuthorization } from './self-authorization.js';
+import type { SelfAuthorization } from './self-authorization.js';
 
 /** The public key that an application's environment variables are encrypted to, signed by the root. */
 export interface EnvEncryptKey {
@@ -32,14 +31,12 @@ export interface EnvEncryptKeyDependencies {
 }
 
 const REMEMBERED_APPS = { capacity: 1024, maxKeyLength: 20 };
-const REMEMBERED_EPOCHS = { capacity: 10_000, maxKeyLength: 40 };
 
 /** GetAppEnvEncryptPubKey and GetSealedEnvPubKey, open to everybody (spec/kms.md section 13.3, spec/epochs.md section 6.3). */
 export class EnvEncryptKeys {
   readonly #dependencies: EnvEncryptKeyDependencies;
   /** Cached because the signature without timestamp never changes, and anybody may request any application's. */
   readonly #signatures = new BoundedMap<Uint8Array>(REMEMBERED_APPS);
-  readonly #epochs = new BoundedMap<Recent<number>>(REMEMBERED_EPOCHS);
 
   constructor(dependencies: EnvEncryptKeyDependencies) {
     this.#dependencies = dependencies;
@@ -47,10 +44,10 @@ export class EnvEncryptKeys {
 
   /**
    * @throws ServiceError INVALID_ARGUMENT unless `appId` is 20 bytes of an application with its first keys, INTERNAL_ERROR
-   *   when this KMS is no longer allowed; PolicyError BACKEND_…
+   *   when this KMS is no longer allowed, RESOURCE_EXHAUSTED when `sender` asks too often; PolicyError BACKEND_…
    */
-  async get(appId: Uint8Array): Promise<EnvEncryptKey> {
-    if ((await this.#appEpoch(appId)) !== 0)
+  async get(appId: Uint8Array, sender: string): Promise<EnvEncryptKey> {
+    if ((await this.#appEpoch(appId, sender)) !== 0)
       throw invalidArgument('epoch-aware applications must use GetSealedEnvPubKey');
     const { deriver, k256 } = this.#dependencies.keyring.current;
     const { publicKey } = deriver.environment(appId, 0);
@@ -67,8 +64,8 @@ export class EnvEncryptKeys {
   }
 
   /** @throws as `get`, but for applications with any keys */
-  async getSealed(appId: Uint8Array): Promise<SealedEnvKey> {
-    const appEpoch = await this.#appEpoch(appId);
+  async getSealed(appId: Uint8Array, sender: string): Promise<SealedEnvKey> {
+    const appEpoch = await this.#appEpoch(appId, sender);
     const { current, currentEpoch: rootEpoch } = this.#dependencies.keyring;
     const { publicKey } = current.deriver.sealedEnvironment(appId, appEpoch);
     const timestamp = this.#now();
@@ -79,13 +76,11 @@ export class EnvEncryptKeys {
     return { publicKey, signature, timestamp, rootEpoch, appEpoch };
   }
 
-  async #appEpoch(appId: Uint8Array): Promise<number> {
+  async #appEpoch(appId: Uint8Array, sender: string): Promise<number> {
     const { self, authorizer } = this.#dependencies;
     await self.checkRecent();
     if (appId.length !== 20) throw invalidArgument('app_id must be 20 bytes');
-    const id = hex(appId);
-    const ask = (): Promise<number> => authorizer.appEpoch(id);
-    return this.#epochs.getOrCreate(id, () => new Recent(ask, { maxAgeMs: PUBLIC_ANSWER_MS })).get();
+    return authorizer.appEpoch(hex(appId), sender);
   }
 
   #now(): bigint {

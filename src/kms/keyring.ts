@@ -127,7 +127,7 @@ export function onlyCurrentKeys(authorizer: AppAuthorizer, keyring: Keyring, out
     development: authorizer.development,
     authorizeApp: (...question) => checked(authorizer.authorizeApp(...question)),
     authorizeKms: (...question) => checked(authorizer.authorizeKms(...question)),
-    appEpoch: (appId) => authorizer.appEpoch(appId),
+    appEpoch: (...question) => authorizer.appEpoch(...question),
     info: () => authorizer.info(),
     advise: (...refusal) => authorizer.advise(...refusal),
   };

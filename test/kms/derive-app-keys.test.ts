@@ -107,7 +107,7 @@ describe('the public keys for environments', () => {
     });
 
   it('in the sealed format is that of the published vectors, with its signature', async () => {
-    const { publicKey, signature, ...rest } = await environment(0).getSealed(appId);
+    const { publicKey, signature, ...rest } = await environment(0).getSealed(appId, 'anybody');
     expect(hex(publicKey)).toBe('f6d084e5b82eecc233b78e2dacb32773e6288840e180dcdfb290e1433992f875');
     expect(hex(signature)).toBe(
       'b206953d0fda71d74e0d08ff10cd653f9a4e60907c321f609e8c4c905911ec051b6879fd4848e1b130930ee0711b9efda93396599dc93c3acdfa376d8b92fb4101',
@@ -116,12 +116,12 @@ describe('the public keys for environments', () => {
   });
 
   it('in the older format does not exist for rotated keys, which would not open it', async () => {
-    await expect(environment(1).get(appId)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
-    expect(await environment(1).getSealed(appId)).toMatchObject({ appEpoch: 1 });
+    await expect(environment(1).get(appId, 'anybody')).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+    expect(await environment(1).getSealed(appId, 'anybody')).toMatchObject({ appEpoch: 1 });
   });
 
   it('in the older format is that of the published vectors, with its signatures', async () => {
-    const answer = await environment(0).get(appId);
+    const answer = await environment(0).get(appId, 'anybody');
     expect(answer.timestamp).toBe(1_700_000_000n);
     expect(hex(answer.signature)).toBe(
       'bff2e0b0d7b724c966d1b3b828b67d15a6c3f2cd224141c5a6aa51d4a85ce86105071c248f0861d6748bece1a53e5941e9f473bb6c0f588b9673d05f46b9a70001',

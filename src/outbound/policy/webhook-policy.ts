@@ -8,6 +8,7 @@ import type {
   KmsOperation,
   WantedEpochs,
 } from '../../kms/app-authorizer.js';
+import { boundedAppEpochs } from './app-epochs.js';
 import { isChainOutage } from './chain-outage.js';
 import { contractAdvice, type RefusedEpochs } from './contract-advice.js';
 import { SharedQuestions } from './shared-questions.js';
@@ -36,6 +37,8 @@ export interface WebhookOptions {
   readonly calls?: 'auto' | WebhookGeneration;
   /** Told which calls decide, at the first decision and after a change. */
   readonly onGeneration?: (generation: WebhookGeneration) => void;
+  /** Part of the questions about epochs of applications that one sender may cause (default a quarter). */
+  readonly peerShare?: number;
   /** Milliseconds for a whole exchange (default 10 s). */
   readonly timeoutMs?: number;
   /** Milliseconds, by default a monotonic clock. */
@@ -52,6 +55,7 @@ export function createWebhookPolicy({
   calls = 'auto',
   onGeneration = () => undefined,
   timeoutMs = DEFAULT_TIMEOUT_MS,
+  peerShare = 0.25,
   now,
 }: WebhookOptions): AppAuthorizer {
   const exchange = createWebhookExchange(url, version, timeoutMs);
@@ -81,17 +85,18 @@ export function createWebhookPolicy({
     refused.set(refusal, { current: epochs, wanted });
     throw refusal;
   };
+  const askAppEpoch = async (appId: string): Promise<number> => {
+    const path = `app/0x${appId}`;
+    const answer = await questions.ask(path, () => exchange(path, null));
+    // Services with a file know those in it only.
+    return answer.status === 404 ? 0 : answer.read(appEpochAnswer).currentAppEpoch;
+  };
+  const appEpoch = boundedAppEpochs(askAppEpoch, peerShare, now);
   return {
     development: false,
     authorizeApp: (...question) => decide('app', ...question),
     authorizeKms: (...question) => decide('kms', ...question),
-    async appEpoch(appId) {
-      if ((await generation()) === 'bootAuth') return 0;
-      const path = `app/0x${appId}`;
-      const answer = await questions.ask(path, () => exchange(path, null));
-      // Services with a file know those in it only.
-      return answer.status === 404 ? 0 : answer.read(appEpochAnswer).currentAppEpoch;
-    },
+    appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
     advise: (as, info, refusal) =>
       contractAdvice(as, info, refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
     async info() {

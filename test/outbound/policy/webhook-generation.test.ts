@@ -86,6 +86,18 @@ describe('an auth service that knows launch tickets', () => {
     ]);
   });
 
+  it('is asked about few applications for one stranger, and still about those of others', async () => {
+    service.appEpoch = 2;
+    const ask = (id: number, sender: string): Promise<number> => policy.appEpoch(String(id).padStart(40, '0'), sender);
+    await Promise.allSettled(Array.from({ length: 100 }, (_, id) => ask(id, 'stranger')));
+    expect(paths().filter((path) => path.startsWith('/app/'))).toHaveLength(16);
+    await expect(ask(100, 'stranger')).rejects.toMatchObject({ code: 'RESOURCE_EXHAUSTED' });
+    expect([await ask(100, 'other'), await ask(100, 'stranger')]).toEqual([2, 2]);
+    service.appEpoch = 3;
+    now += 1_001;
+    expect(await ask(100, 'stranger')).toBe(3);
+  });
+
   it('refuses by them, whatever its older calls say', async () => {
     service.tickets = [TICKET_HASH];
     expect(await decide()).toBe('NOT_REGISTERED');
