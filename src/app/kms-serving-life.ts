@@ -21,7 +21,7 @@ import { KmsMetrics } from '../kms/metrics.js';
 import { type RefreshedCertificates, refreshCertificates } from '../kms/refresh-certificates.js';
 import type { RootKeys } from '../kms/root-keys.js';
 import { type ServedKeySet, servedKeySet } from '../kms/served-key-set.js';
-import { createSelfAuthorization, NO_SELF_AUTHORIZATION } from '../kms/self-authorization.js';
+import { createSelfAuthorization, rootCheckOnly } from '../kms/self-authorization.js';
 import { SessionBindings } from '../kms/session-binding.js';
 import { createTempCa } from '../kms/temp-ca.js';
 import { type Metric, metricsText } from '../metrics/metric.js';
@@ -156,7 +156,7 @@ function dependencies(
   const rules = { ...services.rules, authorizer };
   const self = config.enforceSelfAuthorization
     ? createSelfAuthorization({ evidence, verifier, ...rules })
-    : NO_SELF_AUTHORIZATION;
+    : rootCheckOnly(authorizer);
   const reserved = new ReservedNames([
     config.onboard.autoBootstrapDomain,
     stored.rpcDomain ?? '',

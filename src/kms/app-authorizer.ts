@@ -19,6 +19,8 @@ export interface CurrentEpochs extends KeyEpochs {
   readonly latestRootEpochHash: string;
 }
 
+export type CurrentRoot = Pick<CurrentEpochs, 'rootEpoch' | 'rootEpochHash'>;
+
 /** What a machine asks for; null, or missing, for the current one. */
 export interface WantedEpochs {
   readonly rootEpoch?: number | null | undefined;
@@ -79,6 +81,8 @@ export interface AppAuthorizer {
    * @throws ServiceError RESOURCE_EXHAUSTED, too
    */
   appEpoch(appId: string, sender: string): Promise<number>;
+  /** Asks about no machine. Missing, or undefined, where the policy knows no epochs. */
+  currentRoot?(): Promise<CurrentRoot | undefined>;
   info(): Promise<AuthorizerInfo>;
   /** @param refusal why the machine was refused, by this policy or by an earlier check */
   advise(as: 'app' | 'kms', bootInfo: BootInfo, refusal: Error): PolicyAdvice;

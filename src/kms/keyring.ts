@@ -1,7 +1,7 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { hex } from '../encoding/hex.js';
 import { PolicyError } from '../errors/policy-error.js';
-import type { AppAuthorizer, Authorization, CurrentEpochs } from './app-authorizer.js';
+import type { AppAuthorizer, Authorization, CurrentEpochs, CurrentRoot } from './app-authorizer.js';
 import { AppKeyDeriver } from './derive-app-keys.js';
 import type { RootEpoch } from './root-keys.js';
 
@@ -46,7 +46,7 @@ export class Keyring {
   }
 
   /** True when later keys have become the current ones, and this KMS has them. */
-  isOutdated(wanted: CurrentEpochs | undefined): boolean {
+  isOutdated(wanted: CurrentRoot | undefined): boolean {
     return wanted !== undefined && wanted.rootEpoch > this.currentEpoch && wanted.rootEpoch < this.#epochs.length;
   }
 
@@ -56,7 +56,7 @@ export class Keyring {
    * @param wanted missing where the policy knows no epochs
    * @throws PolicyError EPOCH_NOT_HELD
    */
-  assertCurrent(wanted: CurrentEpochs | undefined): void {
+  assertCurrent(wanted: CurrentRoot | undefined): void {
     if (wanted === undefined) {
       if (this.currentEpoch > 0) throw notHeld(UNKNOWN);
       return;
@@ -117,10 +117,14 @@ export function assertRegistered(roots: readonly PublicRoots[], registered: Curr
  * @param outdated called when those have become the current ones that follow in the keyring
  */
 export function onlyCurrentKeys(authorizer: AppAuthorizer, keyring: Keyring, outdated: () => void): AppAuthorizer {
+  const check = (wanted: CurrentRoot | undefined): CurrentRoot | undefined => {
+    if (keyring.isOutdated(wanted)) outdated();
+    keyring.assertCurrent(wanted);
+    return wanted;
+  };
   const checked = async (answer: Promise<Authorization>): Promise<Authorization> => {
     const authorization = await answer;
-    if (keyring.isOutdated(authorization.epochs)) outdated();
-    keyring.assertCurrent(authorization.epochs);
+    check(authorization.epochs);
     return authorization;
   };
   return {
@@ -128,6 +132,7 @@ export function onlyCurrentKeys(authorizer: AppAuthorizer, keyring: Keyring, out
     authorizeApp: (...question) => checked(authorizer.authorizeApp(...question)),
     authorizeKms: (...question) => checked(authorizer.authorizeKms(...question)),
     appEpoch: (...question) => authorizer.appEpoch(...question),
+    currentRoot: async () => check(await authorizer.currentRoot?.()),
     info: () => authorizer.info(),
     advise: (...refusal) => authorizer.advise(...refusal),
   };

@@ -31,12 +31,22 @@ export interface SelfAuthorization {
   checkGate(): Promise<void>;
 }
 
-/** For `enforce_self_authorization = false`. */
+/** Checks nothing. */
 export const NO_SELF_AUTHORIZATION: SelfAuthorization = {
   check: async () => undefined,
   checkRecent: async () => undefined,
   checkGate: async () => undefined,
 };
+
+/**
+ * For `enforce_self_authorization = false`. A release learns of a retired root from the decision about its caller. Public
+ * keys have no such decision, so `checkRecent` asks.
+ * @param authorizer one that throws for another root than the served one: see `onlyCurrentKeys`
+ */
+export function rootCheckOnly(authorizer: AppAuthorizer): SelfAuthorization {
+  const recent = new Recent(async () => void (await authorizer.currentRoot?.()), { maxAgeMs: PUBLIC_ANSWER_MS });
+  return { ...NO_SELF_AUTHORIZATION, checkRecent: () => recent.get() };
+}
 
 export interface SelfAuthorizationOptions {
   readonly evidence: OwnEvidence;

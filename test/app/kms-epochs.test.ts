@@ -8,12 +8,21 @@ import { p256KeyFromPem } from '../../src/crypto/p256-pem.js';
 import { K256Key } from '../../src/crypto/sign-message.js';
 import { hex } from '../../src/encoding/hex.js';
 import { certifiedRootKeys, storedKeySet } from '../../src/kms/onboard/generate-keys.js';
-import { attestedClient, clock, configOf, createWorkspace, machineOf, NOW } from '../support/development-kms.js';
+import {
+  attestedClient,
+  clock,
+  configOf,
+  createWorkspace,
+  machineOf,
+  NOW,
+  type Workspace,
+} from '../support/development-kms.js';
 import { keyDirectory } from '../support/key-directory.js';
 import { post } from '../support/kms/onboard-client.js';
 import { keys as vectorKeys } from '../support/kms/root-keys.js';
 import { PolicyService } from '../support/policy-service.js';
 import { portOf } from '../support/recorded-kms.js';
+import { TlsClient } from '../support/tls-client.js';
 
 /** Roots, application and keys of spec/epochs.md section 16, and of spec/kms.md section 22 for the first. */
 const ROOTS = [
@@ -47,27 +56,38 @@ const machine = machineOf(app, {
 });
 
 const service = new PolicyService();
-const workspace = createWorkspace();
+let workspace: Workspace;
 const apps: KmsApp[] = [];
 let core: Record<string, unknown>;
 
 beforeAll(async () => {
   core = { auth_api: { type: 'webhook', webhook: { url: await service.start() } }, image: { verify: false } };
+  workspace = await rotated();
+});
+
+/** A key directory with both roots. */
+async function rotated(): Promise<Workspace> {
+  const made = createWorkspace();
   const [first, second] = ROOTS.map((root) => certifiedRootKeys({ ...vectorKeys, ...root }, NOW));
   if (first === undefined || second === undefined) throw new Error('there are two');
   const options = { domain: 'localhost', evidence: null, info: null, earlier: [first], now: NOW };
-  const store = keyDirectory(workspace.keys);
+  const store = keyDirectory(made.keys);
   await store.create(await storedKeySet(second, options));
   await store.close();
-});
+  return made;
+}
+
+function activate(rootEpoch: 0 | 1): void {
+  Object.assign(service, { rootEpoch, rootEpochHash: HASHES[rootEpoch], appEpoch: rootEpoch, status: null });
+}
 
 afterAll(async () => {
   await Promise.all(apps.map((kms) => kms.stop(500)));
   service.stop();
 });
 
-async function start(at = workspace): Promise<KmsApp> {
-  const kms = createKmsApp(configOf(at, core), { clock });
+async function start(at = workspace, more: object = {}): Promise<KmsApp> {
+  const kms = createKmsApp(configOf(at, { ...core, ...more }), { clock });
   apps.push(kms);
   await kms.start();
   return kms;
@@ -76,6 +96,13 @@ async function start(at = workspace): Promise<KmsApp> {
 async function getAppKey(kms: KmsApp, message: object = {}): Promise<Record<string, unknown>> {
   const client = await attestedClient(portOf(kms), machine);
   const answer = (await client.call('GetAppKey', { api_version: 1, ...message })).json();
+  client.close();
+  return answer;
+}
+
+async function callAnonymously(kms: KmsApp, method: string, message: object = {}): Promise<Record<string, unknown>> {
+  const client = new TlsClient(portOf(kms));
+  const answer = (await client.call(method, message)).json();
   client.close();
   return answer;
 }
@@ -129,4 +156,14 @@ it('another KMS that joins has the keys of all epochs', async () => {
   expect(p256KeyFromPem(stored('epochs/0/root-ca.key').toString()).spki).toEqual(vectorKeys.rootCaKey.spki);
   await joining.stop(500);
   expect(await getAppKey(await start(replica))).toMatchObject(KEYS['root 1, app 1']);
+});
+
+it('a retired root signs no public keys, also where the KMS does not ask about itself', async () => {
+  activate(0);
+  const [at, more, id] = [await rotated(), { enforce_self_authorization: false }, { app_id: hex(app.appId) }];
+  const kms = await start(at, more);
+  activate(1);
+  expect(await callAnonymously(kms, 'GetSealedEnvPubKey', id)).not.toHaveProperty('signature');
+  await expect(kms.ended).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
+  expect(await callAnonymously(await start(at, more), 'GetSealedEnvPubKey', id)).toMatchObject({ root_epoch: 1 });
 });

@@ -62,9 +62,10 @@ export class PolicyService {
   }
 
   #answer({ path, body }: PolicyRequest): object {
-    const { rootEpoch } = this;
+    const { rootEpoch, rootEpochHash } = this;
+    const root = rootEpochHash === NO_ROOTS ? {} : { rootEpoch, rootEpochHash: `0x${rootEpochHash}` };
     if (path === '/')
-      return { status: 'ok', kmsContractAddr: '', gatewayAppId: '', chainId: 1, appImplementation: '', rootEpoch };
+      return { status: 'ok', kmsContractAddr: '', gatewayAppId: '', chainId: 1, appImplementation: '', ...root };
     if (path.startsWith('/app/')) return { currentAppEpoch: this.appEpoch };
     if (path.startsWith('/bootAuth/')) return { isAllowed: true, gatewayAppId: 'older', reason: '' };
     const rejectionReason = this.#objection(body);

@@ -12,7 +12,7 @@ import { boundedAppEpochs } from './app-epochs.js';
 import { isChainOutage } from './chain-outage.js';
 import { contractAdvice, type RefusedEpochs } from './contract-advice.js';
 import { SharedQuestions } from './shared-questions.js';
-import { appEpochAnswer, authorizeCall, bootAuthCall } from './webhook-calls.js';
+import { appEpochAnswer, authorizeCall, bootAuthCall, currentRootAnswer } from './webhook-calls.js';
 import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
 import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
 
@@ -97,6 +97,8 @@ export function createWebhookPolicy({
     authorizeApp: (...question) => decide('app', ...question),
     authorizeKms: (...question) => decide('kms', ...question),
     appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
+    currentRoot: async () =>
+      (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootAnswer),
     advise: (as, info, refusal) =>
       contractAdvice(as, info, refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
     async info() {
