@@ -22,6 +22,7 @@ import { createRefusals } from './kms-refusals.js';
 import { logSettings } from './kms-start-log.js';
 import { type Log, SILENT } from './log.js';
 import { createThreadedVerifier, type ThreadedVerifier } from '../verifier-pool/threaded-verifier.js';
+import type { Timing } from '../outbound/timing.js';
 import { Readiness } from './readiness.js';
 import { trustRoots } from './trust.js';
 
@@ -40,6 +41,8 @@ export interface KmsOverrides {
   /** Unix seconds. */
   readonly clock?: () => number;
   readonly random?: (length: number) => Uint8Array;
+  /** For the wait for the policy service at start. */
+  readonly timing?: Timing;
   readonly keyStore?: KeyStore;
   /** Milliseconds to wait for another process to release the key directory. */
   readonly keyDirectoryWaitMs?: number;

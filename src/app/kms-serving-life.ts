@@ -14,7 +14,7 @@ import { createRequestHandler } from '../http/request-handler.js';
 import { ReservedNames } from '../kms/certificate-names.js';
 import { EnvEncryptKeys } from '../kms/env-encrypt-key.js';
 import type { StoredKeySet } from '../kms/key-store.js';
-import { currentRootEpoch, Keyring, onlyCurrentKeys } from '../kms/keyring.js';
+import { Keyring, onlyCurrentKeys } from '../kms/keyring.js';
 import { loadEarlierRoots, loadRootKeys } from '../kms/load-root-keys.js';
 import { createMeta } from '../kms/meta.js';
 import { KmsMetrics } from '../kms/metrics.js';
@@ -31,6 +31,7 @@ import { callerIdentification } from '../caller/identify-caller.js';
 import { type KmsAudit, startAudit } from './kms-audit.js';
 import type { KmsServices } from './kms-services.js';
 import { watchServingKms } from './kms-readiness.js';
+import { awaitRootEpoch, type Waiting } from './kms-root-epoch.js';
 import { logIdentity } from './kms-start-log.js';
 import { auditTo, reasonOf } from './log.js';
 import { KMS_MOUNTS } from './mounts.js';
@@ -56,9 +57,13 @@ export interface ServingLife {
  * @throws KeyStoreError; PolicyError when the root keys were rotated, and the policy does not say which are current;
  *   EvidenceSourceError when the TLS certificate must be attested and cannot be
  */
-export async function prepareServingLife(services: KmsServices, outdated: () => void): Promise<ServingLife> {
+export async function prepareServingLife(
+  services: KmsServices,
+  waiting: Waiting,
+  outdated: () => void,
+): Promise<ServingLife> {
   const all = await services.store.load();
-  const epoch = await currentRootEpoch(services.policy.authorizer, all.earlierRoots.length);
+  const epoch = await awaitRootEpoch(services, all.earlierRoots.length, waiting);
   const keySet = servedKeySet(epoch, all, services.store);
   const { keys, rpcCert } = await freshCertificates(services, keySet);
   const roots = [...loadEarlierRoots(all), loadRootKeys(all)];

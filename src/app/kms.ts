@@ -17,7 +17,7 @@ export type KmsLife = 'onboarding' | 'serving' | 'stopped';
 export interface KmsApp {
   /**
    * Resolves when the port is served: by Onboard if there are no keys yet, else by the KMS. Rejects with nothing left
-   * running.
+   * running. With rotated roots it waits for the policy service, and `stop` makes it reject.
    */
   start(): Promise<void>;
   /** Reads configuration and policy files again, and tells, also the log, what has changed since the last time. */
@@ -196,7 +196,7 @@ class KmsProcess implements KmsApp {
       if (this.#stopping) return;
       await this.#open(life, place, services);
     } catch (error) {
-      await this.#fail(services, error, 0);
+      if (!this.#stopping) await this.#fail(services, error, 0);
     }
   }
 
@@ -209,7 +209,7 @@ class KmsProcess implements KmsApp {
   }
 
   async #prepare(services: KmsServices): Promise<ServingLife> {
-    return prepareServingLife(services, () => {
+    return prepareServingLife(services, { signal: this.#stopped.signal, timing: this.#overrides.timing }, () => {
       if (this.#stopping) return;
       this.#stopping = true;
       const error = new PolicyError(

@@ -8,6 +8,7 @@ import { p256KeyFromPem } from '../../src/crypto/p256-pem.js';
 import { K256Key } from '../../src/crypto/sign-message.js';
 import { hex } from '../../src/encoding/hex.js';
 import { certifiedRootKeys, storedKeySet } from '../../src/kms/onboard/generate-keys.js';
+import { SYSTEM_TIMING } from '../../src/outbound/timing.js';
 import {
   attestedClient,
   clock,
@@ -166,4 +167,19 @@ it('a retired root signs no public keys, also where the KMS does not ask about i
   expect(await callAnonymously(kms, 'GetSealedEnvPubKey', id)).not.toHaveProperty('signature');
   await expect(kms.ended).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
   expect(await callAnonymously(await start(at, more), 'GetSealedEnvPubKey', id)).toMatchObject({ root_epoch: 1 });
+});
+
+it('a KMS with rotated roots waits for its policy service, and can be stopped meanwhile', async () => {
+  service.status = 503;
+  const config = configOf(await rotated(), core);
+  const stop = async (ms: number, signal?: AbortSignal): Promise<void> => {
+    await Promise.all([SYSTEM_TIMING.sleep(ms, signal), stopped.stop(0)]);
+  };
+  const stopped = createKmsApp(config, { clock, timing: { ...SYSTEM_TIMING, sleep: stop } });
+  await expect(stopped.start()).rejects.toMatchObject({ name: 'AbortError' });
+  await stopped.ended;
+  const kms = createKmsApp(config, { clock, timing: { ...SYSTEM_TIMING, sleep: async () => activate(1) } });
+  apps.push(kms);
+  await kms.start();
+  expect(await getAppKey(kms)).toMatchObject(KEYS['root 1, app 1']);
 });
