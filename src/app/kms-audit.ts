@@ -9,6 +9,7 @@ import type { Release, ReleaseLog } from '../kms/release-log.js';
 import { gauge, type Metric } from '../metrics/metric.js';
 import { AuditLog } from '../outbound/audit/audit-log.js';
 import { checkpointFile, NO_CHECKPOINT_FILE } from '../outbound/audit/checkpoint-file.js';
+import { logDirectory } from '../outbound/audit/epoch-logs.js';
 import { PeerLogs, type PeerLogsOptions } from '../outbound/audit/peer-logs.js';
 import { processLogStore } from '../outbound/audit/process-log-store.js';
 import { readCheckpoint } from '../outbound/audit/read-checkpoint.js';
@@ -28,10 +29,15 @@ export interface KmsAudit {
 }
 
 /** Opens the audit log. A log that cannot be written keeps keys from leaving, not the KMS from starting. */
-export async function startAudit(services: KmsServices, { k256 }: Pick<RootKeys, 'k256'>): Promise<KmsAudit> {
+export async function startAudit(
+  services: KmsServices,
+  { k256 }: Pick<RootKeys, 'k256'>,
+  rootEpoch: number,
+): Promise<KmsAudit> {
   const { config, log, records, random } = services;
   const root = hex(k256.publicKey);
-  const directory = await directoryOf(config, log);
+  const base = await directoryOf(config, log);
+  const directory = base === null ? null : logDirectory(base, rootEpoch);
   const store =
     directory === null
       ? processLogStore(records)

@@ -78,7 +78,7 @@ export async function prepareServingLife(
     ['root-ca', keys.rootCa.certificatePem],
     ['temp-ca', keys.tmpCa.certificatePem],
   ]);
-  const audit = await startAudit(services, keys);
+  const audit = await startAudit(services, keys, epoch);
   const metrics = services.config.metricsEnabled ? new KmsMetrics() : null;
   const { peerShare } = services.config.rpc;
   const text =

@@ -35,7 +35,12 @@ function verifyCommand(): Command {
       several,
       [],
     )
-    .option('--root <hex>', 'secp256k1 public key of the root that the log must be of')
+    .option(
+      '--root <hex>',
+      'secp256k1 public key of the root that the log must be of; after a rotation one for each log, oldest first',
+      several,
+      [],
+    )
     .option('--partial', 'the oldest files have been moved away', false)
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', VERIFY_HELP)

@@ -1,8 +1,10 @@
 import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { exportAudit, tailAudit } from '../../src/cli/audit/releases.js';
+import { verifyAudit } from '../../src/cli/audit/verify.js';
 import { P256Key } from '../../src/crypto/p256.js';
 import { p256KeyFromPem } from '../../src/crypto/p256-pem.js';
 import { K256Key } from '../../src/crypto/sign-message.js';
@@ -182,4 +184,34 @@ it('a KMS with rotated roots waits for its policy service, and can be stopped me
   apps.push(kms);
   await kms.start();
   expect(await getAppKey(kms)).toMatchObject(KEYS['root 1, app 1']);
+});
+
+it('the audit commands read the logs of all roots, and each is whole', async () => {
+  const at = await rotated();
+  const meta = (epoch: number): string => join(at.keys, `meta-${epoch}.json`);
+  for (const epoch of [0, 1] as const) {
+    activate(epoch);
+    const kms = await start(at);
+    await getAppKey(kms);
+    writeFileSync(meta(epoch), JSON.stringify(await callAnonymously(kms, 'GetMeta')));
+    await kms.stop(500);
+  }
+  const directory = join(at.keys, 'audit');
+  const lines: string[] = [];
+  const out = (line: string): void => void lines.push(line);
+  const output = { out, err: out, write: () => undefined, isTerminal: false };
+  const epochs = (): unknown[] =>
+    lines.splice(0).map((line) => (JSON.parse(line) as { rootEpoch?: number }).rootEpoch ?? 0);
+  await exportAudit(directory, {}, output);
+  expect(epochs()).toEqual([0, 1]);
+  await tailAudit(directory, { lines: '1', follow: false, json: true }, output);
+  expect(epochs()).toEqual([1]);
+  const [first = '', second = ''] = ROOTS.map(({ k256 }) => hex(k256.publicKey));
+  const verify = (root: string[], checkpoint: string[]): Promise<number> =>
+    verifyAudit(directory, { root, checkpoint, partial: false, json: false }, output);
+  expect(await verify([], [meta(1)]), lines.join('\n')).toBe(0);
+  expect(await verify([first, second], [meta(0), meta(1)])).toBe(0);
+  expect(await verify([second, second], [])).toBe(1);
+  expect(await verify([], [meta(0)])).toBe(1);
+  expect(await verify([second], [])).toBe(2);
 });

@@ -1,17 +1,20 @@
-import { readdir } from 'node:fs/promises';
 import { CommandError } from '../../errors/command-error.js';
 import { FileError } from '../../files/read-file.js';
+import { logDirectories } from '../../outbound/audit/epoch-logs.js';
 
-/** Runs `read` on a directory with an audit log. @throws CommandError USAGE when there is none, or it is not readable */
-export async function onLog<T>(directory: string, read: () => Promise<T>): Promise<T> {
+/**
+ * Runs `read` on the folders of the audit logs in `directory`, oldest first.
+ * @throws CommandError USAGE when there is none, or one is not readable
+ */
+export async function onLog<T>(directory: string, read: (logs: readonly string[]) => Promise<T>): Promise<T> {
   try {
-    const names = await readdir(directory);
-    if (!names.some((name) => name.startsWith('audit-')))
+    const logs = await logDirectories(directory);
+    if (logs.length === 0)
       throw new CommandError(
         'USAGE',
         `${directory} contains no audit log: name the folder with the files audit-….jsonl`,
       );
-    return await read();
+    return await read(logs);
   } catch (cause) {
     if (cause instanceof FileError || (cause instanceof Error && 'syscall' in cause))
       throw new CommandError('USAGE', `cannot read ${directory}: ${cause.message}`, { cause });

@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { printable, printableJson } from '../../encoding/printable.js';
 import { CommandError } from '../../errors/command-error.js';
+import { logDirectories } from '../../outbound/audit/epoch-logs.js';
 import { lastReleases, releasesAfter } from '../../outbound/audit/read-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { onLog } from './log-directory.js';
@@ -33,23 +34,32 @@ export async function tailAudit(
   };
   return printing(output, async () => {
     if (!/^\d{1,9}$/.test(lines)) throw new CommandError('USAGE', '--lines is no number');
-    const found = await onLog(directory, () => lastReleases(directory, Number(lines)));
-    print(found);
-    if (follow) await printNew(directory, Number(found.at(-1)?.['n'] ?? 0), print);
+    const seen = new Map<string, number>();
+    let found: readonly Release[] = [];
+    await onLog(directory, async (logs) => {
+      for (const log of logs) {
+        const last = await lastReleases(log, Math.max(1, Number(lines)));
+        seen.set(log, Number(last.at(-1)?.['n'] ?? 0));
+        found = [...found, ...last];
+      }
+    });
+    print(found.slice(Math.max(0, found.length - Number(lines))));
+    if (follow) await printNew(directory, seen, print);
   });
 }
 
-/** Prints releases after record `last` as they come, for ever. */
+/** Prints releases as they come, for ever. @param seen number of the last one so far, by folder of its log */
 async function printNew(
   directory: string,
-  last: number,
+  seen: Map<string, number>,
   print: (releases: readonly Release[]) => void,
 ): Promise<never> {
-  for (let after = last; ; await delay(FOLLOW_MS))
-    for await (const releases of releasesAfter(directory, after)) {
-      print(releases);
-      after = Number(releases.at(-1)?.['n'] ?? after);
-    }
+  for (; ; await delay(FOLLOW_MS))
+    for (const log of await logDirectories(directory))
+      for await (const releases of releasesAfter(log, seen.get(log) ?? 0)) {
+        print(releases);
+        if (releases.length > 0) seen.set(log, Number(releases.at(-1)?.['n']));
+      }
 }
 
 /** `dstack audit export`: releases as lines of JSON. */
@@ -65,9 +75,10 @@ export async function exportAudit(
       (app === undefined || id === app) &&
       (from === null || String(time) >= from) &&
       (to === null || String(time) < to);
-    await onLog(directory, async () => {
-      for await (const releases of releasesAfter(directory, 0))
-        for (const release of releases.filter(isWanted)) output.out(printableJson(release));
+    await onLog(directory, async (logs) => {
+      for (const log of logs)
+        for await (const releases of releasesAfter(log, 0))
+          for (const release of releases.filter(isWanted)) output.out(printableJson(release));
     });
   });
 }

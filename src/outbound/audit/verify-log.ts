@@ -15,6 +15,8 @@ export interface VerifyLogOptions {
   readonly checkpoints: readonly LogCheckpoint[];
   /** True when the oldest files may have been moved away. */
   readonly isPartial: boolean;
+  /** True for the log of a retired root. No KMS shows its position any more, so no checkpoint need be of it. */
+  readonly isRetired?: boolean;
 }
 
 export interface LogReport {
@@ -76,8 +78,8 @@ export class LogCheck {
     if (this.#first === null) this.#problems.push('there is no record');
     if (this.#options.root !== null && header.root !== this.#options.root)
       this.#problems.push(`the log is of a KMS with root ${header.root}`);
-    const { checkpoints } = this.#options;
-    if (checkpoints.length > 0 && !checkpoints.some(({ log }) => log === header.log))
+    const { checkpoints, isRetired = false } = this.#options;
+    if (!isRetired && checkpoints.length > 0 && !checkpoints.some(({ log }) => log === header.log))
       this.#problems.push(`none of the checkpoints is of this log, ${header.log}`);
     for (const checkpoint of this.#unseen)
       if (checkpoint.log === header.log) this.#problems.push(this.#missing(checkpoint, header.root));
