@@ -218,7 +218,9 @@ async function prepare(
   for (const line of platform.banner) log.warn({}, line);
   const roots = trustRoots(core.rootCa, log);
   const site = siteServices(core, sys, log);
-  const openTransport = proxyRoute(core.proxy, overrides.environment ?? {}, vsockConnector);
+  const openTransport = proxyRoute(core.proxy, overrides.environment ?? {}, vsockConnector, (variable) =>
+    log.warn({}, `${variable} is ignored: a proxy must be http://host:port, vsock://cid:port or unix:/path`),
+  );
   const sources = agentSources(core, site, platform.collateral, { roots, clock, log, openTransport });
   closing.push(() => sources.close());
   await sources.start();

@@ -14,12 +14,21 @@ type Environment = Readonly<Record<string, string | undefined>>;
 /**
  * `HTTPS_PROXY`, or else `ALL_PROXY`, except for the hosts in `NO_PROXY`; small letters win. As with curl, http:// URLs
  * do not go through them. null when they name no proxy this program can use, such as a SOCKS one.
+ * @param unusable told the name of a variable that is ignored. Never its value, which may hold a password
  */
-export function proxyOfEnvironment(environment: Environment): EnvironmentProxy | null {
+export function proxyOfEnvironment(
+  environment: Environment,
+  unusable?: (name: string) => void,
+): EnvironmentProxy | null {
   const value = (name: string): string => environment[name.toLowerCase()] || environment[name] || '';
-  const named = value('HTTPS_PROXY') || value('ALL_PROXY');
+  const variable = ['HTTPS_PROXY', 'ALL_PROXY'].find((name) => value(name) !== '');
+  if (variable === undefined) return null;
+  const named = value(variable);
   const address = addressOf(/^unix:|:\/\//.test(named) ? named : `http://${named}`);
-  if (address === null) return null;
+  if (address === null) {
+    unusable?.(variable);
+    return null;
+  }
   const isExcepted = exceptions(value('NO_PROXY'));
   return { address, bypasses: ({ scheme, host }) => scheme === 'http' || isExcepted(host.toLowerCase()) };
 }

@@ -23,9 +23,10 @@ export function proxyRoute(
   configured: ProxyAddress | null,
   environment: Readonly<Record<string, string | undefined>>,
   connectVsock: VsockConnector,
+  unusable?: (variable: string) => void,
 ): OpenTransport | undefined {
   if (configured !== null) return openTunnels(configured, connectVsock);
-  const found = proxyOfEnvironment(environment);
+  const found = proxyOfEnvironment(environment, unusable);
   if (found === null) return undefined;
   const open = openTunnels(found.address, connectVsock);
   return async (to, signal) => (found.bypasses(to) ? null : open(to, signal));

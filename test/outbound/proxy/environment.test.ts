@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { proxyOfEnvironment } from '../../../src/outbound/proxy/environment.js';
+import { startAgent } from '../../support/running-agent.js';
 
 const https = (host: string): Parameters<NonNullable<ReturnType<typeof proxyOfEnvironment>>['bypasses']>[0] => ({
   host,
@@ -40,4 +41,13 @@ it('leaves out what NO_PROXY lists, and http:// URLs', () => {
   for (const host of through) expect(proxy?.bypasses(https(host)), host).toBe(false);
   expect(proxy?.bypasses({ ...https('example.org'), scheme: 'http' })).toBe(true);
   expect(proxyOfEnvironment({ HTTPS_PROXY: 'http://proxy', NO_PROXY: '*' })?.bypasses(https('a'))).toBe(true);
+});
+
+it('the agent says that it ignores a proxy, without its password', async () => {
+  let logged = '';
+  const write = (fields: object, message: string): void => void (logged += JSON.stringify([fields, message]));
+  const environment = { HTTPS_PROXY: 'socks5://me:hunter2@proxy:1080' };
+  await startAgent({}, {}, { environment, log: { info: write, warn: write, error: write } });
+  expect(logged).toContain('HTTPS_PROXY is ignored');
+  expect(logged).not.toContain('hunter2');
 });
