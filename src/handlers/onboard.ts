@@ -1,5 +1,6 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { type AttestationInfoResponseSchema, Onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
+import { invalidArgument } from '../errors/service-error.js';
 import type { BrowserRules } from '../http/browser-door.js';
 import { healthRoute } from '../http/health-route.js';
 import {
@@ -22,6 +23,10 @@ export interface OnboardDependencies {
   readonly readiness: () => Promise<ReadinessReport>;
 }
 
+const NO_ROTATION = 'rotate is not supported: let an existing KMS create the new root, and join that one';
+const NO_TOKEN =
+  'source_token is not supported: leave it out, and set core.onboard.public_key_handover = true at the source';
+
 /**
  * There is no authentication before there are keys (spec/kms.md section 8): the listener belongs on a private network.
  */
@@ -35,7 +40,9 @@ export function onboardService({ onboarding, info, requestSwitch, readiness }: O
       ),
 
       onboard: anonymous(
-        async ({ sourceUrl, domain, launchTicket, expectedK256Pubkey }, { signal }) => {
+        async ({ sourceUrl, domain, sourceToken, rotate, launchTicket, expectedK256Pubkey }, { signal }) => {
+          if (rotate) throw invalidArgument(NO_ROTATION);
+          if (sourceToken !== '') throw invalidArgument(NO_TOKEN);
           const request = { sourceUrl, domain, expectedRoot: expectedK256Pubkey, launchTicket, signal };
           return { k256Pubkey: await onboarding.join(request).catch(explainJoin) };
         },

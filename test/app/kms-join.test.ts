@@ -212,6 +212,18 @@ describe('a KMS refuses to join, and keeps nothing,', () => {
       /the attestation of the KMS was refused/,
     ],
     [
+      'when it is to rotate the root',
+      async () => ({ replica: await start(), request: { source_url: 'https://localhost:1', rotate: true } }),
+      'INVALID_ARGUMENT',
+      /^rotate is not supported/,
+    ],
+    [
+      'with a token for the source',
+      async () => ({ replica: await start(), request: { source_url: 'https://localhost:1', source_token: 'a' } }),
+      'INVALID_ARGUMENT',
+      /^source_token is not supported/,
+    ],
+    [
       'an address without TLS',
       async () => ({ replica: await start(), request: { source_url: 'http://localhost:1' } }),
       'INVALID_ARGUMENT',
