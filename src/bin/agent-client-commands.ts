@@ -14,7 +14,7 @@ const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 nobody 
 
 export function keyCommand(): Command {
   const get = agentCommand('get', 'print a key of this application: its 32 bytes to a file or pipe, hex to a terminal')
-    .argument('<name>', 'the same name always gives the same key')
+    .argument('<name>', 'the same name gives the same key, until keys are rotated')
     .action(async (name: string, options: AgentOptions) => {
       const { getKey } = await import('../cli/agent/key.js');
       await ask(options, (agent) => getKey(agent, name));

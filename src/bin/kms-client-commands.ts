@@ -25,7 +25,7 @@ export function getKeysCommand(): Command {
 
 export function getKeyCommand(): Command {
   return clientCommand('get-key', 'print a key of this application: its 32 bytes to a file or pipe, hex to a terminal')
-    .argument('<name>', 'the same name always gives the same key')
+    .argument('<name>', 'the same name gives the same key, until keys are rotated')
     .option('--json', 'print it as JSON', false)
     .action(async (name: string, options: KmsOptions & { readonly json: boolean }) => {
       const { getKeyFromKms } = await import('../cli/kms/key.js');
@@ -48,6 +48,8 @@ function clientCommand(name: string, description: string): Command {
     .option('--root-ca <file>', 'CA certificate of the KMS, or its `ca_pubkey` in hex')
     .option('--app-id <hex>', 'the application that a Nitro Enclave states to be')
     .option('--launch-ticket <file>', 'file with the ticket that the policy of the KMS asks for')
+    .option('--root-epoch <number>', 'generation of the root keys, if not the current one')
+    .option('--app-epoch <number>', "generation of the application's keys, if not the current one")
     .option('--insecure-allow-unpinned-kms', 'take keys from any KMS, which then knows them', false)
     .option('--insecure-allow-unattested-kms', 'accept a KMS without evidence of its TEE', false)
     .addHelpText('after', MORE_HELP);

@@ -11,6 +11,7 @@ import { certificateReportData } from '../crypto/report-data.js';
 import { ConfigError } from '../errors/config-error.js';
 import { vsockConnector } from '../native/vsock-connector.js';
 import { appKeysFile } from '../outbound/kms/app-keys-file.js';
+import type { EpochOptions, KeyWithEpochs } from '../outbound/kms/key-epochs.js';
 import { attestedCsr } from '../outbound/kms/kms-cert-signer.js';
 import { createKmsClient, type KmsClient } from '../outbound/kms/kms-client.js';
 import { KmsReplicas } from '../outbound/kms/kms-replicas.js';
@@ -62,10 +63,19 @@ export class DstackKms {
 
   /**
    * One named key of this application, 32 bytes: the same that its guest agents return for this path.
+   * @param epochs by default the current ones: after a rotation, the same name then gives another key
    * @throws KmsClientError, with the code of the KMS in `kmsCode`; EvidenceSourceError
    */
-  async getKey(name: string): Promise<Uint8Array> {
-    return this.#replicas.ask((kms) => kms.getKey(name));
+  async getKey(name: string, epochs: EpochOptions = {}): Promise<Uint8Array> {
+    return (await this.getKeyWithEpochs(name, epochs)).key;
+  }
+
+  /**
+   * The same key with its epochs. Keep them beside what it encrypts.
+   * @throws as `getKey`
+   */
+  async getKeyWithEpochs(name: string, epochs: EpochOptions = {}): Promise<KeyWithEpochs> {
+    return this.#replicas.ask((kms) => kms.getKey(name, epochs));
   }
 
   /**
@@ -95,8 +105,8 @@ export class DstackKms {
    * has every key of the application.
    * @throws as `getKey`
    */
-  async getAppKeys(): Promise<string> {
-    return this.#replicas.ask(appKeysFile);
+  async getAppKeys(epochs: EpochOptions = {}): Promise<string> {
+    return this.#replicas.ask((kms, url) => appKeysFile(kms, url, epochs));
   }
 }
 

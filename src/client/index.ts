@@ -1,6 +1,7 @@
 /** `dstack-node/client`: the KMS for programs in a TEE that have no guest agent (docs/kms-client.md). */
 export { DstackKms } from './dstack-kms.js';
 export type { DstackKmsOptions } from './options.js';
+export type { EpochOptions, KeyWithEpochs } from '../outbound/kms/key-epochs.js';
 export { ConfigError } from '../errors/config-error.js';
 export { EvidenceSourceError } from '../errors/evidence-source-error.js';
 export { KmsClientError } from '../errors/kms-client-error.js';

@@ -50,9 +50,11 @@ export function kmsService(
     {
       getKey: bound(
         APP_NOT_ATTESTED,
-        async ({ name, launchTicket }, verified, { caller }) => ({
-          key: await releaseNamedKey({ name, launchTicket, verified, peer: peerText(caller.peer) }, release),
-        }),
+        ({ name, launchTicket, rootEpoch, appEpoch }, verified, { caller }) =>
+          releaseNamedKey(
+            { name, launchTicket, epochs: { rootEpoch, appEpoch }, verified, peer: peerText(caller.peer) },
+            release,
+          ),
         { mainFields: ['name'], prpcAliases: ['getKey'], rawBody: ({ key }) => key, releases: true },
       ),
 

@@ -2,7 +2,7 @@ import { hkdfSha256 } from '../crypto/hkdf.js';
 import { ServiceError } from '../errors/service-error.js';
 import { withContext } from '../errors/with-context.js';
 import { admit } from './admit.js';
-import type { KeyNames } from './app-authorizer.js';
+import type { KeyEpochs, KeyNames } from './app-authorizer.js';
 import { keyNameBytes } from './key-name.js';
 import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.js';
 
@@ -10,8 +10,13 @@ export interface NamedKeyDependencies extends ReleaseDependencies {
   readonly names: KeyNames;
 }
 
-export interface NamedKeyRequest extends Omit<AppKeyRequest, 'apiVersion' | 'vmConfig' | 'epochs'> {
+export interface NamedKeyRequest extends Omit<AppKeyRequest, 'apiVersion' | 'vmConfig'> {
   readonly name: string;
+}
+
+export interface NamedKey extends KeyEpochs {
+  /** 32 bytes. */
+  readonly key: Uint8Array;
 }
 
 /**
@@ -21,12 +26,12 @@ export interface NamedKeyRequest extends Omit<AppKeyRequest, 'apiVersion' | 'vmC
  *   what `ReleaseLog` throws
  */
 export async function releaseNamedKey(
-  { name, launchTicket, verified, peer }: NamedKeyRequest,
+  { name, launchTicket, epochs = {}, verified, peer }: NamedKeyRequest,
   { self, rules, keyring, names, releases }: NamedKeyDependencies,
-): Promise<Uint8Array> {
+): Promise<NamedKey> {
   const context = keyNameBytes(name);
   await self.check();
-  const request = { verified, vmConfig: '', launchTicket, view: 'runtime', operation: 'app_get_key' } as const;
+  const request = { verified, vmConfig: '', launchTicket, epochs, view: 'runtime', operation: 'app_get_key' } as const;
   const admission = await admit(request, rules).catch((error: unknown) => {
     throw withContext(error, 'App not allowed');
   });
@@ -34,6 +39,6 @@ export async function releaseNamedKey(
   if (!(await names.exists(bootInfo.appId, name)))
     throw new ServiceError('KEY_NOT_FOUND', 'no key of that name exists for the application');
   await releases.append({ method: 'GetKey', peer, verified, admission, keyName: name });
-  const { key } = keyring.current.deriver.k256(Buffer.from(bootInfo.appId, 'hex'), keyEpochs.appEpoch);
-  return hkdfSha256(key.scalar, [context]);
+  const { key } = keyring.at(keyEpochs.rootEpoch).deriver.k256(Buffer.from(bootInfo.appId, 'hex'), keyEpochs.appEpoch);
+  return { key: hkdfSha256(key.scalar, [context]), ...keyEpochs };
 }

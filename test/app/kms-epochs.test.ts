@@ -3,8 +3,10 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { exportAudit, tailAudit } from '../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../src/cli/audit/verify.js';
+import { DstackKms } from '../../src/client/index.js';
 import { P256Key } from '../../src/crypto/p256.js';
 import { p256KeyFromPem } from '../../src/crypto/p256-pem.js';
 import { K256Key } from '../../src/crypto/sign-message.js';
@@ -214,4 +216,45 @@ it('the audit commands read the logs of all roots, and each is whole', async () 
   expect(await verify([second, second], [])).toBe(1);
   expect(await verify([], [meta(0)])).toBe(1);
   expect(await verify([second], [])).toBe(2);
+});
+
+it('a named key says which epochs it is of, and earlier ones give the earlier key', async () => {
+  const at = await rotated();
+  const getKey = async (kms: KmsApp, epochs: object = {}): Promise<Record<string, unknown>> => {
+    const client = await attestedClient(portOf(kms), machine);
+    const answer = (await client.call('GetKey', { name: 'wallet', ...epochs })).json();
+    client.close();
+    return answer;
+  };
+  activate(0);
+  const before = await start(at);
+  const first = await getKey(before);
+  expect(Object.keys(first)).toEqual(['key']);
+  await before.stop(500);
+  activate(1);
+  const kms = await start(at);
+  expect(await getKey(kms)).toEqual({
+    key: expect.not.stringMatching(String(first['key'])),
+    root_epoch: 1,
+    app_epoch: 1,
+  });
+  expect(await getKey(kms, { root_epoch: 0, app_epoch: 0 })).toEqual(first);
+  expect(service.take().at(-1)?.body).toMatchObject({ requestedRootEpoch: 0, requestedAppEpoch: 0 });
+  expect(await getKey(kms, { app_epoch: 2 })).toMatchObject({ code: 'INVALID_ARGUMENT' });
+});
+
+it('a client that pins the current root gets the keys of an earlier one, and keeps its pin', async () => {
+  activate(1);
+  const kms = await start(await rotated(), { attest_rpc_cert: false });
+  const root = rootIn(await getAppKey(kms));
+  const client = new DstackKms({
+    urls: [`https://localhost:${portOf(kms)}`],
+    root,
+    insecureAllowUnattestedKms: true,
+    attest: async (reportData) => encodeAttestation(await machine.attest(reportData)),
+  });
+  const keys = JSON.parse(await client.getAppKeys({ rootEpoch: 0 })) as Record<string, unknown>;
+  expect(keys).toMatchObject({ k256_key: KEYS['root 0, app 1'].k256_key, app_epoch: 1 });
+  expect(rootIn(keys)).toBe(root);
+  expect(await client.getKeyWithEpochs('wallet', { appEpoch: 0 })).toMatchObject({ rootEpoch: 1, appEpoch: 0 });
 });

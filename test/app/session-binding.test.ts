@@ -256,7 +256,7 @@ it('is not for nonces that are too short or too long', async () => {
 describe('createKmsClient', () => {
   it('binds its sessions and gets keys and certificates', async () => {
     const client = clientOf(port);
-    expect((await client.getKey('n')).length).toBe(32);
+    expect((await client.getKey('n')).key.length).toBe(32);
     expect((await client.getAppKey('')).k256Key.length).toBe(32);
     const { csr, signature } = await certificateRequest();
     expect((await client.signCert(csr, signature, '')).length).toBe(3);

@@ -129,3 +129,20 @@ it('a KMS without evidence, or with any root, must be allowed by name', async ()
   expect(await getAppKeys(options(kms, unpinned), pipe(), machine)).toBe(1);
   expect(await getAppKeys(options(kms, { ...unpinned, insecureAllowUnattestedKms: true }), pipe(), machine)).toBe(0);
 });
+
+it('both ask for the epochs named, and print no keys of others', async () => {
+  const kms = await startKms();
+  const getKey: typeof getAppKeys = (asked, io) => getKeyFromKms('wallet', { ...asked, json: true }, io, machine);
+  for (const command of [getAppKeys, getKey]) {
+    const io = pipe();
+    const run = (epochs: Partial<KmsOptions>) =>
+      command(options(kms, { rootCa: hex(ROOT_KEY.spki), ...epochs }), io, machine);
+    // This KMS knows no epochs.
+    expect([await run({ rootEpoch: '1' }), await run({ appEpoch: '1' }), await run({ appEpoch: '' })]).toEqual([
+      3, 3, 2,
+    ]);
+    expect(io.printed.out).not.toMatch(/[0-9a-f]{64}/);
+    expect(await run({ rootEpoch: '0', appEpoch: '0' })).toBe(0);
+    expect(kms.calls.at(-1)).toMatchObject({ body: { root_epoch: 0, app_epoch: 0 } });
+  }
+});

@@ -15,7 +15,7 @@ export function getAppKeys(
   machine: Partial<DstackKmsOptions> = {},
 ): Promise<ExitStatus> {
   return printResult(io, false, async () => {
-    const keys = await askKms(options, io, machine, (kms) => kms.getAppKeys());
+    const keys = await askKms(options, io, machine, (kms, epochs) => kms.getAppKeys(epochs));
     const text = JSON.stringify(JSON.parse(keys), null, 2);
     if (output === undefined) return { text: text.split('\n'), json: null };
     try {

@@ -12,7 +12,12 @@ export function getKeyFromKms(
   machine: Partial<DstackKmsOptions> = {},
 ): Promise<ExitStatus> {
   return printResult(io, json, async () => {
-    const key = await askKms(options, io, machine, (kms) => kms.getKey(name));
-    return { text: [hex(key)], json: { key: hex(key) }, bytes: key };
+    const { key, rootEpoch, appEpoch } = await askKms(options, io, machine, (kms, epochs) =>
+      kms.getKeyWithEpochs(name, epochs),
+    );
+    const isRotated = rootEpoch > 0 || appEpoch > 0;
+    if (isRotated) io.err(`This is the key of --root-epoch ${rootEpoch} --app-epoch ${appEpoch}`);
+    const named = isRotated ? { root_epoch: rootEpoch, app_epoch: appEpoch } : {};
+    return { text: [hex(key)], json: { key: hex(key), ...named }, bytes: key };
   });
 }

@@ -1,4 +1,4 @@
-import { DstackKms, type DstackKmsOptions } from '../../client/index.js';
+import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../client/index.js';
 import { DstackError, messageChain } from '../../errors/base.js';
 import { CommandError, type CommandErrorCode } from '../../errors/command-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
@@ -13,6 +13,9 @@ export interface KmsOptions {
   readonly appId?: string;
   /** File with the launch ticket: everybody on the machine sees arguments. */
   readonly launchTicket?: string;
+  /** Decimal; missing for the current one. */
+  readonly rootEpoch?: string;
+  readonly appEpoch?: string;
   readonly insecureAllowUnpinnedKms: boolean;
   readonly insecureAllowUnattestedKms: boolean;
 }
@@ -26,7 +29,7 @@ export async function askKms<T>(
   options: KmsOptions,
   io: CommandIo,
   machine: Partial<DstackKmsOptions>,
-  ask: (kms: DstackKms) => Promise<T>,
+  ask: (kms: DstackKms, epochs: EpochOptions) => Promise<T>,
 ): Promise<T> {
   const { kmsUrl: urls, rootCa, launchTicket, insecureAllowUnpinnedKms, insecureAllowUnattestedKms } = options;
   if (urls.length === 0) throw new CommandError('USAGE', '--kms-url is missing');
@@ -36,6 +39,10 @@ export async function askKms<T>(
       '--root-ca is missing: without it any server could be the KMS, and would know the keys. --insecure-allow-unpinned-kms accepts that',
     );
   const appId = appIdOf(options);
+  const epochs = {
+    rootEpoch: epochOf('--root-epoch', options.rootEpoch),
+    appEpoch: epochOf('--app-epoch', options.appEpoch),
+  };
   try {
     const kms = new DstackKms({
       urls,
@@ -47,7 +54,7 @@ export async function askKms<T>(
       ...machine,
     });
     io.err(`Connecting to KMS: ${urls.join(', ')}`);
-    return await ask(kms);
+    return await ask(kms, epochs);
   } catch (error) {
     if (!(error instanceof DstackError)) throw error;
     throw new CommandError(MEANING[error.code] ?? 'UNAVAILABLE', messageChain(error));
@@ -68,6 +75,13 @@ function appIdOf({ appId }: KmsOptions): string | null {
   if (!/^([0-9a-f]{2})*$/i.test(digits)) throw new CommandError('USAGE', 'Invalid app_id hex string');
   if (digits.length !== 40) throw new CommandError('USAGE', 'app_id must be exactly 20 bytes (40 hex characters)');
   return digits;
+}
+
+function epochOf(option: string, text: string | undefined): number | undefined {
+  if (text === undefined) return undefined;
+  if (!/^\d+$/.test(text) || Number(text) > 0xffff_ffff)
+    throw new CommandError('USAGE', `${option} is no epoch, such as 0 or 1`);
+  return Number(text);
 }
 
 async function rootOf(root: string, io: CommandIo): Promise<string> {

@@ -6,6 +6,7 @@ import type { JsonFields } from '../../encoding/json-fields.js';
 import { epochsOf } from '../../guest-agent/app-keys.js';
 import type { KmsAppKeys, KmsKeySource } from '../../guest-agent/provision.js';
 import { type ClientCertificateOptions, makeClientCertificate, readTempCa, type TempCa } from './client-certificate.js';
+import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
 import { checkKmsServer, checkKmsUsage, checkRootPin } from './kms-server-trust.js';
 
@@ -13,8 +14,9 @@ import { checkKmsServer, checkKmsUsage, checkRootPin } from './kms-server-trust.
 export interface KmsClient extends KmsKeySource {
   /** Root and temporary CA of this KMS, all PEM. Fetched again after some minutes; the root is checked against the pin. */
   getTempCaCert(): Promise<TempCa>;
-  /** One named key, 32 bytes (spec/api.md section 2.1). */
-  getKey(name: string): Promise<Uint8Array>;
+  getAppKey(vmConfig: string, epochs?: EpochOptions): Promise<KmsAppKeys>;
+  /** One named key (spec/api.md section 2.1). */
+  getKey(name: string, epochs?: EpochOptions): Promise<KeyWithEpochs>;
   /**
    * PEM chain, leaf first (spec/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
    */
@@ -84,14 +86,25 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   };
   return {
     getTempCaCert: () => tempCa.get(),
-    async getAppKey(vmConfig) {
-      const answer = appKeyAnswer(await attested('GetAppKey', { api_version: 1, vm_config: vmConfig, ...ticket }));
+    async getAppKey(vmConfig, epochs = {}) {
+      const fields = await attested('GetAppKey', {
+        api_version: 1,
+        vm_config: vmConfig,
+        ...ticket,
+        ...epochFields(epochs),
+      });
+      checkEpochs(fields, epochs);
+      const answer = appKeyAnswer(fields);
+      const { caCert } = await tempCa.get();
+      // The CA of an earlier root never replaces the trusted one (spec/epochs.md section 14).
+      if (epochs.rootEpoch !== undefined) return { ...answer, caCert };
       // The root the instance is about to trust must be the one this connection was verified against.
-      checkRootPin(answer.caCert, checkRootPin((await tempCa.get()).caCert, options.rootSpki));
+      checkRootPin(answer.caCert, checkRootPin(caCert, options.rootSpki));
       return answer;
     },
-    async getKey(name) {
-      return (await attested('GetKey', { name, ...ticket })).hex('key', 32);
+    async getKey(name, epochs = {}) {
+      const answer = await attested('GetKey', { name, ...ticket, ...epochFields(epochs) });
+      return { key: answer.hex('key', 32), ...checkEpochs(answer, epochs) };
     },
     async signCert(csr, signature, vmConfig, signal) {
       // Nothing secret is sent or received, so a root known beforehand is enough to trust the KMS. Applications then

@@ -128,7 +128,7 @@ describe('createKmsClient', () => {
 
   it('gets a named key, asking for the temporary CA once', async () => {
     const { kms: server, client } = await start();
-    expect(Buffer.from(await client.getKey('my-key')).toString('hex')).toBe('66'.repeat(32));
+    expect(Buffer.from((await client.getKey('my-key')).key).toString('hex')).toBe('66'.repeat(32));
     await client.getKey('my-key');
     expect(server.calls.map(({ method }) => method)).toEqual(['GetTempCaCert', 'GetKey', 'GetKey']);
     expect(server.calls[2]?.client).toEqual(server.calls[1]?.client);
@@ -160,7 +160,7 @@ describe('createKmsClient', () => {
 
   it('accepts a URL that ends in /prpc, and refuses any that is not https', async () => {
     const { kms: server } = await start();
-    expect(await clientOf(`${server.url}/prpc/`).getKey('a')).toHaveLength(32);
+    expect((await clientOf(`${server.url}/prpc/`).getKey('a')).key).toHaveLength(32);
     for (const url of ['http://localhost', 'localhost', '']) {
       expect(() => clientOf(url)).toThrow(
         expect.objectContaining({ name: 'ConfigError', code: 'CONFIG_INVALID' }) as Error,
@@ -242,7 +242,7 @@ describe('createKmsClient trusts no server', () => {
 
   it('unless an operator allowed one without attestation; bad evidence stays bad', async () => {
     const unattested = await start({ evidence: null }, { insecureAllowUnattestedKms: true });
-    expect(await unattested.client.getKey('a')).toHaveLength(32);
+    expect((await unattested.client.getKey('a')).key).toHaveLength(32);
     await unattested.kms.stop();
     const forged = await start({ evidence: tdx(8) }, { insecureAllowUnattestedKms: true });
     await expect(forged.client.getKey('a')).rejects.toEqual(failure('KMS_NOT_TRUSTED'));
@@ -322,6 +322,6 @@ describe('createKmsClient with a server that misbehaves', () => {
     const { client } = await start({ answers });
     await expect(client.getKey('a')).rejects.toEqual(failure('KMS_REFUSED'));
     delete answers['GetTempCaCert'];
-    expect(await client.getKey('a')).toHaveLength(32);
+    expect((await client.getKey('a')).key).toHaveLength(32);
   });
 });
