@@ -1,4 +1,5 @@
 import { request as httpRequest, type IncomingMessage } from 'node:http';
+import { Duplex } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
 import { isJsonObject } from '../encoding/json-fields.js';
 import { KmsClientError } from '../errors/kms-client-error.js';
@@ -27,9 +28,10 @@ export interface PrpcCall {
  * @throws KmsClientError KMS_UNREACHABLE, KMS_REFUSED, KMS_ANSWER_INVALID
  */
 export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, unknown>>> {
+  const stream = borrow(call.socket);
   let keep = false;
   try {
-    const { status, text } = await exchange(call);
+    const { status, text } = await exchange(stream, call);
     const answer = parseObject(text);
     if (status === 200 && answer !== null) {
       keep = call.keepOpen;
@@ -38,18 +40,36 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
     if (answer !== null && typeof answer['error'] === 'string') throw refusal(status, answer);
     throw new KmsClientError('KMS_ANSWER_INVALID', `${call.path} answered ${status} without a JSON object`);
   } finally {
+    stream.destroy();
     if (!keep) call.socket.destroy();
   }
 }
 
-function exchange({
-  socket,
-  keepOpen,
-  host,
-  path,
-  body,
-  signal,
-}: PrpcCall): Promise<{ readonly status: number; readonly text: string }> {
+/**
+ * The bytes of a connection, as a stream that can be destroyed without it. Given the socket itself, Node's HTTP client
+ * drops it when anything waits unread in the kernel, even the session tickets of TLS.
+ */
+function borrow(socket: TLSSocket): Duplex {
+  const received = (chunk: Buffer): void => void stream.push(chunk);
+  const ended = (): void => void stream.push(null);
+  const failed = (error: Error): void => void stream.destroy(error);
+  const stream: Duplex = new Duplex({
+    read: () => void socket.resume(),
+    write: (chunk: Buffer, _encoding, written) => void socket.write(chunk, written),
+    destroy(error, destroyed) {
+      socket.off('data', received).off('close', ended).off('error', failed).pause();
+      destroyed(error);
+    },
+  });
+  socket.on('data', received).on('close', ended).on('error', failed);
+  // An error after the answer must not end the process.
+  return stream.on('error', () => undefined);
+}
+
+function exchange(
+  stream: Duplex,
+  { keepOpen, host, path, body, signal }: PrpcCall,
+): Promise<{ readonly status: number; readonly text: string }> {
   return new Promise((resolve, reject) => {
     const unreachable = (cause: unknown): void =>
       reject(new KmsClientError('KMS_UNREACHABLE', `${path} was not answered`, { cause }));
@@ -61,7 +81,7 @@ function exchange({
       Connection: keepOpen ? 'keep-alive' : 'close',
     };
     const request = httpRequest({
-      createConnection: () => socket,
+      createConnection: () => stream,
       method: 'POST',
       path: `${path}?json`,
       headers,
@@ -71,17 +91,9 @@ function exchange({
     // There is no other event when the server changes to another protocol.
     const closed = (): void => unreachable(new Error('the connection ended'));
     request.once('close', closed);
-    const released = new Promise<void>((resolveReleased) => request.once('close', () => resolveReleased()));
     request.once('response', (response) => {
       request.off('close', closed);
-      const answer = async (): Promise<{ readonly status: number; readonly text: string }> => {
-        const text = await readAnswer(response);
-        // It can be here before Node knows that the request was written. Only then does Node let go of the connection, and
-        // a call made earlier would lose its answer.
-        if (keepOpen) await released;
-        return { status: response.statusCode ?? 0, text };
-      };
-      resolve(answer());
+      resolve(readAnswer(response).then((text) => ({ status: response.statusCode ?? 0, text })));
     });
     request.end(payload);
   });

@@ -71,8 +71,7 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
       socket.destroy();
     }
   };
-  // Node gives up a connection if anything arrives just before a request, such as the session tickets of TLS. No call to a
-  // KMS does harm when it is repeated.
+  // A broken connection is tried once more: no call to a KMS does harm when it is repeated.
   return (...wanted) =>
     call(...wanted).catch((error: unknown) => {
       if (!isReset(error)) throw error;

@@ -1,7 +1,9 @@
 import { type AddressInfo, connect, createServer } from 'node:net';
+import { setImmediate } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { createKmsCall } from '../../../src/outbound/kms/kms-call.js';
+import { startKms } from '../../support/bin/kms.js';
 import { verifier } from '../../support/running-agent.js';
 import { startTestKms } from '../../support/test-kms.js';
 
@@ -20,18 +22,32 @@ async function relay(broken: number): Promise<{ readonly url: string; readonly s
   return { url: `https://localhost:${(server.address() as AddressInfo).port}`, seen: () => seen };
 }
 
+function outcomeOf(url: string, check = async (): Promise<null> => null): Promise<string> {
+  const evidence = { attest: () => Promise.reject(new Error('not needed')) };
+  const random = (length: number): Uint8Array => new Uint8Array(length);
+  const call = createKmsCall({ url, evidence, verifier, appraisal: STRICT_POLICY, random });
+  const session = { trust: { rootPem: null, check }, client: null, bind: false };
+  return call('GetTempCaCert', {}, session, AbortSignal.timeout(10_000)).then(
+    () => 'answered',
+    (error: { code: string }) => error.code,
+  );
+}
+
 it.each([
   [1, 'answered'],
   [2, 'KMS_UNREACHABLE'],
 ])('a call is made again once when its connection breaks: %i broken', async (broken, outcome) => {
   const { url, seen } = await relay(broken);
-  const evidence = { attest: () => Promise.reject(new Error('not needed')) };
-  const random = (length: number): Uint8Array => new Uint8Array(length);
-  const call = createKmsCall({ url, evidence, verifier, appraisal: STRICT_POLICY, random });
-  const session = { trust: { rootPem: null, check: async () => null }, client: null, bind: false };
-  const answer = call('GetTempCaCert', {}, session, AbortSignal.timeout(10_000)).then(
-    () => 'answered',
-    (error: { code: string }) => error.code,
-  );
-  expect([await answer, seen()]).toEqual([outcome, 2]);
+  expect([await outcomeOf(url), seen()]).toEqual([outcome, 2]);
+});
+
+it('a call is answered although session tickets of TLS wait unread when it is sent', async () => {
+  const kms = await startKms();
+  // The KMS, another process, sends them while this one is busy.
+  const check = async (): Promise<null> => {
+    await setImmediate();
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 200);
+    return null;
+  };
+  expect(await outcomeOf(`https://localhost:${kms.port}`, check)).toBe('answered');
 });

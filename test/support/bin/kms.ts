@@ -10,6 +10,7 @@ import { type RunningService, type ServiceOptions, startService } from './servic
 export interface RunningKms extends RunningService {
   readonly workspace: Workspace;
   readonly configFile: string;
+  readonly port: number;
   /** Client without a certificate. */
   readonly client: TlsClient;
 }
@@ -41,5 +42,5 @@ export async function startKms(
     if (service.child.exitCode !== null) throw new Error(`the KMS ended: ${service.log()}`);
     await delay(50);
   }
-  return { ...service, workspace, configFile, client };
+  return { ...service, workspace, configFile, port, client };
 }
