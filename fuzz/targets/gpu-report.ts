@@ -1,13 +1,26 @@
+import { gpusInAnswer } from '../../src/attestation/forms/gpu-answer.js';
 import { parseGpuBundle } from '../../src/attestation/gpu/evidence.js';
 import { readOpaqueData } from '../../src/attestation/gpu/opaque-data.js';
+import { referencesOf } from '../../src/attestation/gpu/report-fields.js';
 import { parseReport, readMeasurements } from '../../src/attestation/gpu/report.js';
+import { VerifyInputError } from '../../src/errors/verify-input-error.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf, checkBounded } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';
 
-const refusals = new Set(['GPU_EVIDENCE_MALFORMED', 'GPU_REPORT_MALFORMED', 'GPU_REPORT_VERSION_UNSUPPORTED']);
+const refusals = new Set([
+  'GPU_EVIDENCE_MALFORMED',
+  'GPU_REPORT_MALFORMED',
+  'GPU_REPORT_VERSION_UNSUPPORTED',
+  'INPUT_UNREADABLE',
+]);
 
-/** Reports of GPUs (SPDM measurements and NVIDIA's own fields), and bundles of them. */
+const MODELS = [
+  { kind: 'gpu', chip: 'GH100', name: '' },
+  { kind: 'switch', chip: 'LS_10', name: '' },
+] as const;
+
+/** Reports of GPUs (SPDM measurements and NVIDIA's own fields), bundles of them, and answers with bundles. */
 export const target: Target = {
   maxLength: 1 << 14,
   refusals,
@@ -23,6 +36,18 @@ export const target: Target = {
           [...readOpaqueData(report.opaque).fields.values()].map(({ value }) => value),
           report.opaque,
         );
+      },
+      ...MODELS.map((model) => () => {
+        const names = referencesOf(model, readOpaqueData(parseReport(input).opaque));
+        check(
+          names.every(({ id }) => /^NV_[\w.]{1,128}$/.test(id)),
+          'a report chooses no other URL',
+        );
+      }),
+      () => {
+        const { bundles } = gpusInAnswer(input);
+        if (bundles.length === 0) throw new VerifyInputError('INPUT_UNREADABLE', 'no answer with GPUs');
+        checkBounded(bundles, input);
       },
       () =>
         checkBounded(

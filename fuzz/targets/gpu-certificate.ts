@@ -1,0 +1,30 @@
+import { certifiedFirmware } from '../../src/attestation/gpu/fwid.js';
+import { modelOf } from '../../src/attestation/gpu/model.js';
+import { parseCertificate } from '../../src/x509/certificate.js';
+import { mutateDer } from '../engine/der-mutator.js';
+import { anyOf } from '../engine/properties.js';
+import { check, type Target } from '../engine/target.js';
+
+const refusals = new Set([
+  'CERTIFICATE_MALFORMED',
+  'CERTIFICATE_VERSION_UNSUPPORTED',
+  'EXTENSION_DUPLICATE',
+  'GPU_FWID_MALFORMED',
+  'GPU_MODEL_UNSUPPORTED',
+  'GPU_RESPONDER_UNSUPPORTED',
+]);
+
+/** Certificates of GPUs: the firmware in a device's own, and the model in that of its boot ROM. */
+export const target: Target = {
+  maxLength: 1 << 11,
+  refusals,
+  dictionary: [],
+  mutators: [mutateDer],
+  run: (input) => {
+    const certificate = parseCertificate(input);
+    anyOf(refusals, [
+      () => check(certifiedFirmware(certificate).fwid.length === 48, 'firmware is named by SHA-384'),
+      () => check(Buffer.from(input).includes(modelOf(certificate).chip), 'the certificate names its chip'),
+    ]);
+  },
+};
