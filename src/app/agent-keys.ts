@@ -1,6 +1,7 @@
 import { STRICT_POLICY } from '../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import type { GpuSource } from '../attestation/evidence/gpu-source.js';
 import { readConfiguredFile } from '../config/load-file.js';
 import { hex } from '../encoding/hex.js';
 import { messageChain } from '../errors/base.js';
@@ -30,6 +31,7 @@ const HOW_TO_PIN =
 export interface KeyInputs extends KeySourceInputs {
   readonly sys: SysConfig;
   readonly evidence: EvidenceSource;
+  readonly gpus: GpuSource;
   readonly verifier: AttestationVerifier;
   /** Unix seconds. */
   readonly clock: () => number;
@@ -118,7 +120,7 @@ function kmsVmConfig({ evidence, sys }: Pick<KeyInputs, 'evidence' | 'sys'>): st
 }
 
 function kmsClient(
-  { config, sys, evidence, verifier, clock, random, openTransport }: KeyInputs,
+  { config, sys, evidence, gpus, verifier, clock, random, openTransport }: KeyInputs,
   url: string,
   rootPem: string | null,
   rootSpki: Uint8Array | null,
@@ -134,6 +136,7 @@ function kmsClient(
     insecureAllowUnattestedKms: provisioning.insecureAllowUnattestedKms,
     bindSession: provisioning.bindSession,
     launchTicket: sys.launchTicket,
+    gpuBootRecord: () => gpus.bootRecord(),
     openTransport,
     clock,
     random,

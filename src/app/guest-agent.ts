@@ -234,7 +234,19 @@ async function prepare(
       clock,
     });
   const runtimeEventLog = overrides.runtimeEventLog ?? RUNTIME_EVENT_PATHS.log;
-  const keyInputs = { config, compose, runtimeEventLog, sys, evidence, verifier, clock, random, log, openTransport };
+  const keyInputs = {
+    config,
+    compose,
+    runtimeEventLog,
+    sys,
+    evidence,
+    gpus,
+    verifier,
+    clock,
+    random,
+    log,
+    openTransport,
+  };
   const provisioned = await untilKeysCome(overrides.provision ?? (() => obtainKeys(keyInputs)), attempts);
   const measured = createMeasuredLog(evidence);
   if (platform.measuresProvisioning || provisioned.osImageHash !== null) {

@@ -5,6 +5,7 @@ import { createAttestationVerifier } from '../attestation/evidence/attestation-v
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { type Fetch, publicServices } from '../attestation/public-services.js';
 import { vendorRoots } from '../attestation/roots/vendor-roots.js';
+import { deviceGpus } from '../attester/gpu/device-gpus.js';
 import { randomP256Key } from '../crypto/p256.js';
 import { p256KeyToPem } from '../crypto/p256-pem.js';
 import { certificateReportData } from '../crypto/report-data.js';
@@ -52,6 +53,7 @@ export class DstackKms {
       insecureAllowUnattestedKms: options.insecureAllowUnattestedKms ?? false,
       bindSession: options.bindSession ?? false,
       launchTicket: options.launchTicket ?? '',
+      gpuBootRecord: deviceGpus().bootRecord,
       issueCertificate: issueClientCertificate,
       clock,
       random,

@@ -1,6 +1,7 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { type AuditCheckpointSchema, type GetMetaResponseSchema, KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
+import { MAX_SENT_BOOT_RECORD } from '../attestation/gpu/boot-record.js';
 import { peerText } from '../caller/caller.js';
 import { rateLimitKey } from '../caller/peer-key.js';
 import { healthRoute } from '../http/health-route.js';
@@ -32,6 +33,8 @@ export interface KmsDependencies {
 const EVIDENCE_BODY = 1280 * 1024;
 /** Bytes of a request with a `vm_config`, which may describe a whole image. Only attested callers send it. */
 const VM_CONFIG_BODY = 256 * 1024;
+/** The same with a boot record of GPUs, in hex. */
+const APP_KEY_BODY = VM_CONFIG_BODY + 2 * MAX_SENT_BOOT_RECORD;
 
 const APP_NOT_ATTESTED = 'App not allowed: No attestation provided';
 const NOT_ATTESTED = 'No attestation provided';
@@ -50,22 +53,36 @@ export function kmsService(
     {
       getKey: bound(
         APP_NOT_ATTESTED,
-        ({ name, launchTicket, rootEpoch, appEpoch }, verified, { caller }) =>
+        ({ name, launchTicket, gpuBootRecord, rootEpoch, appEpoch }, verified, { caller }) =>
           releaseNamedKey(
-            { name, launchTicket, epochs: { rootEpoch, appEpoch }, verified, peer: peerText(caller.peer) },
+            {
+              name,
+              launchTicket,
+              gpuBootRecord,
+              epochs: { rootEpoch, appEpoch },
+              verified,
+              peer: peerText(caller.peer),
+            },
             release,
           ),
-        { mainFields: ['name'], prpcAliases: ['getKey'], rawBody: ({ key }) => key, releases: true },
+        {
+          maxBody: APP_KEY_BODY,
+          mainFields: ['name'],
+          prpcAliases: ['getKey'],
+          rawBody: ({ key }) => key,
+          releases: true,
+        },
       ),
 
       getAppKey: bound(
         APP_NOT_ATTESTED,
-        async ({ apiVersion, vmConfig, launchTicket, rootEpoch, appEpoch }, verified, { caller }) => {
+        async ({ apiVersion, vmConfig, launchTicket, gpuBootRecord, rootEpoch, appEpoch }, verified, { caller }) => {
           const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(
             {
               apiVersion,
               vmConfig,
               launchTicket,
+              gpuBootRecord,
               epochs: { rootEpoch, appEpoch },
               verified,
               peer: peerText(caller.peer),
@@ -74,7 +91,7 @@ export function kmsService(
           );
           return { caCert: rootCaCert, tproxyAppId: gatewayAppId, gatewayAppId, ...keys };
         },
-        { maxBody: VM_CONFIG_BODY, releases: true },
+        { maxBody: APP_KEY_BODY, releases: true },
       ),
 
       getKmsKey: bound(
@@ -91,7 +108,7 @@ export function kmsService(
 
       // No evidence is needed on the connection: `signCertificate` judges that in the request.
       signCert: anonymous(
-        async ({ apiVersion, csr, signature, vmConfig, launchTicket }, call) => {
+        async ({ apiVersion, csr, signature, vmConfig, launchTicket, gpuBootRecord }, call) => {
           const boundMachine = sessions.boundMachine(call.session);
           const request = {
             apiVersion,
@@ -99,6 +116,7 @@ export function kmsService(
             signature,
             vmConfig,
             launchTicket,
+            gpuBootRecord,
             boundMachine,
             sender: rateLimitKey(call.caller.peer),
             identified: (verified: VerifiedAttestation) => call.concerns({ status: 'verified', verified }),

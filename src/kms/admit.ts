@@ -18,6 +18,7 @@ import { callerBootInfo } from './caller-boot-info.js';
 import { denialInContext, isDenial } from './denial.js';
 import type { ImageRules } from '../attestation/appraisal/known-images.js';
 import type { Unchecked } from '../attestation/launch/tdx-launch.js';
+import { withGpuBootRecord } from './gpu-boot-record.js';
 import { explainMissingTicket, withLaunchTicket } from './launch-ticket.js';
 import { assertGateOpen, type ReleaseGates } from './release-gate.js';
 import { inImageContext, verifyImage } from './verify-image.js';
@@ -42,6 +43,8 @@ export interface AdmissionRequest {
   readonly operation: AppOperation | KmsOperation;
   /** Presented by the machine; "" or missing for none. */
   readonly launchTicket?: string;
+  /** Empty or missing for none. */
+  readonly gpuBootRecord?: Uint8Array | undefined;
   /** Missing for the current keys. */
   readonly epochs?: WantedEpochs;
 }
@@ -61,11 +64,12 @@ export interface Admission extends Authorization {
  * gate → policy → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
  * asked about a caller it stops.
  * @throws AppraisalError, PolicyError; VerificationError APP_ID_INVALID or VM_CONFIG_MALFORMED (of the evidence);
- *   ServiceError INVALID_ARGUMENT (VM configuration, ticket or epochs of the request)
+ *   ServiceError INVALID_ARGUMENT (VM configuration, ticket, boot record or epochs of the request)
  */
 export async function admit(request: AdmissionRequest, rules: AdmissionRules): Promise<Admission> {
-  const { verified, vmConfig, view, operation, launchTicket = '' } = request;
-  const info = withLaunchTicket(callerBootInfo(verified, vmConfig, view), launchTicket, subjectOf(operation));
+  const { verified, vmConfig, view, operation, launchTicket = '', gpuBootRecord } = request;
+  const measured = withGpuBootRecord(callerBootInfo(verified, vmConfig, view), verified, gpuBootRecord);
+  const info = withLaunchTicket(measured, launchTicket, subjectOf(operation));
   try {
     return await check(request, info, rules);
   } catch (error) {

@@ -29,6 +29,8 @@ export interface AppKeyRequest {
   readonly vmConfig: string;
   /** "" for none. */
   readonly launchTicket: string;
+  /** Empty or missing for none. */
+  readonly gpuBootRecord?: Uint8Array | undefined;
   /** Missing for the current keys. */
   readonly epochs?: WantedEpochs;
   readonly verified: VerifiedAttestation;
@@ -49,7 +51,7 @@ export interface ReleaseDependencies {
  *   what `ReleaseLog` throws
  */
 export async function releaseAppKey(
-  { apiVersion, vmConfig, launchTicket, epochs: wanted = {}, verified, peer }: AppKeyRequest,
+  { apiVersion, vmConfig, launchTicket, gpuBootRecord, epochs: wanted = {}, verified, peer }: AppKeyRequest,
   { self, rules, keyring, releases }: ReleaseDependencies,
 ): Promise<ReleasedAppKeys> {
   if (apiVersion > 1) throw invalidArgument(`Unsupported API version: ${apiVersion}`);
@@ -58,6 +60,7 @@ export async function releaseAppKey(
     verified,
     vmConfig,
     launchTicket,
+    gpuBootRecord,
     epochs: wanted,
     view: 'runtime',
     operation: 'app_get_key',

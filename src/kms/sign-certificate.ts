@@ -35,6 +35,8 @@ export interface SignCertificateRequest {
   readonly vmConfig: string;
   /** "" for none. */
   readonly launchTicket: string;
+  /** Empty or missing for none. */
+  readonly gpuBootRecord?: Uint8Array | undefined;
   /** The machine the connection is bound to, which gets certificates only for itself; null when not bound. */
   readonly boundMachine: VerifiedAttestation | null;
   /** As in `SentEvidence`. */
@@ -80,9 +82,9 @@ export async function signCertificate(
   request.identified?.(verified);
   const { attestation } = verified;
   assertOfMachine(verified, request.boundMachine);
-  const { vmConfig, launchTicket } = request;
+  const { vmConfig, launchTicket, gpuBootRecord } = request;
   const admission = await admit(
-    { verified, vmConfig, launchTicket, view: 'boot-time', operation: 'app_get_cert' },
+    { verified, vmConfig, launchTicket, gpuBootRecord, view: 'boot-time', operation: 'app_get_cert' },
     rules,
   );
   const { bootInfo, keyEpochs } = admission;

@@ -1,7 +1,8 @@
 import { writeFileSync } from 'node:fs';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
+import { hex } from '../../src/encoding/hex.js';
 import {
   APP_ID,
   bootRecordOf,
@@ -11,25 +12,30 @@ import {
   testGpus,
 } from '../support/attestation/gpu-machine.js';
 import { everyPlatform } from '../support/any-platform.js';
+import { gpuVector } from '../support/attestation/gpu-vectors.js';
 import { attestedClient, clock, configOf, createWorkspace, IMAGE } from '../support/development-kms.js';
 import { portOf } from '../support/recorded-kms.js';
 
 const RECORD = bootRecordOf(testGpus(2));
+const workspace = createWorkspace();
 let kms: KmsApp;
 
-beforeAll(async () => {
-  const workspace = createWorkspace();
-  const apps = { [APP_ID]: { composeHashes: [COMPOSE_HASH], minimumGpus: 2 } };
+function demand(rules: object): void {
+  const apps = { [APP_ID]: { composeHashes: [COMPOSE_HASH], ...rules } };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
+}
+
+beforeAll(async () => {
+  demand({ minimumGpus: 2 });
   kms = createKmsApp(configOf(workspace, everyPlatform(workspace)), { clock });
   await kms.start();
 });
 afterAll(() => kms.stop(500));
 
-async function ask(machine: EvidenceSource): Promise<Record<string, unknown>> {
+async function ask(machine: EvidenceSource, record: Uint8Array = new Uint8Array()): Promise<Record<string, unknown>> {
   const client = await attestedClient(portOf(kms), machine);
   try {
-    return (await client.call('GetAppKey', { api_version: 1 })).json();
+    return (await client.call('GetAppKey', { api_version: 1, gpu_boot_record: hex(record) })).json();
   } finally {
     client.close();
   }
@@ -47,5 +53,52 @@ it.each([
   expect(await ask(machineWith(events))).toMatchObject({
     code: 'UNAUTHORIZED',
     error: expect.stringContaining(reason) as string,
+  });
+});
+
+it('costs no keys for a wrong boot record where no versions are demanded', async () => {
+  expect(await ask(machineWith([gpuEvent(RECORD, 2)]), Buffer.from('?'))).toHaveProperty('disk_crypt_key');
+});
+
+describe('with lowest versions', () => {
+  beforeAll(() => demand({ minimumGpuDriver: '550.90.07', minimumGpuVbios: '96.00.9f.00.01' }));
+
+  /** Only the second GPU has that version. */
+  function recordWith(part: string, version: string): Uint8Array {
+    const { claims } = JSON.parse(Buffer.from(RECORD).toString()) as { readonly claims: readonly object[] };
+    return Buffer.from(
+      JSON.stringify({ claims: [claims[0], { ...claims[1], [`x-nvidia-gpu-${part}-version`]: version }] }),
+    );
+  }
+
+  const outcome = async (measured: Uint8Array, shown = measured, count = 2): Promise<unknown> => {
+    const answer = await ask(machineWith([gpuEvent(measured, count)]), shown);
+    return 'disk_crypt_key' in answer ? 'keys released' : answer['error'];
+  };
+
+  it.each([
+    ['driver', '550.90.07', 'keys released'],
+    ['driver', '550.127.05', 'keys released'],
+    ['driver', '1000.1', 'keys released'],
+    ['vbios', '96.00.A0.00.00', 'keys released'],
+    ['driver', '550.90', 'a GPU has driver 550.90, but at least 550.90.07 is needed'],
+    ['driver', '535.230.02', 'a GPU has driver 535.230.02'],
+    ['driver', '999.0\nforged line', 'a GPU has driver of an unknown version'],
+    ['vbios', '96.00.99.00.FF', 'a GPU has VBIOS 96.00.99.00.FF'],
+  ])('%s %j: %s', async (part, version, expected) => {
+    expect(await outcome(recordWith(part, version))).toContain(expected);
+  });
+
+  it('believes no record but the measured one, and demands a GPU', async () => {
+    expect(await outcome(recordWith('driver', '535.1'), RECORD)).toContain('versions of the GPUs are unknown');
+    expect(await outcome(RECORD, new Uint8Array())).toContain('versions of the GPUs are unknown');
+    expect((await ask(machineWith([]), RECORD))['error']).toContain('a GPU is needed');
+  });
+
+  it('reads the record of a real machine, up to the largest size', async () => {
+    const real = Buffer.from(gpuVector('boot-record/gpu_attestation_h100.json')).toString();
+    const [largest, larger] = [0, 1].map((more) => Buffer.from(real.padEnd(256 * 1024 + more))) as [Buffer, Buffer];
+    expect(await outcome(largest, largest, 1)).toBe('keys released');
+    expect(await outcome(larger, larger, 1)).toContain('gpu_boot_record has 262145 bytes, at most 262144');
   });
 });

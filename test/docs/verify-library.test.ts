@@ -4,8 +4,10 @@ import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { h100, h100Bundle } from '../support/attestation/gpu-vectors.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
+import { NOW } from '../support/development-kms.js';
 import { installPacked, root } from '../support/packed-package.js';
 
 // The library as another project installs it: from the packed package, in an otherwise empty folder.
@@ -36,6 +38,7 @@ beforeAll(async () => {
   for (const [name, vector] of Object.entries(FILES)) await copyFile(join(VECTORS, vector), join(folder, name));
   await writeFile(join(folder, 'gpus.json'), h100Bundle());
   await writeFile(join(folder, 'nvidia.json'), nvidiaRecording());
+  await writeMachineWithGpus(folder);
   const page = await readFile(join(root, 'docs/verify-library.md'), 'utf8');
   examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code ?? '');
 }, 60_000);
@@ -69,6 +72,10 @@ describe.each([...nodes])('on Node %s', (_, node) => {
 
   test('the third one judges a GPU, and says how much is missing', async () => {
     expect(await example(2, h100.at)).toBe('false GH100 A01 GSP BROM 550.90.07 4\n');
+  });
+
+  test('the fourth one judges a machine with its GPUs', async () => {
+    expect(await example(3, NOW)).toBe('GH100 on unknown-code\n'.repeat(2));
   });
 
   test('it needs no native code, child process, thread, file or socket', async () => {

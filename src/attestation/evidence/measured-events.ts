@@ -1,5 +1,6 @@
 import { VerificationError } from '../../errors/verification-error.js';
 import { gpuBootEvent } from '../gpu/boot-event.js';
+import type { GpuAtBoot } from '../gpu/boot-record.js';
 import type { RuntimeEvent } from './attestation.js';
 import type { VerifiedAttestation } from './verified.js';
 
@@ -21,6 +22,8 @@ export interface GpusAtBoot {
   readonly ccMode: 'on' | 'ppcie';
   /** False with developer tools, debug mode or unverified firmware: then others can read what they work on. */
   readonly isProtected: boolean;
+  /** From the boot record; missing unless the machine showed the one that it measured. */
+  readonly devices?: readonly GpuAtBoot[];
 }
 
 /** null also for an event that this release cannot read: it stops nobody but who needs GPUs. */

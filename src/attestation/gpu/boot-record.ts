@@ -15,6 +15,8 @@ export interface GpuAtBoot {
 
 /** Bytes. The record of 8 GPUs has about 60 000, and twice as many in protected-PCIe mode. */
 export const MAX_BOOT_RECORD = 1 << 20;
+/** Bytes of one that is sent to a KMS. */
+export const MAX_SENT_BOOT_RECORD = 256 * 1024;
 
 /**
  * Checks a boot record against the event that the machine measured, and reads it.

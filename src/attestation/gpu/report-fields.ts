@@ -1,6 +1,7 @@
 import { VerificationError } from '../../errors/verification-error.js';
 import type { GpuModel } from './model.js';
 import type { OpaqueData } from './opaque-data.js';
+import { DRIVER_VERSION, VBIOS_VERSION } from './versions.js';
 
 /** Ids of opaque fields (spec/gpu-evidence.md section 2.4). */
 export const FIELD = {
@@ -33,12 +34,12 @@ export interface ReferenceName {
 
 /** Driver of a GPU as its report names it; null for a switch. @throws VerificationError GPU_REPORT_MALFORMED */
 export function driverVersion({ kind }: GpuModel, data: OpaqueData): string | null {
-  return kind === 'switch' ? null : text(data, FIELD.driverVersion, /^\d+(?:\.\d+){1,3}$/);
+  return kind === 'switch' ? null : text(data, FIELD.driverVersion, DRIVER_VERSION.form);
 }
 
 /** VBIOS of a GPU or BIOS of a switch, e.g. `96.00.9F.00.01`. @throws VerificationError GPU_REPORT_MALFORMED */
 export function vbiosVersion({ kind }: GpuModel, data: OpaqueData): string {
-  if (kind === 'switch') return text(data, FIELD.vbiosVersion, /^[\dA-F]{2}(?:\.[\dA-F]{2}){4}$/i).toUpperCase();
+  if (kind === 'switch') return text(data, FIELD.vbiosVersion, VBIOS_VERSION.form).toUpperCase();
   const bytes = fieldValue(data, FIELD.vbiosVersion);
   if (bytes?.length !== 8 || bytes.subarray(5).some((byte) => byte !== 0)) throw malformed(FIELD.vbiosVersion);
   return [3, 2, 1, 0, 4].map((at) => (bytes[at] ?? 0).toString(16).padStart(2, '0').toUpperCase()).join('.');

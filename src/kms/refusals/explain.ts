@@ -48,6 +48,7 @@ const STILL_SOUND: ReadonlySet<AppraisalCode> = new Set<AppraisalCode>([
   'MEASUREMENT_NOT_LISTED',
   'RELEASE_GATE_CLOSED',
   'GPU_NOT_ATTESTED',
+  'GPU_VERSION_NOT_ACCEPTED',
 ]);
 
 /** Hashes come from the event log of the machine, which may have anything in their place. */

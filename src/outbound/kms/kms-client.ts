@@ -1,5 +1,6 @@
 import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
+import { MAX_SENT_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
 import { Recent } from '../../cache/recent.js';
 import { hex } from '../../encoding/hex.js';
 import type { JsonFields } from '../../encoding/json-fields.js';
@@ -35,6 +36,8 @@ export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptio
   readonly insecureAllowUnattestedKms: boolean;
   /** Presented with every request; "" or missing for none. */
   readonly launchTicket?: string;
+  /** Reads the boot record of this machine's GPUs, which is presented likewise. */
+  readonly gpuBootRecord?: () => Promise<Uint8Array>;
   /** Both ends prove themselves on every connection. The KMS must support it (`core.require_session_binding`). */
   readonly bindSession: boolean;
   /** Milliseconds; spec/guest-agent.md section 13.1 unless given. */
@@ -66,7 +69,6 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     check: (certificate) => checkKmsServer(certificate, options),
   });
 
-  const ticket = (options.launchTicket ?? '') === '' ? {} : { launch_ticket: options.launchTicket };
   const reused = { maxAgeMs: REUSED_MS, now: () => options.clock() * 1000 };
   const tempCa = new Recent(async (): Promise<TempCa> => {
     const trust = options.rootPem === null ? { rootPem: null, check: async () => null } : trustOf(options.rootPem);
@@ -90,7 +92,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       const fields = await attested('GetAppKey', {
         api_version: 1,
         vm_config: vmConfig,
-        ...ticket,
+        ...(await presented(options)),
         ...epochFields(epochs),
       });
       checkEpochs(fields, epochs);
@@ -103,7 +105,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       return answer;
     },
     async getKey(name, epochs = {}) {
-      const answer = await attested('GetKey', { name, ...ticket, ...epochFields(epochs) });
+      const answer = await attested('GetKey', { name, ...(await presented(options)), ...epochFields(epochs) });
       return { key: answer.hex('key', 32), ...checkEpochs(answer, epochs) };
     },
     async signCert(csr, signature, vmConfig, signal) {
@@ -114,7 +116,13 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
         options.rootPem === null || options.bindSession
           ? trustOf(options.rootPem ?? (await tempCa.get()).caCert)
           : { rootPem: options.rootPem, check: async (certificate: Uint8Array) => (checkKmsUsage(certificate), null) };
-      const body = { api_version: 2, csr: hex(csr), signature: hex(signature), vm_config: vmConfig, ...ticket };
+      const body = {
+        api_version: 2,
+        csr: hex(csr),
+        signature: hex(signature),
+        vm_config: vmConfig,
+        ...(await presented(options)),
+      };
       // The evidence in the request authorizes it (spec/kms.md section 13.6). A client certificate is only needed to
       // bind the session.
       const client = options.bindSession ? await clientCertificate.get() : null;
@@ -123,6 +131,15 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       if (chain.length === 0) throw answer.refusal('certificate_chain', 'is empty');
       return chain;
     },
+  };
+}
+
+/** Fields that a policy may ask for beside the evidence. A KMS that does not know them ignores them. */
+async function presented({ launchTicket = '', gpuBootRecord }: KmsClientOptions): Promise<Record<string, string>> {
+  const record = (await gpuBootRecord?.()) ?? new Uint8Array();
+  return {
+    ...(launchTicket === '' ? {} : { launch_ticket: launchTicket }),
+    ...(record.length === 0 || record.length > MAX_SENT_BOOT_RECORD ? {} : { gpu_boot_record: hex(record) }),
   };
 }
 

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { DRIVER_VERSION, VBIOS_VERSION } from '../../attestation/gpu/versions.js';
 import { sha256 } from '../../crypto/sha256.js';
 import { hex as bytesToHex } from '../../encoding/hex.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
@@ -40,6 +41,9 @@ const app = z.strictObject({
   launchTickets: z.array(hex).max(65_536).nullable().default(null),
   /** GPUs that a machine must have measured before it asks for keys; 0 for none. */
   minimumGpus: z.number().int().min(0).max(64).default(0),
+  /** Lowest versions of every one of them; absent: any. */
+  minimumGpuDriver: z.string().regex(DRIVER_VERSION.form, 'must be like 550.90.07').nullable().default(null),
+  minimumGpuVbios: z.string().regex(VBIOS_VERSION.form, 'must be like 96.00.9F.00.01').nullable().default(null),
   /** The only key names this application has; absent: any well-formed name. */
   declaredKeys: z.array(z.string()).max(65_536).nullable().default(null),
 });
@@ -73,7 +77,7 @@ export type PolicyParts = {
 const NOTHING: PolicyParts = { general: null, kms: null, apps: null };
 
 /**
- * The auth-simple format (spec/kms.md section 16.3) with `osImages`, `launchTickets`, `minimumGpus` and `declaredKeys` of
+ * The auth-simple format (spec/kms.md section 16.3) with `osImages`, `launchTickets`, `minimumGpu…` and `declaredKeys` of
  * an application added. Unknown keys are errors, not ignored: a mistyped `devices` would allow any. An application's entry
  * is accepted or refused as a whole, and does not affect others.
  */
