@@ -11,7 +11,7 @@ import { p256KeyFromPem, p256KeyToPem } from '../../src/crypto/p256-pem.js';
 import { certificateReportData } from '../../src/crypto/report-data.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
-import { DEVELOPMENT_ROOT_FILES, writeDevelopmentRoots } from '../../src/simulator/roots.js';
+import { DEVELOPMENT_ROOT_FILES, developmentRootFiles } from '../../src/simulator/roots.js';
 import { developmentBoot } from '../../src/simulator/tdx-boot-log.js';
 import {
   createDevelopmentTdx,
@@ -41,14 +41,19 @@ export interface Workspace {
   readonly core: Record<string, unknown>;
 }
 
+/** Made once: signing them takes a tenth of a second. */
+const VENDOR_FILES = {
+  ...developmentRootFiles(SEED),
+  'collateral.json': recordingJson(vendorAnswers(SEED, { now: NOW })),
+};
+
 /** Writes all files that the operator of a development KMS prepares before its first start, except the policy file. */
 export function createWorkspace(): Workspace {
   const directory = mkdtempSync(join(tmpdir(), 'dev-kms-'));
   const at = (name: string): string => join(directory, name);
   writeFileSync(at('seed'), `${SEED.toString('hex')}\n`, { mode: 0o600 });
-  writeFileSync(at('collateral.json'), recordingJson(vendorAnswers(SEED, { now: NOW })));
   writeFileSync(at('images.json'), JSON.stringify({ [IMAGE.toString('hex')]: [launchMeasurements(IMAGE)] }));
-  writeDevelopmentRoots(directory, SEED);
+  for (const [name, text] of Object.entries(VENDOR_FILES)) writeFileSync(at(name), text, { mode: 0o644 });
   return {
     directory,
     keys: at('keys'),

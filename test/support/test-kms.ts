@@ -86,6 +86,8 @@ export async function startTestKms(options: TestKmsOptions): Promise<TestKms> {
     rejectUnauthorized: false,
     minVersion: 'TLSv1.3',
   });
+  // As the KMS does. It clears the error that a wrong signature leaves in OpenSSL, which would break the next read.
+  server.on('secureConnection', (socket) => void socket.getPeerCertificate());
   server.on('request', (request, response) => {
     const chunks: Buffer[] = [];
     request.on('data', (chunk: Buffer) => chunks.push(chunk));
