@@ -1,15 +1,16 @@
 // Part of `npm run bench`: the dearer calls of a guest agent on recorded evidence, its start and its memory.
-import { spawn } from 'node:child_process';
-import { readFileSync } from 'node:fs';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { request } from 'node:http';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { cpuEach, type Target } from './measure.js';
 import { percentile } from './median.js';
+import { residentMiB } from './resident-memory.js';
 
 const ROOT = new URL('../../', import.meta.url);
-const FIXTURE = fileURLToPath(new URL('test/vectors/guest-agent', ROOT));
+export const FIXTURE = fileURLToPath(new URL('test/vectors/guest-agent', ROOT));
 const DSTACK = fileURLToPath(new URL('dist/src/bin/dstack.js', ROOT));
 
 /** Calls, each with what the existing agent needs for it on the same evidence, in units of this agent's Sign. */
@@ -32,7 +33,7 @@ const ROUNDS = 6;
 const WARM_UP_ROUNDS = 2;
 const REQUESTS = 2_000;
 /** Milliseconds after the start until the memory of an idle agent is read. */
-const IDLE_MS = 2_000;
+export const IDLE_MS = 2_000;
 
 /** @param directory an existing one, for the agent's sockets */
 export async function recordedAgent(directory: string): Promise<string> {
@@ -45,7 +46,7 @@ export async function recordedAgent(directory: string): Promise<string> {
   process.once('exit', kill);
   try {
     const socketPath = join(directory, 'dstack.sock');
-    while (!(await answers(socketPath))) await delay(5);
+    await firstAnswer(agent, socketPath);
     const startMs = performance.now() - from;
     await delay(IDLE_MS);
     const idle = residentMiB(pid);
@@ -83,18 +84,21 @@ function target(name: CallName, socketPath: string, pid: number): Target {
   return { name, pid, options: { url: `http://localhost${path}`, socketPath, method: 'POST', headers, body } };
 }
 
+/** Resolves when a starting agent has given a key. */
+export async function firstAnswer(agent: ChildProcess, socketPath: string): Promise<void> {
+  while (!existsSync(socketPath) || !(await answers(socketPath))) {
+    if (agent.exitCode !== null) throw new Error('the guest agent did not start');
+    await delay(5);
+  }
+}
+
 function answers(socketPath: string): Promise<boolean> {
   return new Promise((resolve) => {
-    request({ socketPath, path: '/Version' }, (response) => {
+    request({ socketPath, path: '/GetKey?path=a' }, (response) => {
       response.resume();
       resolve(response.statusCode === 200);
     })
       .on('error', () => resolve(false))
       .end();
   });
-}
-
-function residentMiB(pid: number): number {
-  const [, kibibytes] = /^VmRSS:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8')) ?? [];
-  return Number(kibibytes) / 1024;
 }

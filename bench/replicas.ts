@@ -13,6 +13,7 @@ import { fleet, type Pair } from './fleet.js';
 import { temporaryCa } from './kms-storm.js';
 import { spread } from './probed.js';
 import { type Called, ReplicaClient } from './replica-client.js';
+import { residentMiB } from './resident-memory.js';
 
 export interface FleetLoad {
   readonly clients: number;
@@ -147,18 +148,13 @@ async function killRepeatedly(kms: KilledKms, survivor: number, end: number, eve
   const memory: number[] = [];
   for (let at = performance.now() + everyMs; at < end; at += everyMs) {
     await delay(at - performance.now());
-    memory.push(residentMib(survivor));
+    memory.push(residentMiB(survivor));
     await kms.kill();
     await delay(Math.min(AWAY_MS, everyMs / 3));
     await kms.start();
   }
   await delay(end - performance.now());
-  return [...memory, residentMib(survivor)];
-}
-
-function residentMib(pid: number): number {
-  const [, kib] = /^VmRSS:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8')) ?? [];
-  return Math.round(Number(kib) / 1024);
+  return [...memory, residentMiB(survivor)].map(Math.round);
 }
 
 interface Run extends FleetLoad {

@@ -41,6 +41,7 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: attested clients that know two KMSs, one of which is killed every minute',
     },
+    image: { type: 'boolean', default: false, description: 'instead: start and memory of the folder for OS images' },
     clients: { type: 'string', default: '500', description: 'of --fleet' },
     audit: {
       type: 'boolean',
@@ -125,6 +126,7 @@ if (values.verify) await (await import('./verify.js')).benchVerification();
 else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
 else if (values.fleet)
   await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients: Number(values.clients), seconds });
+else if (values.image) await (await import('./image.js')).benchImage(directory);
 else if (values.audit) await (await import('./audit.js')).benchAudit(await newWorkspace(), 100_000);
 else if (values.strangers) await (await import('./strangers.js')).benchStrangers(await newWorkspace(), positionals);
 else if (values['verify-storm']) {

@@ -5,7 +5,7 @@ import { root } from './native-compile.mjs';
 import { licensesOf } from './third-party-licenses.mjs';
 
 /**
- * An `import` of node:http reads all that it exports, and so loads a WebSocket client: a fifth of the agent's start.
+ * An `import` of node:http reads all that it exports, and so loads a WebSocket client.
  * Taken as an object, it loads what is used.
  */
 const lazyHttp = {
@@ -18,15 +18,17 @@ const lazyHttp = {
  * Bundles modules with all they import. What they load only when they need it stays a file of its own.
  * @param entries paths in the checkout
  * @param folder receives all files, each entry under its own name, since programs look for threads beside themselves
+ * @param commonJs writes .cjs files in place of ES modules
  * @returns the licences of the packages in it
  */
-export async function bundleServices(entries, folder) {
+export async function bundleServices(entries, folder, { commonJs }) {
+  const extension = commonJs ? 'cjs' : 'js';
   const bundle = await rolldown({
     cwd: root,
     input: Object.fromEntries(entries.map((path) => [basename(path, '.ts'), join(root, path)])),
     platform: 'node',
     external: builtinModules,
-    plugins: [lazyHttp],
+    plugins: commonJs ? [] : [lazyHttp],
     // Names and their order come from the paths in the checkout, wherever its packages are linked to.
     resolve: { symlinks: false },
     onLog(_level, { message }) {
@@ -35,9 +37,9 @@ export async function bundleServices(entries, folder) {
   });
   const { output } = await bundle.write({
     dir: folder,
-    format: 'es',
-    entryFileNames: '[name].js',
-    chunkFileNames: '[name]-[hash].js',
+    ...(commonJs ? { format: 'cjs', exports: 'named', strict: true, dynamicImportInCjs: false } : { format: 'es' }),
+    entryFileNames: `[name].${extension}`,
+    chunkFileNames: `[name]-[hash].${extension}`,
     // Comments are for the sources. Names and lines stay, so that a stack trace can be read.
     comments: false,
     // Node keeps text with any other character in two bytes each.

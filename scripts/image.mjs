@@ -11,6 +11,7 @@ const { writeInstalledFolder } = await import('./installed-folder.mjs');
 const folder = resolve(process.argv[2] ?? join(root, 'build/image'));
 await writeInstalledFolder(folder, {
   programs: { 'dstack-guest-agent': { smallMemory: true } },
+  precompiled: true,
   files: [
     ['deploy/image/dstack-guest-agent.toml', 'dstack-guest-agent.toml'],
     'openapi',

@@ -1,6 +1,6 @@
 // A folder with programs of src/bin and all they need, a current Node included, to be copied into an image as it is.
 // The same sources give the same bytes, whoever builds them, where and when.
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import {
   chmodSync,
   copyFileSync,
@@ -15,7 +15,7 @@ import {
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { bundleServices } from './bundle-services.mjs';
-import { compileAddon, compileLauncher, root } from './native-compile.mjs';
+import { compileAddon, compileLauncher, root, SMALL_NURSERY } from './native-compile.mjs';
 import { writeRevision } from './write-revision.mjs';
 
 const require = createRequire(import.meta.url);
@@ -32,20 +32,25 @@ const MODIFIED = Date.UTC(1980, 0, 2) / 1000;
  * @param packages that the programs resolve while they run, so that no bundle has them
  * @param threads modules that the programs run as threads; paths in the checkout
  * @param files of the checkout that the programs read while they run; a pair for one that has another place there
+ * @param precompiled adds bytecode, for a quicker start; for one program without threads
  */
-export async function writeInstalledFolder(folder, { programs, packages = [], threads = [], files }) {
+export async function writeInstalledFolder(
+  folder,
+  { programs, packages = [], threads = [], files, precompiled = false },
+) {
   const home = join(folder, 'lib/dstack');
   rmSync(folder, { recursive: true, force: true });
   for (const path of ['bin', 'lib/dstack/dist/src/app']) mkdirSync(join(folder, path), { recursive: true });
 
   const entries = [...Object.keys(programs).map((name) => `src/bin/${name}.ts`), ...threads];
-  const licenses = await bundleServices(entries, join(home, 'dist/src/bin'));
+  const licenses = await bundleServices(entries, join(home, 'dist/src/bin'), { commonJs: precompiled });
   const node = packageOf(`node-linux-${process.arch}`);
   writeFileSync(
     join(home, 'third-party-licenses.txt'),
     [licenses, `Node.js\n\n${readFileSync(join(node, 'LICENSE'), 'utf8')}`].join('\n\n'),
   );
-  const { name, version, type } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+  const type = precompiled ? 'commonjs' : 'module';
+  const { name, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
   writeFileSync(join(home, 'package.json'), `${JSON.stringify({ name, version, type })}\n`);
   writeRevision(home);
   for (const file of ['LICENSE', ...files]) {
@@ -60,9 +65,20 @@ export async function writeInstalledFolder(folder, { programs, packages = [], th
   for (const path of packages.map((library) => join('node_modules', library)))
     cpSync(join(root, path), join(home, path), { recursive: true });
   strip(join(node, 'bin/node'), join(home, 'node'));
-  for (const [program, options] of Object.entries(programs))
+  for (const [program, options] of Object.entries(programs)) {
     await compileLauncher(join(folder, 'bin', program), options);
+    if (precompiled) precompile(home, program, options);
+  }
   makeEqual(folder);
+}
+
+/** Compiles with the folder's own Node, under the options that the launcher gives it. */
+function precompile(home, program, { smallMemory }) {
+  const cwd = join(home, 'dist/src/bin');
+  // Without --predictable, the bytes depend on a random seed.
+  const options = ['--predictable', ...(smallMemory ? [SMALL_NURSERY] : [])];
+  execFileSync(join(home, 'node'), [...options, join(root, 'scripts/precompiled/compile.cjs')], { cwd, env: {} });
+  copyFileSync(join(root, 'scripts/precompiled/start.cjs'), join(cwd, `${program}.js`));
 }
 
 /** The package's binding for this machine, with the few files that load it. */
@@ -86,7 +102,9 @@ function copySecp256k1(packages) {
 
 /** Copies a program without the symbols that only debuggers read. */
 function strip(program, target) {
-  const { status, error } = spawnSync('strip', ['-o', target, program], { stdio: ['ignore', 2, 2] });
+  // In place: with -o, new kernels cache the file in huge pages, which add 30 MiB to the resident memory of its processes.
+  copyFileSync(program, target);
+  const { status, error } = spawnSync('strip', [target], { stdio: ['ignore', 2, 2] });
   if (error || status !== 0) throw new Error(`strip (Debian: binutils) failed on ${program}`, { cause: error });
 }
 

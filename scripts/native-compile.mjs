@@ -99,6 +99,9 @@ async function produce(compiler, args, target) {
   renameSync(scratch, target);
 }
 
+/** Option of Node in programs with `smallMemory`. */
+export const SMALL_NURSERY = '--max-semi-space-size=1';
+
 /**
  * Compiles native/launcher/launcher.cc, the first program of an installed folder, for this machine.
  * @param smallMemory trades some speed under load for memory
@@ -108,7 +111,7 @@ export async function compileLauncher(target, { smallMemory = false } = {}) {
     ...FLAGS.filter((flag) => !/^-(fPIC|D.*NAPI|D.*NODE)/.test(flag)),
     '-fPIE',
     '-pie',
-    ...(smallMemory ? ['-DSMALL_MEMORY'] : []),
+    ...(smallMemory ? [`-DSMALL_NURSERY="${SMALL_NURSERY}"`] : []),
   ];
   const source = join('native', 'launcher', 'launcher.cc');
   await produce(

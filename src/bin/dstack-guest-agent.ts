@@ -7,4 +7,5 @@ import { runProgram } from './run-program.js';
 const { version, rev } = buildVersion();
 const program = agentCommand().name('dstack-guest-agent').version(`dstack-guest-agent v${version} (${rev})`);
 applyHabits(program);
-await runProgram(program);
+// Not awaited: OS images have this program as CommonJS.
+void runProgram(program);

@@ -21,9 +21,10 @@ export interface ListenerConfig {
  */
 export function parseBindAddress(text: string): BindAddress {
   if (text.startsWith('unix:') && text.length > 5) return { kind: 'unix', path: text.slice(5) };
-  if (isIP(text) !== 0) return { kind: 'tcp', host: text };
   const cid = /^vsock:(0x[0-9a-f]{1,8}|[0-9]{1,10})$/i.exec(text)?.[1];
   if (cid !== undefined && Number(cid) <= 0xffff_ffff) return { kind: 'vsock', cid: Number(cid) };
+  // Last, because Node takes milliseconds to compile its pattern for IPv6.
+  if (isIP(text) !== 0) return { kind: 'tcp', host: text };
   throw new RangeError('must be unix:<path>, an IP address or vsock:<cid>');
 }
 

@@ -30,7 +30,8 @@ export function loadConfigFile(path: string): unknown {
  * @throws ConfigError CONFIG_INVALID naming every offending key path, one line.
  */
 export function parseConfig<T>(schema: ZodType<T>, value: unknown, source: string): T {
-  const result = schema.safeParse(value);
+  // Generating a parser takes longer than the one document that it would read.
+  const result = schema.safeParse(value, { jitless: true });
   if (result.success) return result.data;
   const issues = result.error.issues.map((issue) => {
     const path = issue.path.map(String).join('.');

@@ -11,6 +11,9 @@ const CURVES = {
   p384: { ecdsa: p384, jwk: 'P-384', openssl: 'secp384r1', width: 48 },
 } as const;
 
+// A process makes few of these signatures. The library's usual tables take longer to compute than they save.
+for (const { ecdsa } of Object.values(CURVES)) ecdsa.Point.BASE.precompute(4);
+
 export type SeededCurve = keyof typeof CURVES;
 
 /** A development key pair that is the same in every process with the same seed. */

@@ -1,10 +1,21 @@
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, lstatSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
+import {
+  cpSync,
+  lstatSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { Agent, request } from 'undici';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { createAgentDirectory } from '../support/agent-directory.js';
 import { call } from '../support/running-agent.js';
@@ -76,6 +87,13 @@ test('the agent runs without a Node on the PATH, from any folder and through a l
     const { json } = await call(directory.dstackSock, 'http://agent/GetQuote?report_data=ab');
     expect(String(json['quote']).slice(568 * 2, 569 * 2)).toBe('ab');
     expect((await call(directory.dstackSock, 'http://agent/Version')).json['rev']).toMatch(/^git:/);
+    // gRPC-Web needs a part that is loaded later.
+    const version = 'http://agent/dstack.guestagent.v1.GuestAgent/Version';
+    const dispatcher = new Agent({ connect: { socketPath: directory.dstackSock } });
+    const headers = { 'content-type': 'application/grpc-web+proto' };
+    const { body } = await request(version, { dispatcher, method: 'POST', headers, body: Buffer.alloc(5) });
+    expect(await body.text()).toContain('grpc-status: 0');
+    await dispatcher.close();
     // What the log would say without the addon.
     expect(log).not.toContain('the memory of this process is not protected');
   } finally {
@@ -83,4 +101,15 @@ test('the agent runs without a Node on the PATH, from any folder and through a l
     await once(agent, 'exit');
     directory.remove();
   }
+});
+
+test('it runs from its bytecode, and from its sources without that', async () => {
+  const help = async (): Promise<string> =>
+    (await promisify(execFile)(join(image, 'bin/dstack-guest-agent'), ['--help'])).stdout;
+  const source = join(image, 'lib/dstack/dist/src/bin/dstack-guest-agent.cjs');
+  // Node compares only the length of a source with its bytecode.
+  writeFileSync(source, readFileSync(source, 'utf8').replace('run the guest agent', 'RUN THE GUEST AGENT'));
+  expect(await help()).toContain('run the guest agent');
+  rmSync(`${source}.bytecode`);
+  expect(await help()).toContain('RUN THE GUEST AGENT');
 });

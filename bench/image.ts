@@ -1,0 +1,60 @@
+// `npm run bench -- --image`: start and memory of the guest agent in the folder for OS images, on recorded evidence.
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { percentile } from './median.js';
+import { firstAnswer, FIXTURE, IDLE_MS } from './recorded-agent.js';
+import { residentMiB } from './resident-memory.js';
+
+const STARTS = 21;
+
+/** @param directory an existing one, for the folder and the agent's files */
+export async function benchImage(directory: string): Promise<void> {
+  const at = (name: string): string => join(directory, name);
+  execFileSync(process.execPath, [fileURLToPath(new URL('../../scripts/image.mjs', import.meta.url)), at('image')]);
+  writeFileSync(at('agent.json'), JSON.stringify(configIn(directory)));
+  const runs: { readonly ms: number; readonly bareMs: number; readonly mib: number }[] = [];
+  while (runs.length < STARTS) {
+    const before = performance.now();
+    execFileSync(at('image/lib/dstack/node'), ['-e', '0'], { env: {} });
+    const from = performance.now();
+    const agent = spawn(at('image/bin/dstack-guest-agent'), ['-c', at('agent.json')], { stdio: 'ignore', env: {} });
+    await firstAnswer(agent, at('dstack.sock'));
+    const ms = performance.now() - from;
+    await delay(IDLE_MS);
+    runs.push({ ms, bareMs: from - before, mib: residentMiB(agent.pid ?? -1) });
+    agent.kill();
+    await once(agent, 'exit');
+  }
+  const range = (name: keyof (typeof runs)[number]): string => {
+    const values = runs.map((run) => run[name]);
+    return [Math.min(...values), percentile(values, 50), Math.max(...values)].map(Math.round).join(', ');
+  };
+  process.stdout.write(
+    [
+      `${STARTS} starts of the folder for OS images: least, median, most`,
+      `  first key after    ${range('ms')} ms`,
+      `  Node alone         ${range('bareMs')} ms`,
+      `  resident when idle ${range('mib')} MiB\n`,
+    ].join('\n'),
+  );
+}
+
+function configIn(directory: string): object {
+  const core = {
+    platform: 'fixture',
+    keys_file: join(FIXTURE, 'appkeys.json'),
+    compose_file: join(FIXTURE, 'app-compose.json'),
+    sys_config_file: join(FIXTURE, 'sys-config.json'),
+    simulator: { attestation_file: join(FIXTURE, 'attestation.bin') },
+  };
+  return {
+    default: { core },
+    internal: { address: `unix:${join(directory, 'dstack.sock')}` },
+    'internal-v0': { address: `unix:${join(directory, 'tappd.sock')}` },
+    external: { address: '127.0.0.1', port: 0 },
+  };
+}
