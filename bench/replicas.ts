@@ -25,7 +25,7 @@ const CALL_EVERY_MS = 5_000;
 const MINUTE_MS = 60_000;
 /** Milliseconds for which the killed KMS is away; a third of the time in a short run. */
 const AWAY_MS = 5_000;
-/** Largest growth of memory from the first minute to the end. */
+/** Largest growth of memory from any minute to a later one. */
 const FLAT = 1.15;
 /** New connections of each client before the run: the heap grows until the first thorough garbage collections. */
 const WARM_UP_ROUNDS = 5;
@@ -177,6 +177,6 @@ function report(calls: readonly Called[], { clients, seconds, kills, memory }: R
   );
   if (failed.length > 0) throw new Error(`${failed.length} calls failed: ${failed[0]?.failures.join('; then ')}`);
   if (keys.size !== 1) throw new Error(`the KMSs gave ${keys.size} different keys`);
-  const [first = 0, last = 0] = [memory[0], memory.at(-1)];
-  if (seconds >= 600 && last > first * FLAT) throw new Error(`memory grew from ${first} to ${last} MiB`);
+  const growth = Math.max(...memory.map((mib, minute) => Math.max(...memory.slice(minute)) / mib));
+  if (seconds >= 600 && growth > FLAT) throw new Error(`memory grew by ${Math.round((growth - 1) * 100)} %`);
 }

@@ -1,5 +1,6 @@
 import { Command } from 'commander';
 import { kmsAdminCommands } from './kms-admin-commands.js';
+import { limitNursery } from './nursery.js';
 import { terminalIo } from './terminal-io.js';
 
 const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
@@ -14,6 +15,7 @@ export function kmsCommand(): Command {
     .addCommand(finishCommand())
     .addCommand(checkCommand())
     .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
+      limitNursery();
       const { runKms } = await import('./run-kms.js');
       await runKms(config ?? null, logLevel);
     });

@@ -80,3 +80,12 @@ test('what leaves the memory of a service open ends nothing and is said aloud: a
     options: ['--heapsnapshot-signal=SIGUSR2', '--tls-keylog=/dev/null'],
   });
 });
+
+test.each([
+  ['', ['--max-semi-space-size=8']],
+  ['--max_semi_space_size=32', []],
+])('a KMS limits its memory for new objects, unless the operator has: %j', async (NODE_OPTIONS, added) => {
+  const { child } = await startKms({ env: { NODE_OPTIONS } });
+  const words = readFileSync(`/proc/${child.pid}/cmdline`, 'utf8').split('\0');
+  expect(words.filter((word) => word.includes('semi'))).toEqual(added);
+});
