@@ -9,6 +9,7 @@ interface VerifyOptions extends OnlineOptions {
   readonly reportData?: string;
   readonly gpus?: string;
   readonly challenge?: string;
+  readonly gpuTolerate: readonly string[];
   readonly knownMeasurements?: string;
   readonly imageUrl?: string;
   readonly gcpPcr0: readonly string[];
@@ -45,6 +46,12 @@ export function verifyCommand(): Command {
     .option('--report-data <hex>', 'the data it attests, zero-padded to 64 bytes')
     .option('--gpus <count>', 'this many NVIDIA GPUs, genuine and with firmware that NVIDIA published')
     .option('--challenge <hex>', 'the 32 bytes that a file with evidence of GPUs was made for')
+    .option(
+      '--gpu-tolerate <what>',
+      'index of a measurement that may differ, signer-on-hold or trailing-zeros; may be repeated',
+      several,
+      [],
+    )
     .optionsGroup('What to compare with:')
     .option('--collateral <path>', "the vendors' data: a file or cache directory of `dstack collateral fetch`")
     .option(

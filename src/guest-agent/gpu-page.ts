@@ -35,7 +35,9 @@ export function createGpuPage(options: GpuPageOptions): GetGpuPage {
       throw new ServiceError('UNAUTHORIZED', 'the application keeps its measurements private, and with them its GPUs');
     if (!options.allowFresh(peer)) throw tooMuchAsked();
     const begunAt = now();
-    const bound = await bindGpus(gpus, challenge, undefined, call);
+    // All strangers share one lane, so that the application gets every second turn however many they are.
+    const requester = { fairnessKey: 'strangers', waitMs: call.requester?.waitMs ?? null };
+    const bound = await bindGpus(gpus, challenge, undefined, { ...call, requester });
     const attestation = await evidence.attest(bound.reportData, call);
     return {
       ...page(attestation, challenge, now() - begunAt, options),

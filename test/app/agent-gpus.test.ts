@@ -87,34 +87,60 @@ it('strangers have the GPUs attested now and then, or never', async () => {
   expect(await ask(await startMachine('tdx', { gpu_evidence: false }, 1))).toBe(401);
 });
 
-it('slow GPUs are asked one nonce at a time, keep nobody beyond a deadline, and delay no quote', async () => {
+/** An agent whose GPUs answer when the test lets them. */
+async function withSlowGpus() {
   const { source } = testGpus(1);
-  const asked: (() => void)[] = [];
+  const asked: { readonly nonce: string; readonly answer: () => void }[] = [];
   const gpus: GpuSource = {
     ...source,
-    collect: (nonce) => new Promise((resolve) => asked.push(() => resolve(source.collect(nonce)))),
+    collect: (nonce) =>
+      new Promise((resolve) => asked.push({ nonce: hex(nonce), answer: () => resolve(source.collect(nonce)) })),
   };
   const plain = { simulatorForm: false, measuresProvisioning: false, banner: [], collateral: null };
   const agent = await startAgent({}, {}, { platform: { evidence: machineWith([]), gpus, ...plain } });
   const dispatcher = new Agent({ connect: { socketPath: agent.directory.dstackSock } });
   cleanups.push(() => dispatcher.close());
   const metrics = async (): Promise<string> => (await request('http://localhost/metrics', { dispatcher })).body.text();
+  const waiting = (count: number): Promise<void> =>
+    vi.waitFor(async () => expect(await metrics()).toContain(`dstack_gpu_queue_depth ${count}`), 5_000);
+  const answer = async (turn: number): Promise<void> => (await vi.waitUntil(() => asked[turn], 5_000)).answer();
+  return { agent, dispatcher, asked, waiting, answer };
+}
 
+it('slow GPUs are asked one nonce at a time, keep nobody beyond a deadline, and delay no quote', async () => {
+  const { agent, dispatcher, asked, waiting, answer } = await withSlowGpus();
   const patient = ['01', '02'].map((byte) => onSocket(agent, '/v1/AttestGpu', { nonce: byte.repeat(32) }));
-  await expect.poll(metrics, { timeout: 5_000 }).toContain('dstack_gpu_queue_depth 1');
+  await waiting(1);
   const hurried = await request('http://localhost/dstack.guest.v1.DstackGuest/AttestGpu', {
     dispatcher,
     method: 'POST',
     headers: { 'content-type': 'application/json', 'connect-timeout-ms': '300' },
     body: JSON.stringify({ nonce: Buffer.from(CHALLENGE).toString('base64') }),
   });
-  expect(await hurried.body.text()).toContain('before its deadline');
+  expect(await hurried.body.text()).toMatch(/before its deadline|deadline_exceeded/);
   expect((await onSocket(agent, '/GetQuote', { report_data: '01' })).status).toBe(200);
   expect(asked).toHaveLength(1);
 
-  asked[0]?.();
-  await vi.waitFor(() => expect(asked).toHaveLength(2));
-  asked[1]?.();
+  await answer(0);
+  await answer(1);
   expect((await Promise.all(patient)).map(({ status }) => status)).toEqual([200, 200]);
   expect(asked).toHaveLength(2);
+});
+
+it('the application waits for one stranger, however many addresses ask', async () => {
+  const { agent, asked, waiting, answer } = await withSlowGpus();
+  const address = agent.listeners.external?.address;
+  const url = `http://127.0.0.1:${address?.kind === 'tcp' ? address.port : 0}/attestation?gpus=true&challenge=`;
+  const strangers = [2, 3, 4, 5].map(async (host) => {
+    const dispatcher = new Agent({ localAddress: `127.0.0.${host}` });
+    await (await request(url + `0${host}`.repeat(32), { dispatcher })).body.dump();
+    await dispatcher.close();
+  });
+  await waiting(3);
+  const own = onSocket(agent, '/v1/AttestGpu', { nonce: hex(CHALLENGE) });
+  await waiting(4);
+  for (let turn = 0; turn < 5; turn++) await answer(turn);
+  await Promise.all([own, ...strangers]);
+  // The first had begun already.
+  expect(asked.slice(1, 3).map(({ nonce }) => nonce)).toContain(hex(CHALLENGE));
 });

@@ -84,6 +84,7 @@ describe('with lowest versions', () => {
     ['driver', '550.90', 'a GPU has driver 550.90, but at least 550.90.07 is needed'],
     ['driver', '535.230.02', 'a GPU has driver 535.230.02'],
     ['driver', '999.0\nforged line', 'a GPU has driver of an unknown version'],
+    ['vbios', '97.00.00.00.01', 'with the same first number'],
     ['vbios', '96.00.99.00.FF', 'a GPU has VBIOS 96.00.99.00.FF'],
   ])('%s %j: %s', async (part, version, expected) => {
     expect(await outcome(recordWith(part, version))).toContain(expected);

@@ -6,7 +6,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { hex } from '../../src/encoding/hex.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
-import { CHALLENGE, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
+import { CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { h100, h100Bundle } from '../support/attestation/gpu-vectors.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
 import { needChromium, type Page, serve, withPage } from '../support/chromium.js';
@@ -92,6 +92,7 @@ test('the page says first which application it is, or the one reason why not', a
       `document.getElementById('at').value = '${new Date(h100.at * 1000).toISOString().slice(0, 19)}'`,
     );
     await choose(page, 'collateral', [join(folder, 'nvidia.json')]);
+    await page.evaluate("document.getElementById('roots').value = ''");
     const gpu = await verdictOn(page, join(folder, 'gpus.json'));
     expect(gpu.headline).toBe('1 genuine NVIDIA GPU, not everything was checked');
     expect(gpu.checks.find((row) => /firmware/i.test(row))).toContain('Passed');
@@ -105,6 +106,8 @@ test('the page says first which application it is, or the one reason why not', a
     await enter('app-id', '');
     await choose(page, 'collateral', [at('both.json')]);
     await choose(page, 'roots', ['tdx.der', 'device.der', 'reference.der'].map(at));
+    await writeFile(at('bare.json'), testGpus(2).collect(CHALLENGE));
+    expect((await verdictOn(page, at('bare.json'))).headline).toMatch(/^2 GPUs that NVIDIA or your root/);
     for (const [count, challenge, headline] of [
       ['3', hex(CHALLENGE), /^Refused: evidence of 2 GPUs, 3 are expected/],
       ['2', 'ab'.repeat(32), /^Refused: /],

@@ -1,6 +1,7 @@
 import { bytesOfHex } from '../../src/attestation/forms/byte-text.ts';
 import { gpusInAnswer, judgeGpus, nvidiaRoots, parseGpuBundle } from '../../src/attestation/index.ts';
 import { parseReport } from '../../src/attestation/gpu/report.ts';
+import { readRoot } from '../../src/attestation/roots/given-roots.ts';
 import { expectedGpus } from '../../src/cli/verify/gpus.ts';
 import { messageChain } from '../../src/errors/base.ts';
 import { VerificationError } from '../../src/errors/verification-error.ts';
@@ -28,7 +29,7 @@ function challengeOf(text) {
 }
 
 /** Judges evidence of GPUs without their machine. Returns what the page shows. */
-export async function judgeGpuFile(bytes, count, { at, sources, expected }) {
+export async function judgeGpuFile(bytes, count, { at, sources, expected, roots }) {
   try {
     const evidence = parseGpuBundle(bytes);
     const wanted = challengeOf(expected.reportData);
@@ -37,10 +38,11 @@ export async function judgeGpuFile(bytes, count, { at, sources, expected }) {
       // Without an expected nonce, the devices must at least agree on one.
       nonce: wanted ?? parseReport(evidence[0].report).nonce,
       roots: nvidiaRoots(),
+      extraRoots: roots.map((file) => readRoot(file, 'a root').raw),
       expectedGpus: count,
       answers: sources.gpus,
     });
-    return answerOf(verdict, wanted !== null);
+    return answerOf(verdict, wanted !== null, roots.length > 0);
   } catch (error) {
     if (!(error instanceof VerificationError)) throw error;
     const reason = `The evidence is not genuine, or not acceptable (${error.code}).`;
@@ -48,11 +50,13 @@ export async function judgeGpuFile(bytes, count, { at, sources, expected }) {
   }
 }
 
-function answerOf({ verified, devices, failures }, isFresh) {
+function answerOf({ verified, devices, failures }, isFresh, hasOwnRoots) {
   const gpus = devices.filter(({ kind }) => kind === 'gpu').length;
   const isComplete = verified && isFresh;
+  const noun = gpus === 1 ? 'GPU' : 'GPUs';
+  const what = hasOwnRoots ? `${noun} that NVIDIA or your root certificates vouch for` : `genuine NVIDIA ${noun}`;
   return {
-    headline: [`${gpus} genuine NVIDIA GPU${gpus === 1 ? '' : 's'}${isComplete ? '' : ', not everything was checked'}`],
+    headline: [`${gpus} ${what}${isComplete ? '' : ', not everything was checked'}`],
     reason:
       failures.length === 0 ? '' : `${failures.length} answers of NVIDIA are missing: ${messageChain(failures[0])}`,
     state: isComplete ? 'accepted' : 'unproven',

@@ -22,13 +22,21 @@ export class KeptGpuAnswers implements GpuAnswers {
   readonly #source: GpuAnswers;
   readonly #clock: () => number;
   readonly #earlier: GpuAnswers | null;
+  readonly #notRenewed: (error: CollateralError) => void;
   readonly #kept: RenewingCache<Kept>;
 
   /**
    * @param clock unix seconds
    * @param earlier what an earlier run kept, such as a recording: serves until there is something newer
+   * @param notRenewed told when a kept answer serves because no newer one could be had
    */
-  constructor(source: GpuAnswers, clock: () => number, earlier: GpuAnswers | null = null) {
+  constructor(
+    source: GpuAnswers,
+    clock: () => number,
+    earlier: GpuAnswers | null = null,
+    notRenewed: (error: CollateralError) => void = () => undefined,
+  ) {
+    this.#notRenewed = notRenewed;
     this.#source = source;
     this.#clock = clock;
     this.#earlier = earlier;
@@ -52,6 +60,7 @@ export class KeptGpuAnswers implements GpuAnswers {
       return fresh;
     } catch (error) {
       if (known?.isValid !== true || !(error instanceof CollateralError)) throw error;
+      this.#notRenewed(error);
       known.renewIn(RETRY_SECONDS);
       return known.value;
     }

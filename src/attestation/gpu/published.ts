@@ -5,7 +5,10 @@ import { MAX_OCSP_LENGTH } from '../../x509/ocsp.js';
 import type { GpuQuestion } from './options.js';
 import { MAX_REFERENCE_LENGTH } from './reference.js';
 
-/** NVIDIA's services, or others that answer like them. Their answers are signed, so they need not be trusted. */
+/**
+ * NVIDIA's services, or others that answer like them. Answers are signed, but the id of a file is not: a service could give
+ * that of another driver with the same product and version (spec/gpu-evidence.md section 4.1).
+ */
 export interface GpuServices {
   /** Has the files of reference measurements, each under its id. */
   readonly rimUrl: string;

@@ -7,7 +7,7 @@ export interface GpuStatement {
   readonly proven: DeviceClaims;
   /** Nothing but code in the machine says so. Modes are those at boot; null where the hardware does not measure them. */
   readonly claimed: {
-    /** `expected` if both application and OS image are those that the caller named. */
+    /** `expected-code` if both compose file and OS image are those that the caller named. */
     readonly by: 'expected-code' | 'unknown-code';
     readonly inThisMachine: true;
     readonly confidentialComputing: GpuBootEvent['ccMode'] | null;

@@ -104,11 +104,14 @@ function countedAtBoot({ measuredEvents }: Confirmed): number | null {
   return gpusAtBoot(measuredEvents)?.count ?? null;
 }
 
-/** Any code can have evidence made over any report data, so both the system and the application must be known. */
+/**
+ * Any code can have evidence made over any report data, so both the system and the application must be known. An
+ * application id names no code: the host chooses it.
+ */
 function isExpectedCode(checks: readonly Check[]): boolean {
-  const passes = (...names: CheckName[]): boolean =>
-    checks.some(({ name, tier }) => names.includes(name) && tier === 'affirming');
-  return passes('os-image-hash') && passes('app-id', 'compose-hash');
+  const passes = (wanted: CheckName): boolean =>
+    checks.some(({ name, tier }) => name === wanted && tier === 'affirming');
+  return passes('os-image-hash') && passes('compose-hash');
 }
 
 const NO_ANSWERS: GpuAnswers = {

@@ -60,9 +60,10 @@ export function runCollateralFetch(options: FetchOptions, io: CollateralCommandI
     const { out, cacheDir, recording, places, roots } = options;
     if (out === null && cacheDir === null && recording === null)
       throw new VerifyInputError('USAGE', 'one of --out, --cache-dir and --recording is needed');
-    const gpus = await gpusWanted(options, io);
-    const answers = gpus.isAll ? [] : await answersOf(options, io);
-    const ofGpus = await answersAboutGpus(gpus.bundles, options, io);
+    const wanted = { ...options, evidence: options.evidence === null ? null : await read(options.evidence, io) };
+    const gpus = gpusWanted(wanted, io);
+    const answers = gpus.isAll ? [] : await answersOf(wanted, io);
+    const ofGpus = await answersAboutGpus(gpus.bundles, wanted, io);
     const all = [...answers, ...ofGpus.answers];
     if (recording !== null) await record(recording, all, io);
     if (cacheDir !== null)
@@ -71,10 +72,13 @@ export function runCollateralFetch(options: FetchOptions, io: CollateralCommandI
         { cacheDir, roots, certificateHosts: places.certificateHosts },
         io,
       );
-    if (ofGpus.refusal !== null) throw ofGpus.refusal;
+    if (ofGpus.problem !== null) throw ofGpus.problem;
     return 0;
   });
 }
+
+/** The options with the content of the evidence, which is read once: it may come through a pipe. */
+type Wanted = Omit<FetchOptions, 'evidence'> & { readonly evidence: Uint8Array | null };
 
 interface GpusWanted {
   readonly bundles: readonly Uint8Array[];
@@ -83,14 +87,10 @@ interface GpusWanted {
 }
 
 /** Evidence of GPUs in the file, which may have that of their machine too. */
-async function gpusWanted(
-  { evidence, recording, cacheDir, out }: FetchOptions,
-  io: CollateralCommandIo,
-): Promise<GpusWanted> {
+function gpusWanted({ evidence, recording, cacheDir, out }: Wanted, io: CollateralCommandIo): GpusWanted {
   if (evidence === null) return { bundles: [], isAll: false };
-  const file = await read(evidence, io);
-  const isAll = isGpuBundle(file);
-  const bundles = isAll ? [file] : gpusInAnswer(file).bundles;
+  const isAll = isGpuBundle(evidence);
+  const bundles = isAll ? [evidence] : gpusInAnswer(evidence).bundles;
   const elsewhere = '--out is for DCAP collateral; answers about GPUs go to --recording or --cache-dir';
   if (isAll && out !== null) throw new VerifyInputError('USAGE', elsewhere);
   if (recording !== null || cacheDir !== null || bundles.length === 0) return { bundles, isAll };
@@ -100,17 +100,17 @@ async function gpusWanted(
 
 async function answersAboutGpus(
   bundles: readonly Uint8Array[],
-  { recording, places, roots }: FetchOptions,
+  { recording, places, roots }: Wanted,
   io: CollateralCommandIo,
 ): Promise<GpuRecording> {
-  if (bundles.length === 0) return { answers: [], refusal: null };
+  if (bundles.length === 0) return { answers: [], problem: null };
   const extraRoots = gpuRootsAmong(await explicitRoots(roots, io));
   const before = recording === null ? null : await present(recording, io);
   return recordGpuAnswers(bundles, { services: places.gpus, extraRoots, before }, io);
 }
 
 /** Fetches everything requested, and writes `out`. */
-async function answersOf(options: FetchOptions, io: CollateralCommandIo): Promise<readonly Answer[]> {
+async function answersOf(options: Wanted, io: CollateralCommandIo): Promise<readonly Answer[]> {
   const { out, cacheDir, recording, evidence, places, roots } = options;
   const chip = chipOf(options);
   if (chip !== null && out !== null)
@@ -122,10 +122,10 @@ async function answersOf(options: FetchOptions, io: CollateralCommandIo): Promis
   if (cacheDir === null && recording === null) return set;
   const context = { explicit: await explicitRoots(roots, io), places };
   if (chip !== null) return recordChip(chip, context, io);
-  return evidence === null ? set : recordAnswers(await read(evidence, io), context, io);
+  return evidence === null ? set : recordAnswers(evidence, context, io);
 }
 
-function chipOf({ fmspc, ca, evidence, snpProduct, chipId, tcb }: FetchOptions): WantedChip | null {
+function chipOf({ fmspc, ca, evidence, snpProduct, chipId, tcb }: Wanted): WantedChip | null {
   if (snpProduct === null && chipId === null && tcb === null) return null;
   if (snpProduct === null || chipId === null || tcb === null)
     throw new VerifyInputError('USAGE', '--snp-product, --chip-id and --tcb belong together');
@@ -136,10 +136,10 @@ function chipOf({ fmspc, ca, evidence, snpProduct, chipId, tcb }: FetchOptions):
 
 /** @returns the HTTP answers that make up the set */
 async function fetchSet(
-  { places, roots, out, ...source }: FetchOptions,
+  { places, roots, out, ...source }: Wanted,
   io: CollateralCommandIo,
 ): Promise<readonly Answer[]> {
-  const wanted = await wantedBy(source, io);
+  const wanted = wantedBy(source);
   const urls = places.pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : places.pccsUrls;
   const observe = (endpoint: number, error: CollateralError | null): void => {
     if (error !== null) io.err(`${urls[endpoint]}: ${error.code}: ${messageChain(error)}`);
@@ -160,13 +160,10 @@ async function present(path: string, io: CollateralCommandIo): Promise<string | 
   return existsSync(path) ? Buffer.from(await read(path, io)).toString('utf8') : null;
 }
 
-async function wantedBy(
-  { fmspc, ca, tee, evidence }: Pick<FetchOptions, 'fmspc' | 'ca' | 'tee' | 'evidence'>,
-  io: CollateralCommandIo,
-): Promise<CollateralRequest> {
+function wantedBy({ fmspc, ca, tee, evidence }: Pick<Wanted, 'fmspc' | 'ca' | 'tee' | 'evidence'>): CollateralRequest {
   if (evidence !== null && (fmspc !== null || ca !== null))
     throw new VerifyInputError('USAGE', '--evidence says both --fmspc and --ca');
-  if (evidence !== null) return wantedByEvidence(await read(evidence, io));
+  if (evidence !== null) return wantedByEvidence(evidence);
   if (fmspc === null || ca === null) throw new VerifyInputError('USAGE', '--fmspc and --ca are needed, or --evidence');
   return wantedByName(fmspc, ca, tee);
 }

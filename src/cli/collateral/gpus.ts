@@ -12,17 +12,25 @@ import { nvidiaRoots } from '../../attestation/roots/nvidia-roots.js';
 import { hex } from '../../encoding/hex.js';
 import { printable } from '../../encoding/printable.js';
 import { messageChain } from '../../errors/base.js';
+import type { CollateralError } from '../../errors/collateral-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { parseCertificate } from '../../x509/certificate.js';
 import type { CollateralCommandIo } from './command.js';
 import type { Answer } from './record.js';
 
+/** A verifier may tolerate any of this, and then needs all answers. */
+const ANY_FIRMWARE = {
+  allowTrailingZeros: true,
+  allowSignersOnHold: true,
+  toleratedMeasurements: Array.from({ length: 256 }, (_, index) => index),
+};
+
 export interface GpuRecording {
   /** Verified answers; also those that revoke a key. */
   readonly answers: readonly Answer[];
-  /** Why a verdict on these GPUs is negative; null when it is not. */
-  readonly refusal: VerificationError | null;
+  /** Why these GPUs are refused, or their answers incomplete or not fresh; null when all is well. */
+  readonly problem: VerificationError | CollateralError | null;
 }
 
 export interface GpuRecordingOptions {
@@ -47,7 +55,10 @@ export async function recordGpuAnswers(
   const [first] = evidence;
   if (first === undefined) throw new VerifyInputError('USAGE', 'the evidence is of no GPU');
   const { gpus } = publicServices(fetch, services === undefined ? {} : { gpus: services });
-  const kept = new KeptGpuAnswers(gpus, io.now, before === null ? null : recordedGpuAnswers(before));
+  const stale: CollateralError[] = [];
+  const kept = new KeptGpuAnswers(gpus, io.now, before === null ? null : recordedGpuAnswers(before), (error) =>
+    stale.push(error),
+  );
   const answers: Answer[] = [];
   const recording: GpuAnswers = {
     async lookUp(question) {
@@ -57,16 +68,17 @@ export async function recordGpuAnswers(
     },
   };
   const { nonce } = parseReport(first.report, { allowTrailingZeros: true });
-  const options = { now: io.now(), nonce, roots: nvidiaRoots(), extraRoots, allowTrailingZeros: true };
+  const options = { now: io.now(), nonce, roots: nvidiaRoots(), extraRoots, ...ANY_FIRMWARE };
   try {
     const { failures } = await judgeGpus(evidence, { ...options, answers: recording });
     const [failure] = failures;
     if (answers.length === 0 && failure !== undefined) throw failure;
-    for (const error of failures) io.err(`${error.code}: ${messageChain(error)}`);
-    return { answers, refusal: null };
+    const [problem = null, ...others] = [...failures, ...stale];
+    for (const error of others) io.err(`${error.code}: ${messageChain(error)}`);
+    return { answers, problem };
   } catch (error) {
     // Whoever judges these GPUs elsewhere must learn of a revocation too.
-    if (error instanceof VerificationError && answers.length > 0) return { answers, refusal: error };
+    if (error instanceof VerificationError && answers.length > 0) return { answers, problem: error };
     throw error;
   }
 }

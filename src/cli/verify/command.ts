@@ -11,7 +11,7 @@ import { type CommandIo, readInput } from '../command-io.js';
 import { askSocket, isSocket } from './ask-socket.js';
 import { askUrl, isUrl, type ServerEvidence } from './ask-url.js';
 import { connectionRow } from './connection.js';
-import { challengeOption, expectedGpus, gpuCount } from './gpus.js';
+import { challengeOption, expectedGpus, gpuCount, type GpuTolerance, gpuTolerance } from './gpus.js';
 import { isUndecided } from './headline.js';
 import { type ExpectedOptions, expectedOf, type ImageOptions, imagesOf, timeOption } from './options.js';
 import { verdictJson, verdictText } from './print.js';
@@ -27,6 +27,8 @@ export interface VerifyCommandOptions extends ExpectedOptions, ImageOptions, Sou
   readonly gpus?: string | null;
   /** What a file with evidence of GPUs was asked over, hex. */
   readonly challenge?: string | null;
+  /** Deviations of GPUs that are accepted. */
+  readonly gpuTolerate?: readonly string[];
   /** Time of the judgement; the present when null. */
   readonly at: string | null;
   /** Files of trust anchors, PEM or DER, that replace the vendors'. */
@@ -41,7 +43,7 @@ export type VerifyExitCode = 0 | 1 | 2 | 3;
 export async function runVerify(options: VerifyCommandOptions, io: CommandIo): Promise<VerifyExitCode> {
   try {
     const judgeOptions = await readOptions(options, io);
-    const gpus = { count: gpuCount(options.gpus ?? null), challenge: challengeOption(options.challenge ?? null) };
+    const gpus = wantedGpus(options);
     const { verdict, rows } = await judge(options.file, judgeOptions, gpus, io);
     for (const line of options.json ? [verdictJson(verdict)] : verdictText(verdict, rows)) io.out(line);
     if (verdict.accepted) return 0;
@@ -82,6 +84,13 @@ interface Judgement {
 interface WantedGpus {
   readonly count: number | null;
   readonly challenge: Uint8Array | null;
+  readonly tolerance: GpuTolerance;
+}
+
+function wantedGpus({ gpus = null, challenge = null, gpuTolerate = [] }: VerifyCommandOptions): WantedGpus {
+  if (gpus === null && (challenge !== null || gpuTolerate.length > 0))
+    throw new CommandError('USAGE', '--challenge and --gpu-tolerate need --gpus');
+  return { count: gpuCount(gpus), challenge: challengeOption(challenge), tolerance: gpuTolerance(gpuTolerate) };
 }
 
 async function judge(file: string, options: JudgeOptions, gpus: WantedGpus, io: CommandIo): Promise<Judgement> {
@@ -93,7 +102,7 @@ async function judge(file: string, options: JudgeOptions, gpus: WantedGpus, io: 
     const verdict = await judgeEvidence(evidence, options);
     return { verdict, rows: rowsOf(verdict, 'report data') };
   }
-  const expected = expectedGpus(evidence, gpus.count, gpus.challenge);
+  const expected = { ...expectedGpus(evidence, gpus.count, gpus.challenge), ...gpus.tolerance };
   const verdict = await judgeEvidence(evidence, { ...options, gpus: expected });
   return { verdict, rows: rowsOf(verdict, gpus.challenge === null ? 'nothing' : 'challenge') };
 }
@@ -101,7 +110,7 @@ async function judge(file: string, options: JudgeOptions, gpus: WantedGpus, io: 
 async function judgeServer(
   ask: () => Promise<ServerEvidence>,
   options: JudgeOptions,
-  { count, challenge: given }: WantedGpus,
+  { count, challenge: given, tolerance }: WantedGpus,
 ): Promise<Judgement> {
   const { expected = {}, ...others } = options;
   if (expected.reportData !== undefined || given !== null)
@@ -113,7 +122,7 @@ async function judgeServer(
   const demands =
     count === null
       ? { expected: reportData === null ? expected : { ...expected, reportData } }
-      : { expected, gpus: expectedGpus(evidence, count, challenge) };
+      : { expected, gpus: { ...expectedGpus(evidence, count, challenge), ...tolerance } };
   const verdict = await judgeEvidence(evidence, { ...others, ...demands });
   const rows = rowsOf(verdict, reportData === null ? 'report data' : 'challenge');
   if (!verdict.accepted || isLocal) return { verdict, rows };

@@ -24,6 +24,23 @@ export function challengeOption(text: string | null): Uint8Array | null {
   return bytes;
 }
 
+export type GpuTolerance = Pick<ExpectedGpus, 'allowSignersOnHold' | 'allowTrailingZeros' | 'toleratedMeasurements'>;
+
+/** @throws VerifyInputError USAGE */
+export function gpuTolerance(words: readonly string[]): GpuTolerance {
+  const indices = words.filter((word) => word !== 'signer-on-hold' && word !== 'trailing-zeros');
+  if (!indices.every((word) => /^\d{1,3}$/.test(word)))
+    throw new VerifyInputError(
+      'USAGE',
+      '--gpu-tolerate takes the index of a measurement, signer-on-hold or trailing-zeros',
+    );
+  return {
+    toleratedMeasurements: indices.map(Number),
+    allowSignersOnHold: words.includes('signer-on-hold'),
+    allowTrailingZeros: words.includes('trailing-zeros'),
+  };
+}
+
 /**
  * What the GPUs in an answer must prove.
  * @param count null for as many as the machine booted with
@@ -46,6 +63,12 @@ export function gpuFacts(gpus: readonly GpuStatement[]): readonly (readonly [str
   const speaker =
     claimed.by === 'expected-code' ? 'The application and its system say' : 'Code that you did not name says';
   const words = claimed.confidentialComputing === null ? UNMEASURED : MEASURED;
+  const tolerated = new Set(
+    gpus.flatMap(({ proven }) => [
+      ...proven.measurements.mismatched.map((index) => `measurement ${index} differs`),
+      ...(proven.revocation === 'on-hold' ? ['NVIDIA has put a signer of reference measurements on hold'] : []),
+    ]),
+  );
   return [
     ...gpus.map(({ proven }): readonly [string, string] => [
       proven.kind === 'gpu' ? 'GPU' : 'switch',
@@ -55,7 +78,8 @@ export function gpuFacts(gpus: readonly GpuStatement[]): readonly (readonly [str
         `VBIOS ${proven.vbiosVersion}`,
       ].join(', '),
     ]),
-    ['proven', 'NVIDIA made them, they signed this challenge, and their firmware is as NVIDIA published it'],
+    ['proven', 'NVIDIA made them, they signed for this answer, and their firmware is as NVIDIA published it'],
+    ...[...tolerated].map((text) => ['except', text] as const),
     ['claimed', `${speaker} that ${words.claimed}`],
     ['unproven', words.unproven],
   ];

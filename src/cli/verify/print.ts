@@ -46,6 +46,8 @@ const ADVICE: Readonly<Record<string, string>> = {
   SNP_ROOT_NOT_CONFIGURED: "Name AMD's root certificate for this line of processors with --root.",
   IMAGE_NOT_VERIFIABLE:
     'The evidence does not describe its image. Name a file with its measurements with --known-measurements.',
+  ACPI_TABLES_NOT_COMPUTABLE:
+    'Name a file with measurements of such a machine that you trust, with --known-measurements.',
   APPLICATION_NOT_MEASURED:
     'A Nitro Enclave is its image: compare that with --os-image. A quote alone lacks the event log.',
 };

@@ -43,7 +43,10 @@ function versionObjections({ devices }: GpusAtBoot, rules: AppRules): readonly O
     const older = devices.find((gpu) => lowest !== null && !isAtLeast(gpu[claim], lowest, scheme))?.[claim];
     if (older === undefined) return [];
     const shown = scheme.form.test(older) ? older : 'of an unknown version';
-    return [against('GPU_VERSION_NOT_ACCEPTED', `a GPU has ${name} ${shown}, but at least ${lowest} is needed`)];
+    const family = scheme.hasFamily ? ', with the same first number' : '';
+    return [
+      against('GPU_VERSION_NOT_ACCEPTED', `a GPU has ${name} ${shown}, but at least ${lowest} is needed${family}`),
+    ];
   });
 }
 

@@ -45,7 +45,7 @@ test('what NVIDIA publishes about a GPU is fetched, shown, and enough for a verd
   const recording = join(directory, 'nvidia.json');
   const fetching = io(h100.at);
   const options = { ...NO_OPTIONS, places: { ...places(), gpus: services }, evidence: file('gpus.json', h100Bundle()) };
-  expect(await runCollateralFetch({ ...options, recording }, fetching)).toBe(0);
+  expect(await runCollateralFetch({ ...options, recording }, fetching)).toBe(1);
   expect(fetching.lines).toHaveLength(5);
   // The services lack what was recorded at another time.
   expect(fetching.errors).toHaveLength(4);
@@ -92,7 +92,11 @@ describe('for a machine with GPUs', () => {
     const intel = recordedSources(recordingJson(vendorAnswers(SEED, { now: clock() }))).collateral;
     const collateral = await intel.getCollateral(wantedByEvidence(readFileSync(page)));
     const options = { ...NO_OPTIONS, places: { ...places(await pccs(collateral)), gpus: services }, evidence: page };
-    const fetching = io(clock());
+    // As from a pipe, the evidence can be read once.
+    const unread = [readFileSync(page)];
+    const readFile = async (path: string): Promise<Buffer> =>
+      path === page ? (unread.pop() ?? Buffer.alloc(0)) : readFileSync(path);
+    const fetching = { ...io(clock()), readFile };
     const status = await runCollateralFetch({ ...options, roots: roots(), ...into }, fetching);
     return { status, errors: fetching.errors };
   }
@@ -121,6 +125,12 @@ describe('for a machine with GPUs', () => {
     expect(await fetchWhen('revoked')).toEqual(revoked);
     expect(await fetchWhen('good', { age: 3_600 })).toEqual(revoked);
     expect(await verdict()).toContain('REFUSED CERTIFICATE_REVOKED');
+  });
+
+  test('answers that could not be renewed stay, and the exit status says so', async () => {
+    await fetchWhen('good');
+    expect((await fetchWhen('good', { age: 2 * 86_400 })).status).toBe(1);
+    expect(await verdict()).toBe('GENUINE, application not checked');
   });
 
   async function imported(name: string): Promise<string> {

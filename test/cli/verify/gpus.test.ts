@@ -8,6 +8,7 @@ import { beforeAll, expect, it, onTestFinished } from 'vitest';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { REPORT_DATA_TAG, taggedReportData } from '../../../src/crypto/report-data.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
+import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
 import { certificatePem } from '../../../src/x509/pem.js';
 import { writeDevelopmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
@@ -15,6 +16,7 @@ import { IMAGE, launchMeasurements, NOW, SEED } from '../../support/development-
 import {
   answerWithGpus,
   APP_ID,
+  COMPOSE,
   bootRecordOf,
   gpuEvent,
   machineWith,
@@ -33,9 +35,10 @@ const trust = {
   roots: ['tdx-root.pem', 'gpu.pem', 'rim.pem'].map(at),
   knownMeasurements: at('images.json'),
 };
-const known = { appId: APP_ID, osImage: hex(IMAGE) };
+const known = { compose: at('app-compose.json'), osImage: hex(IMAGE) };
 
 beforeAll(() => {
+  writeFileSync(known.compose, COMPOSE);
   writeDevelopmentRoots(directory, SEED);
   writeFileSync(at('gpu.pem'), certificatePem(GPUS.roots.device));
   writeFileSync(at('rim.pem'), certificatePem(GPUS.roots.reference));
@@ -120,9 +123,30 @@ it('shows where a machine has GPUs that nobody asked about', async () => {
   expect([status, lines.join('\n')]).toEqual([0, expect.stringMatching(/not checked +GPUs .*--gpus 2/)]);
 });
 
-it.each([{ gpus: '0' }, { gpus: 'two' }, { gpus: '1', challenge: 'ab' }])(
-  'refuses %j as a mistake',
-  async (options) => {
-    expect(await verify({ trust }, at('collateral.json'), options)).toEqual({ status: 2, lines: [] });
-  },
-);
+it('an application id names no code that could vouch for GPUs', async () => {
+  const { lines } = await verify({ trust }, await serve(true), { gpus: '2', appId: APP_ID, osImage: known.osImage });
+  expect(lines.join('\n')).toMatch(/warning +GPUs/);
+});
+
+it('accepts a signer on hold only when told to, and then says so', async () => {
+  const statusOf = (serial: string): 'on-hold' | 'good' => (serial === '04' ? 'on-hold' : 'good');
+  const published = createDevelopmentGpus({ seed: SEED, count: 2, clock: () => NOW, statusOf }).recording();
+  writeFileSync(at('hold.json'), recordingJson([...vendorAnswers(SEED, { now: NOW }), ...published]));
+  const tolerating = async (...gpuTolerate: string[]): Promise<string> =>
+    (await verify({ trust }, await serve(true), { gpus: '2', collateral: at('hold.json'), gpuTolerate })).lines.join(
+      '\n',
+    );
+  expect(await tolerating('9', 'trailing-zeros')).toMatch(/^REFUSED CERTIFICATE_REVOKED/);
+  expect(await tolerating('signer-on-hold')).toMatch(/^GENUINE[^]*except +NVIDIA has put a signer/);
+});
+
+it.each([
+  { gpus: '0' },
+  { gpus: 'two' },
+  { gpus: '2', challenge: 'ab' },
+  { gpus: '2', gpuTolerate: ['everything'] },
+  { challenge: 'cd'.repeat(32) },
+])('refuses %j as a mistake', async (options) => {
+  writeFileSync(at('good.json'), await answerWithGpus(MACHINE, GPUS, { record: RECORD }));
+  expect(await verify({ trust }, at('good.json'), options)).toEqual({ status: 2, lines: [] });
+});

@@ -19,7 +19,8 @@ import { clock, IMAGE, SEED } from '../development-kms.js';
 
 export const CHALLENGE = sha256('challenge of a verifier');
 export const APP_ID = 'a0'.repeat(20);
-export const COMPOSE_HASH = 'c0'.repeat(32);
+export const COMPOSE = '{"name":"inference"}';
+export const COMPOSE_HASH = hex(sha256(COMPOSE));
 
 /** Imitated GPUs of the test seed. */
 export const testGpus = (count: number, seed: Uint8Array = SEED): DevelopmentGpus =>
