@@ -177,6 +177,8 @@ function report(calls: readonly Called[], { clients, seconds, kills, memory }: R
   );
   if (failed.length > 0) throw new Error(`${failed.length} calls failed: ${failed[0]?.failures.join('; then ')}`);
   if (keys.size !== 1) throw new Error(`the KMSs gave ${keys.size} different keys`);
-  const growth = Math.max(...memory.map((mib, minute) => Math.max(...memory.slice(minute)) / mib));
+  // Until the first kill, the KMS has had only half of the clients connected at once.
+  const loaded = memory.slice(1);
+  const growth = Math.max(...loaded.map((mib, minute) => Math.max(...loaded.slice(minute)) / mib));
   if (seconds >= 600 && growth > FLAT) throw new Error(`memory grew by ${Math.round((growth - 1) * 100)} %`);
 }
