@@ -103,7 +103,7 @@ function isImageRefusal(error: unknown): boolean {
   return error instanceof AppraisalError && (error.code === 'IMAGE_HASH_MISMATCH' || error.code === 'DEBUG_MODE');
 }
 
-/** What a machine is judged as when it wants this. */
+/** Tells operations of applications from those of KMSs. */
 export function subjectOf(operation: AppOperation | KmsOperation): 'app' | 'kms' {
   return isOfApp(operation) ? 'app' : 'kms';
 }

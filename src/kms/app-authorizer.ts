@@ -1,6 +1,6 @@
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 
-/** What a machine wants, by the names that policy services know (spec/epochs.md section 9.1). */
+/** Operations, by the names that policy services know (spec/epochs.md section 9.1). */
 export type AppOperation = 'app_get_key' | 'app_get_cert';
 export type KmsOperation = 'kms_bootstrap' | 'kms_serve' | 'kms_export_keys' | 'kms_import_keys';
 
@@ -21,7 +21,7 @@ export interface CurrentEpochs extends KeyEpochs {
 
 export type CurrentRoot = Pick<CurrentEpochs, 'rootEpoch' | 'rootEpochHash'>;
 
-/** What a machine asks for; null, or missing, for the current one. */
+/** The epochs that a machine asks for; null, or missing, for the current one. */
 export interface WantedEpochs {
   readonly rootEpoch?: number | null | undefined;
   readonly appEpoch?: number | null | undefined;

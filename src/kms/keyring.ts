@@ -51,7 +51,7 @@ export class Keyring {
   }
 
   /**
-   * Whether the policy wants the keys that this KMS releases. Others would be wrong: an application that encrypts its disk
+   * Checks that the policy names the keys of this KMS. Others would be wrong: an application that encrypts its disk
    * with them loses it.
    * @param wanted missing where the policy knows no epochs
    * @throws PolicyError EPOCH_NOT_HELD
@@ -70,7 +70,7 @@ export class Keyring {
   }
 }
 
-/** What the registry of root keys has for the last of these epochs, hex (spec/epochs.md section 4). */
+/** The hash that the registry of root keys has for the last of these epochs, hex (spec/epochs.md section 4). */
 export function rootEpochHash(epochs: readonly PublicRoots[]): string {
   const chained = epochs.reduce<Uint8Array>(
     (before, { rootCaKey, k256 }) =>

@@ -1,6 +1,6 @@
 import type { KeyStore, StoredKeySet } from './key-store.js';
 
-/** What a KMS serves of its key directory. */
+/** The part of its key directory that a KMS serves. */
 export interface ServedKeySet {
   /** With the root of the served epoch in the place of the newest. */
   readonly stored: StoredKeySet;

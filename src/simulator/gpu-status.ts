@@ -20,7 +20,7 @@ const DAY = 86_400;
 const REASONS = { revoked: 1, 'on-hold': 6 } as const;
 
 /**
- * What the issuer of a certificate says about it, valid for `days` (RFC 6960 section 4.2.1).
+ * An OCSP answer about a certificate, valid for `days` (RFC 6960 section 4.2.1).
  * @param now unix seconds
  */
 export function signStatus(issued: IssuedCertificate, status: DevelopmentStatus, now: number, days = 1): Uint8Array {

@@ -3,7 +3,7 @@ import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { MAX_DEVICES } from '../gpu/evidence.js';
 import { bytesOfText } from './byte-text.js';
 
-/** What an answer with evidence of a machine says about its GPUs. Nothing of it is checked. */
+/** The parts of a machine's answer that concern its GPUs, unverified. */
 export interface GpusInAnswer {
   /** Fresh evidence, in the order in which the machine vouches for it; empty without GPUs. */
   readonly bundles: readonly Uint8Array[];
@@ -36,7 +36,7 @@ function jsonIn(input: Uint8Array): unknown {
   try {
     return input[0] === 0x7b ? JSON.parse(new TextDecoder().decode(input)) : null;
   } catch {
-    // Whoever reads the evidence of the machine reports this.
+    // `readEvidence` reports malformed JSON.
     return null;
   }
 }

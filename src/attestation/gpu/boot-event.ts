@@ -5,13 +5,13 @@ import type { RuntimeEvent } from '../evidence/attestation.js';
 import { claims } from '../event-log/boundary.js';
 import { MAX_DEVICES } from './evidence.js';
 
-/** What a machine measured about its GPUs before it asked for keys (spec/gpu-evidence.md section 1.4). */
+/** The event about its GPUs that a machine measured at boot (spec/gpu-evidence.md section 1.4). */
 export interface GpuBootEvent {
   /** Number of GPUs, switches not counted. */
   readonly devices: number;
   /** `ppcie` is the protected-PCIe mode of machines with 8 GPUs. */
   readonly ccMode: 'on' | 'ppcie';
-  /** What weakens their protection: developer tools, debug mode, unverified firmware. Empty in production. */
+  /** Such as developer tools, debug mode, unverified firmware. Empty in production. */
   readonly weaknesses: readonly string[];
   /** SHA-256 of the boot record. */
   readonly recordHash: Uint8Array;

@@ -5,7 +5,7 @@ import { VerificationError } from '../../errors/verification-error.js';
 import { assertProtected, type GpuBootEvent, weakStates } from './boot-event.js';
 import { MAX_DEVICES } from './evidence.js';
 
-/** What code in a machine found out about a GPU at boot. No GPU signed this. */
+/** One GPU in a boot record. No GPU signed this. */
 export interface GpuAtBoot {
   /** As `DeviceClaims.ueid`. */
   readonly ueid: string;

@@ -58,7 +58,7 @@ export interface ExpectedContext {
   /** Those of the appraisal. */
   readonly claims: readonly Claim[];
   readonly images: ImageRules;
-  /** Whether the report data stand for evidence of GPUs. */
+  /** True when the report data bind evidence of GPUs. */
   readonly vouchesForGpus: boolean;
 }
 

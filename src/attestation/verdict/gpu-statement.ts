@@ -1,7 +1,7 @@
 import type { GpuBootEvent } from '../gpu/boot-event.js';
 import type { DeviceClaims } from '../gpu/claims.js';
 
-/** What a verdict says about a GPU or switch of a machine, by how sure it is. */
+/** The verdict on one GPU or switch of a machine, ordered by certainty. */
 export interface GpuStatement {
   /** NVIDIA certified the device, it signed the challenge, and its firmware is as published. */
   readonly proven: DeviceClaims;

@@ -19,7 +19,7 @@ import type { Check, CheckName } from './verdict.js';
 const MAX_BUNDLES = 8;
 
 /**
- * What evidence of a machine with these GPUs must have as report data; nothing where the machine gave no evidence of GPUs.
+ * The report data that bind these GPUs to their machine; none where the machine gave no evidence of GPUs.
  * @throws VerifyInputError USAGE
  */
 export function gpuBinding(

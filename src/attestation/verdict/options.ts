@@ -40,7 +40,7 @@ export interface ExpectedGpus extends Pick<
   readonly sessionKeyHash?: Uint8Array;
   /** Evidence of the GPUs, each bundle as the machine handed it out. */
   readonly bundles: readonly Uint8Array[];
-  /** What the machine wrote down about its GPUs at boot, as it handed it out; null without. */
+  /** The machine's boot record of its GPUs, as it handed it out; null without. */
   readonly bootRecord: Uint8Array | null;
   /** Number of GPUs, switches not counted; by default any but none. */
   readonly count?: number;

@@ -77,7 +77,7 @@ export async function recordGpuAnswers(
     for (const error of others) io.err(`${error.code}: ${messageChain(error)}`);
     return { answers, problem };
   } catch (error) {
-    // Whoever judges these GPUs elsewhere must learn of a revocation too.
+    // A verifier that uses the recording must learn of a revocation too.
     if (error instanceof VerificationError && answers.length > 0) return { answers, problem: error };
     throw error;
   }

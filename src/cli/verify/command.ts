@@ -25,7 +25,7 @@ export interface VerifyCommandOptions extends ExpectedOptions, ImageOptions, Sou
   readonly file: string;
   /** Number of GPUs that the machine must have. */
   readonly gpus?: string | null;
-  /** What a file with evidence of GPUs was asked over, hex. */
+  /** The challenge that a file with evidence of GPUs answers, hex. */
   readonly challenge?: string | null;
   /** Deviations of GPUs that are accepted. */
   readonly gpuTolerate?: readonly string[];

@@ -42,7 +42,7 @@ export function gpuTolerance(words: readonly string[]): GpuTolerance {
 }
 
 /**
- * What the GPUs in an answer must prove.
+ * The demands on the GPUs in an answer.
  * @param count null for as many as the machine booted with
  * @param challenge that was sent; null to take the answer's word for it
  * @throws VerifyInputError

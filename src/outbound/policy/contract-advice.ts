@@ -4,7 +4,7 @@ import type { KeyEpochs, PolicyAdvice, PolicyChange, WantedEpochs } from '../../
 
 const KMS_CONTRACT = 'contract DstackKms';
 
-/** What is known about the epochs of a refusal. */
+/** The epochs of a refusal, as far as they are known. */
 export interface RefusedEpochs {
   /** As in the answer; missing where the policy was not asked. */
   readonly current?: KeyEpochs | undefined;

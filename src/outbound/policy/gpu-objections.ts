@@ -16,7 +16,7 @@ const FIRMWARE = [
 
 const NO_RECORD = 'the versions of the GPUs are unknown: gpu_boot_record is missing, unusable, or not the measured one';
 
-/** What speaks against the GPUs of a machine, judged by what it measured before it asked for keys. */
+/** Objections to the GPUs of a machine, judged by what it measured before it asked for keys. */
 export function gpuObjections({ appId, teeVariant, gpus }: BootInfo, rules: AppRules): readonly Objection[] {
   const wantsVersions = rules.minimumGpuDriver !== null || rules.minimumGpuVbios !== null;
   const needed = Math.max(rules.minimumGpus, wantsVersions ? 1 : 0);

@@ -79,7 +79,7 @@ export function authorizeCall(
 /** The answer about the generation of an application's keys. */
 export const appEpochAnswer = z.object({ currentAppEpoch: epoch });
 
-/** What a service says about itself has the current root, if one is registered. */
+/** A service's description of itself has the current root, if one is registered. */
 export const currentRootAnswer = z
   .object({ rootEpoch: epoch.nullable().default(null), rootEpochHash: hash.nullable().default(null) })
   .refine(({ rootEpoch, rootEpochHash }) => (rootEpoch === null) === (rootEpochHash === null))
