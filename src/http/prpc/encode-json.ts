@@ -25,8 +25,12 @@ export function encodePrpcJson<D extends DescMessage>(desc: D, message: MessageI
   return messageEncoder(desc)(message as Source);
 }
 
+/** Names, versions and hashes, which need no escapes. */
+const SHORT_AND_PLAIN = /^[\w.:-]{0,64}$/;
+
 /** A JSON string literal in ASCII: mandatory escapes, and `\uXXXX` for all other characters. */
 export function asciiJsonString(text: string): string {
+  if (SHORT_AND_PLAIN.test(text)) return `"${text}"`;
   const json = JSON.stringify(text);
   // Any other character takes more than one byte. Counting bytes is much faster than searching long answers.
   return Buffer.byteLength(json, 'utf8') === json.length ? json : json.replace(/[\u0080-\uffff]/g, escapeUnit);
