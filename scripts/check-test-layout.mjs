@@ -12,7 +12,7 @@ const problems = readdirSync(tests, { recursive: true, withFileTypes: true })
   .flatMap((path) => {
     if (/\.(ts|mts|mjs|cc)$/.test(path) && !path.endsWith('.test.ts'))
       return [`test/${path} is no test: it belongs in test/support`];
-    const folder = dirname(path);
+    const folder = dirname(path.replace(/^conformance\//, ''));
     if (existsSync(join(root, 'src', folder)) || existsSync(join(root, folder))) return [];
     return [`test/${path}: there is no src/${folder}`];
   });
