@@ -14,7 +14,7 @@ import { type KmsEvidenceConfig, kmsEvidenceOf, kmsEvidenceTable } from './kms-e
 import { parseConfig } from './load-file.js';
 import { type OnboardConfig, onboardOf, onboardTable } from './onboard-config.js';
 import { type RpcConfig, rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
-import { alwaysOff, ignored } from './unsupported.js';
+import { ignored } from './unsupported.js';
 import { keysWithoutEffect } from './without-effect.js';
 
 /** The checked configuration of the KMS; the names of durations end in their unit. */
@@ -40,6 +40,8 @@ export interface KmsConfig {
   readonly image: ImageConfig;
   /** True to release keys to SEV-SNP callers. */
   readonly sevSnpKeyRelease: boolean;
+  readonly nitroEnclaveKeyRelease: boolean;
+  readonly nitroTpmKeyRelease: boolean;
   readonly metricsEnabled: boolean;
   readonly admin: AdminConfig;
   readonly audit: AuditConfig;
@@ -85,7 +87,9 @@ const core = z.strictObject({
   enforce_self_authorization: z.boolean().default(true),
   attest_rpc_cert: z.boolean().default(true),
   sev_snp_key_release: z.boolean().default(false),
-  aws_nitro_tpm_key_release: alwaysOff('NitroTPM evidence is not verified by this release'),
+  // Upstream dstack 0.6 defaults to false. Here that would cut off the enclaves of existing deployments.
+  nitro_enclave_key_release: z.boolean().default(true),
+  aws_nitro_tpm_key_release: z.boolean().default(false),
   attestation: attestationTable.prefault({}),
   appraisal: appraisalTable.prefault({}),
   image: imageTable.prefault({}),
@@ -188,6 +192,8 @@ export function parseKmsConfig(
     attestRpcCert: raw.attest_rpc_cert,
     image: imageOf(raw.image),
     sevSnpKeyRelease: raw.sev_snp_key_release,
+    nitroEnclaveKeyRelease: raw.nitro_enclave_key_release,
+    nitroTpmKeyRelease: raw.aws_nitro_tpm_key_release,
     metricsEnabled: raw.metrics.enabled,
     admin,
     audit: auditOf(raw.audit, raw.join),

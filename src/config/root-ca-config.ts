@@ -5,6 +5,7 @@ import { DEFAULT_AMD_KDS_URL } from '../attestation/certificate-fetcher.js';
 export interface RootFiles {
   readonly tdx: string | null;
   readonly awsNitroEnclave: string | null;
+  readonly awsNitroTpm: string | null;
   readonly gcpTpm: string | null;
   readonly sevSnpMilan: string | null;
   readonly sevSnpGenoa: string | null;
@@ -21,7 +22,6 @@ export const rootCaTable = z.strictObject({
   sev_snp_milan: file,
   sev_snp_genoa: file,
   sev_snp_turin: file,
-  // The anchor of a platform that this release decodes but refuses.
   aws_nitro_tpm: file,
 });
 
@@ -34,6 +34,7 @@ export function rootFilesOf(raw: z.infer<typeof rootCaTable>): RootFiles {
   return {
     tdx: raw.tdx,
     awsNitroEnclave: raw.aws_nitro_enclave,
+    awsNitroTpm: raw.aws_nitro_tpm,
     gcpTpm: raw.gcp_tpm,
     sevSnpMilan: raw.sev_snp_milan,
     sevSnpGenoa: raw.sev_snp_genoa,

@@ -1,26 +1,32 @@
 import type { TeeVariant } from '../attestation/tee-variant.js';
 import { AppraisalError } from '../errors/appraisal-error.js';
 
-/** Platforms that get keys only when an operator enabled them, whatever the policy says (spec/kms.md section 2). */
+/** Platforms that an operator can exclude from key release, whatever the policy says (spec/kms.md section 2). */
 export interface ReleaseGates {
   readonly sevSnpKeyRelease: boolean;
+  /** Open unless false. */
+  readonly nitroEnclaveKeyRelease?: boolean;
+  /** Closed unless true. */
+  readonly nitroTpmKeyRelease?: boolean;
 }
 
 /** @throws AppraisalError RELEASE_GATE_CLOSED */
 export function assertGateOpen(variant: TeeVariant, gates: ReleaseGates): void {
-  if (!isOpen(variant, gates))
-    throw new AppraisalError('RELEASE_GATE_CLOSED', 'amd sev-snp key release is not enabled');
+  const closed = closedGate(variant, gates);
+  if (closed !== null) throw new AppraisalError('RELEASE_GATE_CLOSED', `${closed} key release is not enabled`);
 }
 
-/** Names every platform, so that a new one does not compile without a decision. */
-function isOpen(variant: TeeVariant, { sevSnpKeyRelease }: ReleaseGates): boolean {
+/** The gate's name in refusals; null if it is open. A new platform does not compile without a decision. */
+function closedGate(variant: TeeVariant, gates: ReleaseGates): string | null {
   switch (variant) {
     case 'dstack-amd-sev-snp':
-      return sevSnpKeyRelease;
+      return gates.sevSnpKeyRelease ? null : 'amd sev-snp';
+    case 'dstack-nitro-enclave':
+      return gates.nitroEnclaveKeyRelease === false ? 'aws nitro enclave' : null;
+    case 'dstack-aws-nitro-tpm':
+      return gates.nitroTpmKeyRelease === true ? null : 'aws nitro-tpm';
     case 'dstack-tdx':
     case 'dstack-gcp-tdx':
-    case 'dstack-nitro-enclave':
-    case 'dstack-aws-nitro-tpm':
-      return true;
+      return null;
   }
 }

@@ -6,7 +6,7 @@ import { ServiceError } from '../errors/service-error.js';
 import type { AppAuthorizer, KmsOperation } from './app-authorizer.js';
 import { isDenial } from './denial.js';
 import { type OwnEvidence, ownBootInfo } from './own-evidence.js';
-import { assertGateOpen } from './release-gate.js';
+import { assertGateOpen, type ReleaseGates } from './release-gate.js';
 
 /**
  * Milliseconds for which an answer of the policy is reused for calls that anybody may make as often as they like; never
@@ -48,12 +48,11 @@ export function rootCheckOnly(authorizer: AppAuthorizer): SelfAuthorization {
   return { ...NO_SELF_AUTHORIZATION, checkRecent: () => recent.get() };
 }
 
-export interface SelfAuthorizationOptions {
+export interface SelfAuthorizationOptions extends ReleaseGates {
   readonly evidence: OwnEvidence;
   readonly verifier: AttestationVerifier;
   readonly appraisal: AppraisalPolicy;
   readonly authorizer: AppAuthorizer;
-  readonly sevSnpKeyRelease: boolean;
 }
 
 /** The KMS's own BootInfo is made once and kept on success; the policy is asked for every release. */
@@ -62,7 +61,7 @@ export function createSelfAuthorization({
   verifier,
   appraisal,
   authorizer,
-  sevSnpKeyRelease,
+  ...gates
 }: SelfAuthorizationOptions): SelfAuthorization {
   const own = new Recent(() =>
     ownBootInfo(evidence, verifier, appraisal).catch((cause: unknown) => {
@@ -85,7 +84,7 @@ export function createSelfAuthorization({
   return {
     check: async (operation) => void (await authorized(operation)),
     checkRecent: async () => void (await recent.get()),
-    checkGate: async () => assertGateOpen((await recent.get()).teeVariant, { sevSnpKeyRelease }),
+    checkGate: async () => assertGateOpen((await recent.get()).teeVariant, gates),
   };
 }
 

@@ -36,6 +36,8 @@ describe('KMS configuration', () => {
       },
       requireSessionBinding: false,
       sevSnpKeyRelease: false,
+      nitroEnclaveKeyRelease: true,
+      nitroTpmKeyRelease: false,
       metricsEnabled: true,
       audit: { directory: null, segmentBytes: 4_194_304, peers: [] },
       authApi: { type: 'webhook', url: 'http://auth-api:8000', calls: 'auto' },
@@ -47,6 +49,7 @@ describe('KMS configuration', () => {
         rootCa: {
           tdx: null,
           awsNitroEnclave: null,
+          awsNitroTpm: null,
           gcpTpm: null,
           sevSnpMilan: null,
           sevSnpGenoa: null,
@@ -246,7 +249,7 @@ describe('KMS configuration', () => {
     invalid({ core: { attestation: { urls: { amd_kds: 'ftp://kds' } } } }, 'core.attestation.urls.amd_kds');
     invalid({ core: { image: { gcp_pcr0: [] } } }, 'core.image.gcp_pcr0');
     invalid({ core: { image: { gcp_pcr0: ['00'] } } }, 'core.image.gcp_pcr0');
-    invalid({ core: { aws_nitro_tpm_key_release: true } }, 'core.aws_nitro_tpm_key_release');
+    invalid({ core: { aws_nitro_tpm_key_release: 'yes' } }, 'core.aws_nitro_tpm_key_release');
     invalid({ core: { auth_api: { type: 'file' } } }, 'core.auth_api.file.path');
     invalid({ core: { auth_api: { type: 'none' } } }, 'core.auth_api.type');
     invalid({ core: { auth_api: { file: { grace_period: -1 } } } }, 'core.auth_api.file.grace_period');
