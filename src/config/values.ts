@@ -1,0 +1,30 @@
+import { z } from 'zod';
+import { readEnum } from '../encoding/enum.js';
+import { readHex } from '../encoding/hex.js';
+import { readHost } from '../encoding/host.js';
+import { FormatError, tryRead } from '../errors/format-error.js';
+import { readPath } from '../files/path.js';
+
+/** Schema of text that a reader turns into a value. The reader's FormatError becomes the message of the key. */
+export function textValue<T>(read: (text: string) => T): z.ZodType<T, string> {
+  return z.string().transform((text, context) => {
+    const value = tryRead(() => read(text));
+    if (!(value instanceof FormatError)) return value;
+    context.addIssue({ code: 'custom', message: value.message });
+    return z.NEVER;
+  });
+}
+
+export const pathValue = textValue(readPath);
+
+export function hexValue(minBytes?: number, maxBytes?: number): z.ZodType<Uint8Array, string> {
+  return textValue((text) => readHex(text, minBytes, maxBytes));
+}
+
+export function hostValue(portSetting?: string): z.ZodType<string, string> {
+  return textValue((text) => readHost(text, portSetting));
+}
+
+export function enumValue<const T extends string>(words: readonly T[]): z.ZodType<T, string> {
+  return textValue((text) => readEnum(text, words));
+}

@@ -1,0 +1,48 @@
+import { FormatError } from '../errors/format-error.js';
+import { positionIn } from './text.js';
+
+/** As in serde_json, which upstream dstack reads the same files with. */
+export const MAX_JSON_DEPTH = 128;
+/** Keys and values of a document. An item costs up to a hundred bytes of heap, for two or three of text. */
+export const MAX_JSON_ITEMS = 1_000_000;
+/** Escapes of one string, or blanks in a row: jsonc-parser allocates for each until the token ends. */
+const MAX_TOKEN_PARTS = 1_000_000;
+
+/**
+ * Refuses text that would take far more memory as a value, before a parser builds any of it. Does not check syntax.
+ * @throws FormatError
+ */
+export function checkJsonLimits(text: string): void {
+  let [depth, items, parts, inString] = [0, 0, 0, false];
+  for (let at = 0; at < text.length; at++) {
+    const char = text[at];
+    if (char === '"') {
+      inString = !inString;
+      parts = 0;
+    } else if (inString) {
+      if (char !== '\\') continue;
+      parts++;
+      at++;
+    } else if (char === ' ' || char === '\t') parts++;
+    else {
+      parts = 0;
+      if (char === '[' || char === '{') depth++;
+      if (char === ']' || char === '}') depth--;
+      if (char === '[' || char === '{' || char === ',' || char === ':') items++;
+    }
+    if (depth > MAX_JSON_DEPTH)
+      throw new FormatError(`is nested deeper than ${MAX_JSON_DEPTH} levels, ${positionIn(text, at)}`);
+    if (items > MAX_JSON_ITEMS) throw new FormatError(`has more than ${MAX_JSON_ITEMS} keys and values`);
+    if (parts > MAX_TOKEN_PARTS)
+      throw new FormatError(`has more than ${MAX_TOKEN_PARTS} ${inString ? 'escapes in a string' : 'blanks in a row'}`);
+  }
+}
+
+/**
+ * `JSON.parse` within the limits, for JSON that programs write. Files that people edit go through `readJson`.
+ * @throws FormatError, SyntaxError
+ */
+export function parseBoundedJson(text: string): unknown {
+  checkJsonLimits(text);
+  return JSON.parse(text);
+}
