@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { SNP_REPORT_VERSIONS, type SnpReportVersion } from '../attestation/sev-snp/report.js';
 import { ignored } from './unsupported.js';
 
 /** Evidence that is recorded or made without a device. */
@@ -10,6 +11,7 @@ export interface SimulatorConfig {
   readonly mockAttestationSeed: string | null;
   /** The machine that the development platform imitates. */
   readonly machine: 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'sev-snp';
+  readonly snpReportVersion: SnpReportVersion;
   /** Number of its imitated GPUs. */
   readonly gpus: number;
   /** Milliseconds evidence of the development platform takes. */
@@ -28,6 +30,7 @@ export const simulatorTable = z.strictObject({
     .nullable()
     .default(null),
   machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'sev-snp']).default('tdx'),
+  snp_report_version: z.literal(SNP_REPORT_VERSIONS).default(3),
   gpus: z.number().int().min(0).max(8).default(0),
   quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
 });
@@ -38,6 +41,7 @@ export function simulatorOf(raw: z.infer<typeof simulatorTable>): SimulatorConfi
     patchReportData: raw.patch_report_data,
     mockAttestationSeed: raw.mock_attestation_seed === '' ? null : raw.mock_attestation_seed,
     machine: raw.machine,
+    snpReportVersion: raw.snp_report_version,
     gpus: raw.gpus,
     quoteDelayMs: raw.quote_delay_ms,
   };

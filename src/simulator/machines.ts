@@ -1,3 +1,4 @@
+import type { SnpReportVersion } from '../attestation/sev-snp/report.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import type { DevelopmentApp } from './boot-events.js';
 import { bootedKernel } from './gcp-image.js';
@@ -23,6 +24,7 @@ export interface MachineInputs extends Pick<DevelopmentApp, 'appId' | 'composeHa
   readonly keyProvider: NonNullable<DevelopmentApp['keyProvider']>;
   /** Version of the run-time events. */
   readonly eventVersion: 1 | 2;
+  readonly snpReportVersion?: SnpReportVersion;
 }
 
 export interface Machine {
@@ -54,9 +56,9 @@ export function createMachine(name: MachineName, inputs: MachineInputs): Machine
       return { evidence, roots: [evidence.root] };
     }
     case 'sev-snp': {
-      const { seed, imageHash, keyProvider } = inputs;
+      const { seed, imageHash, keyProvider, snpReportVersion: reportVersion } = inputs;
       const { app, vmConfig } = bootOf(inputs);
-      const evidence = createDevelopmentSnp({ seed, imageHash, vmConfig, app: { ...app, keyProvider } });
+      const evidence = createDevelopmentSnp({ seed, imageHash, vmConfig, reportVersion, app: { ...app, keyProvider } });
       return { evidence, roots: [evidence.root] };
     }
   }

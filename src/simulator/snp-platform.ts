@@ -1,3 +1,4 @@
+import type { SnpReportVersion } from '../attestation/sev-snp/report.js';
 import type { SnpProduct } from '../attestation/sev-snp/product.js';
 import type { Endorsement } from '../attestation/sev-snp/certificates.js';
 import { mrConfigHostData } from '../attestation/sev-snp/mr-config.js';
@@ -23,7 +24,7 @@ export interface DevelopmentSnpOptions {
   readonly certificates?: SnpCertificateForm;
   readonly product?: SnpProduct;
   readonly endorsement?: Endorsement;
-  readonly reportVersion?: 2 | 3;
+  readonly reportVersion?: SnpReportVersion | undefined;
   /** Guest policy; bit 19, for example, lets the host debug the guest. */
   readonly policy?: bigint;
 }

@@ -1,11 +1,11 @@
-import { SNP_REPORT_LENGTH } from '../attestation/sev-snp/report.js';
+import { SNP_REPORT_LENGTH, type SnpReportVersion } from '../attestation/sev-snp/report.js';
 import { es384 } from './es384.js';
 import { PROCESSORS, tcbVersion } from './snp-machine.js';
 import type { DevelopmentSnpPki } from './snp-pki.js';
 
 /** The guest's part of a report. */
 export interface SnpReportContent {
-  readonly version: 2 | 3;
+  readonly version: SnpReportVersion;
   /** Guest policy, 64 bits. */
   readonly policy: bigint;
   /** 64 bytes. */
@@ -32,6 +32,8 @@ const ON_DEMAND: readonly (readonly [bigint, bigint])[] = [
 ];
 const SIGNING_KEY_VLEK = 1 << 2;
 const NO_MIGRATION_AGENT = 0xff;
+/** As Genoa firmware of early 2026 reports them. */
+const MITIGATIONS = 0x0bn;
 
 /** A signed report, 1184 bytes (AMD 56860, table "ATTESTATION_REPORT structure"). */
 export async function signSnpReport(
@@ -50,6 +52,7 @@ export async function signSnpReport(
   report.set(hostData, 0xc0);
   report.fill(NO_MIGRATION_AGENT, 0x160, 0x180);
   if (version >= 3) report.set(PROCESSORS[pki.product], 0x188);
+  if (version >= 5) for (const offset of [0x1f8, 0x200]) report.writeBigUInt64LE(MITIGATIONS, offset);
   report.set(pki.chipId, 0x1a0);
   // The current, reported, committed and launch TCB are the same firmware.
   for (const offset of [0x38, 0x180, 0x1e0, 0x1f0]) report.set(tcb, offset);

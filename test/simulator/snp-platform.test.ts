@@ -90,7 +90,10 @@ describe('the development SEV-SNP guest in the production verifier', () => {
     });
   });
 
-  it.each<[SnpProduct, Endorsement, 2 | 3]>([
+  it.each<[SnpProduct, Endorsement, 2 | 3 | 4 | 5]>([
+    ['Genoa', 'vcek', 4],
+    ['Milan', 'vcek', 5],
+    ['Turin', 'vcek', 5],
     ['Milan', 'vcek', 3],
     ['Genoa', 'vcek', 2],
     ['Turin', 'vcek', 3],

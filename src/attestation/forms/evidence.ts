@@ -40,11 +40,7 @@ export function evidenceKind(bytes: Uint8Array): EvidenceKind | null {
 
 /** A report's version has four octets. A quote's has two, followed by a key type that is not 0. */
 function isSnpReport(bytes: Uint8Array): boolean {
-  return (
-    bytes.length === SNP_REPORT_LENGTH &&
-    (bytes[0] === 2 || bytes[0] === 3) &&
-    bytes.subarray(1, 4).every((byte) => byte === 0)
-  );
+  return bytes.length === SNP_REPORT_LENGTH && bytes[0] !== 0 && bytes.subarray(1, 4).every((byte) => byte === 0);
 }
 
 /** Version 3, 4 or 5, little endian. */

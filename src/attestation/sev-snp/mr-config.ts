@@ -71,8 +71,10 @@ export function mrConfigText(config: MrConfig): string {
 export function parseMrConfig(document: string): MrConfig {
   const fields = JsonFields.parse(document, NAME, MAX_CHARACTERS, malformed);
   checkKeys(document);
-  const version = fields.value('version') ?? VERSION;
-  if (version !== VERSION) throw fields.refusal('version', `is not ${VERSION}`);
+  const version = fields.value('version');
+  if (typeof version !== 'number') throw fields.refusal('version', 'is missing or not a number');
+  if (version !== VERSION)
+    throw fields.refusal('version', `${version} is unknown to this release, which reads version ${VERSION}`);
   const provider = fields.value('key_provider');
   const keyProvider =
     typeof provider === 'string' && Object.hasOwn(PROVIDERS, provider) ? PROVIDERS[provider] : undefined;

@@ -9,13 +9,14 @@ export type SnpProduct = 'Genoa' | 'Milan' | 'Turin';
  */
 export const SNP_PRODUCTS: readonly SnpProduct[] = ['Genoa', 'Milan', 'Turin'];
 
-/** Processor family and model of a report of version 3. */
+/** The processor, as reports name it from version 3 on. Family and model include their extended parts. */
 export interface CpuId {
   readonly family: number;
   readonly model: number;
+  readonly stepping: number;
 }
 
-interface Line extends CpuId {
+interface Line extends Omit<CpuId, 'stepping'> {
   readonly last: number;
   readonly product: SnpProduct;
 }
@@ -29,14 +30,15 @@ const LINES: readonly Line[] = [
 ];
 
 /** @throws VerificationError SNP_PRODUCT_UNKNOWN */
-export function productOf({ family, model }: CpuId): SnpProduct {
+export function productOf({ family, model }: Omit<CpuId, 'stepping'>): SnpProduct {
   const line = LINES.find(
     (candidate) => candidate.family === family && candidate.model <= model && model <= candidate.last,
   );
   if (line !== undefined) return line.product;
+  const hint = family === 0x1a && model >= 0x50 ? '; this release has no root for Venice or later processors' : '';
   throw new VerificationError(
     'SNP_PRODUCT_UNKNOWN',
-    `no AMD product is known by family 0x${family.toString(16)}, model 0x${model.toString(16)}`,
+    `no AMD product is known by family 0x${family.toString(16)}, model 0x${model.toString(16)}${hint}`,
   );
 }
 

@@ -5,6 +5,10 @@ import type { CpuId } from './product.js';
 /** Length of every attestation report (AMD 56860, table "ATTESTATION_REPORT structure"). */
 export const SNP_REPORT_LENGTH = 1184;
 
+/** Versions 3 to 5 share one layout, to which version 5 adds the mitigation vectors. */
+export const SNP_REPORT_VERSIONS = [2, 3, 4, 5] as const;
+export type SnpReportVersion = (typeof SNP_REPORT_VERSIONS)[number];
+
 const SIGNED_LENGTH = 0x2a0;
 /** R and S are little-endian, 72 bytes each, of which P-384 uses 48. */
 const COMPONENT_LENGTH = 72;
@@ -13,7 +17,7 @@ const ECDSA_P384_SHA384 = 1;
 
 /** A decoded report, not verified. All byte fields are views into the input. */
 export interface SnpReport {
-  readonly version: 2 | 3;
+  readonly version: SnpReportVersion;
   readonly policy: bigint;
   readonly vmpl: number;
   readonly platformInfo: bigint;
@@ -33,6 +37,8 @@ export interface SnpReport {
   readonly launchTcb: Uint8Array;
   /** null before version 3, which added it. */
   readonly cpuId: CpuId | null;
+  /** Bit masks of the mitigations that the firmware has verified; null before version 5. */
+  readonly mitigations: { readonly launch: bigint; readonly current: bigint } | null;
   /** The bytes the signature covers. */
   readonly signedRegion: Uint8Array;
   /** r‖s, 48 bytes each, big-endian. */
@@ -45,15 +51,13 @@ export interface SnpReport {
  * @throws VerificationError SNP_REPORT_MALFORMED, SNP_REPORT_VERSION_UNSUPPORTED, SNP_SIGNATURE_ALGORITHM_UNSUPPORTED
  */
 export function parseSnpReport(bytes: Uint8Array): SnpReport {
-  if (bytes.length !== SNP_REPORT_LENGTH) throw malformed(`has ${bytes.length} bytes, not ${SNP_REPORT_LENGTH}`);
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  const version = view.getUint32(0, true);
-  if (version !== 2 && version !== 3) {
-    throw new VerificationError(
-      'SNP_REPORT_VERSION_UNSUPPORTED',
-      `amd sev-snp report version ${version} is neither 2 nor 3`,
-    );
-  }
+  const stated = bytes.length < 4 ? 0 : view.getUint32(0, true);
+  // A later version may have another length.
+  const isLater = stated > Math.max(...SNP_REPORT_VERSIONS) && stated <= 0xff;
+  if (!isLater && bytes.length !== SNP_REPORT_LENGTH)
+    throw malformed(`has ${bytes.length} bytes, not ${SNP_REPORT_LENGTH}`);
+  const version = knownVersion(stated);
   const algorithm = view.getUint32(0x34, true);
   if (algorithm !== ECDSA_P384_SHA384) {
     throw new VerificationError(
@@ -76,10 +80,24 @@ export function parseSnpReport(bytes: Uint8Array): SnpReport {
     reportedTcb: at(0x180, 8),
     committedTcb: at(0x1e0, 8),
     launchTcb: at(0x1f0, 8),
-    cpuId: version === 2 ? null : { family: view.getUint8(0x188), model: view.getUint8(0x189) },
+    cpuId:
+      version === 2
+        ? null
+        : { family: view.getUint8(0x188), model: view.getUint8(0x189), stepping: view.getUint8(0x18a) },
+    mitigations:
+      version < 5 ? null : { launch: view.getBigUint64(0x1f8, true), current: view.getBigUint64(0x200, true) },
     signedRegion: at(0, SIGNED_LENGTH),
     signature: signatureOf(at(SIGNED_LENGTH, SNP_REPORT_LENGTH - SIGNED_LENGTH)),
   };
+}
+
+function knownVersion(found: number): SnpReportVersion {
+  const version = SNP_REPORT_VERSIONS.find((known) => known === found);
+  if (version !== undefined) return version;
+  throw new VerificationError(
+    'SNP_REPORT_VERSION_UNSUPPORTED',
+    `amd sev-snp report version ${found} is unknown to this release, which reads versions ${SNP_REPORT_VERSIONS.join(', ')}`,
+  );
 }
 
 function signatureOf(field: Uint8Array): Uint8Array {

@@ -81,7 +81,7 @@ const WAYS: Readonly<Record<SevSnpCode, readonly (() => Promise<unknown>)[]>> = 
   ],
   SNP_REPORT_VERSION_UNSUPPORTED: [
     edited((report) => void report.writeUInt32LE(1, 0)),
-    edited((report) => void report.writeUInt32LE(4, 0)),
+    edited((report) => void report.writeUInt32LE(6, 0)),
   ],
   SNP_SIGNATURE_ALGORITHM_UNSUPPORTED: [
     edited((report) => void report.writeUInt32LE(0, 0x34)),

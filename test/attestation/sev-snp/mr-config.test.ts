@@ -3,7 +3,7 @@ import { keyProviderInfoOf, mrConfigHostData, parseMrConfig } from '../../../src
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { hex, vector } from '../../support/vectors.js';
 
-const minimal = { compose_hash: 'c0'.repeat(32), key_provider: 'kms' };
+const minimal = { version: 3, compose_hash: 'c0'.repeat(32), key_provider: 'kms' };
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'MR_CONFIG_MALFORMED' });
 
 describe('the document HOST_DATA stands for', () => {
@@ -68,6 +68,7 @@ describe('the document HOST_DATA stands for', () => {
       `{"compose\\u005fhash":"${'00'.repeat(32)}",${JSON.stringify(minimal).slice(1)}`,
     ],
     ['a nested key', JSON.stringify({ ...minimal, init_script_hashes: [{ x: 1 }] })],
+    ['no version', JSON.stringify({ ...minimal, version: undefined })],
     ['another version', JSON.stringify({ ...minimal, version: 2 })],
     ['an app id of 19 bytes', JSON.stringify({ ...minimal, app_id: 'a0'.repeat(19) })],
     ['an app id that is not hex', JSON.stringify({ ...minimal, app_id: 'zz'.repeat(20) })],
