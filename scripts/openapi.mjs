@@ -14,8 +14,8 @@ import {
   ONBOARD_MOUNTS,
   TAPPD_MOUNTS,
   WORKER_MOUNTS,
-} from '../dist/src/app/mounts.js';
-import { openapiUrl } from '../dist/src/app/openapi-url.js';
+} from '../dist/src/handlers/mounts.js';
+import { openapiUrl } from '../dist/src/handlers/plain/openapi-url.js';
 import { adminService } from '../dist/src/handlers/admin.js';
 import { guestAgentService } from '../dist/src/handlers/guest-agent.js';
 import { guestApiService } from '../dist/src/handlers/guest-api.js';

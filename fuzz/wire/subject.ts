@@ -3,11 +3,11 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createWorkspace, writeApplication } from '../../src/dev/workspace.js';
-import { createGuestAgentApp } from '../../src/app/guest-agent.js';
-import { createKmsApp } from '../../src/app/kms.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import { useNativeP256 } from '../../src/verifier-pool/native-p256.js';
-import { LogDestination, openStandardError } from '../../src/bin/log-destination.js';
-import { createLogger } from '../../src/bin/logger.js';
+import { LogDestination, openStandardError } from '../../src/process/log-destination.js';
+import { createLogger } from '../../src/process/logger.js';
 import { parseAgentConfig } from '../../src/config/agent-config.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
 import { loadConfigFile } from '../../src/config/load-file.js';

@@ -16,7 +16,7 @@ import { CertificateMetrics } from '../outbound/collateral/certificate-metrics.j
 import { createCertificateStore, IMPORTED_FILE, PUBLISHED_FILE } from '../outbound/collateral/certificate-store.js';
 import { CollateralFile, followingFile } from '../outbound/collateral/collateral-file.js';
 import type { OpenTransport } from '../outbound/proxy/transport.js';
-import type { Log } from './log.js';
+import type { Log } from '../log/log.js';
 
 /** Sources of the collateral and certificates that verification needs besides the evidence. */
 export interface CollateralSources {

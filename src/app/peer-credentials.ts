@@ -1,7 +1,7 @@
 import { messageChain } from '../errors/base.js';
 import type { PeerCredentials } from '../http/listen/listener.js';
 import { loadNative } from '../native/loader.js';
-import type { Log } from './log.js';
+import type { Log } from '../log/log.js';
 
 /** Credentials are for audit records only, so a service also serves without the addon. */
 export function peerCredentials(log: Log): PeerCredentials | null {

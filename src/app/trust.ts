@@ -2,7 +2,7 @@ import { vendorRoots } from '../attestation/roots/vendor-roots.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { readConfiguredFile } from '../config/load-file.js';
 import type { RootFiles } from '../config/root-ca-config.js';
-import type { Log } from './log.js';
+import type { Log } from '../log/log.js';
 import { readRoot } from '../attestation/roots/given-roots.js';
 
 const MAX_ROOT_BYTES = 64 * 1024;

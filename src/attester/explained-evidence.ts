@@ -4,6 +4,7 @@ import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { pcr14Agrees } from './gcp-tdx-device.js';
+import type { Log } from '../log/log.js';
 
 /**
  * Wraps `source` and calls `onUnexplained` for evidence that a verifier will refuse, because its event log does not
@@ -29,4 +30,17 @@ function isExplained({ platform, stack }: Attestation): boolean {
   const rtmr3 = Buffer.from(replayRuntimeEvents(stack.runtimeEvents, 'sha384'));
   if (!rtmr3.equals(tdReportOf(platform.quote).rtmrs[RUNTIME_IMR])) return false;
   return platform.kind === 'tdx' || pcr14Agrees(platform.tpmQuote.pcrValues, stack.runtimeEvents);
+}
+
+/** Warns once that registers hold more than the event log explains: that stays so until the next boot. */
+export function unexplainedWarning(log: Log): () => void {
+  let said = false;
+  return () => {
+    if (!said)
+      log.warn(
+        {},
+        'something was measured that is not in the event log: verifiers that replay the log, KMSs among them, will refuse this machine until it boots again',
+      );
+    said = true;
+  };
 }

@@ -1,8 +1,8 @@
 // `dstack agent` under the name, and with the options, that the units of existing images start.
-import { buildVersion } from '../app/build-version.js';
-import { agentCommand } from './agent-command.js';
-import { applyHabits } from './command-habits.js';
-import { runProgram } from './run-program.js';
+import { buildVersion } from '../files/build-version.js';
+import { agentCommand } from '../cli/agent/definition.js';
+import { applyHabits } from '../cli/command-habits.js';
+import { runProgram } from '../cli/run-program.js';
 
 const { version, rev } = buildVersion();
 const program = agentCommand().name('dstack-guest-agent').version(`dstack-guest-agent v${version} (${rev})`);

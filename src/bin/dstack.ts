@@ -1,4 +1,4 @@
-import { createProgram } from './program.js';
-import { runProgram } from './run-program.js';
+import { createProgram } from '../cli/program.js';
+import { runProgram } from '../cli/run-program.js';
 
 await runProgram(createProgram());

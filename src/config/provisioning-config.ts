@@ -2,7 +2,7 @@ import { z } from 'zod';
 
 /**
  * How an instance gets its keys when its compose file names a KMS. `file` reads `keys_file`, `kms` asks the KMS, `auto`
- * decides by who writes that file (src/app/key-source.ts).
+ * decides by who writes that file (src/provisioning/key-source.ts).
  */
 export type ProvisioningSource = 'auto' | 'file' | 'kms';
 

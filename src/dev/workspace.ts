@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { stringify } from 'smol-toml';
-import { DEVELOPMENT_KMS_IMAGE } from '../app/kms-development-evidence.js';
+import { DEVELOPMENT_KMS_IMAGE } from '../app/kms/development-evidence.js';
 import type { GpuRoots } from '../attestation/roots/nvidia-roots.js';
 import { hex } from '../encoding/hex.js';
 import { developmentGcpPcr0 } from '../simulator/gcp-firmware.js';

@@ -3,7 +3,7 @@ import { healthRoute } from '../http/health-route.js';
 import { type ClearableImages, clearImageCache } from '../kms/clear-image-cache.js';
 import type { Handover } from '../kms/handover.js';
 import type { RefusalList } from '../kms/refusals/refusal-list.js';
-import type { ReadinessReport } from './plain/ready-url.js';
+import type { ReadinessReport } from '../kms/readiness/readiness.js';
 import { refusalsResponse } from './refusals-response.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
 

@@ -4,7 +4,7 @@ import { ServiceError } from '../errors/service-error.js';
 import type { Containers } from '../guest-agent/containers.js';
 import type { InstanceInfo } from '../guest-agent/info.js';
 import type { Machine, SystemFigures } from '../guest-agent/machine.js';
-import type { BuildVersion } from './instance.js';
+import type { BuildVersion } from '../files/build-version.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
 
 export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'readNetwork'> {

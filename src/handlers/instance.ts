@@ -3,12 +3,6 @@ import type { InfoResponseSchema } from '../../gen/dstack/guest/v1/guest_pb.js';
 import type { AppInfoSchema } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { InstanceInfo } from '../guest-agent/info.js';
 
-/** Which build is running. `version` has no leading `v`; `rev` is `git:<20 hex>` or `unknown`. */
-export interface BuildVersion {
-  readonly version: string;
-  readonly rev: string;
-}
-
 /** Info of every listener in the older generation; they differ in what is shown. */
 export function infoMessage({ app, ...rest }: InstanceInfo): MessageInitShape<typeof AppInfoSchema> {
   return {

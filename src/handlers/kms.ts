@@ -17,7 +17,8 @@ import type { TempCa } from '../kms/temp-ca.js';
 import { evidenceOptions } from './evidence-options.js';
 import { bootstrapResponse } from './bootstrap-response.js';
 import { metricsUrl, type MetricsText } from './plain/metrics-url.js';
-import { type ReadinessReport, readyUrl } from './plain/ready-url.js';
+import { readyUrl } from './plain/ready-url.js';
+import type { ReadinessReport } from '../kms/readiness/readiness.js';
 import { anonymous, attested, rpcs, type Served } from './rpcs.js';
 
 export interface KmsDependencies {

@@ -11,7 +11,8 @@ import {
 import type { Onboarding } from '../kms/onboard/onboarding.js';
 import { bootstrapResponse } from './bootstrap-response.js';
 import { finishUrl } from './plain/finish-url.js';
-import { type ReadinessReport, readyUrl } from './plain/ready-url.js';
+import { readyUrl } from './plain/ready-url.js';
+import type { ReadinessReport } from '../kms/readiness/readiness.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
 

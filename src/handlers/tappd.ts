@@ -6,7 +6,8 @@ import type { TlsKeys } from '../guest-agent/tls-key.js';
 import type { CallScheduler } from '../scheduling/call-scheduler.js';
 import { evidenceOptions } from './evidence-options.js';
 import { inTurn } from './in-turn.js';
-import { type BuildVersion, infoMessage } from './instance.js';
+import { infoMessage } from './instance.js';
+import type { BuildVersion } from '../files/build-version.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
 import { wantedCertificate } from './wanted-certificate.js';
 

@@ -1,6 +1,6 @@
 import type { DescService } from '@bufbuild/protobuf';
 import type { ServiceError } from '../errors/service-error.js';
-import type { BuildVersion } from './instance.js';
+import type { BuildVersion } from '../files/build-version.js';
 import { anonymous, type Rpcs, rpcs, type Served } from './rpcs.js';
 
 /** A service of the agent while it has no keys: `Version` answers, and every other method says why it cannot. */

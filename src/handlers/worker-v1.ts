@@ -1,7 +1,8 @@
 import { Worker } from '../../gen/dstack/guest/v1/worker_pb.js';
 import type { Health } from '../guest-agent/health.js';
 import type { InstanceInfo } from '../guest-agent/info.js';
-import { type BuildVersion, infoMessageV1 } from './instance.js';
+import { infoMessageV1 } from './instance.js';
+import type { BuildVersion } from '../files/build-version.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
 
 export interface WorkerV1Dependencies {

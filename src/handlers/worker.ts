@@ -4,7 +4,8 @@ import type { GetAttestationPage } from '../guest-agent/attestation-page.js';
 import type { GetGpuPage } from '../guest-agent/gpu-page.js';
 import type { InstanceInfo } from '../guest-agent/info.js';
 import { healthRoute } from '../http/health-route.js';
-import { type BuildVersion, infoMessage } from './instance.js';
+import { infoMessage } from './instance.js';
+import type { BuildVersion } from '../files/build-version.js';
 import { attestationUrl } from './plain/attestation-url.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
 

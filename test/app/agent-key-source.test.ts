@@ -11,9 +11,9 @@ import {
 import { join } from 'node:path';
 import { Agent, request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
-import { choosePlatform } from '../../src/app/choose-platform.js';
-import { createGuestAgentApp } from '../../src/app/guest-agent.js';
-import { SILENT } from '../../src/app/log.js';
+import { choosePlatform } from '../../src/app/agent/choose-platform.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
+import { SILENT } from '../../src/log/log.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
 import { formatRuntimeLogLine } from '../../src/attestation/event-log/runtime-log.js';
 import { sha256 } from '../../src/crypto/sha256.js';

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { hex } from '../../src/encoding/hex.js';
 import { createMeasuredLog } from '../../src/guest-agent/measured-log.js';

@@ -1,7 +1,7 @@
 import { release } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import type { AgentOverrides } from '../../src/app/guest-agent.js';
+import type { AgentOverrides } from '../../src/app/agent/guest-agent.js';
 import { cleanups } from '../support/cleanups.js';
 import { type FakeServer, startFakeServer } from '../support/http-fake.js';
 import { agentDirectory, type Answer, call, startAgent } from '../support/running-agent.js';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { parseKmsConfig, SMALLEST_KMS_CONFIG } from '../../src/config/kms-config.js';
 import { hex } from '../../src/encoding/hex.js';
 import { loadRootKeys } from '../../src/kms/load-root-keys.js';

@@ -3,7 +3,7 @@ import { setMaxListeners } from 'node:events';
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { createConnection } from 'node:net';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createGuestAgentApp } from '../../src/app/guest-agent.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { createAgentDirectory } from '../support/agent-directory.js';
 
 /** Most open requests on one connection. */

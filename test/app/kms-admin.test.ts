@@ -1,7 +1,7 @@
 import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createKmsApp } from '../../src/app/kms.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import { freePort } from '../../src/dev/free-port.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../support/development-kms.js';
 import { callAdmin } from '../support/kms/admin-client.js';

@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { collateralJson } from '../../src/attestation/dcap/collateral-format.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { createDevelopmentCollateral } from '../../src/simulator/tdx-collateral.js';

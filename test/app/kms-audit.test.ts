@@ -5,7 +5,7 @@ import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } fr
 import { createHash } from 'node:crypto';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { createKmsApp } from '../../src/app/kms.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import { lastReleases } from '../../src/outbound/audit/read-log.js';
 import { readSegment } from '../../src/outbound/audit/segment.js';
 import { verifyLog } from '../../src/outbound/audit/verify-log.js';

@@ -3,7 +3,7 @@ import { rmSync, writeFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { connect, createServer } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import type { Attestation } from '../../src/attestation/evidence/attestation.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { randomP256Key } from '../../src/crypto/p256.js';

@@ -1,6 +1,6 @@
 import { cpSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { hkdfSha256 } from '../../src/crypto/hkdf.js';
 import { CollateralError } from '../../src/errors/collateral-error.js';
 import type { CollateralGetter } from '../../src/attestation/collateral.js';

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { exportAudit, tailAudit } from '../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../src/cli/audit/verify.js';

@@ -1,6 +1,6 @@
 import { rmSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { clock, configOf, createWorkspace, machineOf, testApp, type Workspace } from '../support/development-kms.js';
 import { portOf } from '../support/recorded-kms.js';
 import { TlsClient } from '../support/tls-client.js';

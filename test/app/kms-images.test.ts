@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
-import { type Log, SILENT } from '../../src/app/log.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
+import { type Log, SILENT } from '../../src/log/log.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { vmConfigFields } from '../../src/attestation/evidence/vm-config.js';
 import { machineShapeOf } from '../../src/attestation/launch/acpi/shape.js';

@@ -4,7 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, expect, it } from 'vitest';
-import { createKmsApp } from '../../src/app/kms.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import { p256KeyFromPem } from '../../src/crypto/p256-pem.js';
 import { K256Key } from '../../src/crypto/sign-message.js';
 import { hex } from '../../src/encoding/hex.js';

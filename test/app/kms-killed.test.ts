@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../src/app/kms.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
 import { loadNative } from '../../src/native/loader.js';
 import { createDiskKeyStore } from '../../src/outbound/store/disk-key-store.js';

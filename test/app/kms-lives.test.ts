@@ -2,8 +2,8 @@ import { readdirSync, readFileSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { X509Certificate } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
-import type { KmsOverrides } from '../../src/app/kms-services.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
+import type { KmsOverrides } from '../../src/app/kms/services.js';
 import {
   attestedClient,
   clock,

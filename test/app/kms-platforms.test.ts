@@ -1,6 +1,6 @@
 import { afterAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
-import { type Log, SILENT } from '../../src/app/log.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
+import { type Log, SILENT } from '../../src/log/log.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { developmentGcpImage } from '../../src/simulator/gcp-image.js';
 import { createDevelopmentGcpTdx } from '../../src/simulator/gcp-tdx-platform.js';

@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { rootEpochHash } from '../../src/kms/keyring.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
 import { PolicyService } from '../support/policy-service.js';

@@ -1,8 +1,8 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
-import { SILENT } from '../../src/app/log.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
+import { SILENT } from '../../src/log/log.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { GCP_CONFIG, everyPlatform, machineNamed, PLATFORMS } from '../support/any-platform.js';
 import { dstack } from '../support/bin/run-dstack.js';

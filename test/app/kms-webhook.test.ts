@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
-import { SILENT } from '../../src/app/log.js';
+import { SILENT } from '../../src/log/log.js';
 import {
   identityOf,
   RECORDED_AT,

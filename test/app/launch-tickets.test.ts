@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { P256Key } from '../../src/crypto/p256.js';
 import { certificateReportData } from '../../src/crypto/report-data.js';

@@ -9,7 +9,7 @@ import { describe, expect, it } from 'vitest';
 import { DstackGuest } from '../../gen/dstack/guest/v1/guest_pb.js';
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { ServerReflection } from '../../gen/grpc/reflection/v1/reflection_pb.js';
-import { createGuestAgentApp } from '../../src/app/guest-agent.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { GUEST_METHODS } from '../../src/config/sockets-config.js';
 import { P256Key } from '../../src/crypto/p256.js';
 import { certificateReportData } from '../../src/crypto/report-data.js';

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { expect, onTestFinished, test } from 'vitest';
-import { createKmsApp } from '../../src/app/kms.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import {
   attestedClient,

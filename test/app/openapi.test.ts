@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { Validator } from '@seriousme/openapi-schema-validator';
 import { Agent, request } from 'undici';
 import { describe, expect, it } from 'vitest';
-import { createKmsApp } from '../../src/app/kms.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import { cleanups } from '../support/cleanups.js';
 import {
   attestedIdentity,

@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
 import { createCollateralSources } from '../../src/app/collateral-sources.js';
-import { SILENT } from '../../src/app/log.js';
+import { SILENT } from '../../src/log/log.js';
 import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
 import * as proxied from '../../src/outbound/proxy/http.js';
 

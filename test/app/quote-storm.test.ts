@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Agent, request } from 'undici';
 import { afterEach, describe, expect, it } from 'vitest';
 import type { Attestation } from '../../src/attestation/evidence/attestation.js';
-import { createGuestAgentApp, type GuestAgentApp } from '../../src/app/guest-agent.js';
+import { createGuestAgentApp, type GuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { noGpus } from '../../src/attester/gpu/no-gpus.js';
 import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
 import { bytes } from '../support/agent-fixture.js';

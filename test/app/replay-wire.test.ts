@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type FixtureSimulator, startFixtureSimulator } from '../../src/app/simulator-command.js';
+import { type FixtureSimulator, startFixtureSimulator } from '../../src/cli/simulator/fixture-simulator.js';
 import { FIXTURE_DIR } from '../support/agent-fixture.js';
 import {
   exchangeRaw,

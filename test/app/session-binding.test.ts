@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
 import { formatEventLog } from '../../src/attestation/event-log/tdx-event-json.js';

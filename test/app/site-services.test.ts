@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
-import { SILENT } from '../../src/app/log.js';
-import { siteServices } from '../../src/app/site-services.js';
+import { SILENT } from '../../src/log/log.js';
+import { siteServices } from '../../src/app/agent/site-services.js';
 import { parseSysConfig } from '../../src/guest-agent/sys-config.js';
 
 const PHALA = 'https://pccs.phala.network';

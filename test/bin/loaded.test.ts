@@ -16,7 +16,7 @@ function run(...args: string[]): { readonly modules: readonly string[]; readonly
 
 /** What declaring commands takes. The services have more than 600 modules, and each costs time. */
 const LIGHT =
-  /^(commander\/|src\/(bin|errors)\/|src\/(app\/build-version|attestation\/certificate-fetcher|outbound\/bounded-body|config\/proxy-address)\.js)/;
+  /^(commander\/|src\/(bin|errors)\/|src\/(cli\/([a-z-]+\/(admin-)?definition|program|run-program|command-habits|online-options|terminal-io)|process\/(nursery|log-destination)|files\/build-version|attestation\/certificate-fetcher|outbound\/bounded-body|config\/proxy-address)\.js)/;
 
 it.each([
   '--version',

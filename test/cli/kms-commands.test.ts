@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { createKmsApp } from '../../src/app/kms.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
 import { freePort } from '../../src/dev/free-port.js';
 import { dstack } from '../support/bin/run-dstack.js';

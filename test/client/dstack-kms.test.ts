@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { NO_SOURCES } from '../../src/attestation/sources.js';
 import { DstackKms, type DstackKmsOptions } from '../../src/client/index.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';

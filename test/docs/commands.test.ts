@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
-import { createProgram } from '../../src/bin/program.js';
+import { createProgram } from '../../src/cli/program.js';
 import { blocksOf, examplesOf } from '../support/page.js';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));

@@ -6,8 +6,8 @@ import { createAttestationVerifier } from '../../src/attestation/evidence/attest
 import { NO_SOURCES } from '../../src/attestation/sources.js';
 import { detectPlatform, PLATFORM_PATHS } from '../../src/attester/detect-platform.js';
 import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { createGuestAgentApp } from '../../src/app/guest-agent.js';
-import { SILENT } from '../../src/app/log.js';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
+import { SILENT } from '../../src/log/log.js';
 import { DstackKms } from '../../src/client/index.js';
 import { loadNative } from '../../src/native/loader.js';
 import { developmentRoots } from '../../src/simulator/roots.js';

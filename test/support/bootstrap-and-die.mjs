@@ -1,5 +1,5 @@
 // Child of kms-killed.test.ts: a KMS in onboard mode whose process kills itself with SIGKILL at disk step `dieAt`.
-import { createKmsApp } from '../../dist/src/app/kms.js';
+import { createKmsApp } from '../../dist/src/app/kms/kms.js';
 import { parseKmsConfig } from '../../dist/src/config/kms-config.js';
 import { loadNative } from '../../dist/src/native/loader.js';
 import { createDiskKeyStore } from '../../dist/src/outbound/store/disk-key-store.js';

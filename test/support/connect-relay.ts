@@ -2,8 +2,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
-import type { Log } from '../../src/app/log.js';
-import { startRelay } from '../../src/app/relay.js';
+import type { Log } from '../../src/log/log.js';
+import { startRelay } from '../../src/relay/relay.js';
 import { openTunnels } from '../../src/outbound/proxy/tunnel.js';
 
 export interface TestRelay {

@@ -1,6 +1,6 @@
 // Child of key-directory-races.test.ts: starts and stops a KMS when told to, and reports the root it serves.
 import { once } from 'node:events';
-import { createKmsApp } from '../../dist/src/app/kms.js';
+import { createKmsApp } from '../../dist/src/app/kms/kms.js';
 import { parseKmsConfig } from '../../dist/src/config/kms-config.js';
 import { messageChain } from '../../dist/src/errors/base.js';
 

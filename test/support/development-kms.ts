@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { createKmsApp } from '../../src/app/kms.js';
+import type { createKmsApp } from '../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../../src/attestation/wire/strip.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';

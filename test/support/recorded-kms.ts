@@ -2,8 +2,8 @@ import { cpSync, mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
-import type { KmsOverrides } from '../../src/app/kms-services.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
+import type { KmsOverrides } from '../../src/app/kms/services.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
 import type { ClientIdentity } from './tls-client.js';
 

@@ -1,6 +1,6 @@
 import { Agent, request } from 'undici';
-import type { AgentListeners } from '../../src/app/agent-listeners.js';
-import { type AgentOverrides, createGuestAgentApp, type GuestAgentApp } from '../../src/app/guest-agent.js';
+import type { AgentListeners } from '../../src/app/agent/external-listener.js';
+import { type AgentOverrides, createGuestAgentApp, type GuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentCollateral } from '../../src/simulator/tdx-collateral.js';

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
 import { Agent, request } from 'undici';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { needChromium, withPage } from '../support/chromium.js';
 import { clock, configOf, createWorkspace } from '../support/development-kms.js';
 import { expectAccessible, shows } from '../support/looking.js';

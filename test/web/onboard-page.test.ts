@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { needChromium, type Page, withPage } from '../support/chromium.js';
 import { clock, configOf, createWorkspace } from '../support/development-kms.js';
 import { start, startSource, stopAll } from '../support/kms/replicas.js';

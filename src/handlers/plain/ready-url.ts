@@ -1,21 +1,6 @@
 import type { PlainRoute } from '../../http/plain-route.js';
 import { jsonAnswer } from './json-answer.js';
-
-/** Result of one check of the conditions for service. */
-export interface CheckResult {
-  readonly name: string;
-  /** `warning`: callers are still sent here. */
-  readonly status: 'ok' | 'warning' | 'failed';
-  /** For anybody; "" for `ok`. */
-  readonly reason: string;
-  /** For operators; "" for nothing more. */
-  readonly detail: string;
-}
-
-export interface ReadinessReport {
-  readonly ready: boolean;
-  readonly checks: readonly CheckResult[];
-}
+import type { ReadinessReport } from '../../kms/readiness/readiness.js';
 
 /**
  * `GET /ready`: whether load balancers should send callers here, 200 or 503, and what is not well (spec/kms.md section

@@ -6,7 +6,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
 import { type ImportOptions, runCollateralImport } from '../../../src/cli/collateral/import.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { parseRecording, recordingJson, type RecordedAnswer } from '../../../src/attestation/recording.js';
 import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';

@@ -3,7 +3,7 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { createKmsApp } from '../../../src/app/kms.js';
+import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../../src/simulator/roots.js';
 import { clock, configOf, createWorkspace } from '../../support/development-kms.js';
 import { OTHER_PROTOCOL } from '../../support/http/other-protocol.js';

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms.js';
+import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import { clock, configOf, createWorkspace } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs';
 import { expect } from 'vitest';
-import type { KmsApp } from '../../../src/app/kms.js';
+import type { KmsApp } from '../../../src/app/kms/kms.js';
 import { IMAGE, type TestApp, type Workspace } from '../development-kms.js';
 import { portOf } from '../recorded-kms.js';
 

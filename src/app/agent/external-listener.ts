@@ -1,0 +1,130 @@
+import type { AgentConfig, ExternalListener } from '../../config/agent-config.js';
+import { ConfigError } from '../../errors/config-error.js';
+import { agentStatusUrl } from '../../handlers/plain/agent-status-url.js';
+import { together, urls } from '../../handlers/rpcs.js';
+import { workerService } from '../../handlers/worker.js';
+import { scopesNeeded } from '../../handlers/worker-scopes.js';
+import { workerV1Service } from '../../handlers/worker-v1.js';
+import type { Audit } from '../../http/audit-record.js';
+import type { HandlerOptions } from '../../http/handler-options.js';
+import type { Listener, ListenOptions } from '../../http/listen/listener.js';
+import type { TcpPlace } from '../../http/listen/tcp.js';
+import { listenTls, type TlsIdentity } from '../../http/listen/tls.js';
+import { createRequestHandler } from '../../http/request-handler.js';
+import type { AgentServices } from './services.js';
+import { appVersionHeader } from '../../files/build-version.js';
+import { CertificateRenewal, type CertificateRenewalOptions } from '../../ra-tls/certificate-renewal.js';
+import { listenCleartext, needed, type Transports } from './listen-cleartext.js';
+import { mountsOn, WORKER_MOUNTS } from '../../handlers/mounts.js';
+import { openapiUrl } from '../../handlers/plain/openapi-url.js';
+import { pageUrls } from '../../handlers/plain/page-urls.js';
+
+export interface ListenerInputs extends Transports {
+  readonly config: AgentConfig;
+  readonly services: AgentServices;
+  readonly audit: Audit;
+  /** Options for renewing the certificate of the external listener. */
+  readonly renewal: Omit<CertificateRenewalOptions, 'makeIdentity'>;
+  /** Receives the PEM certificate each listener presents. */
+  readonly shown: Map<string, string>;
+}
+
+/** The listeners of the agent by their configuration names; null for those that are not open. */
+export interface AgentListeners {
+  readonly internal: Listener | null;
+  readonly internalV0: Listener | null;
+  readonly external: Listener | null;
+  readonly guestApi: Listener | null;
+  /** Sockets of applications that serve some methods only, in the order of the configuration. */
+  readonly sockets: readonly Listener[];
+}
+
+/**
+ * Opens the listener for the world outside of the machine, if it is switched on.
+ * @throws ConfigError for an address without the port it needs, or one that cannot have HTTPS; ListenError; the
+ *   system's error
+ */
+export async function openExternalListener(inputs: ListenerInputs): Promise<Listener | null> {
+  const { config, services, shown } = inputs;
+  const { external } = config;
+  if (external === null) return null;
+  return listen(external, listenOptions(inputs, workerHandler(inputs)), inputs, identityFor(external, services, shown));
+}
+
+function workerHandler({ config, services, audit }: ListenerInputs): HandlerOptions {
+  const { worker, workerV1, getStatus, scopeGrants: granted } = services;
+  const served = together(
+    workerService(worker),
+    workerV1Service(workerV1),
+    urls(openapiUrl('worker'), agentStatusUrl(getStatus), ...services.publicUrls, ...pageUrls('agent')),
+  );
+  return {
+    ...served,
+    prpc: mountsOn(services.guestAgent.evidence, WORKER_MOUNTS),
+    ...(granted === null ? {} : { scopes: { granted, needed: scopesNeeded(served, WORKER_MOUNTS) } }),
+    audit,
+    headers: { Server: config.ident, 'X-App-Version': appVersionHeader(worker.build) },
+  };
+}
+
+function listenOptions({ config }: ListenerInputs, options: HandlerOptions): ListenOptions {
+  return { handler: createRequestHandler(options), limits: { keepAliveTimeout: Math.round(config.keepAlive * 1000) } };
+}
+
+type MakeIdentity = () => Promise<TlsIdentity>;
+
+/** Makes a fresh RA-TLS server certificate of the application; null for a listener without TLS. */
+function identityFor(
+  place: ExternalListener,
+  { tlsKeys }: AgentServices,
+  shown: Map<string, string>,
+): MakeIdentity | null {
+  if (place.tls === 'off') return null;
+  const { tlsAltNames } = place;
+  return async () => {
+    const { key, certificateChain } = await tlsKeys.fresh({
+      subject: tlsAltNames[0] ?? 'dstack guest agent',
+      altNames: tlsAltNames,
+      serverAuth: true,
+      clientAuth: false,
+      embedQuote: true,
+      embedAppInfo: false,
+      notBefore: null,
+      notAfter: null,
+    });
+    const cert = certificateChain.join('');
+    shown.set('external', cert);
+    return { key, cert, askForCertificate: false };
+  };
+}
+
+/** HTTP and HTTPS on one port. The certificate is made when the first client wants it: it costs evidence. */
+async function listenBoth(
+  place: TcpPlace,
+  options: ListenOptions,
+  makeIdentity: MakeIdentity,
+  renewal: ListenerInputs['renewal'],
+): Promise<Listener> {
+  let certificate: CertificateRenewal | null = null;
+  const inTurn = (_peer: string, handshake: () => void): void =>
+    void Promise.resolve(certificate?.ready()).then(handshake);
+  certificate = new CertificateRenewal(await listenTls(place, null, { ...options, plainHttp: true, inTurn }), null, {
+    ...renewal,
+    makeIdentity,
+  });
+  return certificate.listener;
+}
+
+async function listen(
+  place: ExternalListener,
+  options: ListenOptions,
+  inputs: ListenerInputs,
+  makeIdentity: MakeIdentity | null,
+): Promise<Listener> {
+  if (makeIdentity === null) return listenCleartext(place, options, inputs);
+  const { address, port } = place;
+  if (address.kind !== 'tcp')
+    throw new ConfigError('CONFIG_INVALID', `a ${address.kind} address cannot be served with tls = "ra-tls"`);
+  const tcp = { host: address.host, port: needed(port, address.host) };
+  return listenBoth(tcp, options, makeIdentity, inputs.renewal);
+}

@@ -1,0 +1,136 @@
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
+import type { AgentConfig } from '../../config/agent-config.js';
+import type { ListenerConfig } from '../../config/listener-config.js';
+import type { LimitedSocket } from '../../config/sockets-config.js';
+import { messageChain } from '../../errors/base.js';
+import { ServiceError } from '../../errors/service-error.js';
+import { type EvidenceMakers, keyless } from '../../guest-agent/keyless.js';
+import { guestAgentService } from '../../handlers/guest-agent.js';
+import { guestV1Service } from '../../handlers/guest-v1.js';
+import type { BuildVersion } from '../../files/build-version.js';
+import { only, type Served, together, urls } from '../../handlers/rpcs.js';
+import { tappdService } from '../../handlers/tappd.js';
+import { withoutKeys } from '../../handlers/without-keys.js';
+import type { Audit } from '../../http/audit-record.js';
+import type { RequestHandler } from '../../http/connection.js';
+import type { PrpcMount } from '../../http/handler-options.js';
+import { LateHandler } from '../../http/late-handler.js';
+import type { Listener, ListenOptions } from '../../http/listen/listener.js';
+import { listenUnix, type PassedSocket } from '../../http/listen/unix.js';
+import { createRequestHandler } from '../../http/request-handler.js';
+import type { AgentServices } from './services.js';
+import { listenCleartext, type Transports } from './listen-cleartext.js';
+import { GUEST_MOUNTS, mountsOn, TAPPD_MOUNTS } from '../../handlers/mounts.js';
+import { openapiUrl } from '../../handlers/plain/openapi-url.js';
+
+/**
+ * Largest request in bytes on the sockets of applications (spec/sdk-contract.md section 2): they sign and measure data
+ * of their own.
+ */
+const APPLICATION_BODY = 10 * 1024 * 1024;
+
+export interface GuestSocketsInputs extends Transports {
+  readonly config: AgentConfig;
+  /** Sockets that a service manager listens on, in place of the configured addresses: dstack.sock, tappd.sock. */
+  readonly passed: readonly (PassedSocket | null)[];
+  readonly audit: Audit;
+  readonly build: BuildVersion;
+}
+
+/**
+ * The sockets of applications. They are open from the first moment, so that containers find them: calls wait until it is
+ * known whether there are keys.
+ */
+export class GuestSockets {
+  readonly #inputs: GuestSocketsInputs;
+  readonly #internal = new LateHandler();
+  readonly #internalV0 = new LateHandler();
+  readonly #limited: readonly { readonly socket: LimitedSocket; readonly handler: LateHandler }[];
+  /** null for those switched off. */
+  internal: Listener | null = null;
+  internalV0: Listener | null = null;
+  /** Those that serve some methods only. */
+  readonly limited: Listener[] = [];
+
+  constructor(inputs: GuestSocketsInputs) {
+    this.#inputs = inputs;
+    this.#limited = inputs.config.sockets.map((socket) => ({ socket, handler: new LateHandler() }));
+  }
+
+  /** Rejects with ListenError, ConfigError or the system's error; then `stop` closes what is open. */
+  async open(): Promise<void> {
+    const { config, passed } = this.#inputs;
+    this.internal = await this.#listen(config.internal, passed[0], this.#internal);
+    this.internalV0 = await this.#listen(config.internalV0, passed[1], this.#internalV0);
+    for (const { socket, handler } of this.#limited)
+      this.limited.push(await listenCleartext(socket, this.#options(handler), this.#inputs));
+  }
+
+  async #listen(
+    place: ListenerConfig | null,
+    passed: PassedSocket | null | undefined,
+    handler: LateHandler,
+  ): Promise<Listener | null> {
+    if (place === null) return null;
+    const options = this.#options(handler);
+    if (passed === null || passed === undefined) return listenCleartext(place, options, this.#inputs);
+    const { peerCredentials } = this.#inputs;
+    return listenUnix({ path: passed.path, inheritedFd: passed.fd }, { ...options, peerCredentials });
+  }
+
+  #options({ handle }: LateHandler): ListenOptions {
+    return { handler: handle, limits: { keepAliveTimeout: Math.round(this.#inputs.config.keepAlive * 1000) } };
+  }
+
+  /** Answers every call. */
+  serve({ guestAgent, guestV1, tappd }: AgentServices): void {
+    const { getQuoteEncoding } = this.#inputs.config;
+    const guest = (makers: EvidenceMakers): Served =>
+      together(
+        guestAgentService({ ...guestAgent, ...makers }, getQuoteEncoding),
+        guestV1Service({ ...guestV1, ...makers }),
+      );
+    this.#answer(
+      guest(guestAgent),
+      guest(keyless(guestAgent)),
+      together(tappdService(tappd), urls(openapiUrl('tappd'))),
+      mountsOn(guestAgent.evidence, GUEST_MOUNTS),
+    );
+  }
+
+  /** Refuses every call that needs keys with NOT_READY, and says why there are none. */
+  refuse(reason: unknown): void {
+    const { build } = this.#inputs;
+    const refusal = (): ServiceError =>
+      new ServiceError('NOT_READY', `this agent has no application keys yet: ${messageChain(reason)}`);
+    const guest = together(withoutKeys(GuestAgent, build, refusal), withoutKeys(DstackGuest, build, refusal));
+    this.#answer(guest, guest, withoutKeys(Tappd, build, refusal), GUEST_MOUNTS);
+  }
+
+  /** @param keylessGuest for sockets that give no keys */
+  #answer(guest: Served, keylessGuest: Served, tappd: Served, mounts: readonly PrpcMount[]): void {
+    const { config, audit } = this.#inputs;
+    const answer = (served: Served, prpc: readonly PrpcMount[]): RequestHandler =>
+      createRequestHandler({
+        ...served,
+        prpc,
+        audit,
+        limits: { body: APPLICATION_BODY },
+        headers: { Server: config.ident },
+        showCauses: true,
+      });
+    this.#internal.become(answer(together(guest, urls(openapiUrl('guest-agent'))), mounts));
+    this.#internalV0.become(answer(tappd, TAPPD_MOUNTS));
+    for (const { socket, handler } of this.#limited) {
+      const { methods } = socket;
+      const limited = only(methods, methods.has('GetKey') ? guest : keylessGuest, notOnThisSocket);
+      handler.become(answer(together(limited, urls(openapiUrl('guest-agent', methods))), mounts));
+    }
+  }
+}
+
+function notOnThisSocket(method: string): string {
+  return `${method} is not allowed on this socket; [[sockets]] in the configuration of the guest agent lists its methods`;
+}

@@ -1,0 +1,37 @@
+import type { ListenerConfig } from '../../config/listener-config.js';
+import { ConfigError } from '../../errors/config-error.js';
+import type { Listener, ListenOptions, PeerCredentials } from '../../http/listen/listener.js';
+import { listenTcp } from '../../http/listen/tcp.js';
+import { listenUnix } from '../../http/listen/unix.js';
+import { listenVsock, type OpenVsock } from '../../http/listen/vsock.js';
+
+/** Functions of the native addon that Node lacks. */
+export interface Transports {
+  readonly peerCredentials: PeerCredentials | null;
+  readonly openVsock: OpenVsock;
+}
+
+/**
+ * Listens without TLS at a configured address of any kind.
+ * @throws ConfigError for an address without the port it needs; ListenError; the system's error
+ */
+export async function listenCleartext(
+  { address, port, mode }: ListenerConfig,
+  options: ListenOptions,
+  { peerCredentials, openVsock }: Transports,
+): Promise<Listener> {
+  switch (address.kind) {
+    case 'unix':
+      return listenUnix({ path: address.path, mode }, { ...options, peerCredentials });
+    case 'tcp':
+      return listenTcp({ host: address.host, port: needed(port, address.host) }, options);
+    case 'vsock':
+      return listenVsock({ cid: address.cid, port: needed(port, `vsock:${address.cid}`) }, { ...options, openVsock });
+  }
+}
+
+/** @throws ConfigError without a port */
+export function needed(port: number | null, address: string): number {
+  if (port === null) throw new ConfigError('CONFIG_INVALID', `the listener on ${address} needs a port`);
+  return port;
+}

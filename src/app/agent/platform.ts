@@ -1,0 +1,35 @@
+import type { CollateralGetter } from '../../attestation/collateral.js';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
+import type { AgentCore } from '../../config/agent-config.js';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
+
+/** The source of the agent's evidence, with settings that only simulated platforms have. */
+export interface AgentPlatform {
+  readonly evidence: EvidenceSource;
+  readonly gpus: GpuSource;
+  /** The existing simulator's form of GetQuote (spec/guest-agent.md section 12). */
+  readonly simulatorForm: boolean;
+  /** True when the agent itself must measure the provisioning events, because no boot flow does. */
+  readonly measuresProvisioning: boolean;
+  /** Warnings to log at start, so that nobody takes a simulation for real hardware; none on hardware. */
+  readonly banner: readonly string[];
+  /** Collateral of development machines, or null. */
+  readonly collateral: CollateralGetter | null;
+}
+
+export interface PlatformInputs {
+  readonly core: AgentCore;
+  readonly compose: AppCompose;
+  readonly vmConfig: string;
+  readonly mrConfig: string;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  /** Environment variables that locate the devices. */
+  readonly environment: Readonly<Record<string, string | undefined>>;
+}
+
+/** The configured id, or the first 20 bytes of the compose hash (spec/guest-agent.md section 13, step 4). */
+export function appIdOf({ provisioning }: AgentCore, compose: AppCompose): Uint8Array {
+  return provisioning.appId === '' ? compose.hash.slice(0, 20) : Buffer.from(provisioning.appId, 'hex');
+}

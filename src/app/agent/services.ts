@@ -1,0 +1,202 @@
+import { readFile } from 'node:fs/promises';
+import type { ExternalAccess } from '../../config/external-access-config.js';
+import type { BuildVersion } from '../../files/build-version.js';
+import type { AgentPlatform } from './platform.js';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
+import { createAppKeyAttester } from '../../guest-agent/app-key-attestation.js';
+import type { AppKeys } from '../../guest-agent/app-keys.js';
+import { createGpuPage } from '../../guest-agent/gpu-page.js';
+import { createAttestationPage } from '../../guest-agent/attestation-page.js';
+import type { CertSigner } from '../../guest-agent/cert-signer.js';
+import { createDemoCertificate, type DemoCertificate } from '../../guest-agent/demo-cert.js';
+import type { Containers } from '../../guest-agent/containers.js';
+import { createKeyDeriver } from '../../guest-agent/derive-key.js';
+import { createFreshLimit, type FreshLimitOptions } from '../../guest-agent/fresh-limit.js';
+import { createDomainKeyDeriver } from '../../guest-agent/domain-key.js';
+import { createInfo, type InstanceInfo, publicInfo, publicInfoV1 } from '../../guest-agent/info.js';
+import type { Machine } from '../../guest-agent/machine.js';
+import type { MeasuredLog } from '../../guest-agent/measured-log.js';
+import { createPublicStatus, type PublicStatus } from '../../guest-agent/public-status.js';
+import { createOwnAppId } from '../../guest-agent/own-app-id.js';
+import { createQuoter } from '../../guest-agent/quote.js';
+import { createScopeGrants, type ScopeGrants } from '../../guest-agent/scope-grants.js';
+import { createAppSigner } from '../../guest-agent/sign.js';
+import { createTaggedQuoter } from '../../guest-agent/tagged-quote.js';
+import { createTlsKeys, type TlsKeys } from '../../guest-agent/tls-key.js';
+import { Recent } from '../../cache/recent.js';
+import type { GuestAgentDependencies } from '../../handlers/guest-agent.js';
+import type { GuestApiDependencies } from '../../handlers/guest-api.js';
+import type { GuestV1Dependencies } from '../../handlers/guest-v1.js';
+import type { TappdDependencies } from '../../handlers/tappd.js';
+import type { WorkerDependencies } from '../../handlers/worker.js';
+import type { WorkerV1Dependencies } from '../../handlers/worker-v1.js';
+import type { PlainRoute } from '../../http/plain-route.js';
+import { CallScheduler } from '../../scheduling/call-scheduler.js';
+import { publicUrls } from './public-urls.js';
+
+/** vsock(7): the host as its virtual machines see it, and the parent instance as its enclaves do. */
+const HOST_CID = 2;
+const PARENT_CID = 3;
+
+/** The parts the agent's services need, once keys and evidence are available. */
+export interface AgentServices {
+  readonly guestAgent: GuestAgentDependencies;
+  readonly guestV1: GuestV1Dependencies;
+  readonly tappd: TappdDependencies;
+  readonly worker: WorkerDependencies;
+  readonly workerV1: WorkerV1Dependencies;
+  readonly guestApi: GuestApiDependencies;
+  /** A virtual machine monitor of dstack runs this machine, and asks the agent about it. */
+  readonly hasVmm: boolean;
+  readonly getStatus: () => Promise<PublicStatus>;
+  /** URLs of the external listener that the compose file opens. */
+  readonly publicUrls: readonly PlainRoute[];
+  /** Rights of callers of the external listener; null where everybody has all of them. */
+  readonly scopeGrants: ScopeGrants | null;
+  readonly tlsKeys: TlsKeys;
+  readonly demoCertificate: DemoCertificate;
+}
+
+export interface AgentServicesInputs {
+  readonly platform: AgentPlatform;
+  readonly keys: AppKeys;
+  readonly compose: AppCompose;
+  readonly vmConfig: string;
+  readonly log: MeasuredLog;
+  readonly signer: CertSigner;
+  readonly machineName: MachineName;
+  readonly machine: Machine;
+  readonly containers: Containers;
+  readonly shutDown: () => void;
+  readonly build: BuildVersion;
+  readonly random: (length: number) => Uint8Array;
+  /** Milliseconds, monotonic. */
+  readonly now: () => number;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly metrics: GuestAgentDependencies['metrics'];
+  readonly getHealth: WorkerV1Dependencies['getHealth'];
+  readonly access: ExternalAccess | null;
+  /** The external listener gives evidence of the GPUs. */
+  readonly publicGpus: boolean;
+  readonly onDemoCertificateError: (error: unknown) => void;
+}
+
+/** Vendor and product name from the firmware; "" where it has none. */
+export interface MachineName {
+  readonly vendor: string;
+  readonly product: string;
+}
+
+/** Milliseconds for which strangers see the same figures and containers, so that they cost the machine little. */
+const PUBLIC_MS = 1_000;
+
+/** GPUs have other work to do than to answer strangers. */
+const GPU_LIMIT: FreshLimitOptions = { perPeer: 2, perPeerMs: 30_000, total: 6, totalMs: 10_000, maxPeers: 4096 };
+
+export function createAgentServices(inputs: AgentServicesInputs): AgentServices {
+  const { platform, keys, compose, vmConfig, log, machineName, machine, containers, build, now } = inputs;
+  const { evidence, gpus } = platform;
+  const { generation } = log;
+  const deriver = createKeyDeriver(keys);
+  const signer = createAppSigner(deriver);
+  const quoter = createQuoter({ evidence, vmConfig, simulatorForm: platform.simulatorForm });
+  const tlsKeys = createTlsKeys({ evidence, signer: inputs.signer, k256Key: keys.k256Key, random: inputs.random });
+  const demoCertificate = createDemoCertificate({ tlsKeys, now, onError: inputs.onDemoCertificateError });
+  const getInfo = createInfo({
+    evidence,
+    compose,
+    vmConfig,
+    cloudVendor: machineName.vendor,
+    cloudProduct: machineName.product,
+    appCert: demoCertificate.current,
+    now,
+    generation,
+  });
+  const { publicTcbinfo } = compose;
+  const turns = new CallScheduler();
+  const facts = { evidence, vmConfig, publicTcbinfo };
+  const allowFresh = createFreshLimit(now);
+  const getPage = createAttestationPage({ ...facts, allowFresh, now, generation });
+  const getPublicInfo = async (): Promise<InstanceInfo> => publicInfoV1(await getInfo(), publicTcbinfo);
+  const getWorkerInfo = async (): Promise<InstanceInfo> => publicInfo(await getInfo(), publicTcbinfo);
+  const system = new Recent(machine.readSystem, { maxAgeMs: PUBLIC_MS, now });
+  const readSystem = (): ReturnType<Machine['readSystem']> => system.get();
+  const listed = new Recent(containers.list, { maxAgeMs: PUBLIC_MS, now });
+  const domainKeys = createDomainKeyDeriver(keys);
+  const allowGpus = createFreshLimit(now, GPU_LIMIT);
+  const getGpuPage = createGpuPage({
+    ...facts,
+    gpus: inputs.publicGpus ? gpus : null,
+    allowFresh: (peer) => allowFresh(peer) && allowGpus(peer),
+    now,
+  });
+  return {
+    guestAgent: {
+      evidence,
+      keys: deriver,
+      tlsKeys,
+      quoter,
+      log,
+      signer,
+      getInfo,
+      gpus,
+      metrics: inputs.metrics,
+      build,
+      turns,
+    },
+    guestV1: { domainKeys, gpus, tlsKeys, quoter, getInfo, build, turns },
+    tappd: { keys: deriver, tlsKeys, quoter: createTaggedQuoter(quoter), getInfo, build, turns },
+    worker: {
+      getInfo: getWorkerInfo,
+      attestAppKey: createAppKeyAttester({ quoter, signer, now, generation }),
+      getPage,
+      getGpuPage,
+      build,
+    },
+    workerV1: { getInfo: getPublicInfo, getHealth: inputs.getHealth, build },
+    guestApi: {
+      getInfo: getWorkerInfo,
+      readSystem: machine.readSystem,
+      readNetwork: machine.readNetwork,
+      listContainers: containers.list,
+      shutDown: inputs.shutDown,
+      hostCid: evidence.variant === 'dstack-nitro-enclave' ? PARENT_CID : HOST_CID,
+      build,
+    },
+    hasVmm: !evidence.development && evidence.variant !== 'dstack-nitro-enclave',
+    getStatus: createPublicStatus({
+      getInfo: getPublicInfo,
+      getPage,
+      getHealth: inputs.getHealth,
+      listContainers: () => listed.get(),
+      readSystem,
+      compose,
+    }),
+    publicUrls: publicUrls({ compose, readSystem, logs: containers.logs, clock: inputs.clock }),
+    scopeGrants:
+      inputs.access === null
+        ? null
+        : createScopeGrants({ ...inputs.access, domainKeys, appId: createOwnAppId(evidence), clock: inputs.clock }),
+    tlsKeys,
+    demoCertificate,
+  };
+}
+
+/** Reads the vendor and product name from the firmware (spec/guest-agent.md section 6.5). */
+export async function readMachineName(): Promise<MachineName> {
+  const [vendor, product] = await Promise.all([
+    readOrEmpty('/sys/class/dmi/id/sys_vendor'),
+    readOrEmpty('/sys/class/dmi/id/product_name'),
+  ]);
+  return { vendor: vendor.toString('utf8').trim(), product: product.toString('utf8').trim() };
+}
+
+/** The system itself writes these files, so a missing or unreadable one counts as empty. */
+async function readOrEmpty(path: string): Promise<Buffer> {
+  try {
+    return await readFile(path);
+  } catch {
+    return Buffer.alloc(0);
+  }
+}

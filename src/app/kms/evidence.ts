@@ -1,0 +1,50 @@
+import { explainedEvidence } from '../../attester/explained-evidence.js';
+import type { QuoteService } from '../../attester/quote-service.js';
+import type { KmsEvidenceConfig } from '../../config/kms-evidence-config.js';
+import { hex } from '../../encoding/hex.js';
+import type { OwnEvidence } from '../../kms/own-evidence.js';
+import { createAgentEvidence } from '../../outbound/agent-evidence.js';
+import { createAgentCall, defaultAgentAddress } from '../../outbound/agent-http.js';
+import { vsockConnector } from '../../native/vsock-connector.js';
+import { deviceEvidence } from '../../attester/device-evidence.js';
+import type { Log } from '../../log/log.js';
+import { unexplainedWarning } from '../../attester/explained-evidence.js';
+
+export interface KmsEvidenceInputs {
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly environment: Readonly<Record<string, string | undefined>>;
+  readonly log: Log;
+}
+
+/**
+ * Evidence of the KMS's own machine, from the configured source.
+ * @throws ConfigError for a file without a valid seed, EvidenceSourceError NOT_THIS_PLATFORM
+ */
+export async function chooseKmsEvidence(config: KmsEvidenceConfig, inputs: KmsEvidenceInputs): Promise<OwnEvidence> {
+  switch (config.source) {
+    case 'agent':
+      return createAgentEvidence(createAgentCall(config.address ?? defaultAgentAddress(), vsockConnector));
+    case 'device': {
+      const appId = config.appId === '' ? null : Buffer.from(config.appId, 'hex');
+      const device = await deviceEvidence({ vmConfig: '', mrConfig: '', appId, environment: inputs.environment });
+      return explainedEvidence(device, unexplainedWarning(inputs.log));
+    }
+    case 'development':
+      // Loaded only here, so that production never has the simulator in memory.
+      return (await import('./development-evidence.js')).developmentEvidence(config, inputs);
+  }
+}
+
+/**
+ * Sends the KMS's own evidence requests through the quote service, since unattested sessions queue for the same device.
+ */
+export function queuedOwnEvidence(own: OwnEvidence, service: QuoteService): OwnEvidence {
+  return {
+    async attest(reportData, { signal, requester = { fairnessKey: 'kms', waitMs: null } } = {}) {
+      const bound = Uint8Array.from(reportData);
+      const key = `attest ${hex(bound)}`;
+      return service.ask({ key, task: () => own.attest(bound) }, { signal, requester });
+    },
+  };
+}

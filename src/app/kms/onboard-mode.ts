@@ -1,0 +1,108 @@
+import type { KmsConfig } from '../../config/kms-config.js';
+import { hex } from '../../encoding/hex.js';
+import { onboardBrowsers, onboardService } from '../../handlers/onboard.js';
+import { onboardStatusUrl } from '../../handlers/plain/onboard-status-url.js';
+import { together, urls } from '../../handlers/rpcs.js';
+import type { Listener } from '../../http/listen/listener.js';
+import { listenTcp } from '../../http/listen/tcp.js';
+import { createRequestHandler } from '../../http/request-handler.js';
+import { type KeyOrigin, Onboarding } from '../../kms/onboard/onboarding.js';
+import { createKmsKeySource } from '../../outbound/kms/kms-key-source.js';
+import { createProgress } from '../../kms/onboard/progress.js';
+import { appVersionHeader } from '../../files/build-version.js';
+import { placeOfKeys } from './key-store.js';
+import type { KmsServices } from './services.js';
+import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
+import { auditTo } from '../../http/call-log.js';
+import { ONBOARD_MOUNTS } from '../../handlers/mounts.js';
+import { openapiUrl } from '../../handlers/plain/openapi-url.js';
+import { pageUrls } from '../../handlers/plain/page-urls.js';
+
+/** Longest call in milliseconds: Bootstrap waits for hardware three times. */
+const CALL_MS = 180_000;
+
+export function createOnboarding({
+  config,
+  store,
+  evidence,
+  verifier,
+  rules,
+  random,
+  clock,
+  log,
+}: KmsServices): Onboarding {
+  const { enforceSelfAuthorization, attestRpcCert } = config;
+  const directory = placeOfKeys(config);
+  const onStored = (publicKey: Uint8Array, from: KeyOrigin): void => {
+    const root = hex(publicKey);
+    if (from === 'new')
+      log.warn(
+        { root, directory },
+        `made a new root, ${root}, in ${directory}: name it in core.expected_root before applications have keys`,
+      );
+    else log.info({ root, directory, ...from }, `joined ${from.sourceUrl}: has keys of root ${root}, in ${directory}`);
+  };
+  return new Onboarding({
+    store,
+    evidence,
+    verifier,
+    ...rules,
+    source: createKmsKeySource({
+      evidence,
+      verifier,
+      appraisal: rules.appraisal,
+      requireSessionBinding: config.requireSessionBinding,
+      clock,
+      random,
+    }),
+    enforceSelfAuthorization,
+    attestRpcCert,
+    noNewRoot: noNewRoot(config),
+    expectedRoots: config.expectedRoots,
+    onStored,
+    random,
+    clock,
+  });
+}
+
+/** The reason not to create new root keys, or null. A new root could never match a configured `core.expected_root`. */
+export function noNewRoot({ expectedRoots, certDir, join }: KmsConfig): string | null {
+  if (expectedRoots === null) return null;
+  if (join.length > 0) return 'this KMS makes no root keys: it gets them from a KMS of core.join';
+  return `core.expected_root names ${expectedRoots.join(' or ')}, so this KMS makes no root keys: mount the volume that has them at ${certDir}, or restore them there, and start again; or join a KMS that has them`;
+}
+
+/** Serves Onboard over plain HTTP. `requestSwitch` is called when the operator has finished. */
+export async function openOnboardLife(
+  services: KmsServices,
+  onboarding: Onboarding,
+  requestSwitch: () => void,
+): Promise<Listener> {
+  const { config, evidence, verifier, policy, rules, log, build, readiness } = services;
+  const { siteName, enforceSelfAuthorization, onboard, rpc } = config;
+  warnOfOldNode(log);
+  const info = { evidence, verifier, authorizer: policy.authorizer, siteName };
+  const status = onboardStatusUrl({
+    onboarding,
+    getProgress: createProgress({ ...info, appraisal: rules.appraisal, enforceSelfAuthorization }),
+    siteName,
+    kmsPort: rpc.port === onboard.port ? null : rpc.port,
+  });
+  const page = pageUrls('onboard');
+  const handler = createRequestHandler({
+    ...together(
+      onboardService({ onboarding, info, requestSwitch, readiness: () => readiness.report() }),
+      urls(openapiUrl('onboard'), status, ...page),
+    ),
+    prpc: ONBOARD_MOUNTS,
+    browsers: onboardBrowsers(
+      onboard.allowedHosts,
+      page.map(({ path }) => path),
+    ),
+    audit: auditTo(log),
+    limits: { callMs: CALL_MS },
+    headers: { 'X-App-Version': appVersionHeader(build) },
+    serving: async () => (await readiness.report()).ready,
+  });
+  return listenTcp({ host: onboard.address, port: onboard.port }, { handler });
+}

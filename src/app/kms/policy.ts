@@ -1,0 +1,147 @@
+import type { AuthApiConfig } from '../../config/auth-api-config.js';
+import type { KmsConfig } from '../../config/kms-config.js';
+import { Recent } from '../../cache/recent.js';
+import { PUBLIC_ANSWER_MS } from '../../kms/self-authorization.js';
+import { ANY_KEY_NAME, type AppAuthorizer, type KeyNames } from '../../kms/app-authorizer.js';
+import type { ImageRules } from '../../attestation/appraisal/known-images.js';
+import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
+import { gauge, type Metric } from '../../metrics/metric.js';
+import { ImageCache } from '../../outbound/images/image-cache.js';
+import { createDevPolicy } from '../../outbound/policy/dev-policy.js';
+import { FilePolicy } from '../../outbound/policy/file-policy.js';
+import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../outbound/policy/known-images-file.js';
+import { POLICY_FORMAT } from '../../outbound/policy/policy-format.js';
+import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../outbound/policy/watched-json-file.js';
+import { probeWebhook } from '../../outbound/policy/probe-webhook.js';
+import type { WebhookGeneration } from '../../outbound/policy/webhook-generation.js';
+import { createWebhookPolicy } from '../../outbound/policy/webhook-policy.js';
+import type { Log } from '../../log/log.js';
+
+/** Milliseconds between two checks of the policy files while nobody requests keys. */
+const LOOK_MS = 5_000;
+/** Seconds the last valid list of known images stays in force when its file becomes unusable. */
+const IMAGES_GRACE_SECONDS = 600;
+
+/** The policy of a KMS: release decisions, key names and known images, with the files they are read from. */
+export interface KmsPolicy {
+  readonly authorizer: AppAuthorizer;
+  readonly names: KeyNames;
+  /** null when image verification is switched off. */
+  readonly images: ImageRules | null;
+  /** null when image verification is switched off. */
+  readonly imageCache: ImageCache | null;
+  /** Reads changed files at once, and tells what has changed since the last call. Never throws. */
+  reload(): readonly FileNews[];
+  /** @throws PolicyError when the policy can decide about nobody */
+  assertUsable(): Promise<void>;
+  metrics(): readonly Metric[];
+  /** Stops the periodic checks, after which files are read only for a decision, and downloads of images. */
+  close(): void;
+}
+
+/** Logged with the first decision, and when the policy service was replaced. */
+const CALLS: Readonly<Record<WebhookGeneration, string>> = {
+  authorize: 'the policy service decides by authorizeApp and authorizeKms, with launch tickets',
+  bootAuth: 'the policy service decides by bootAuth, as those before dstack 0.6.4 do',
+};
+
+type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Format<T>) => WatchedJsonFile<T>;
+
+/** @param version for the User-Agent of webhook requests */
+export function createKmsPolicy({ authApi, image, rpc }: KmsConfig, version: string, log: Log): KmsPolicy {
+  const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'news'>[] = [];
+  const now = (): number => performance.now();
+  const watch: Watch = (path, graceSeconds, format) => {
+    const file = new WatchedJsonFile({ path, graceMs: graceSeconds * 1000, log, now }, format);
+    files.push(file);
+    return file;
+  };
+  const imageCache = image.verify ? imageCacheOf(image, { log, now }) : null;
+  const policy = {
+    ...whoDecides(authApi, rpc.peerShare, { version, watch, log }),
+    images: imageCache === null ? null : imageRules(image, imageCache, watch),
+    imageCache,
+  };
+  const reload = (): readonly FileNews[] => files.map((file) => file.news());
+  reload();
+  const timer = setInterval(() => files.forEach((file) => file.check()), LOOK_MS).unref();
+  return {
+    ...policy,
+    reload,
+    metrics: () => [unusableFor(files.map((file) => file.missingSeconds))],
+    close: () => {
+      clearInterval(timer);
+      imageCache?.close();
+    },
+  };
+}
+
+function whoDecides(
+  config: AuthApiConfig,
+  peerShare: number,
+  { version, watch, log }: { readonly version: string; readonly watch: Watch; readonly log: Log },
+): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> {
+  switch (config.type) {
+    case 'webhook': {
+      const probe = new Recent(() => probeWebhook(config.url), { maxAgeMs: PUBLIC_ANSWER_MS });
+      if (isOpenToOthers(config.url))
+        log.warn(
+          {},
+          'core.auth_api.webhook.url is plain http: whoever is on the path to that host decides who gets keys',
+        );
+      return {
+        authorizer: createWebhookPolicy({
+          ...config,
+          version,
+          peerShare,
+          onGeneration: (generation) => log.info({ generation }, CALLS[generation]),
+        }),
+        names: ANY_KEY_NAME,
+        assertUsable: () => probe.get(),
+      };
+    }
+    case 'dev':
+      return {
+        authorizer: createDevPolicy(config.gatewayAppId),
+        names: ANY_KEY_NAME,
+        assertUsable: async () => undefined,
+      };
+    case 'file': {
+      const file = new FilePolicy(watch(config.path, config.gracePeriodSeconds, POLICY_FORMAT));
+      return { authorizer: file, names: file, assertUsable: async () => void (await file.info()) };
+    }
+  }
+}
+
+/** True when requests to `url` leave this machine unencrypted. */
+function isOpenToOthers(url: string): boolean {
+  const { protocol, hostname } = new URL(url);
+  return protocol === 'http:' && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
+}
+
+function imageCacheOf(
+  { cacheDir: directory, downloadUrl, downloadTimeoutSeconds }: KmsConfig['image'],
+  surroundings: { readonly log: Log; readonly now: () => number },
+): ImageCache {
+  return new ImageCache({ directory, downloadUrl, timeoutMs: downloadTimeoutSeconds * 1000, ...surroundings });
+}
+
+function imageRules(
+  { knownMeasurements, gcpFirmware, insecureAnyAcpiTables }: KmsConfig['image'],
+  files: ImageSource,
+  watch: Watch,
+): ImageRules {
+  const known =
+    knownMeasurements === null
+      ? NO_KNOWN_IMAGES
+      : new KnownImagesFile(watch(knownMeasurements, IMAGES_GRACE_SECONDS, IMAGES_FORMAT));
+  return { known, gcpFirmware, files, insecureAnyAcpiTables: new Set(insecureAnyAcpiTables) };
+}
+
+function unusableFor(seconds: readonly number[]): Metric {
+  return gauge(
+    'dstack_kms_policy_unusable_seconds',
+    'Seconds for which a file that releases depend on could not be used.',
+    Math.max(0, ...seconds),
+  );
+}

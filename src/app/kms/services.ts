@@ -1,0 +1,188 @@
+import { randomBytes } from 'node:crypto';
+import type { CollateralGetter } from '../../attestation/collateral.js';
+import { QuoteMetrics } from '../../attester/quote-metrics.js';
+import { QuoteService } from '../../attester/quote-service.js';
+import type { TrustRoots } from '../../attestation/trust-roots.js';
+import type { ConfigNews } from '../../config/config-files.js';
+import type { KmsConfig } from '../../config/kms-config.js';
+import { ConfigError } from '../../errors/config-error.js';
+import type { BuildVersion } from '../../files/build-version.js';
+import type { AdmissionRules } from '../../kms/admit.js';
+import { Handover } from '../../kms/handover.js';
+import type { KeyStore } from '../../kms/key-store.js';
+import type { OwnEvidence } from '../../kms/own-evidence.js';
+import type { RefusalList } from '../../kms/refusals/refusal-list.js';
+import type { Metric } from '../../metrics/metric.js';
+import { buildVersion } from '../../files/build-version.js';
+import { createCollateralSources, type CollateralSources, givenSources } from '../collateral-sources.js';
+import { chooseKmsEvidence, queuedOwnEvidence } from './evidence.js';
+import { openKeyStore } from './key-store.js';
+import { createKmsPolicy, type KmsPolicy } from './policy.js';
+import { createRefusals } from '../../kms/refusals/report.js';
+import { logSettings } from './start-log.js';
+import { type Log, SILENT } from '../../log/log.js';
+import { createThreadedVerifier, type ThreadedVerifier } from '../../verifier-pool/threaded-verifier.js';
+import type { Timing } from '../../outbound/timing.js';
+import { Readiness } from '../../kms/readiness/readiness.js';
+import { trustRoots } from '../trust.js';
+
+/** Replacements for real parts, for tests and other compositions. */
+export interface KmsOverrides {
+  readonly log?: Log;
+  /** Takes the audit records of a KMS without a disk for them. The log level must not apply: no record, no key. */
+  readonly records?: Pick<Log, 'info'>;
+  /** `process.env` of the process; device locations are read from it. */
+  readonly environment?: Readonly<Record<string, string | undefined>>;
+  /** Metrics of the process itself. */
+  readonly processMetrics?: () => readonly Metric[];
+  readonly build?: BuildVersion;
+  /** Reads the configuration of the process again; without it, `reload` reads the policy files only. */
+  readonly reloadConfig?: () => ConfigNews;
+  /** Unix seconds. */
+  readonly clock?: () => number;
+  readonly random?: (length: number) => Uint8Array;
+  /** For the wait for the policy service at start. */
+  readonly timing?: Timing;
+  readonly keyStore?: KeyStore;
+  /** Milliseconds to wait for another process to release the key directory. */
+  readonly keyDirectoryWaitMs?: number;
+  readonly evidence?: OwnEvidence;
+  readonly roots?: TrustRoots;
+  readonly collateral?: CollateralGetter;
+}
+
+/** The parts that both lives of the KMS use. */
+export interface KmsServices {
+  readonly config: KmsConfig;
+  readonly log: Log;
+  readonly records: Pick<Log, 'info'>;
+  readonly build: BuildVersion;
+  readonly clock: () => number;
+  readonly random: (length: number) => Uint8Array;
+  readonly store: KeyStore;
+  readonly evidence: OwnEvidence;
+  /** Sources of the verifier; started and closed by the KMS process. */
+  readonly sources: CollateralSources;
+  readonly quoteMetrics: QuoteMetrics;
+  readonly processMetrics: () => readonly Metric[];
+  readonly verifier: ThreadedVerifier;
+  readonly policy: KmsPolicy;
+  readonly rules: AdmissionRules;
+  readonly refusals: RefusalList;
+  /** Adds something to be closed with the sources. */
+  readonly closeToo: (close: () => Promise<void>) => void;
+  /** The checks behind `/ready`; every part adds its own. */
+  readonly readiness: Readiness;
+  readonly handover: Handover;
+}
+
+/** @throws ConfigError, CollateralError, EvidenceSourceError when a configured file or device is not available */
+export async function createKmsServices(config: KmsConfig, overrides: KmsOverrides): Promise<KmsServices> {
+  const log = overrides.log ?? SILENT;
+  const clock = overrides.clock ?? ((): number => Date.now() / 1000);
+  const build = overrides.build ?? buildVersion();
+  const environment = overrides.environment ?? {};
+  if (overrides.roots === undefined) assertDevelopmentApart(config);
+  logSettings(config, log);
+  warnOfRelaxations(config, log);
+  const roots = overrides.roots ?? trustRoots(config.attestation.rootCa, log);
+  const sources =
+    overrides.collateral === undefined
+      ? createCollateralSources(config.attestation, { roots, clock, log, peerShare: config.rpc.peerShare })
+      : givenSources(overrides.collateral);
+  const verifier = createThreadedVerifier({
+    roots,
+    collateral: sources.collateral,
+    certificates: sources.certificates,
+    amdKdsUrl: config.attestation.amdKdsUrl,
+    clock,
+  });
+  const evidence = overrides.evidence ?? (await chooseKmsEvidence(config.evidence, { clock, environment, log }));
+  const quoteMetrics = new QuoteMetrics();
+  const policy = createKmsPolicy(config, build.version, log);
+  const rules: AdmissionRules = {
+    authorizer: policy.authorizer,
+    appraisal: config.appraisal,
+    images: policy.images,
+    sevSnpKeyRelease: config.sevSnpKeyRelease,
+    acceptedUnchecked: ({ appId, osImageHash }, unchecked) =>
+      log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),
+  };
+  const { list: refusals, refused } = createRefusals(rules, { log, clock });
+  const store = openKeyStore(config, { keyStore: overrides.keyStore, waitMs: overrides.keyDirectoryWaitMs, log });
+  const more: (() => Promise<void>)[] = [];
+  return {
+    config,
+    log,
+    records: overrides.records ?? log,
+    build,
+    clock,
+    random: overrides.random ?? randomBytes,
+    store,
+    evidence: queuedOwnEvidence(
+      evidence,
+      new QuoteService({ ...config.evidenceQueue, now: () => performance.now(), metrics: quoteMetrics }),
+    ),
+    quoteMetrics,
+    processMetrics: overrides.processMetrics ?? (() => []),
+    sources: {
+      ...sources,
+      close: async () => {
+        policy.close();
+        await Promise.all(more.map((close) => close()));
+        await Promise.all([verifier.close(), sources.close(), store.close()]);
+      },
+    },
+    closeToo: (close) => void more.push(close),
+    verifier,
+    policy,
+    rules: { ...rules, refused },
+    refusals,
+    readiness: new Readiness(),
+    handover: new Handover(config.handover, () => performance.now()),
+  };
+}
+
+/**
+ * Refuses a development policy together with vendor roots: it gives keys to every genuine machine, so real machines
+ * must not verify. GCP machines also need the TDX root, and SEV-SNP has no root unless one is configured.
+ * @throws ConfigError CONFIG_INVALID
+ */
+function assertDevelopmentApart({ authApi, attestation: { rootCa } }: KmsConfig): void {
+  if (
+    authApi.type !== 'dev' ||
+    authApi.insecureAllowVendorRoots ||
+    (rootCa.tdx !== null && rootCa.awsNitroEnclave !== null)
+  )
+    return;
+  const ways =
+    'replace core.attestation.root_ca.tdx and .aws_nitro_enclave, or set core.auth_api.dev.insecure_allow_vendor_roots = true';
+  throw new ConfigError(
+    'CONFIG_INVALID',
+    `core.auth_api.type = "dev" would give keys to every real machine there is: ${ways}`,
+  );
+}
+
+/** Logs, at every start, each setting that weakens a default. */
+function warnOfRelaxations(
+  { appraisal, authApi, attestRpcCert, enforceSelfAuthorization, image, sevSnpKeyRelease }: KmsConfig,
+  log: Log,
+): void {
+  if (authApi.type === 'dev') log.warn({}, 'core.auth_api.type = "dev": every genuine caller gets keys');
+  if (!attestRpcCert) log.warn({}, 'core.attest_rpc_cert = false: clients cannot tell this KMS from any other process');
+  if (!enforceSelfAuthorization)
+    log.warn({}, 'core.enforce_self_authorization = false: this KMS runs on whether the policy allows it or not');
+  if (appraisal.acceptedAdvisoryIds === 'any')
+    log.warn(
+      {},
+      'core.appraisal.accepted_advisory_ids = "any": known vulnerabilities of the platform are left to the release policy',
+    );
+  if (!image.verify)
+    log.warn({}, 'core.image.verify = false: os_image_hash of TDX and SEV-SNP callers is what they say it is');
+  if (image.insecureAnyAcpiTables.length > 0)
+    log.warn(
+      { images: image.insecureAnyAcpiTables },
+      'core.image.insecure_allow_any_acpi_tables: hosts choose code that machines with these images run',
+    );
+  if (sevSnpKeyRelease) log.warn({}, 'core.sev_snp_key_release = true: SEV-SNP callers are given keys');
+}

@@ -1,0 +1,47 @@
+import type { AuthApiConfig } from '../../config/auth-api-config.js';
+import type { KmsConfig } from '../../config/kms-config.js';
+import { hex } from '../../encoding/hex.js';
+import type { RootKeys } from '../../kms/root-keys.js';
+import { webhookAddress } from '../../outbound/policy/webhook-address.js';
+import { certificateEnd } from '../../x509/certificate-end.js';
+import { placeOfKeys } from './key-store.js';
+import type { Log } from '../../log/log.js';
+
+/** Logs the kind of policy, and settings that have no effect. */
+export function logSettings({ authApi, image, withoutEffect }: KmsConfig, log: Log): void {
+  log.info({ policy: authApi.type }, `policy: ${placeOf(authApi)}`);
+  for (const text of withoutEffect) log.warn({}, `without effect: ${text}`);
+  if (image.verify && image.knownMeasurements === null && image.downloadUrl === null) {
+    log.warn(
+      {},
+      'neither core.image.download_url nor .known_measurements is set: machines whose VM configuration has no measurements of their image are refused, unless core.image.cache_dir has its files',
+    );
+  }
+}
+
+/** Logs the root key of this KMS and the expiry of its certificates. */
+export function logIdentity(
+  config: KmsConfig,
+  { keys, rpcCert }: { readonly keys: RootKeys; readonly rpcCert: string },
+  log: Log,
+): void {
+  const root = hex(keys.k256.publicKey);
+  const directory = placeOfKeys(config);
+  const day = (pem: string): string => new Date(certificateEnd(pem) * 1000).toISOString().slice(0, 10);
+  const ends = { rootCa: day(keys.rootCa.certificatePem), tempCa: day(keys.tmpCa.certificatePem), rpc: day(rpcCert) };
+  log.info(
+    { root, directory, ends },
+    `keys of root ${root}, in ${directory}; certificates end: root CA ${ends.rootCa}, temporary CA ${ends.tempCa}, RPC ${ends.rpc}`,
+  );
+}
+
+function placeOf(authApi: AuthApiConfig): string {
+  switch (authApi.type) {
+    case 'webhook':
+      return `webhook ${webhookAddress(authApi.url).place('')}`;
+    case 'file':
+      return `file ${authApi.path}`;
+    case 'dev':
+      return 'development, everything genuine is allowed';
+  }
+}

@@ -1,0 +1,68 @@
+import { Command, Option } from 'commander';
+import type { Agent } from './ask-agent.js';
+import type { CommandResult } from '../command-result.js';
+import { terminalIo } from '../terminal-io.js';
+
+interface AgentOptions {
+  readonly endpoint?: string;
+  readonly json: boolean;
+}
+
+const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 nobody answers, or not yet.';
+
+// Commands that ask the guest agent of this machine.
+
+export function keyCommand(): Command {
+  const get = agentCommand('get', 'print a key of this application: its 32 bytes to a file or pipe, hex to a terminal')
+    .argument('<name>', 'the same name gives the same key, until keys are rotated')
+    .action(async (name: string, options: AgentOptions) => {
+      const { getKey } = await import('./key.js');
+      await ask(options, (agent) => getKey(agent, name));
+    });
+  return new Command('key').description('keys of this application').addCommand(get);
+}
+
+export function quoteCommand(): Command {
+  return agentCommand(
+    'quote',
+    'print evidence of this machine, for `dstack verify`: bytes to a file or pipe, hex to a terminal',
+  )
+    .option('--report-data <hex>', 'data for the hardware to sign, at most 64 bytes', '')
+    .action(async (options: AgentOptions & { reportData: string }) => {
+      const { getQuote } = await import('./quote.js');
+      await ask(options, (agent) => getQuote(agent, options.reportData));
+    });
+}
+
+export function infoCommand(): Command {
+  return agentCommand('info', 'what the guest agent says about the application and its machine').action(
+    async (options: AgentOptions) => {
+      const { getInfo } = await import('./info.js');
+      await ask(options, getInfo);
+    },
+  );
+}
+
+export function statusCommand(): Command {
+  return agentCommand('status', 'whether the guest agent serves applications').action(async (options: AgentOptions) => {
+    const { getStatus } = await import('./status.js');
+    await ask(options, getStatus);
+  });
+}
+
+function agentCommand(name: string, description: string): Command {
+  return new Command(name)
+    .description(description)
+    .addOption(
+      new Option('--endpoint <address>', 'unix socket or URL of the guest agent (default: /var/run/dstack.sock)').env(
+        'DSTACK_SIMULATOR_ENDPOINT',
+      ),
+    )
+    .option('--json', 'print the whole answer as JSON', false)
+    .addHelpText('after', EXIT_STATUS);
+}
+
+async function ask({ endpoint, json }: AgentOptions, run: (agent: Agent) => Promise<CommandResult>): Promise<void> {
+  const { askAgent } = await import('./ask-agent.js');
+  process.exitCode = await askAgent({ endpoint, json }, terminalIo(), run);
+}

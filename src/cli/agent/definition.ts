@@ -1,0 +1,12 @@
+import { Command } from 'commander';
+
+export function agentCommand(): Command {
+  return new Command('agent')
+    .description('run the guest agent: quotes, keys, certificates and signatures for applications')
+    .option('-c, --config <file>', 'TOML, or JSON unless it ends in .toml')
+    .option('-w, --watchdog', 'show the service manager that the agent answers, as often as it asks to', false)
+    .action(async ({ config, watchdog }: { config?: string; watchdog: boolean }) => {
+      const { runAgent } = await import('./run.js');
+      await runAgent({ file: config ?? null, watchdog });
+    });
+}

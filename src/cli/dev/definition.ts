@@ -1,0 +1,57 @@
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { Command, InvalidArgumentError, Option } from 'commander';
+import type { DevOptions } from './run.js';
+
+/**
+ * In the home folder: the same keys wherever it is started, in no repository, and a short path for the sockets. Asked for
+ * when it is needed, since users of containers may have no home.
+ */
+const homeDirectory = (): string => join(homedir(), '.dstack-dev');
+
+export function devCommand(): Command {
+  return new Command('dev')
+    .summary('a KMS and a guest agent on this machine, without a TEE')
+    .description('Run a KMS and a guest agent on simulated hardware. Their keys stay the same at every start.')
+    .addOption(
+      new Option('--platform <name>', 'what the application runs on')
+        .choices(['tdx', 'gcp-tdx', 'nitro', 'sev-snp'])
+        .default('tdx'),
+    )
+    .option('--gpus <count>', 'give its machine 1 to 8 simulated NVIDIA GPUs', gpuCount)
+    .addOption(directoryOption())
+    .option('--kms-port <port>', 'port of the KMS; 0 takes a free one (default: 12001)', port)
+    .option('--agent-port <port>', 'port of the external HTTPS listener of the guest agent (default: 8090)', port)
+    .option('--once', 'exercise every documented call in a folder of its own, then exit', false)
+    .addCommand(envCommand())
+    .action(async (options: DevOptions) => {
+      const { runDev } = await import('./run.js');
+      await runDev(options, homeDirectory());
+    });
+}
+
+function envCommand(): Command {
+  return new Command('env')
+    .description('print shell commands that make SDKs and `dstack` use it: eval "$(dstack dev env)"')
+    .addOption(directoryOption())
+    .action(async (_options: unknown, command: Command) => {
+      const { dir = homeDirectory() } = command.optsWithGlobals<DevOptions>();
+      const { printEnvironment } = await import('./run.js');
+      printEnvironment(dir);
+    });
+}
+
+function directoryOption(): Option {
+  return new Option('--dir <path>', 'where its configuration, keys, sockets and logs are (default: ~/.dstack-dev)');
+}
+
+function gpuCount(text: string): number {
+  if (!/^[1-8]$/.test(text)) throw new InvalidArgumentError('not a number of 1 to 8');
+  return Number(text);
+}
+
+function port(text: string): number {
+  const number = Number(text);
+  if (!/^\d+$/.test(text) || number > 65_535) throw new InvalidArgumentError('not a port');
+  return number;
+}

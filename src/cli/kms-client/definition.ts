@@ -1,0 +1,56 @@
+import { Command } from 'commander';
+import type { KmsOptions } from './kms-options.js';
+import { terminalIo } from '../terminal-io.js';
+
+// Commands that ask a KMS, in a TEE without a guest agent.
+
+const MORE_HELP = `
+The KMS must prove itself: its root is the one named, its certificate has evidence of its TEE.
+HTTPS_PROXY may name the way there, such as vsock://3:3128 in a Nitro Enclave.
+
+Exit status: 0 done, 1 refused, 2 used wrongly, 3 nobody answers.`;
+
+const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
+
+export function getKeysCommand(): Command {
+  return clientCommand('get-keys', 'print all keys of this application, as JSON')
+    .option('-o, --output <file>', 'write them to a file that only its owner can read')
+    .option('--show-mrs <eif>', 'ask no KMS, but print what to register for this image of an enclave, as JSON')
+    .action(async ({ showMrs, ...options }: KmsOptions & { readonly output?: string; readonly showMrs?: string }) => {
+      if (showMrs !== undefined) return measure(showMrs);
+      const { getAppKeys } = await import('./app-keys.js');
+      process.exitCode = await getAppKeys(options, terminalIo());
+    });
+}
+
+export function getKeyCommand(): Command {
+  return clientCommand('get-key', 'print a key of this application: its 32 bytes to a file or pipe, hex to a terminal')
+    .argument('<name>', 'the same name gives the same key, until keys are rotated')
+    .option('--json', 'print it as JSON', false)
+    .action(async (name: string, options: KmsOptions & { readonly json: boolean }) => {
+      const { getKeyFromKms } = await import('./key.js');
+      process.exitCode = await getKeyFromKms(name, options, terminalIo());
+    });
+}
+
+async function measure(path: string): Promise<void> {
+  const [{ printResult }, { measureEnclave }] = await Promise.all([
+    import('../command-result.js'),
+    import('../image/enclave.js'),
+  ]);
+  process.exitCode = await printResult(terminalIo(), true, () => measureEnclave(path));
+}
+
+function clientCommand(name: string, description: string): Command {
+  return new Command(name)
+    .description(description)
+    .option('-k, --kms-url <url>', 'KMS to ask; the next one, if repeated, when it cannot answer', several, [])
+    .option('--root-ca <file>', 'CA certificate of the KMS, or its `ca_pubkey` in hex')
+    .option('--app-id <hex>', 'the application that a Nitro Enclave states to be')
+    .option('--launch-ticket <file>', 'file with the ticket that the policy of the KMS asks for')
+    .option('--root-epoch <number>', 'generation of the root keys, if not the current one')
+    .option('--app-epoch <number>', "generation of the application's keys, if not the current one")
+    .option('--insecure-allow-unpinned-kms', 'take keys from any KMS, which then knows them', false)
+    .option('--insecure-allow-unattested-kms', 'accept a KMS without evidence of its TEE', false)
+    .addHelpText('after', MORE_HELP);
+}

@@ -1,0 +1,79 @@
+import { Command, InvalidArgumentError, Option } from 'commander';
+import type { AdminCall } from './admin-client.js';
+import type { CommandResult } from '../command-result.js';
+import { terminalIo } from '../terminal-io.js';
+
+const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
+
+interface AdminOptions {
+  readonly config?: string;
+  readonly admin?: string;
+  readonly json: boolean;
+}
+
+/** Commands for the operator of a running KMS, on its machine. */
+export function kmsAdminCommands(): readonly Command[] {
+  return [
+    adminCommand('status', 'what the KMS is doing, and why it is not ready')
+      .addHelpText('after', '\nExit status: 0 ready, 1 not ready, 2 used wrongly, 3 the KMS does not answer.')
+      .action((options: AdminOptions) => administer(options, async (call) => (await commands()).getKmsStatus(call))),
+    adminCommand('reload', 'read configuration and policy files again, and tell what has changed')
+      .addHelpText('after', '\nExit status: 0 done, 1 a file has a mistake, 2 used wrongly, 3 the KMS does not answer.')
+      .action((options: AdminOptions) => administer(options, async (call) => (await commands()).reloadKms(call))),
+    adminCommand('refused', 'machines that got no keys, with every reason and the policy entry to paste')
+      .argument('[app-id]', 'only applications whose id begins like this', '')
+      .addHelpText('after', EXIT_STATUS)
+      .action((appId: string, options: AdminOptions) =>
+        administer(options, async (call) => (await import('./refused.js')).listRefused(call, appId)),
+      ),
+    adminCommand('drain', 'take the KMS out of service: load balancers and clients leave, calls are still answered')
+      .option('--undo', 'put it back into service', false)
+      .addHelpText('after', EXIT_STATUS)
+      .action((options: AdminOptions & { undo: boolean }) =>
+        administer(options, async (call) => (await commands()).drainKms(call, options.undo)),
+      ),
+    adminCommand('handover', 'let other KMSs get the root keys for a while, where core.handover is "window"')
+      .requiredOption('--minutes <number>', 'from now, at most 60; 0 closes the window', minutes)
+      .addHelpText('after', EXIT_STATUS)
+      .action((options: AdminOptions & { minutes: number }) =>
+        administer(options, async (call) => (await commands()).setHandoverWindow(call, options.minutes)),
+      ),
+  ];
+}
+
+const commands = () => import('./administer.js');
+
+/** A command that talks to a running KMS as its administrator. */
+export function adminCommand(name: string, description: string): Command {
+  return new Command(name)
+    .description(description)
+    .option('-c, --config <file>', 'configuration of the KMS, which says where its socket is')
+    .addOption(
+      new Option(
+        '--admin <address>',
+        'unix:<path> or http URL of the KMS instead; its token is taken from DSTACK_KMS_ADMIN_TOKEN',
+      ),
+    )
+    .option('--json', 'print the result as JSON', false);
+}
+
+/** Runs an `adminCommand` and sets the exit status. */
+export async function administer(
+  { config, admin, json }: AdminOptions,
+  run: (call: AdminCall) => Promise<CommandResult>,
+): Promise<void> {
+  const [{ printResult }, { createAdminCall }] = await Promise.all([
+    import('../command-result.js'),
+    import('./admin-client.js'),
+  ]);
+  const token = process.env['DSTACK_KMS_ADMIN_TOKEN'] ?? null;
+  process.exitCode = await printResult(terminalIo(), json, async () =>
+    run(createAdminCall({ config: config ?? null, address: admin ?? null, token })),
+  );
+}
+
+function minutes(text: string): number {
+  const value = Number(text);
+  if (text.trim() === '' || !(value >= 0 && value <= 60)) throw new InvalidArgumentError('It must be from 0 to 60.');
+  return value;
+}

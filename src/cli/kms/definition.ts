@@ -1,0 +1,75 @@
+import { Command } from 'commander';
+import { kmsAdminCommands } from './admin-definition.js';
+import { limitNursery } from '../../process/nursery.js';
+import { terminalIo } from '../terminal-io.js';
+
+const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
+
+export function kmsCommand(): Command {
+  const command = new Command('kms')
+    .enablePositionalOptions()
+    .description('run the KMS: Onboard while there are no keys, then RA-TLS on the same port')
+    .option('-c, --config <file>', 'TOML, or JSON unless it ends in .toml')
+    .option('--log-level <level>', 'of pino', 'info')
+    .addCommand(bootstrapCommand())
+    .addCommand(finishCommand())
+    .addCommand(checkCommand())
+    .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
+      limitNursery();
+      const { runKms } = await import('./run.js');
+      await runKms(config ?? null, logLevel);
+    });
+  for (const admin of kmsAdminCommands()) command.addCommand(admin);
+  return command;
+}
+
+function bootstrapCommand(): Command {
+  return new Command('bootstrap')
+    .description('have a new KMS make its root keys')
+    .argument('<address>', 'where it is in onboard mode, such as 10.0.0.5:12001')
+    .option('--domain <name>', 'DNS name or IP address for its certificate (default: that of the address)')
+    .option('--json', 'print the whole answer as JSON, for `dstack verify`', false)
+    .addHelpText('after', EXIT_STATUS)
+    .action(async (address: string, { domain, json }: { domain?: string; json: boolean }) => {
+      const [{ printResult }, { bootstrapKms }] = await Promise.all([
+        import('../command-result.js'),
+        import('./bootstrap.js'),
+      ]);
+      process.exitCode = await printResult(terminalIo(), json, () => bootstrapKms({ address, domain: domain ?? null }));
+    });
+}
+
+function finishCommand(): Command {
+  return new Command('finish')
+    .description('end onboarding, and wait until the KMS serves')
+    .argument('<address>', 'the same address')
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText('after', EXIT_STATUS)
+    .action(async (address: string, { json }: { json: boolean }) => {
+      const [{ printResult }, { finishKms }] = await Promise.all([
+        import('../command-result.js'),
+        import('./finish.js'),
+      ]);
+      process.exitCode = await printResult(terminalIo(), json, () => finishKms(address));
+    });
+}
+
+function checkCommand(): Command {
+  return new Command('check')
+    .description(
+      'whether a KMS would find all it needs: keys, policy, collateral, evidence, other KMSs. Changes nothing',
+    )
+    .option('-c, --config <file>', 'as for `dstack kms`')
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText(
+      'after',
+      '\nExit status: 0 all is there, 1 something is missing or invalid, 2 unreadable or used wrongly.',
+    )
+    .action(async ({ config, json }: { config?: string; json: boolean }) => {
+      const [{ printResult }, { checkKms }] = await Promise.all([
+        import('../command-result.js'),
+        import('./check/command.js'),
+      ]);
+      process.exitCode = await printResult(terminalIo(), json, () => checkKms(config ?? null, process.env));
+    });
+}

@@ -1,0 +1,35 @@
+import { createKmsApp } from '../../app/kms/kms.js';
+import { type ConfigDocument, sourceOf } from '../../config/config-files.js';
+import { parseKmsConfig, readKmsConfig } from '../../config/kms-config.js';
+import { useNativeP256 } from '../../verifier-pool/native-p256.js';
+import { configReload } from '../../process/config-reload.js';
+import { serve } from '../../process/serve.js';
+import { becomeService } from '../../process/service-process.js';
+
+/**
+ * Runs the KMS until it is stopped.
+ * @param file configuration, or null for the default files
+ */
+export async function runKms(file: string | null, logLevel: string): Promise<void> {
+  useNativeP256();
+  const service = becomeService(logLevel);
+  const { log, metrics: processMetrics } = service;
+  const read = (): ConfigDocument => readKmsConfig(file);
+  const check = (document: ConfigDocument) => parseKmsConfig(document.value, sourceOf(document), process.env);
+  const started = read();
+  log.info({ files: started.files }, `configuration: ${started.files.join(', ')}`);
+  const reloadConfig = configReload({ log, started, read, check, live: {} });
+  const app = createKmsApp(check(started), {
+    log,
+    records: log.child({}, { level: 'info' }),
+    processMetrics,
+    environment: process.env,
+    reloadConfig,
+  });
+  await serve(service, {
+    start: async () => void (await app.start()),
+    stop: (graceMs) => app.stop(graceMs),
+    reload: () => void app.reload(),
+    ended: app.ended,
+  });
+}

@@ -1,0 +1,91 @@
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import type { OnlinePlaces } from './online-sources.js';
+import type { GpuServices } from '../attestation/gpu/published.js';
+import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../attestation/certificate-fetcher.js';
+
+export interface OnlineOptions {
+  readonly pccs: readonly string[];
+  readonly certificateHost: readonly string[];
+  readonly amdKds: string;
+  readonly nvidiaProxy?: string;
+}
+
+/** A service URL implies `--online`. */
+const ASKING = { online: true };
+
+/** Options of commands that use the network only with `--online` or a service URL. */
+export function addOnlineOptions(command: Command): Command {
+  return addPlaceOptions(
+    command.option('--online', 'look up collateral, certificates and revocation lists in the network', false),
+  );
+}
+
+/** Options of commands that always use the network. */
+export function addPlaceOptions(command: Command): Command {
+  return addCertificateHosts(command, ASKING)
+    .addOption(
+      new Option('--pccs <url>', 'collateral service; may be repeated, asked in order')
+        .argParser(httpUrls)
+        .default([])
+        .implies(ASKING),
+    )
+    .addOption(
+      new Option('--amd-kds <url>', 'AMD key service').argParser(httpUrl).default(DEFAULT_AMD_KDS_URL).implies(ASKING),
+    )
+    .addOption(
+      new Option('--nvidia-proxy <url>', "has /v1/rim/<id> and /ocsp, in place of NVIDIA's services about GPUs")
+        .argParser(httpUrl)
+        .implies(ASKING),
+    );
+}
+
+/** @param implied options that it sets */
+export function addCertificateHosts(command: Command, implied: Readonly<Record<string, unknown>> = {}): Command {
+  return command.addOption(
+    new Option(
+      '--certificate-host <host>',
+      `host that URLs in certificates may name, beside ${DEFAULT_CERTIFICATE_HOSTS.join(', ')}`,
+    )
+      .argParser(hosts)
+      .default([])
+      .implies(implied),
+  );
+}
+
+export function certificateHostsOf(more: readonly string[]): readonly string[] {
+  return [...DEFAULT_CERTIFICATE_HOSTS, ...more];
+}
+
+export function placesOf({ pccs, certificateHost, amdKds, nvidiaProxy }: OnlineOptions): OnlinePlaces {
+  return {
+    pccsUrls: pccs,
+    certificateHosts: certificateHostsOf(certificateHost),
+    amdKdsUrl: amdKds,
+    ...(nvidiaProxy === undefined ? {} : { gpus: gpuProxy(nvidiaProxy) }),
+  };
+}
+
+/** A proxy with the paths of dstack's own (spec/gpu-evidence.md section 7). */
+function gpuProxy(url: string): GpuServices {
+  const base = url.replace(/\/$/, '');
+  return { rimUrl: `${base}/v1/rim`, ocspUrl: `${base}/ocsp` };
+}
+
+/** null when the network must not be used. */
+export function onlinePlaces(options: OnlineOptions & { readonly online: boolean }): OnlinePlaces | null {
+  return options.online ? placesOf(options) : null;
+}
+
+function httpUrls(url: string, before: readonly string[]): readonly string[] {
+  return [...before, httpUrl(url)];
+}
+
+function httpUrl(url: string): string {
+  if (!URL.canParse(url) || !/^https?:$/.test(new URL(url).protocol))
+    throw new InvalidArgumentError('not an http or https URL');
+  return url;
+}
+
+function hosts(host: string, before: readonly string[]): readonly string[] {
+  return [...before, host.toLowerCase()];
+}

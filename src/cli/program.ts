@@ -1,0 +1,55 @@
+import { Command } from 'commander';
+import { buildVersion } from '../files/build-version.js';
+import { agentCommand } from './agent/definition.js';
+import { imageCommand } from './image/definition.js';
+import { auditCommand } from './audit/definition.js';
+import { infoCommand, keyCommand, quoteCommand, statusCommand } from './agent-client/definition.js';
+import { collateralCommand } from './collateral/definition.js';
+import { applyHabits } from './command-habits.js';
+import { completionCommand } from './completion/definition.js';
+import { configCommand } from './config/definition.js';
+import { devCommand } from './dev/definition.js';
+import { getKeyCommand, getKeysCommand } from './kms-client/definition.js';
+import { kmsCommand } from './kms/definition.js';
+import { relayCommand } from './relay/definition.js';
+import { simulatorCommand } from './simulator/definition.js';
+import { verifyCommand } from './verify/definition.js';
+
+/**
+ * All commands. Their files declare options only: what a command does is imported when it runs, so that help and version
+ * come at once.
+ */
+export function createProgram(): Command {
+  const { version, rev } = buildVersion();
+  const program = new Command('dstack')
+    .description('Guest Agent, KMS and Onboard services of the dstack confidential-computing platform')
+    .version(`${version} (${rev})`)
+    // For commands with subcommands: an option behind a subcommand belongs to that.
+    .enablePositionalOptions()
+    .commandsGroup('For developers:')
+    .addCommand(devCommand())
+    .commandsGroup('For verifiers:')
+    .addCommand(verifyCommand())
+    .addCommand(collateralCommand())
+    .addCommand(imageCommand())
+    .commandsGroup('Inside a confidential machine:')
+    .addCommand(statusCommand())
+    .addCommand(infoCommand())
+    .addCommand(keyCommand())
+    .addCommand(quoteCommand())
+    .commandsGroup('Inside one without a guest agent:')
+    .addCommand(getKeysCommand())
+    .addCommand(getKeyCommand())
+    .commandsGroup('Services:')
+    .addCommand(kmsCommand())
+    .addCommand(auditCommand())
+    .addCommand(agentCommand())
+    .addCommand(relayCommand())
+    .addCommand(simulatorCommand())
+    .addCommand(configCommand())
+    .commandsGroup('Other:')
+    .addCommand(completionCommand())
+    .helpCommand(true);
+  applyHabits(program);
+  return program;
+}

@@ -1,0 +1,36 @@
+import { type Relay, startRelay } from '../../relay/relay.js';
+import type { ProxyAddress } from '../../config/proxy-address.js';
+import { loadNative } from '../../native/loader.js';
+import { listenOnVsock } from '../../native/vsock.js';
+import { serve } from '../../process/serve.js';
+import { becomeService } from '../../process/service-process.js';
+
+export interface RelayCommandOptions {
+  readonly allow: readonly string[];
+  readonly listen: ProxyAddress;
+  readonly maxConnections: number;
+  readonly logLevel: string;
+}
+
+/** Runs the relay until it is stopped. */
+export async function runRelay({ allow, listen, maxConnections, logLevel }: RelayCommandOptions): Promise<void> {
+  const service = becomeService(logLevel);
+  const { log } = service;
+  let relay: Relay | null = null;
+  await serve(service, {
+    async start() {
+      relay = await startRelay({
+        address: listen,
+        allowed: new Set(allow),
+        maxConnections,
+        openVsock: (request, accepted) => listenOnVsock(loadNative(), request, accepted),
+        log,
+      });
+      const { kind } = listen;
+      log.info({ kind, port: kind === 'unix' ? null : listen.port, allowed: allow }, 'serving');
+    },
+    async stop() {
+      await relay?.stop();
+    },
+  });
+}

@@ -1,0 +1,42 @@
+import { existsSync } from 'node:fs';
+import { Command, InvalidArgumentError, Option } from 'commander';
+import type { TcpAddress } from './run.js';
+
+const RECORDING = 'folder with appkeys.json, app-compose.json, sys-config.json and attestation.bin';
+const SOCKETS = 'folder for dstack.sock, tappd.sock, external.sock and guest.sock';
+
+export function simulatorCommand(): Command {
+  return new Command('simulator')
+    .description('run a guest agent on recorded evidence, to test clients')
+    .option('-c, --config <file>', 'of the existing simulator (default: dstack.toml, if there is one)')
+    .option('--fixture <dir>', `${RECORDING} (default: this one, or else a recording that comes with dstack)`)
+    .option('--listen <dir>', `${SOCKETS} (default: this one)`)
+    .addOption(
+      new Option('--tcp <[host:]port>', 'serve the sockets on TCP too, each on the next port').argParser(tcpAddress),
+    )
+    .option('--seed <hex>', '32 bytes: sign evidence under the development root of this seed')
+    .option('--log-level <level>', 'of pino', 'warn')
+    .action(async (options: Options) => {
+      const { runSimulator } = await import('./run.js');
+      const { fixture: fixtureDir = null, listen: listenDir = null, seed = null, tcp = null, logLevel } = options;
+      const configFile = options.config ?? (existsSync('dstack.toml') ? 'dstack.toml' : null);
+      await runSimulator({ fixtureDir, listenDir, configFile, seed, tcp }, logLevel);
+    });
+}
+
+interface Options {
+  readonly config?: string;
+  readonly fixture?: string;
+  readonly listen?: string;
+  readonly tcp?: TcpAddress;
+  readonly seed?: string;
+  readonly logLevel: string;
+}
+
+function tcpAddress(text: string): TcpAddress {
+  const [, host = '127.0.0.1', digits] = /^(?:\[?([^\]]+?)\]?:)?(\d{1,5})$/.exec(text) ?? [];
+  const port = Number(digits);
+  // One port for each of the four sockets.
+  if (!(port >= 1 && port <= 65_532)) throw new InvalidArgumentError('It must be a port, or an address and a port.');
+  return { host, port };
+}

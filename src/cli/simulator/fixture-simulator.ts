@@ -1,0 +1,89 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { type AgentConfig, parseAgentConfig } from '../../config/agent-config.js';
+import { readConfigFiles, sourceOf } from '../../config/config-files.js';
+import { mergeDocuments } from '../../config/merge.js';
+import type { Listener } from '../../http/listen/listener.js';
+import { type AgentOverrides, createGuestAgentApp } from '../../app/agent/guest-agent.js';
+
+/** Options of `dstack simulator`. */
+export interface FixtureSimulatorOptions extends Pick<AgentOverrides, 'log' | 'build'> {
+  /** Folder with the recording: `appkeys.json`, `app-compose.json`, `sys-config.json` and `attestation.bin`. */
+  readonly fixtureDir?: string | null;
+  /** Folder in which `dstack.sock`, `tappd.sock`, `external.sock` and `guest.sock` are created. */
+  readonly listenDir?: string | null;
+  /** Configuration file of the existing simulator; the options above win over it. */
+  readonly configFile?: string | null;
+  /**
+   * Seed as 32 bytes of hex; patched evidence is signed under its development PKI. null (default) leaves the signature
+   * invalid.
+   */
+  readonly seed?: string | null;
+}
+
+export interface FixtureSimulator {
+  readonly listeners: readonly Listener[];
+  /** Lets calls in flight finish, for `graceMs` milliseconds at most. */
+  stop(graceMs: number): Promise<void>;
+}
+
+/** The recording of the public simulator (test/vectors/README.md); its keys are public. */
+const OWN_RECORDING = fileURLToPath(new URL('../../../../test/vectors/guest-agent/', import.meta.url));
+
+type Document = Record<string, unknown>;
+
+/**
+ * The Guest Agent on recorded evidence, for tests of clients (spec/guest-agent.md section 12). Keys and certificates
+ * are those of the recording and work; only the invalid signature shows that the evidence is not real.
+ * @throws ConfigError for files that cannot be read, VerificationError for a malformed recording
+ */
+export async function startFixtureSimulator(options: FixtureSimulatorOptions): Promise<FixtureSimulator> {
+  const { log, build } = options;
+  const app = createGuestAgentApp(simulatorConfig(options), {
+    ...(log === undefined ? {} : { log }),
+    ...(build === undefined ? {} : { build }),
+  });
+  const listeners = Object.values(await app.start()) as (Listener | null)[];
+  return { listeners: listeners.filter((listener) => listener !== null), stop: (graceMs) => app.stop(graceMs) };
+}
+
+function simulatorConfig({
+  fixtureDir = null,
+  listenDir = null,
+  configFile = null,
+  seed = null,
+}: FixtureSimulatorOptions): AgentConfig {
+  const document = readConfigFiles(configFile, []);
+  const own = [recording(existsSync('attestation.bin') ? '.' : OWN_RECORDING), sockets('.')];
+  const asked: Document[] = [
+    { default: { core: { platform: 'fixture', provisioning: { source: 'file' } } } },
+    ...(fixtureDir === null ? [] : [recording(fixtureDir)]),
+    ...(listenDir === null ? [] : [sockets(listenDir)]),
+    ...(seed === null ? [] : [{ default: { core: { simulator: { mock_attestation_seed: seed } } } }]),
+  ];
+  const merged = [...own, document.value, ...asked].reduce<Document>(mergeDocuments, {
+    default: { ident: 'dstack-node simulator' },
+  });
+  return parseAgentConfig(merged, sourceOf(document));
+}
+
+function recording(folder: string): Document {
+  const core = {
+    keys_file: join(folder, 'appkeys.json'),
+    compose_file: join(folder, 'app-compose.json'),
+    sys_config_file: join(folder, 'sys-config.json'),
+    simulator: { attestation_file: join(folder, 'attestation.bin') },
+  };
+  return { default: { core } };
+}
+
+function sockets(folder: string): Document {
+  const at = (name: string): Document => ({ address: `unix:${join(folder, name)}` });
+  return {
+    internal: at('dstack.sock'),
+    'internal-v0': at('tappd.sock'),
+    external: at('external.sock'),
+    'guest-api': at('guest.sock'),
+  };
+}

@@ -1,0 +1,49 @@
+import type { Server } from 'node:net';
+import { basename } from 'node:path';
+import { type FixtureSimulator, type FixtureSimulatorOptions, startFixtureSimulator } from './fixture-simulator.js';
+import { useNativeP256 } from '../../verifier-pool/native-p256.js';
+import { serve } from '../../process/serve.js';
+import { becomeService } from '../../process/service-process.js';
+import { relayToUnix } from './tcp-relay.js';
+
+export interface TcpAddress {
+  readonly host: string;
+  readonly port: number;
+}
+
+export interface SimulatorOptions extends FixtureSimulatorOptions {
+  /** Where the first socket is served on TCP too; the others follow on the next ports. */
+  readonly tcp: TcpAddress | null;
+}
+
+/** Runs a guest agent on recorded evidence until it is stopped. */
+export async function runSimulator(options: SimulatorOptions, logLevel: string): Promise<void> {
+  useNativeP256();
+  const service = becomeService(logLevel);
+  // The reader of the output may leave; the simulator keeps running.
+  process.stdout.on('error', () => undefined);
+  const say = (where: string): void => void process.stdout.write(`listening on ${where}\n`);
+  const { tcp } = options;
+  const relays: Server[] = [];
+  let simulator: FixtureSimulator | null = null;
+  await serve(service, {
+    async start() {
+      simulator = await startFixtureSimulator({ ...options, log: service.log });
+      for (const [at, { address }] of simulator.listeners.entries()) {
+        if (address.kind !== 'unix') {
+          say(`port ${address.port}`);
+          continue;
+        }
+        say(address.path);
+        if (tcp === null) continue;
+        const port = tcp.port + at;
+        relays.push(await relayToUnix(address.path, tcp.host, port));
+        say(`port ${port}, for ${basename(address.path)}`);
+      }
+    },
+    async stop(graceMs) {
+      for (const relay of relays) relay.close();
+      await simulator?.stop(graceMs);
+    },
+  });
+}

@@ -1,0 +1,77 @@
+import { Command } from 'commander';
+import { addOnlineOptions, type OnlineOptions, onlinePlaces, placesOf } from '../online-options.js';
+import { terminalIo } from '../terminal-io.js';
+
+interface VerifyOptions extends OnlineOptions {
+  readonly compose?: string;
+  readonly appId?: string;
+  readonly osImage?: string;
+  readonly reportData?: string;
+  readonly gpus?: string;
+  readonly challenge?: string;
+  readonly gpuTolerate: readonly string[];
+  readonly knownMeasurements?: string;
+  readonly imageUrl?: string;
+  readonly gcpPcr0: readonly string[];
+  readonly collateral?: string;
+  readonly online: boolean;
+  readonly root: readonly string[];
+  readonly at?: string;
+  readonly json: boolean;
+}
+
+const MORE_HELP = `
+Exit status: 0 accepted, 1 refused, 2 unreadable or used wrongly, 3 no verdict because a service does not answer.
+
+Examples:
+  dstack verify https://app.example.com --compose app-compose.json --os-image <hash>
+  dstack quote | dstack verify - --online --compose app-compose.json`;
+
+const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
+
+export function verifyCommand(): Command {
+  const command = new Command('verify')
+    .summary('is it my application, on genuine hardware?')
+    .description(
+      'Judge evidence of a TEE: whether it is genuine, and of the application and operating system you expect. It may have any form in which the services hand it out.',
+    )
+    .argument('<evidence>', 'URL of an application, socket of a guest agent, file, or - for standard input')
+    .optionsGroup('What you expect:')
+    .option('--compose <file>', 'its app-compose.json, to the byte')
+    .option('--app-id <hex>', 'its application id')
+    .option(
+      '--os-image <hash>',
+      'the OS image it runs on, or the image of a Nitro Enclave; or the folder of an OS image',
+    )
+    .option('--report-data <hex>', 'the data it attests, zero-padded to 64 bytes')
+    .option('--gpus <count>', 'this many NVIDIA GPUs, genuine and with firmware that NVIDIA published')
+    .option('--challenge <hex>', 'the 32 bytes that a file with evidence of GPUs was made for')
+    .option(
+      '--gpu-tolerate <what>',
+      'index of a measurement that may differ, signer-on-hold or trailing-zeros; may be repeated',
+      several,
+      [],
+    )
+    .optionsGroup('What to compare with:')
+    .option('--collateral <path>', "the vendors' data: a file or cache directory of `dstack collateral fetch`")
+    .option(
+      '--known-measurements <file>',
+      'launch measurements of OS images, as core.image.known_measurements of a KMS',
+    )
+    .option('--image-url <url>', 'where the files of OS images are, as core.image.download_url of a KMS')
+    .option('--gcp-pcr0 <hex>', "firmware on GCP other than Google's; may be repeated", several, [])
+    .option('--root <file>', "trust anchor, PEM or DER, instead of the vendor's; may be repeated", several, [])
+    .option('--at <time>', 'judge at this time instead of now: ISO 8601 or unix seconds');
+  return addOnlineOptions(command)
+    .optionsGroup('Other:')
+    .option('--json', 'print the verdict as JSON', false)
+    .helpOption(true)
+    .addHelpText('after', MORE_HELP)
+    .action(async (file: string, options: VerifyOptions) => {
+      const [{ runVerify }, { isUrl }] = await Promise.all([import('./command.js'), import('./ask-url.js')]);
+      // Whoever names a URL uses the network anyway.
+      const online = isUrl(file) && options.collateral === undefined ? placesOf(options) : onlinePlaces(options);
+      const { collateral = null, reportData = null, at = null, root: roots, ...others } = options;
+      process.exitCode = await runVerify({ ...others, file, collateral, reportData, at, roots, online }, terminalIo());
+    });
+}

@@ -1,0 +1,32 @@
+import { existsSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+
+/** Which build is running. `version` has no leading `v`; `rev` is `git:<20 hex>` or `unknown`. */
+export interface BuildVersion {
+  readonly version: string;
+  readonly rev: string;
+}
+
+/** Version from the nearest package.json above this file, revision from the file that the build writes. */
+export function buildVersion(): BuildVersion {
+  const folder = packageFolder();
+  const { version } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as { readonly version: string };
+  const revision = join(folder, 'dist', 'src', 'app', 'revision');
+  return {
+    version,
+    rev: existsSync(revision) ? `git:${readFileSync(revision, 'utf8').slice(0, 20)}` : 'unknown',
+  };
+}
+
+/** The folder of the nearest package.json above this file. */
+export function packageFolder(): string {
+  let folder = dirname(fileURLToPath(import.meta.url));
+  while (!existsSync(join(folder, 'package.json')) && dirname(folder) !== folder) folder = dirname(folder);
+  return folder;
+}
+
+/** Value of `X-App-Version` (spec/prpc.md section 10). */
+export function appVersionHeader({ version, rev }: BuildVersion): string {
+  return `v${version} (${rev})`;
+}

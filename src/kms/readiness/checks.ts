@@ -1,0 +1,102 @@
+import { messageChain } from '../../errors/base.js';
+import type { SelfAuthorization } from '../self-authorization.js';
+import { certificateEnd } from '../../x509/certificate-end.js';
+import { madeAt } from '../../x509/validity.js';
+import type { Problem, Readiness } from './readiness.js';
+
+const DAY = 86_400;
+/** Seconds before the end of a certificate from which on it is a warning. */
+const ENDS_SOON = 30 * DAY;
+/** Seconds by which a clock may be wrong: clients refuse signatures with a time further away (spec/kms.md section 13). */
+const CLOCK_TOLERANCE = 300;
+/** Refreshes of collateral that may fail in a row without a warning. */
+const MISSED_REFRESHES = 2;
+
+/** The parts of a KMS that the checks read. */
+export interface WatchedServices {
+  readonly readiness: Readiness;
+  readonly policy: { assertUsable(): Promise<void> };
+  readonly sources: { state(): { readonly issuedAt: number | null; readonly oldestSeconds: number | null } | null };
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly config: {
+    readonly enforceSelfAuthorization: boolean;
+    readonly attestation: { readonly collateralCache: { readonly refreshSeconds: number } };
+  };
+}
+
+export interface ServingConditions {
+  readonly self: SelfAuthorization;
+  /** PEM of the certificates in use, by the name of each. */
+  readonly shown: ReadonlyMap<string, string>;
+  /** Certificate of the KMS before this start, PEM: it tells when that was. */
+  readonly earlierCert: string;
+  /** Reasons why the audit log, or its next file, cannot be written; null when all is well. */
+  readonly audit: { readonly problem: string | null; readonly nextProblem: string | null };
+}
+
+/** Adds the checks of a KMS that has its keys. `docs/operating.md` says why each of them fails or warns. */
+export function watchServingKms(
+  services: WatchedServices,
+  { self, shown, earlierCert, audit }: ServingConditions,
+): void {
+  const { readiness, policy, sources, clock, config } = services;
+
+  readiness.set('policy', async () => {
+    try {
+      // This replica would refuse all callers; another may serve them.
+      await (config.enforceSelfAuthorization ? self.checkRecent() : policy.assertUsable());
+      return null;
+    } catch (error) {
+      return failed('the release policy does not allow this KMS to run, or gives no answer', messageChain(error));
+    }
+  });
+
+  readiness.set('audit log', () => {
+    if (audit.problem !== null) return failed('releases cannot be recorded, so there are none', audit.problem);
+    return audit.nextProblem === null ? null : warning('the audit log will be full soon', audit.nextProblem);
+  });
+
+  readiness.set('certificates', () => certificateProblem(shown, clock()));
+
+  let latest = Math.max(clock(), madeAt(certificateEnd(earlierCert)));
+  readiness.set('clock', () => {
+    const now = clock();
+    latest = Math.max(latest, now);
+    const issuedAt = sources.state()?.issuedAt ?? 0;
+    if (now < issuedAt - CLOCK_TOLERANCE)
+      return failed(
+        'the clock is wrong',
+        `it is earlier than ${time(issuedAt)}, when Intel signed the collateral in use`,
+      );
+    if (now < latest - CLOCK_TOLERANCE)
+      return warning('the clock was set back', `this KMS has seen ${time(latest)}, and now it is ${time(now)}`);
+    return null;
+  });
+
+  // All replicas ask the same services, and known machines are verified without them.
+  readiness.set('collateral', () => {
+    const age = sources.state()?.oldestSeconds ?? 0;
+    const { refreshSeconds } = config.attestation.collateralCache;
+    if (age < (1 + MISSED_REFRESHES) * refreshSeconds) return null;
+    return warning('collateral cannot be refreshed', `some of it was confirmed ${Math.floor(age / 3600)} hours ago`);
+  });
+}
+
+function certificateProblem(shown: ReadonlyMap<string, string>, now: number): Problem | null {
+  const ends = [...shown].map(([name, pem]) => ({ name, end: certificateEnd(pem) })).sort((a, b) => a.end - b.end);
+  const [first] = ends;
+  if (first === undefined || first.end > now + ENDS_SOON) return null;
+  const detail = `${first.name}: ${time(first.end)}`;
+  return first.end < now ? failed('a certificate has ended', detail) : warning('a certificate ends soon', detail);
+}
+
+const time = (seconds: number): string => new Date(seconds * 1000).toISOString();
+
+function failed(reason: string, detail: string): Problem {
+  return { status: 'failed', reason, detail };
+}
+
+function warning(reason: string, detail: string): Problem {
+  return { status: 'warning', reason, detail };
+}

@@ -1,0 +1,84 @@
+import { messageChain } from '../../errors/base.js';
+
+/** Result of one check of the conditions for service. */
+export interface CheckResult {
+  readonly name: string;
+  /** `warning`: callers are still sent here. */
+  readonly status: 'ok' | 'warning' | 'failed';
+  /** For anybody; "" for `ok`. */
+  readonly reason: string;
+  /** For operators; "" for nothing more. */
+  readonly detail: string;
+}
+
+export interface ReadinessReport {
+  readonly ready: boolean;
+  readonly checks: readonly CheckResult[];
+}
+
+/** Something that keeps a KMS from its work, or soon will. */
+export interface Problem {
+  /**
+   * `failed`: this KMS can serve nobody, or must not, and load balancers should send callers to another one. `warning`:
+   * it still serves. What fails for all replicas at once while they can still serve must be a warning.
+   */
+  readonly status: 'warning' | 'failed';
+  /** For anybody: without paths, addresses or measurements. */
+  readonly reason: string;
+  /** For operators; "" for nothing more. */
+  readonly detail: string;
+}
+
+/** Looks at one condition; null when all is well. Runs for every request to `/ready`, so it must be cheap. */
+export type Check = () => Problem | null | Promise<Problem | null>;
+
+/** Milliseconds that a check may take. Probes of load balancers wait for a second. */
+const PATIENCE_MS = 700;
+
+/** The named checks that decide whether callers should be sent to this KMS. */
+export class Readiness {
+  readonly #checks = new Map<string, () => Promise<Problem | null>>();
+
+  /** Adds a check, or replaces that of the same name. */
+  set(name: string, check: Check): void {
+    this.#checks.set(name, patiently(check));
+  }
+
+  /** Runs every check. Never rejects. */
+  async report(): Promise<ReadinessReport> {
+    const checks = await Promise.all(
+      [...this.#checks].map(async ([name, look]): Promise<CheckResult> => {
+        const problem = await look();
+        return problem === null ? { name, status: 'ok', reason: '', detail: '' } : { name, ...problem };
+      }),
+    );
+    return { ready: checks.every(({ status }) => status !== 'failed'), checks };
+  }
+}
+
+/**
+ * A check that answers in time: while it is slow, its last result counts. It runs once at a time, however many ask.
+ */
+function patiently(check: Check): () => Promise<Problem | null> {
+  let last: Problem | null = { status: 'failed', reason: 'not known yet', detail: '' };
+  let running: Promise<void> | null = null;
+  const run = async (): Promise<void> => {
+    try {
+      last = await check();
+    } catch (error) {
+      last = { status: 'failed', reason: 'the check itself failed', detail: messageChain(error) };
+    }
+  };
+  return async () => {
+    running ??= run().finally(() => {
+      running = null;
+    });
+    let timer: NodeJS.Timeout | undefined;
+    const late = new Promise<void>((resolve) => {
+      timer = setTimeout(resolve, PATIENCE_MS);
+    });
+    await Promise.race([running, late]);
+    clearTimeout(timer);
+    return last;
+  };
+}

@@ -1,0 +1,22 @@
+import { DstackError } from '../errors/base.js';
+import { ServiceError } from '../errors/service-error.js';
+
+/** The logger interface this project uses; pino implements it. */
+export interface Log {
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+  error(fields: object, message: string): void;
+}
+
+/** A logger that drops everything. */
+export const SILENT: Log = { info: () => undefined, warn: () => undefined, error: () => undefined };
+
+/**
+ * The code behind the public one, e.g. TCB_STATUS_NOT_ACCEPTED behind UNAUTHORIZED (docs/refusals.md); null when there
+ * is none. For log and metrics only.
+ */
+export function reasonOf(error: Error): string | null {
+  let at: unknown = error;
+  while (at instanceof ServiceError) at = at.cause;
+  return at instanceof DstackError ? at.code : null;
+}

@@ -1,0 +1,51 @@
+import type { KmsConfig } from '../../config/kms-config.js';
+import { readConfiguredFile } from '../../config/load-file.js';
+import { messageChain } from '../../errors/base.js';
+import type { Onboarding } from '../../kms/onboard/onboarding.js';
+import { backoff, SYSTEM_TIMING, type Timing } from '../timing.js';
+import type { Log } from '../../log/log.js';
+
+/** Milliseconds between two rounds through `core.join`. */
+const PAUSE = { first: 2_000, most: 60_000 };
+
+/** A ticket, and some white space around it. */
+const MAX_TICKET_FILE_BYTES = 2048;
+
+export interface JoinInTurnOptions {
+  readonly log: Log;
+  readonly signal: AbortSignal;
+  readonly timing?: Timing;
+}
+
+/**
+ * Tries the KMSs of `core.join` in turn until this one has keys, whoever brought them, or `signal` aborts. Never
+ * rejects.
+ */
+export async function joinInTurn(
+  onboarding: Pick<Onboarding, 'join' | 'made'>,
+  { join, joinTicketFile, onboard }: Pick<KmsConfig, 'join' | 'joinTicketFile' | 'onboard'>,
+  { log, signal, timing = SYSTEM_TIMING }: JoinInTurnOptions,
+): Promise<void> {
+  const isDone = (): boolean => onboarding.made !== null || signal.aborted;
+  for (let round = 1; !isDone(); round++) {
+    for (const sourceUrl of join) {
+      if (isDone()) return;
+      log.info({ sourceUrl }, `joining ${sourceUrl}`);
+      const request = { sourceUrl, domain: onboard.autoBootstrapDomain, expectedRoot: new Uint8Array(), signal };
+      const attempt = async (): Promise<unknown> =>
+        onboarding.join({ ...request, launchTicket: ticketIn(joinTicketFile) });
+      await attempt().catch((error: unknown) => {
+        if (!isDone()) log.warn({ sourceUrl }, `cannot join ${sourceUrl}: ${messageChain(error)}`);
+      });
+    }
+    if (isDone()) return;
+    const pause = backoff(round, PAUSE, timing.random);
+    log.info({}, `no KMS of core.join gave its keys; next attempt in ${Math.ceil(pause / 1000)} s`);
+    await timing.sleep(pause, signal).catch(() => undefined);
+  }
+}
+
+/** Read for each attempt, so that a forgotten ticket can be added. */
+function ticketIn(file: string | null): string {
+  return file === null ? '' : readConfiguredFile(file, MAX_TICKET_FILE_BYTES).toString('utf8').trim();
+}

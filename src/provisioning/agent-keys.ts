@@ -1,0 +1,144 @@
+import { STRICT_POLICY } from '../attestation/appraisal/policy.js';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import type { GpuSource } from '../attestation/evidence/gpu-source.js';
+import { readConfiguredFile } from '../config/load-file.js';
+import { hex } from '../encoding/hex.js';
+import { messageChain } from '../errors/base.js';
+import { ConfigError } from '../errors/config-error.js';
+import { type AppKeys, keyProviderId, parseAppKeys } from '../guest-agent/app-keys.js';
+import type { CertSigner } from '../guest-agent/cert-signer.js';
+import { createLocalCertSigner } from '../guest-agent/local-cert-signer.js';
+import { createOwnAppId } from '../guest-agent/own-app-id.js';
+import { type Provisioned, provisionFromKms, prpcUrl } from '../guest-agent/provision.js';
+import type { SysConfig } from '../guest-agent/sys-config.js';
+import { createKmsCertSigner } from '../outbound/kms/kms-cert-signer.js';
+import { createKmsClient, type KmsClient } from '../outbound/kms/kms-client.js';
+import { KmsReplicas } from '../outbound/kms/kms-replicas.js';
+import type { OpenTransport } from '../outbound/proxy/transport.js';
+import { checkMeasured, checkProvider, keySource, type KeySourceInputs, pinOf } from './key-source.js';
+import { readKeysFile, writeKeysFile } from './keys-file.js';
+import type { Log } from '../log/log.js';
+
+const MAX_FIXTURE_BYTES = 1024 * 1024;
+
+const UNPINNED =
+  'no KMS is pinned: the host chooses which one the keys come from, and with one of its own it knows them all';
+const HOW_TO_PIN =
+  'Put the public key of the KMS root CA (ca_pubkey of the answer to Bootstrap) into key_provider_id of the compose file, or of default.core.provisioning where there is none; have it from the operator of the KMS, never from this machine or its host. ' +
+  'default.core.provisioning.insecure_allow_unpinned_kms = true takes keys from any KMS';
+
+export interface KeyInputs extends KeySourceInputs {
+  readonly sys: SysConfig;
+  readonly evidence: EvidenceSource;
+  readonly gpus: GpuSource;
+  readonly verifier: AttestationVerifier;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly random: (length: number) => Uint8Array;
+  readonly log: Log;
+  /** Opens connections to the KMS; undefined for TCP. */
+  readonly openTransport: OpenTransport | undefined;
+}
+
+/**
+ * The keys of this instance, from the provider named in the compose file.
+ * @throws ConfigError, KmsClientError, EvidenceSourceError
+ */
+export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
+  const { config, log } = inputs;
+  const { keysFile, platform, provisioning } = config.core;
+  // Recorded keys are public, and their provider may differ from the one in the recorded compose file.
+  if (platform === 'fixture')
+    return { keys: parseAppKeys(readConfiguredFile(keysFile, MAX_FIXTURE_BYTES).toString('utf8')), osImageHash: null };
+  checkMeasured(inputs);
+  const pin = pinOf(inputs);
+  if (keySource(inputs) === 'file') {
+    const keys = readKeysFile(keysFile, log);
+    checkProvider(keys, inputs);
+    if (keys.keyProvider.kind === 'kms' && pin === null) log.warn({}, UNPINNED);
+    log.info({ keysFile, keyProvider: keys.keyProvider.kind }, 'application keys read');
+    return { keys, osImageHash: null };
+  }
+  if (pin === null) {
+    if (!provisioning.insecureAllowUnpinnedKms) throw new ConfigError('CONFIG_INVALID', `${UNPINNED}. ${HOW_TO_PIN}`);
+    log.warn({}, UNPINNED);
+  }
+  const provisioned = await provisionFromKms({
+    kmsUrls: kmsUrlsOf(inputs),
+    connect: (url) => kmsClient(inputs, url, null, pin),
+    vmConfig: kmsVmConfig(inputs),
+    onFailure: (url, error) => log.warn({ url, error: messageChain(error) }, 'a KMS gave no keys'),
+  });
+  const { keyProvider } = provisioned.keys;
+  log.info(
+    { url: keyProvider.kind === 'kms' ? keyProvider.url : null, keyProviderId: hex(keyProviderId(keyProvider)) },
+    'application keys received from a KMS',
+  );
+  if (provisioning.writeKeysFile) await writeKeysFile(keysFile, provisioned.keys);
+  return provisioned;
+}
+
+function kmsUrlsOf({ config, sys }: Pick<KeyInputs, 'config' | 'sys'>): readonly string[] {
+  const { kmsUrls } = config.core.provisioning;
+  return kmsUrls.length > 0 ? kmsUrls : sys.kmsUrls;
+}
+
+/**
+ * The signer of certificates for an instance with these keys (spec/guest-agent.md section 6.1): the KMS they came from,
+ * or another one with the same root while that is away.
+ */
+export function certSignerFor(keys: AppKeys, inputs: KeyInputs): CertSigner {
+  const { keyProvider } = keys;
+  if (keyProvider.kind !== 'kms') {
+    const ownAppId = createOwnAppId(inputs.evidence);
+    const appId = (): Promise<Uint8Array | null> =>
+      ownAppId().catch((error: unknown) => {
+        inputs.log.warn({ error: messageChain(error) }, 'a certificate does not name the application: no evidence');
+        return null;
+      });
+    return createLocalCertSigner({ caKey: keyProvider.key, caCert: keys.caCert, appId, clock: inputs.clock });
+  }
+  const others = kmsUrlsOf(inputs)
+    .filter((url) => URL.canParse(url) && new URL(url).protocol === 'https:')
+    .map(prpcUrl);
+  const replicas = [...new Set([keyProvider.url, ...others])].map((url) => ({
+    url,
+    client: kmsClient(inputs, url, keys.caCert, keyProviderId(keyProvider)),
+  }));
+  const onFailure = (url: string, error: unknown): void =>
+    inputs.log.warn({ url, error: messageChain(error) }, 'a KMS signed no certificate');
+  return createKmsCertSigner(new KmsReplicas(replicas, onFailure), kmsVmConfig(inputs));
+}
+
+/**
+ * The VM configuration the KMS checks the measurements against. An enclave sends none: its evidence names its image
+ * (spec/guest-agent.md section 16).
+ */
+function kmsVmConfig({ evidence, sys }: Pick<KeyInputs, 'evidence' | 'sys'>): string {
+  return evidence.variant === 'dstack-nitro-enclave' ? '' : sys.vmConfig;
+}
+
+function kmsClient(
+  { config, sys, evidence, gpus, verifier, clock, random, openTransport }: KeyInputs,
+  url: string,
+  rootPem: string | null,
+  rootSpki: Uint8Array | null,
+): KmsClient {
+  const { acceptedTcbStatuses, acceptedAdvisoryIds, provisioning } = config.core;
+  return createKmsClient({
+    url,
+    evidence,
+    verifier,
+    appraisal: { ...STRICT_POLICY, acceptedTcbStatuses, acceptedAdvisoryIds },
+    rootPem,
+    rootSpki,
+    insecureAllowUnattestedKms: provisioning.insecureAllowUnattestedKms,
+    bindSession: provisioning.bindSession,
+    launchTicket: sys.launchTicket,
+    gpuBootRecord: () => gpus.bootRecord(),
+    openTransport,
+    clock,
+    random,
+  });
+}

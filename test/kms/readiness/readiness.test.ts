@@ -1,0 +1,33 @@
+import { expect, it } from 'vitest';
+import { type Problem, Readiness } from '../../../src/kms/readiness/readiness.js';
+
+const FAILED: Problem = { status: 'failed', reason: 'away', detail: '' };
+
+it('a check that throws is a failure, and is tried again', async () => {
+  const readiness = new Readiness();
+  let isBroken = true;
+  readiness.set('one', () => {
+    if (isBroken) throw new Error('broken');
+    return null;
+  });
+  expect((await readiness.report()).checks).toMatchObject([{ name: 'one', status: 'failed', detail: 'broken' }]);
+  isBroken = false;
+  expect((await readiness.report()).ready).toBe(true);
+});
+
+it('while a check is slow its last result counts, and it runs once for all who ask', async () => {
+  const readiness = new Readiness();
+  const answers: ((problem: Problem | null) => void)[] = [];
+  readiness.set('slow', () => new Promise((resolve) => answers.push(resolve)));
+  const first = readiness.report();
+  answers[0]?.(null);
+  expect((await first).ready).toBe(true);
+
+  expect(await Promise.all([readiness.report(), readiness.report()])).toMatchObject([{ ready: true }, { ready: true }]);
+  expect(answers).toHaveLength(2);
+  answers[1]?.(FAILED);
+  await new Promise(setImmediate);
+  const next = readiness.report();
+  answers[2]?.(FAILED);
+  expect((await next).ready).toBe(false);
+});
