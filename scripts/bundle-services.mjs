@@ -30,7 +30,8 @@ export async function bundleServices(entries, folder, { commonJs }) {
     external: builtinModules,
     plugins: commonJs ? [] : [lazyHttp],
     // Names and their order come from the paths in the checkout, wherever its packages are linked to.
-    resolve: { symlinks: false },
+    // The main file of jsonc-parser is UMD, whose imports no bundler can follow.
+    resolve: { symlinks: false, alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' } },
     onLog(_level, { message }) {
       throw new Error(message);
     },
