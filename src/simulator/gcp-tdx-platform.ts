@@ -49,7 +49,7 @@ export function createDevelopmentGcpTdx(options: DevelopmentGcpTdxOptions): Deve
     attestationKey,
     ...(publishedAt === undefined ? {} : { base: publishedAt }),
   });
-  const domain = new DevelopmentTrustDomain(createDevelopmentQuoter(seed, pki), options);
+  const domain = new DevelopmentTrustDomain(createDevelopmentQuoter(seed, pki, options.tdxQuoteFormat), options);
   const vtpm = new DevelopmentVtpm(tpmPki, gcpFirmwareLog(options.ukiDigest), clock);
   const extend = (event: RuntimeEvent): void => {
     domain.extend(event);

@@ -9,7 +9,7 @@ import type { DevelopmentApp } from './boot-events.js';
 import { createDevelopmentCollateralGetter } from './tdx-collateral.js';
 import type { TcbVerdict } from './tdx-collateral.js';
 import { createDevelopmentTdxPki } from './tdx-pki.js';
-import { createDevelopmentQuoter } from './tdx-quote.js';
+import { createDevelopmentQuoter, type TdxQuoteFormat } from './tdx-quote.js';
 import { DevelopmentTrustDomain } from './trust-domain.js';
 import type { TrustDomainOptions } from './trust-domain.js';
 
@@ -26,6 +26,8 @@ export interface DevelopmentTdxOptions extends TrustDomainOptions {
   readonly eventVersion?: 1 | 2;
   /** Milliseconds a quote takes, 0 by default; real hardware needs about a second. */
   readonly quoteDelayMs?: number;
+  /** `v4` by default. */
+  readonly tdxQuoteFormat?: TdxQuoteFormat;
   /** TCB status and revocations in the platform's own collateral; up to date by default. */
   readonly tcb?: TcbVerdict;
 }
@@ -45,7 +47,7 @@ export interface DevelopmentTdx extends EvidenceSource {
 export function createDevelopmentTdx(options: DevelopmentTdxOptions): DevelopmentTdx {
   const version = options.eventVersion ?? 1;
   const pki = createDevelopmentTdxPki(options.seed);
-  const domain = new DevelopmentTrustDomain(createDevelopmentQuoter(options.seed, pki), options);
+  const domain = new DevelopmentTrustDomain(createDevelopmentQuoter(options.seed, pki, options.tdxQuoteFormat), options);
   for (const event of firstEvents(options)) domain.extend(event);
   return {
     variant: 'dstack-tdx',

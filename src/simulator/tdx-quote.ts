@@ -25,10 +25,13 @@ export const DEFAULT_XFAM: Uint8Array = Uint8Array.of(0xe7, 0x02, 0x06, 0, 0, 0,
 /** The signature to invalidate, for tests of refusals; null for a valid quote. */
 export type QuoteFault = 'quote-signature' | 'qe-report-signature' | null;
 
+/** Quote version and, for version 5, body type. */
+export type TdxQuoteFormat = 'v4' | 'v5-type2' | 'v5-type3' | 'v5-type4';
+
 /** A quoting enclave of the development platform. */
 export interface DevelopmentQuoter {
   /**
-   * A TDX quote of version 4 over 64 bytes of report data (about 5 KiB; one ECDSA signature, well under a millisecond).
+   * A TDX quote over 64 bytes of report data (about 5 KiB; one ECDSA signature, well under a millisecond).
    * @throws TypeError for a field of the wrong length.
    */
   quote(td: TdMeasurements, reportData: Uint8Array, fault?: QuoteFault): Uint8Array;
@@ -36,21 +39,24 @@ export interface DevelopmentQuoter {
 
 /** Intel's quoting enclave vendor id; verifiers refuse any other (spec/attestation.md section 6.3, step 1). */
 const QE_VENDOR_ID = Buffer.from('939a7233f79c4ca9940a0db3957f0607', 'hex');
-const SIGNED_LENGTH = 48 + 584;
 
 /**
  * Creates the attestation key and its certification once, as a real quoting enclave does, so that a quote costs one
  * signature.
  * @throws TypeError unless `seed` is 32 bytes
  */
-export function createDevelopmentQuoter(seed: Uint8Array, pki: DevelopmentTdxPki): DevelopmentQuoter {
+export function createDevelopmentQuoter(seed: Uint8Array, pki: DevelopmentTdxPki, format: TdxQuoteFormat = 'v4'): DevelopmentQuoter {
   const attestationKey = seededKey(seed, 'p256', 'tdx-attestation-key');
   const qeId = seededBytes(seed, 'tdx-qe-id', 16);
   const sound = endorsement(attestationKey, seededBytes(seed, 'tdx-qe-auth', 32), pki);
+  const tdId = seededBytes(seed, 'tdx-td-id', 32);
   const spoiled = spoil(sound, 64 + 6 + 384);
   return {
     quote(td, reportData, fault = null) {
-      const signed = Buffer.concat([header(qeId), body(td, reportData)], SIGNED_LENGTH);
+      const report = body(td, reportData);
+      const signed = Buffer.concat(
+        format === 'v4' ? [header(4, qeId), report] : [header(5, qeId), describedBody(format, report, tdId)],
+      );
       const signature = sign('sha256', signed, { key: attestationKey.privateKey, dsaEncoding: 'ieee-p1363' });
       const auth = [
         fault === 'quote-signature' ? spoil(signature, 0) : signature,
@@ -61,14 +67,24 @@ export function createDevelopmentQuoter(seed: Uint8Array, pki: DevelopmentTdxPki
   };
 }
 
-function header(qeId: Uint8Array): Buffer {
+function header(version: 4 | 5, qeId: Uint8Array): Buffer {
   const bytes = Buffer.alloc(48);
-  bytes.writeUInt16LE(4, 0);
+  bytes.writeUInt16LE(version, 0);
   bytes.writeUInt16LE(2, 2); // ECDSA P-256
   bytes.writeUInt32LE(0x81, 4); // TDX
   QE_VENDOR_ID.copy(bytes, 12);
   bytes.set(qeId, 28);
   return bytes;
+}
+
+/** Body type, size and body of a version 5 quote, for a TD without service TDs whose module was not updated. */
+function describedBody(format: Exclude<TdxQuoteFormat, 'v4'>, td10: Buffer, tdId: Uint8Array): Buffer {
+  const described = (type: number, bytes: Buffer): Buffer => Buffer.concat([u16(type), u32(bytes.length), bytes]);
+  if (format === 'v5-type2') return described(2, td10);
+  const td15 = Buffer.concat([td10, DEVELOPMENT_MACHINE.teeTcbSvn], 648);
+  if (format === 'v5-type3') return described(3, td15);
+  const vmIndex = Uint8Array.of(0);
+  return described(4, Buffer.concat([td15, vmIndex, tdId], 885));
 }
 
 /** TD report body of TDX 1.0, 584 bytes (spec/attestation.md section 6.1). */

@@ -8,6 +8,7 @@ import type { SgxReport } from '../tdx/sgx-report.js';
 import { maskedEqual } from './masked-equal.js';
 import type { QeIdentity } from './qe-identity.js';
 import { verifyRawP256 } from './raw-p256.js';
+import { judgementOf } from './tcb-recovery.js';
 import type { TcbJudgement } from './tcb-status.js';
 
 /** Intel allows any length, but every quoting enclave in use writes 32 bytes (trap T30). */
@@ -26,7 +27,7 @@ export function checkQuotingEnclave(auth: QuoteAuth, pckKey: VerifyingKey, ident
   if (level === undefined) {
     throw new VerificationError('QE_TCB_LEVEL_NOT_FOUND', `no QE TCB level for ISV SVN ${auth.qeReport.isvSvn}`);
   }
-  return { status: level.status, tcbDate: level.tcbDate, advisoryIds: level.advisoryIds };
+  return judgementOf(level, identity.tcbLevels, identity.issueDate);
 }
 
 /**

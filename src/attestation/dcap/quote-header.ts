@@ -5,17 +5,15 @@ import type { Quote } from '../tdx/quote.js';
 
 /** Vendor id of Intel's quoting enclaves. */
 const INTEL_QE_VENDOR_ID = '939a7233f79c4ca9940a0db3957f0607';
-/** ECDSA-256 with P-256. */
-const ATTESTATION_KEY_P256 = 2;
 
 /**
  * Checks that this kind of quote is supported: step 1 of spec/attestation.md section 6.3.
  * @returns the TEE that made the quote; header and body agree on it
  * @throws VerificationError QUOTE_VENDOR_UNKNOWN, QUOTE_TEE_TYPE_UNSUPPORTED, QUOTE_VERSION_NOT_FOR_TEE,
- *   QUOTE_KEY_TYPE_UNSUPPORTED, QUOTE_BODY_NOT_FOR_TEE
+ *   QUOTE_BODY_NOT_FOR_TEE
  */
 export function checkHeader({ header, report }: Quote): 'tdx' | 'sgx' {
-  const { version, teeType, attestationKeyType, qeVendorId } = header;
+  const { version, teeType, qeVendorId } = header;
   if (hex(qeVendorId) !== INTEL_QE_VENDOR_ID)
     throw new VerificationError('QUOTE_VENDOR_UNKNOWN', 'unknown QE vendor id');
   if (teeType !== TEE_TYPE_SGX && teeType !== TEE_TYPE_TDX) {
@@ -28,12 +26,6 @@ export function checkHeader({ header, report }: Quote): 'tdx' | 'sgx' {
   if ((tee === 'sgx') !== (version === 3)) {
     const rule = tee === 'sgx' ? 'SGX TEE quote must have version 3' : 'TDX TEE quote must have version 4 or 5';
     throw new VerificationError('QUOTE_VERSION_NOT_FOR_TEE', `${rule}, not ${version}`);
-  }
-  if (attestationKeyType !== ATTESTATION_KEY_P256) {
-    throw new VerificationError(
-      'QUOTE_KEY_TYPE_UNSUPPORTED',
-      `attestation key type ${attestationKeyType} is not ECDSA P-256`,
-    );
   }
   if ((report.kind === 'sgx') !== (tee === 'sgx')) {
     throw new VerificationError(

@@ -1,7 +1,7 @@
 import { JsonFields } from '../../encoding/json-fields.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import type { TcbJudgement } from './tcb-status.js';
-import { isTcbStatus } from './tcb-status.js';
+import { isLevelStatus } from './tcb-status.js';
 
 /** One TCB level: the minimum versions for a status. */
 export interface TcbLevel extends TcbJudgement {
@@ -123,7 +123,7 @@ function parseModule(fields: JsonFields): TdxModule {
 function parseJudgement(fields: JsonFields): TcbJudgement {
   const tcbDate = fields.timeOrNull('tcbDate');
   const status = fields.string('tcbStatus');
-  if (!isTcbStatus(status)) throw fields.refusal('tcbStatus', 'is not a status this verifier knows');
+  if (!isLevelStatus(status)) throw fields.refusal('tcbStatus', 'is not a status this verifier knows');
   return { status, tcbDate, advisoryIds: fields.strings('advisoryIDs', MAX_ADVISORIES, 'optional') };
 }
 

@@ -4,27 +4,31 @@ import type { PckExtension } from '../tdx/pck-extension.js';
 import type { TdReport } from '../tdx/quote.js';
 import type { SgxReport } from '../tdx/sgx-report.js';
 import type { TcbInfo } from './tcb-info.js';
+import { judgementOf } from './tcb-recovery.js';
 import type { TcbJudgement } from './tcb-status.js';
+import { hasModuleIdentity } from './tdx-module.js';
 
 const COMPONENTS = 16;
 
 /**
  * Finds the TCB level of the platform's versions: step 10 of spec/attestation.md section 6.3. It is the first (highest)
- * level that requires no version above the platform's. For TDX all sixteen module components are compared (trap T11).
+ * level that requires no version above the platform's.
  * @throws VerificationError FMSPC_MISMATCH, TCB_INFO_NOT_FOR_TEE, TCB_COMPONENT_COUNT, TCB_LEVEL_NOT_FOUND
  */
 export function judgePlatform(tcbInfo: TcbInfo, pck: PckExtension, report: TdReport | SgxReport): TcbJudgement {
   if (!equalBytes(tcbInfo.fmspc, pck.fmspc))
     throw new VerificationError('FMSPC_MISMATCH', 'Fmspc mismatch: the TCB info is of another platform family');
   checkKind(tcbInfo, report);
+  // Components 0 and 1 are SVN and major version of the TDX module, for which its identity has levels (trap T11).
+  const first = report.kind !== 'sgx' && hasModuleIdentity(tcbInfo, report) ? 2 : 0;
   const level = tcbInfo.tcbLevels.find(
     ({ pceSvn, sgxComponents, tdxComponents }) =>
       pck.pceSvn >= pceSvn &&
       reaches(pck.cpuSvn, sgxComponents, 'SGX') &&
-      (report.kind === 'sgx' || reaches(report.teeTcbSvn, tdxComponents, 'TDX')),
+      (report.kind === 'sgx' || reaches(report.teeTcbSvn, tdxComponents, 'TDX', first)),
   );
   if (level === undefined) throw new VerificationError('TCB_LEVEL_NOT_FOUND', 'No matching TCB level found');
-  return { status: level.status, tcbDate: level.tcbDate, advisoryIds: level.advisoryIds };
+  return judgementOf(level, tcbInfo.tcbLevels, tcbInfo.issueDate);
 }
 
 function checkKind({ id, version }: TcbInfo, report: TdReport | SgxReport): void {
@@ -36,12 +40,12 @@ function checkKind({ id, version }: TcbInfo, report: TdReport | SgxReport): void
     );
 }
 
-function reaches(actual: Uint8Array, required: readonly number[], kind: 'SGX' | 'TDX'): boolean {
+function reaches(actual: Uint8Array, required: readonly number[], kind: 'SGX' | 'TDX', first = 0): boolean {
   if (required.length !== COMPONENTS) {
     throw new VerificationError(
       'TCB_COMPONENT_COUNT',
       `${kind} component count mismatch: ${required.length} instead of ${COMPONENTS}`,
     );
   }
-  return required.every((svn, i) => (actual[i] ?? -1) >= svn);
+  return required.every((svn, i) => i < first || (actual[i] ?? -1) >= svn);
 }

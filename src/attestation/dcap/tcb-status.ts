@@ -1,8 +1,5 @@
-/**
- * Intel's TCB statuses, least severe first, which is the order for merging them (spec/attestation.md section 6.3 step
- * 12).
- */
-export const TCB_STATUSES = [
+/** The statuses that Intel gives TCB levels, least severe first. */
+export const LEVEL_STATUSES = [
   'UpToDate',
   'SWHardeningNeeded',
   'ConfigurationNeeded',
@@ -11,6 +8,9 @@ export const TCB_STATUSES = [
   'OutOfDateConfigurationNeeded',
   'Revoked',
 ] as const;
+
+/** The statuses of a quote: those of levels, and two for a TD whose TDX module was updated after its launch. */
+export const TCB_STATUSES = [...LEVEL_STATUSES, 'TDRelaunchAdvised', 'TDRelaunchAdvisedConfigurationNeeded'] as const;
 
 export type TcbStatus = (typeof TCB_STATUSES)[number];
 
@@ -23,24 +23,44 @@ export interface TcbJudgement {
    * if none is worse.
    */
   readonly tcbDate: number | null;
+  /** When Intel began to call the level out of date, unix seconds; absent for other statuses and undated levels. */
+  readonly outOfDateSince?: number;
   readonly advisoryIds: readonly string[];
 }
 
-export function isTcbStatus(text: string): text is TcbStatus {
-  return (TCB_STATUSES as readonly string[]).includes(text);
+export function isLevelStatus(text: string): text is TcbStatus {
+  return (LEVEL_STATUSES as readonly string[]).includes(text);
+}
+
+export const isOutOfDate = (status: string): boolean => status.startsWith('OutOfDate');
+export const needsConfiguration = (status: string): boolean => status.includes('Configuration');
+
+/** A TD that should be relaunched was launched out of date, so a list that accepts the latter accepts the former. */
+export function acceptsStatus(accepted: readonly string[], status: string): boolean {
+  return accepted.includes(status) || accepted.includes(status.replace('TDRelaunchAdvised', 'OutOfDate'));
 }
 
 /**
- * Merges two statuses into the more severe one, and their advisories without duplicates, those of `first` first
- * (spec/attestation.md section 6.3 step 12).
+ * Merges the status of a TDX module or quoting enclave into that of its platform (spec/attestation.md section 6.3 step
+ * 12). The more severe one counts, but an old component does not hide that the platform needs configuration.
  */
-export function mergeStatus(first: TcbJudgement, second: TcbJudgement): TcbJudgement {
-  const secondIsWorse = TCB_STATUSES.indexOf(second.status) > TCB_STATUSES.indexOf(first.status);
+export function mergeStatus(platform: TcbJudgement, component: TcbJudgement): TcbJudgement {
+  const worse = TCB_STATUSES.indexOf(component.status) > TCB_STATUSES.indexOf(platform.status) ? component : platform;
+  const since = [platform, component].filter(({ status }) => isOutOfDate(status)).map((part) => part.outOfDateSince);
   return {
-    status: secondIsWorse ? second.status : first.status,
-    tcbDate: mergeDates(first, second),
-    advisoryIds: [...new Set([...first.advisoryIds, ...second.advisoryIds])],
+    status:
+      worse.status === 'OutOfDate' && needsConfiguration(platform.status) ? 'OutOfDateConfigurationNeeded' : worse.status,
+    tcbDate: mergeDates(platform, component),
+    ...(since.length > 0 && since.every((date) => date !== undefined) ? { outOfDateSince: Math.min(...since) } : {}),
+    advisoryIds: [...new Set([...platform.advisoryIds, ...component.advisoryIds])],
   };
+}
+
+/** The status of a TD, from that of its TCB at launch (TEE_TCB_SVN) and now (TEE_TCB_SVN2). */
+export function statusSinceLaunch(launch: TcbStatus, current: TcbStatus): TcbStatus {
+  if (current === 'Revoked') return current;
+  if (!isOutOfDate(launch) || isOutOfDate(current)) return launch;
+  return [launch, current].some(needsConfiguration) ? 'TDRelaunchAdvisedConfigurationNeeded' : 'TDRelaunchAdvised';
 }
 
 /** The earlier date counts, but an `UpToDate` status does not affect the date of one that is not. */

@@ -6,19 +6,25 @@ import type { TdReport } from '../tdx/quote.js';
 import { isDebugEnclave } from '../tdx/sgx-report.js';
 import type { SgxReport } from '../tdx/sgx-report.js';
 
-/** SEPT_VE_DISABLE (bit 28): the guest gets no exception (#VE) for pages the host took away. */
-const SEPT_VE_DISABLE = 0x10;
-/**
- * Bits that may be set, byte by byte (Intel TDX module specification, TD_ATTRIBUTES): SEPT_VE_DISABLE,
- * PKS (30) and KL (31). DEBUG has its own check; all other bits, PERFMON (63) and the reserved bit 39
- * among them, are refused (trap T10).
- */
-const ALLOWED = Uint8Array.of(0, 0, 0, SEPT_VE_DISABLE | 0xc0, 0, 0, 0, 0);
-const DEBUG = 1;
+const bits = (...numbers: number[]): bigint => numbers.reduce((mask, bit) => mask | (1n << BigInt(bit)), 0n);
+
+// Intel TDX module ABI, document 348551-008, table 3.23 (trap T10).
+const DEBUG = bits(0);
+/** The guest gets no exception (#VE) for pages the host took away. */
+const SEPT_VE_DISABLE = bits(28);
+/** ICSSD (16), bits set aside for features that only add protection (18 to 22), LASS, PKS, KL, TPA, PERFMON. */
+const HARMLESS = bits(16, 18, 19, 20, 21, 22, 27, 30, 31, 62, 63);
+const UNSAFE = [
+  [bits(4, 5, 6), 'TD_PROFILING_ENABLED', 'profiling is enabled: the host can observe this TD'],
+  [bits(17), 'TD_SERVICE_TD_BOUND', 'SERVTD_EXT is set: service TDs can be bound to this TD'],
+  [bits(29), 'TD_MIGRATABLE', 'MIGRATABLE is set: the memory of this TD can be moved to another machine'],
+] as const;
+const DEFINED = UNSAFE.reduce((all, [mask]) => all | mask, DEBUG | SEPT_VE_DISABLE | HARMLESS);
 
 /**
  * Checks that the guest runs in a mode that protects its memory: step 13 of spec/attestation.md section 6.3.
- * @throws VerificationError TD_RESERVED_ATTRIBUTES, TD_SEPT_VE_NOT_DISABLED, TD_SERVICE_TD_BOUND
+ * @throws VerificationError TD_RESERVED_ATTRIBUTES, TD_PROFILING_ENABLED, TD_MIGRATABLE, TD_SEPT_VE_NOT_DISABLED,
+ *   TD_SERVICE_TD_BOUND
  * @throws AppraisalError DEBUG_MODE for genuine evidence of a guest whose memory the host can read
  */
 export function checkAttributes(report: TdReport | SgxReport): void {
@@ -26,12 +32,12 @@ export function checkAttributes(report: TdReport | SgxReport): void {
     if (isDebugEnclave(report)) throw debugMode();
     return;
   }
-  const attributes = report.tdAttributes;
-  const flags = attributes[0] ?? 0;
-  if ((flags & ~DEBUG) !== 0) throw reserved(attributes);
-  if ((flags & DEBUG) !== 0) throw debugMode();
-  if (attributes.some((byte, i) => i > 0 && (byte & ~(ALLOWED[i] ?? 0)) !== 0)) throw reserved(attributes);
-  if (((attributes[3] ?? 0) & SEPT_VE_DISABLE) === 0)
+  const { tdAttributes } = report;
+  const attributes = new DataView(tdAttributes.buffer, tdAttributes.byteOffset, 8).getBigUint64(0, true);
+  if ((attributes & DEBUG) !== 0n) throw debugMode();
+  if ((attributes & ~DEFINED) !== 0n) throw reserved(tdAttributes);
+  for (const [mask, code, reason] of UNSAFE) if ((attributes & mask) !== 0n) throw new VerificationError(code, reason);
+  if ((attributes & SEPT_VE_DISABLE) === 0n)
     throw new VerificationError('TD_SEPT_VE_NOT_DISABLED', 'SEPT_VE_DISABLE is not set');
   if (report.mrServiceTd !== null && !isAllZero(report.mrServiceTd)) {
     throw new VerificationError('TD_SERVICE_TD_BOUND', 'a service TD is bound to this TD');

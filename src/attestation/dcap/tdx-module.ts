@@ -3,6 +3,7 @@ import { VerificationError } from '../../errors/verification-error.js';
 import type { TdReport } from '../tdx/quote.js';
 import { maskedEqual } from './masked-equal.js';
 import type { TcbInfo, TdxModule, TdxModuleIdentity } from './tcb-info.js';
+import { judgementOf } from './tcb-recovery.js';
 import type { TcbJudgement } from './tcb-status.js';
 
 /**
@@ -15,7 +16,7 @@ export function judgeTdxModule(tcbInfo: TcbInfo, report: TdReport): TcbJudgement
     throw new VerificationError('TDX_MODULE_MISSING', 'the TCB info does not describe the TDX module');
   const [isvSvn = 0, majorVersion = 0] = report.teeTcbSvn;
   const identity =
-    majorVersion > 0 && tcbInfo.tdxModuleIdentities.length > 0
+    hasModuleIdentity(tcbInfo, report)
       ? findIdentity(tcbInfo.tdxModuleIdentities, majorVersion)
       : null;
   checkModule(report, identity ?? tcbInfo.tdxModule);
@@ -27,7 +28,12 @@ export function judgeTdxModule(tcbInfo: TcbInfo, report: TdReport): TcbJudgement
       `no level of TDX module ${identity.id} for ISV SVN ${isvSvn}`,
     );
   }
-  return { status: level.status, tcbDate: level.tcbDate, advisoryIds: level.advisoryIds };
+  return judgementOf(level, identity.tcbLevels, tcbInfo.issueDate);
+}
+
+/** True where the module is judged by the identity of its major version, and not by the levels of the platform. */
+export function hasModuleIdentity({ tdxModuleIdentities }: TcbInfo, { teeTcbSvn }: TdReport): boolean {
+  return teeTcbSvn[1] !== 0 && tdxModuleIdentities.length > 0;
 }
 
 function findIdentity(identities: readonly TdxModuleIdentity[], majorVersion: number): TdxModuleIdentity {

@@ -12,7 +12,7 @@ import { checkHeader } from './quote-header.js';
 import { verifyRawP256 } from './raw-p256.js';
 import { checkAttributes } from './td-attributes.js';
 import { judgePlatform } from './tcb-level.js';
-import { mergeStatus, type TcbJudgement, type TcbStatus } from './tcb-status.js';
+import { mergeStatus, statusSinceLaunch, type TcbJudgement, type TcbStatus } from './tcb-status.js';
 import { judgeTdxModule } from './tdx-module.js';
 import { checkAnchor } from './trust-anchor.js';
 
@@ -20,13 +20,15 @@ import { checkAnchor } from './trust-anchor.js';
 export interface TcbFacts {
   /** As `TcbJudgement.tcbDate`, merged from platform, TDX module and quoting enclave. */
   readonly tcbDate: number | null;
+  /** As `TcbJudgement.outOfDateSince`: the earliest of the three. */
+  readonly outOfDateSince?: number;
   /** The lower of the numbers of TCB info and QE identity. */
   readonly evaluationDataNumber: number;
 }
 
 /** Contents of a genuine quote. The caller decides whether the status is acceptable. */
 export interface QuoteVerdict {
-  /** The worse of platform and QE status; never Revoked. */
+  /** Merged from platform, TDX module and QE, at launch and now; never Revoked. */
   readonly status: TcbStatus;
   readonly advisoryIds: readonly string[];
   readonly tcb: TcbFacts;
@@ -92,17 +94,24 @@ function checkQuote({ quote, teeType }: AcceptedQuote, checked: CheckedCollatera
     throw new VerificationError('QUOTE_SIGNATURE_INVALID', 'the quote is not signed by its attestation key');
   }
   const { report } = quote;
-  const platform = judgePlatform(checked.tcbInfo, pck.extension, report);
-  const module = report.kind === 'sgx' ? null : judgeTdxModule(checked.tcbInfo, report);
-  const platformStatus = module === null ? platform : mergeStatus(platform, module);
-  const { status, tcbDate, advisoryIds } = mergeStatus(platformStatus, qeStatus);
+  const statusOf = (body: TdReport | SgxReport): TcbJudgement => {
+    const platform = judgePlatform(checked.tcbInfo, pck.extension, body);
+    const module = body.kind === 'sgx' ? null : judgeTdxModule(checked.tcbInfo, body);
+    return module === null ? platform : mergeStatus(platform, module);
+  };
+  const platformStatus = statusOf(report);
+  const { status: atLaunch, advisoryIds, ...dates } = mergeStatus(platformStatus, qeStatus);
+  const status =
+    report.kind === 'sgx' || report.teeTcbSvn2 === null
+      ? atLaunch
+      : statusSinceLaunch(atLaunch, mergeStatus(statusOf({ ...report, teeTcbSvn: report.teeTcbSvn2 }), qeStatus).status);
   if (status === 'Revoked') throw new VerificationError('TCB_REVOKED', 'TCB status is invalid: Revoked');
   checkAttributes(report);
   return {
     status,
     advisoryIds,
     tcb: {
-      tcbDate,
+      ...dates,
       evaluationDataNumber: Math.min(
         checked.tcbInfo.tcbEvaluationDataNumber,
         checked.qeIdentity.tcbEvaluationDataNumber,
@@ -120,8 +129,8 @@ function checkQuote({ quote, teeType }: AcceptedQuote, checked: CheckedCollatera
   };
 }
 
-function copyOf({ status, tcbDate, advisoryIds }: TcbJudgement): TcbJudgement {
-  return { status, tcbDate, advisoryIds: [...advisoryIds] };
+function copyOf(judgement: TcbJudgement): TcbJudgement {
+  return { ...judgement, advisoryIds: [...judgement.advisoryIds] };
 }
 
 /** Last part of step 4: each TEE has its own quoting enclave. */

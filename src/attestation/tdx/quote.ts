@@ -24,7 +24,7 @@ export interface QuoteHeader {
 
 /** A TDX module's report about a trust domain (spec/attestation.md section 6.1). Fields are views into the quote. */
 export interface TdReport {
-  /** TDX 1.0 (584 bytes) or 1.5 (648 bytes). */
+  /** TDX 1.0 (584 bytes) or 1.5 (648 bytes, or 885 with the extension of body type 4). */
   readonly kind: 'td10' | 'td15';
   /** 16 bytes. */
   readonly teeTcbSvn: Uint8Array;
@@ -58,13 +58,23 @@ export interface Quote {
 }
 
 const TD10_LENGTH = 584;
-const TD15_LENGTH = 648;
+const HEADER_LENGTH = 48;
+/** ECDSA with P-256. The key type decides the layout of the authentication data. */
+const ATTESTATION_KEY_P256 = 2;
+
+/** By body type. Each TD report extends the one before; what type 4 adds is signed, and no check depends on it. */
+const BODIES: ReadonlyMap<number, { readonly kind: 'sgx' | TdReport['kind']; readonly length: number }> = new Map([
+  [1, { kind: 'sgx', length: SGX_REPORT_LENGTH }],
+  [2, { kind: 'td10', length: TD10_LENGTH }],
+  [3, { kind: 'td15', length: 648 }],
+  [4, { kind: 'td15', length: 885 }],
+]);
 
 /**
  * Splits a quote of version 3, 4 or 5 (spec/attestation.md section 6.1). Bytes after the
  * authentication data are ignored.
- * @throws VerificationError QUOTE_VERSION_UNSUPPORTED, QUOTE_TEE_TYPE_UNSUPPORTED when the TEE type
- *   decides the layout and is unknown, QUOTE_MALFORMED for everything else
+ * @throws VerificationError QUOTE_VERSION_UNSUPPORTED for an unknown version or body type, QUOTE_KEY_TYPE_UNSUPPORTED,
+ *   QUOTE_TEE_TYPE_UNSUPPORTED when the TEE type decides the layout and is unknown, QUOTE_MALFORMED for everything else
  */
 export function parseQuote(input: Uint8Array): Quote {
   if (input.length > MAX_QUOTE_LENGTH) {
@@ -75,19 +85,39 @@ export function parseQuote(input: Uint8Array): Quote {
   const header = parseHeader(reader);
   const report = parseBody(reader, header);
   const signedRegion = reader.since(0);
+  if (header.attestationKeyType !== ATTESTATION_KEY_P256) {
+    throw new VerificationError(
+      'QUOTE_KEY_TYPE_UNSUPPORTED',
+      `attestation key type ${header.attestationKeyType} is not ECDSA P-256`,
+    );
+  }
   const authData = reader.bytes(reader.u32('authentication data length'), 'authentication data');
   return { header, report, signedRegion, auth: parseQuoteAuth(authData, header.version !== 3) };
 }
 
 /**
- * The TD report in a quote, not verified.
+ * The TD report in a quote, not verified. Of a quote newer than `parseQuote` knows, it reads the fields that all TD
+ * reports begin with: a host update must not stop a guest from handing its evidence to a verifier that knows more.
  * @throws VerificationError as `parseQuote`, and QUOTE_BODY_NOT_FOR_TEE for the quote of an SGX enclave
  */
 export function tdReportOf(quote: Uint8Array): TdReport {
-  const { report } = parseQuote(quote);
+  const report = reportOfNewerQuote(quote) ?? parseQuote(quote).report;
   if (report.kind === 'sgx')
     throw new VerificationError('QUOTE_BODY_NOT_FOR_TEE', 'the quote is not of a trust domain');
   return report;
+}
+
+/** null unless it is a TDX quote of a later version, body type or key type. */
+function reportOfNewerQuote(quote: Uint8Array): TdReport | null {
+  if (quote.length < HEADER_LENGTH + TD10_LENGTH) return null;
+  const reader = new QuoteReader(new Uint8Array(quote.buffer, quote.byteOffset, quote.byteLength));
+  const [version, keyType, teeType] = [reader.u16('version'), reader.u16('key type'), reader.u32('TEE type')];
+  if (teeType !== TEE_TYPE_TDX || version < 4) return null;
+  reader.bytes(HEADER_LENGTH - reader.offset, 'header');
+  const [type, size] = version === 4 ? [2, TD10_LENGTH] : [reader.u16('body type'), reader.u32('body size')];
+  const known = version <= 5 && BODIES.has(type) && keyType === ATTESTATION_KEY_P256;
+  if (known || size < TD10_LENGTH || size > quote.length - reader.offset) return null;
+  return parseTdReport(reader.bytes(size, 'TD report'), 'td10');
 }
 
 function parseHeader(reader: QuoteReader): QuoteHeader {
@@ -107,25 +137,26 @@ function parseHeader(reader: QuoteReader): QuoteHeader {
 }
 
 function parseBody(reader: QuoteReader, header: QuoteHeader): TdReport | SgxReport {
-  switch (bodyType(reader, header)) {
-    case 1:
-      return parseSgxReport(reader.bytes(SGX_REPORT_LENGTH, 'SGX report'));
-    case 2:
-      return parseTdReport(reader.bytes(TD10_LENGTH, 'TD report'), 'td10');
-    case 3:
-      return parseTdReport(reader.bytes(TD15_LENGTH, 'TD report'), 'td15');
-    default:
-      throw new VerificationError('QUOTE_MALFORMED', 'quote body type is not 1, 2 or 3');
+  const type = bodyType(reader, header);
+  const body = BODIES.get(type);
+  if (body === undefined) {
+    throw new VerificationError(
+      'QUOTE_VERSION_UNSUPPORTED',
+      `quote body type ${type} is unknown; this verifier reads types ${[...BODIES.keys()].join(', ')}`,
+    );
   }
+  const { kind, length } = body;
+  const size = header.version === 5 ? reader.u32('body size') : length;
+  if (size !== length)
+    throw new VerificationError('QUOTE_MALFORMED', `a quote body of type ${type} has ${length} bytes, not ${size}`);
+  return kind === 'sgx'
+    ? parseSgxReport(reader.bytes(length, 'SGX report'))
+    : parseTdReport(reader.bytes(length, 'TD report'), kind);
 }
 
 /** Version 5 names the body type. Before that, version 3 is always SGX, and version 4 follows the TEE type. */
 function bodyType(reader: QuoteReader, header: QuoteHeader): number {
-  if (header.version === 5) {
-    const type = reader.u16('body type');
-    reader.u32('body size'); // redundant: the type determines the size
-    return type;
-  }
+  if (header.version === 5) return reader.u16('body type');
   if (header.version === 3 || header.teeType === TEE_TYPE_SGX) return 1;
   if (header.teeType === TEE_TYPE_TDX) return 2;
   throw new VerificationError(

@@ -55,5 +55,7 @@ export type DcapCode =
   | 'TCB_REVOKED'
   // step 13: TD attributes
   | 'TD_RESERVED_ATTRIBUTES'
+  | 'TD_PROFILING_ENABLED'
+  | 'TD_MIGRATABLE'
   | 'TD_SEPT_VE_NOT_DISABLED'
   | 'TD_SERVICE_TD_BOUND';

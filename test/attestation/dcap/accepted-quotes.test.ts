@@ -66,13 +66,15 @@ describe('a genuine quote', () => {
 });
 
 describe('TD attributes', () => {
-  const free = new Set([28, 30, 31]);
+  const free = new Set([16, 18, 19, 20, 21, 22, 27, 28, 30, 31, 62, 63]);
+  const named: Record<number, string> = {
+    0: 'appraisal DEBUG_MODE', 4: 'TD_PROFILING_ENABLED', 5: 'TD_PROFILING_ENABLED', 6: 'TD_PROFILING_ENABLED', 17: 'TD_SERVICE_TD_BOUND', 29: 'TD_MIGRATABLE' };
   test.each(Array.from({ length: 64 }, (_, bit) => bit))('bit %i set beside SEPT_VE_DISABLE', (bit) => {
     const body = (bytes: Buffer): void => {
       const at = 120 + (bit >> 3);
       bytes[at] = (bytes[at] ?? 0) | (1 << (bit & 7));
     };
-    const expected = bit === 0 ? 'appraisal DEBUG_MODE' : free.has(bit) ? 'accepted' : 'TD_RESERVED_ATTRIBUTES';
+    const expected = free.has(bit) ? 'accepted' : (named[bit] ?? 'TD_RESERVED_ATTRIBUTES');
     expect(outcomeOf({ quote: { body } })).toBe(expected);
   });
 });

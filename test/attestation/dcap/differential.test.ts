@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';
-import { TCB_STATUSES } from '../../../src/attestation/dcap/tcb-status.js';
+import { LEVEL_STATUSES } from '../../../src/attestation/dcap/tcb-status.js';
 import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
@@ -56,7 +56,7 @@ function ours(bytes: Uint8Array, given: QuoteCollateral, now = NOW, anchor = roo
   }
 }
 
-const status = fc.constantFrom(...TCB_STATUSES);
+const status = fc.constantFrom(...LEVEL_STATUSES);
 const advisories = fc.uniqueArray(fc.constantFrom('A', 'B', 'C', 'D'), { maxLength: 3 });
 const svns = (max: number): fc.Arbitrary<number[]> =>
   fc.array(fc.integer({ min: 0, max }), { minLength: 16, maxLength: 16 });
@@ -122,7 +122,7 @@ const DISAGREEMENTS: Readonly<
   Record<string, { readonly reason: string; readonly ours?: string; readonly theirs: string }>
 > = {
   ...Object.fromEntries(
-    TCB_STATUSES.map((name) => [
+    LEVEL_STATUSES.map((name) => [
       `module status ${name}`,
       { ...MODULES, ours: name === 'Revoked' ? 'refused' : JSON.stringify([name, ['M']]) },
     ]),
@@ -150,7 +150,17 @@ const DISAGREEMENTS: Readonly<
     ours: '["SWHardeningNeeded",["B"]]',
     theirs: '["OutOfDate",["A"]]',
   },
-  'TD attribute 63': { reason: 'it lets PERFMON pass', theirs: '["UpToDate",[]]' },
+  ...Object.fromEntries(
+    [16, 18, 19, 20, 21, 22, 27, 62].map((bit) => [
+      `TD attribute ${bit}`,
+      { reason: 'it is older than this attribute', ours: '["UpToDate",[]]', theirs: 'refused' },
+    ]),
+  ),
+  'old QE, configuration needed': {
+    reason: 'it takes the worse status, where Intel keeps both',
+    ours: '["OutOfDateConfigurationNeeded",["P","S","Q"]]',
+    theirs: '["OutOfDate",["P","S","Q"]]',
+  },
   'unknown vendor': { reason: 'it does not look at who made the quoting enclave', theirs: '["UpToDate",[]]' },
   'text beside the PCK chain': EXACT,
   'outer certification type': EXACT,

@@ -111,8 +111,8 @@ describe('malformed quotes', () => {
     ['version 6', patched(v4, 0, 6), 'QUOTE_VERSION_UNSUPPORTED'],
     ['version 0x0104', patched(v4, 1, 1), 'QUOTE_VERSION_UNSUPPORTED'],
     ['unknown TEE in version 4', patched(v4, 4, 0x80), 'QUOTE_TEE_TYPE_UNSUPPORTED'],
-    ['body type 0', patched(v5, 48, 0), 'QUOTE_MALFORMED'],
-    ['body type 4', patched(v5, 48, 4), 'QUOTE_MALFORMED'],
+    ['body type 0', patched(v5, 48, 0), 'QUOTE_VERSION_UNSUPPORTED'],
+    ['body type 4 with the size of type 3', patched(v5, 48, 4), 'QUOTE_MALFORMED'],
     ['authentication data longer than the quote', patched(v4, 632, 0xff, 0xff, 0xff, 0xff), 'QUOTE_MALFORMED'],
     [
       'outer certification data longer than the authentication data',

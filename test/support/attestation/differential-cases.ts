@@ -1,5 +1,5 @@
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
-import { TCB_STATUSES } from '../../../src/attestation/dcap/tcb-status.js';
+import { LEVEL_STATUSES } from '../../../src/attestation/dcap/tcb-status.js';
 import { certificate, crl, extension, pem, testKey } from '../mini-ca.js';
 import {
   BASE_MODULE,
@@ -51,17 +51,18 @@ const flip = (bytes: Uint8Array, at: number): Uint8Array =>
 const chainOf = (text: string): QuoteOptions => ({ certification: { type: 5, data: Buffer.from(text) } });
 
 function statuses(): DifferentialCase[] {
-  return TCB_STATUSES.flatMap((platform) =>
-    TCB_STATUSES.flatMap((qe) => {
+  return LEVEL_STATUSES.flatMap((platform) =>
+    LEVEL_STATUSES.flatMap((qe) => {
       const documents = (id: string, tdx: number[] | null): Documents => ({
         tcb: (tdx === null ? sgxTcbInfo : tcbInfo)({
           tcbLevels: [level({ tdx, status: platform, advisories: ['P', 'S'] })],
         }),
         qe: qeIdentity({ id, tcbLevels: [isvLevel(4, qe, ['S', 'Q'])] }),
       });
+      const special = platform.startsWith('Configuration') && qe === 'OutOfDate' ? 'old QE, configuration needed' : null;
       return [
-        given('status of a trust domain', {}, documents('TD_QE', sixteen(0, 0))),
-        given('status of an enclave', { version: 3 }, documents('QE', null)),
+        given(special ?? 'status of a trust domain', {}, documents('TD_QE', sixteen(0, 0))),
+        given(special ?? 'status of an enclave', { version: 3 }, documents('QE', null)),
       ];
     }),
   );
@@ -79,7 +80,7 @@ function modules(): DifferentialCase[] {
       },
     );
   return [
-    ...TCB_STATUSES.map((status) =>
+    ...LEVEL_STATUSES.map((status) =>
       withIdentity(`module status ${status}`, 3, { tcbLevels: [isvLevel(2, status, ['M'])] }),
     ),
     withIdentity('module below its levels', 1, {}),
