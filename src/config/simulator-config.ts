@@ -2,6 +2,8 @@ import { z } from 'zod';
 import { SNP_REPORT_VERSIONS, type SnpReportVersion } from '../attestation/sev-snp/report.js';
 import { ignored } from './unsupported.js';
 
+const TDX_QUOTE_FORMATS = ['v4', 'v5-type2', 'v5-type3', 'v5-type4'] as const;
+
 /** Evidence that is recorded or made without a device. */
 export interface SimulatorConfig {
   /** Versioned attestation served by the fixture platform; null without one. */
@@ -12,6 +14,8 @@ export interface SimulatorConfig {
   /** The machine that the development platform imitates. */
   readonly machine: 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'sev-snp';
   readonly snpReportVersion: SnpReportVersion;
+  /** Version and body type of its TDX quotes. */
+  readonly tdxQuoteFormat: (typeof TDX_QUOTE_FORMATS)[number];
   /** Number of its imitated GPUs. */
   readonly gpus: number;
   /** Milliseconds evidence of the development platform takes. */
@@ -31,6 +35,7 @@ export const simulatorTable = z.strictObject({
     .default(null),
   machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'sev-snp']).default('tdx'),
   snp_report_version: z.literal(SNP_REPORT_VERSIONS).default(3),
+  tdx_quote_format: z.enum(TDX_QUOTE_FORMATS).default('v4'),
   gpus: z.number().int().min(0).max(8).default(0),
   quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
 });
@@ -42,6 +47,7 @@ export function simulatorOf(raw: z.infer<typeof simulatorTable>): SimulatorConfi
     mockAttestationSeed: raw.mock_attestation_seed === '' ? null : raw.mock_attestation_seed,
     machine: raw.machine,
     snpReportVersion: raw.snp_report_version,
+    tdxQuoteFormat: raw.tdx_quote_format,
     gpus: raw.gpus,
     quoteDelayMs: raw.quote_delay_ms,
   };

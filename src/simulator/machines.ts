@@ -6,6 +6,7 @@ import { createDevelopmentGcpTdx } from './gcp-tdx-platform.js';
 import { createDevelopmentNitro, developmentPcrs } from './nitro-platform.js';
 import { createDevelopmentSnp } from './snp-platform.js';
 import { createDevelopmentTdx } from './tdx-platform.js';
+import type { TdxQuoteFormat } from './tdx-quote.js';
 
 /** Kinds of machine the development platform imitates. */
 export type MachineName = 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'sev-snp';
@@ -24,6 +25,7 @@ export interface MachineInputs extends Pick<DevelopmentApp, 'appId' | 'composeHa
   readonly keyProvider: NonNullable<DevelopmentApp['keyProvider']>;
   /** Version of the run-time events. */
   readonly eventVersion: 1 | 2;
+  readonly tdxQuoteFormat?: TdxQuoteFormat;
   readonly snpReportVersion?: SnpReportVersion;
 }
 

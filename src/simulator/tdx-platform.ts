@@ -47,7 +47,10 @@ export interface DevelopmentTdx extends EvidenceSource {
 export function createDevelopmentTdx(options: DevelopmentTdxOptions): DevelopmentTdx {
   const version = options.eventVersion ?? 1;
   const pki = createDevelopmentTdxPki(options.seed);
-  const domain = new DevelopmentTrustDomain(createDevelopmentQuoter(options.seed, pki, options.tdxQuoteFormat), options);
+  const domain = new DevelopmentTrustDomain(
+    createDevelopmentQuoter(options.seed, pki, options.tdxQuoteFormat),
+    options,
+  );
   for (const event of firstEvents(options)) domain.extend(event);
   return {
     variant: 'dstack-tdx',

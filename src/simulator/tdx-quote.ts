@@ -45,7 +45,11 @@ const QE_VENDOR_ID = Buffer.from('939a7233f79c4ca9940a0db3957f0607', 'hex');
  * signature.
  * @throws TypeError unless `seed` is 32 bytes
  */
-export function createDevelopmentQuoter(seed: Uint8Array, pki: DevelopmentTdxPki, format: TdxQuoteFormat = 'v4'): DevelopmentQuoter {
+export function createDevelopmentQuoter(
+  seed: Uint8Array,
+  pki: DevelopmentTdxPki,
+  format: TdxQuoteFormat = 'v4',
+): DevelopmentQuoter {
   const attestationKey = seededKey(seed, 'p256', 'tdx-attestation-key');
   const qeId = seededBytes(seed, 'tdx-qe-id', 16);
   const sound = endorsement(attestationKey, seededBytes(seed, 'tdx-qe-auth', 32), pki);

@@ -151,6 +151,8 @@ describe('KMS configuration', () => {
         'ConfigurationAndSWHardeningNeeded',
         'OutOfDate',
         'OutOfDateConfigurationNeeded',
+        'TDRelaunchAdvised',
+        'TDRelaunchAdvisedConfigurationNeeded',
       ],
       tcbGraceSeconds: 86_400,
       acceptedAdvisoryIds: ['INTEL-SA-00615'],

@@ -60,6 +60,8 @@ export function developmentPlatform({ core, compose, vmConfig, clock }: Platform
     instanceId: Uint8Array.from(createHash('sha256').update(seed).update(appId).digest().subarray(0, 20)),
     gpuEvent: gpus?.boot.event,
     keyProvider: keyProviderOf(compose),
+    tdxQuoteFormat: core.simulator.tdxQuoteFormat,
+    snpReportVersion: core.simulator.snpReportVersion,
     eventVersion: compose.eventLogVersion,
   });
   return {

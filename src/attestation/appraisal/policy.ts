@@ -14,9 +14,9 @@ export interface AppraisalPolicy {
   /** TCB statuses accepted without a time limit, on platforms that have one. */
   readonly acceptedTcbStatuses: readonly string[];
   /**
-   * Grace period to install updates: seconds after the date of the TCB level (`tcbDate`, Intel PCS API) in which any
-   * other status is accepted too; 0 for none. `Revoked` and a status without a date get no grace period. Advisories are
-   * judged all the same.
+   * Grace period to install updates: seconds for which a status that is not listed is accepted too; 0 for none. They
+   * count from the day the TCB level fell out of date, for other statuses from its `tcbDate`. `Revoked` and a status
+   * without a date get no grace period. Advisories are judged all the same.
    */
   readonly tcbGraceSeconds: number;
   /** Advisories accepted with a status other than UpToDate; `any` accepts all of them. */

@@ -1,4 +1,5 @@
 import { AppraisalError } from '../../errors/appraisal-error.js';
+import { acceptsStatus, needsConfiguration } from '../dcap/tcb-status.js';
 import type { TcbFacts } from '../dcap/verify-quote.js';
 import { type Claim, claimOf, contraindicated } from './claim.js';
 import type { AppraisalPolicy } from './policy.js';
@@ -23,26 +24,30 @@ export function tcbClaims(finding: TcbFinding, policy: AppraisalPolicy): Claim[]
   return [statusClaim(finding, policy), advisoryClaim(finding, policy), evaluationClaim(finding, policy)];
 }
 
-function statusClaim(
-  { status, facts, at }: TcbFinding,
+/** The last unix second of the grace period of a status that is not accepted otherwise; null where it has none. */
+export function graceEnd(
+  { status, facts }: Pick<TcbFinding, 'status' | 'facts'>,
   { acceptedTcbStatuses, tcbGraceSeconds }: AppraisalPolicy,
-): Claim {
+): number | null {
+  if (facts === null || tcbGraceSeconds <= 0 || status === 'Revoked' || status === '') return null;
+  // A machine that was refused for its configuration gains nothing by also falling out of date.
+  const wasAccepted = !needsConfiguration(status) || acceptedTcbStatuses.some(needsConfiguration);
+  const start = (wasAccepted ? facts.outOfDateSince : null) ?? facts.tcbDate;
+  return start === null ? null : start + tcbGraceSeconds;
+}
+
+function statusClaim(finding: TcbFinding, policy: AppraisalPolicy): Claim {
+  const { status, at } = finding;
   // Verification already refuses `Revoked`; no list of accepted statuses can allow it.
-  if (status !== 'Revoked' && acceptedTcbStatuses.includes(status))
+  if (status !== 'Revoked' && acceptsStatus(policy.acceptedTcbStatuses, status))
     return claimOf('tcb-status', status === 'UpToDate' ? 'affirming' : 'warning', status);
-  const date = facts?.tcbDate ?? null;
-  // No TCB status, no grace period.
-  const graced =
-    status !== 'Revoked' &&
-    status !== '' &&
-    date !== null &&
-    tcbGraceSeconds > 0 &&
-    Math.floor(at) <= date + tcbGraceSeconds;
-  if (graced) return claimOf('tcb-status', 'warning', status);
+  const end = graceEnd(finding, policy);
+  if (end !== null && Math.floor(at) <= end) return claimOf('tcb-status', 'warning', status);
+  const ended = end === null ? '' : `; its grace period ended on ${new Date(end * 1000).toISOString().slice(0, 10)}`;
   return contraindicated(
     'tcb-status',
     status,
-    new AppraisalError('TCB_STATUS_NOT_ACCEPTED', `TCB status ${status} is not accepted`),
+    new AppraisalError('TCB_STATUS_NOT_ACCEPTED', `TCB status ${status} is not accepted${ended}`),
   );
 }
 

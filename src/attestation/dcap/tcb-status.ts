@@ -49,7 +49,9 @@ export function mergeStatus(platform: TcbJudgement, component: TcbJudgement): Tc
   const since = [platform, component].filter(({ status }) => isOutOfDate(status)).map((part) => part.outOfDateSince);
   return {
     status:
-      worse.status === 'OutOfDate' && needsConfiguration(platform.status) ? 'OutOfDateConfigurationNeeded' : worse.status,
+      worse.status === 'OutOfDate' && needsConfiguration(platform.status)
+        ? 'OutOfDateConfigurationNeeded'
+        : worse.status,
     tcbDate: mergeDates(platform, component),
     ...(since.length > 0 && since.every((date) => date !== undefined) ? { outOfDateSince: Math.min(...since) } : {}),
     advisoryIds: [...new Set([...platform.advisoryIds, ...component.advisoryIds])],

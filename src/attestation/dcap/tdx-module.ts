@@ -15,10 +15,7 @@ export function judgeTdxModule(tcbInfo: TcbInfo, report: TdReport): TcbJudgement
   if (tcbInfo.tdxModule === null)
     throw new VerificationError('TDX_MODULE_MISSING', 'the TCB info does not describe the TDX module');
   const [isvSvn = 0, majorVersion = 0] = report.teeTcbSvn;
-  const identity =
-    hasModuleIdentity(tcbInfo, report)
-      ? findIdentity(tcbInfo.tdxModuleIdentities, majorVersion)
-      : null;
+  const identity = hasModuleIdentity(tcbInfo, report) ? findIdentity(tcbInfo.tdxModuleIdentities, majorVersion) : null;
   checkModule(report, identity ?? tcbInfo.tdxModule);
   if (identity === null) return null;
   const level = identity.tcbLevels.find((candidate) => isvSvn >= candidate.isvSvn);

@@ -104,7 +104,10 @@ function checkQuote({ quote, teeType }: AcceptedQuote, checked: CheckedCollatera
   const status =
     report.kind === 'sgx' || report.teeTcbSvn2 === null
       ? atLaunch
-      : statusSinceLaunch(atLaunch, mergeStatus(statusOf({ ...report, teeTcbSvn: report.teeTcbSvn2 }), qeStatus).status);
+      : statusSinceLaunch(
+          atLaunch,
+          mergeStatus(statusOf({ ...report, teeTcbSvn: report.teeTcbSvn2 }), qeStatus).status,
+        );
   if (status === 'Revoked') throw new VerificationError('TCB_REVOKED', 'TCB status is invalid: Revoked');
   checkAttributes(report);
   return {

@@ -68,7 +68,13 @@ describe('a genuine quote', () => {
 describe('TD attributes', () => {
   const free = new Set([16, 18, 19, 20, 21, 22, 27, 28, 30, 31, 62, 63]);
   const named: Record<number, string> = {
-    0: 'appraisal DEBUG_MODE', 4: 'TD_PROFILING_ENABLED', 5: 'TD_PROFILING_ENABLED', 6: 'TD_PROFILING_ENABLED', 17: 'TD_SERVICE_TD_BOUND', 29: 'TD_MIGRATABLE' };
+    0: 'appraisal DEBUG_MODE',
+    4: 'TD_PROFILING_ENABLED',
+    5: 'TD_PROFILING_ENABLED',
+    6: 'TD_PROFILING_ENABLED',
+    17: 'TD_SERVICE_TD_BOUND',
+    29: 'TD_MIGRATABLE',
+  };
   test.each(Array.from({ length: 64 }, (_, bit) => bit))('bit %i set beside SEPT_VE_DISABLE', (bit) => {
     const body = (bytes: Buffer): void => {
       const at = 120 + (bit >> 3);

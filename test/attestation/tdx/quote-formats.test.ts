@@ -5,7 +5,8 @@ import { createDevelopmentQuoter, type TdxQuoteFormat } from '../../../src/simul
 import { thrownBy } from '../../support/bytes.js';
 import { collateral, NOW, pki, reportData, seed, td } from '../../support/simulator/development.js';
 
-const quoteOf = (format: TdxQuoteFormat): Uint8Array => createDevelopmentQuoter(seed, pki, format).quote(td, reportData);
+const quoteOf = (format: TdxQuoteFormat): Uint8Array =>
+  createDevelopmentQuoter(seed, pki, format).quote(td, reportData);
 const verify = (quote: Uint8Array) => verifyQuote(quote, collateral, { now: NOW, root: pki.root });
 
 test.each([

@@ -59,7 +59,8 @@ function statuses(): DifferentialCase[] {
         }),
         qe: qeIdentity({ id, tcbLevels: [isvLevel(4, qe, ['S', 'Q'])] }),
       });
-      const special = platform.startsWith('Configuration') && qe === 'OutOfDate' ? 'old QE, configuration needed' : null;
+      const special =
+        platform.startsWith('Configuration') && qe === 'OutOfDate' ? 'old QE, configuration needed' : null;
       return [
         given(special ?? 'status of a trust domain', {}, documents('TD_QE', sixteen(0, 0))),
         given(special ?? 'status of an enclave', { version: 3 }, documents('QE', null)),
