@@ -21,6 +21,7 @@ export function trustRoots(files: RootFiles, log: Log): TrustRoots {
   return {
     tdx: from(files.tdx, vendor.tdx, 'TDX'),
     nitroEnclave: from(files.awsNitroEnclave, vendor.nitroEnclave, 'Nitro Enclave'),
+    nitroTpm: from(files.awsNitroTpm, vendor.nitroTpm, 'NitroTPM'),
     gcpTpm: from(files.gcpTpm, vendor.gcpTpm, 'GCP vTPM'),
     sevSnp: {
       Genoa: from(files.sevSnpGenoa, vendor.sevSnp.Genoa, 'SEV-SNP Genoa'),

@@ -9,6 +9,8 @@ export interface TrustRoots {
   readonly tdx: Uint8Array;
   /** AWS Nitro Enclaves Root G1. */
   readonly nitroEnclave: Uint8Array;
+  /** Replaces AWS's root for NitroTPM documents. */
+  readonly nitroTpm?: Uint8Array | undefined;
   /** Google's EK/AK CA Root. */
   readonly gcpTpm: Uint8Array;
   /** AMD's root key (ARK) of each product line; null where none is configured. */

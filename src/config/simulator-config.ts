@@ -12,7 +12,7 @@ export interface SimulatorConfig {
   /** 32 bytes of hex for the development platform, or null. */
   readonly mockAttestationSeed: string | null;
   /** The machine that the development platform imitates. */
-  readonly machine: 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'sev-snp';
+  readonly machine: 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'nitro-tpm' | 'sev-snp';
   readonly snpReportVersion: SnpReportVersion;
   /** Version and body type of its TDX quotes. */
   readonly tdxQuoteFormat: (typeof TDX_QUOTE_FORMATS)[number];
@@ -33,7 +33,7 @@ export const simulatorTable = z.strictObject({
     .regex(/^([0-9a-f]{64})?$/i, 'must be 32 bytes of hex')
     .nullable()
     .default(null),
-  machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'sev-snp']).default('tdx'),
+  machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'nitro-tpm', 'sev-snp']).default('tdx'),
   snp_report_version: z.literal(SNP_REPORT_VERSIONS).default(3),
   tdx_quote_format: z.enum(TDX_QUOTE_FORMATS).default('v4'),
   gpus: z.number().int().min(0).max(8).default(0),

@@ -1,5 +1,7 @@
 import { decodeAttestation } from '../attestation/wire/decode.js';
+import { parseNsmDocument } from '../attestation/nitro/document.js';
 import { parseQuote } from '../attestation/tdx/quote.js';
+import { quotedPcr } from '../attestation/tpm/pcrs.js';
 import { hex } from '../encoding/hex.js';
 import { type Check, CheckFailed, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
 import type { Client } from './http.js';
@@ -36,6 +38,9 @@ export function evidenceChecks(client: Client, workspace: Workspace): readonly C
         name: 'GET /GetQuote names the platform and the call to use',
         run: () => refusal(client, `/GetQuote?report_data=0x${CHALLENGE}`, 'Attest'),
       },
+      ...(variant === 'dstack-aws-nitro-tpm'
+        ? [{ name: 'EmitEvent extends PCR 14', run: () => emitEvent(client, ['PCR 14']) }]
+        : []),
       document,
       ...attest,
     ];
@@ -49,9 +54,9 @@ export function evidenceChecks(client: Client, workspace: Workspace): readonly C
     variant === 'dstack-gcp-tdx'
       ? {
           name: 'EmitEvent extends RTMR3, and PCR 14 of the vTPM',
-          run: () => emitEvent(client, () => quotedPcr14(client)),
+          run: () => emitEvent(client, ['RTMR3', 'PCR 14']),
         }
-      : { name: 'EmitEvent extends RTMR3', run: () => emitEvent(client) },
+      : { name: 'EmitEvent extends RTMR3', run: () => emitEvent(client, ['RTMR3']) },
     document,
     ...attest,
   ];
@@ -93,17 +98,18 @@ async function hexQuote(client: Client): Promise<void> {
   expectTrue(String(quote['quote']).startsWith('0400'), 'quote is not version 4 in hex');
 }
 
-/** @param more reads another register that the event must change */
-async function emitEvent(client: Client, more: () => Promise<string> = async () => ''): Promise<void> {
+async function emitEvent(client: Client, registers: readonly ('RTMR3' | 'PCR 14')[]): Promise<void> {
   const rtmr3 = async (): Promise<unknown> => success(await client.get('/GetQuote'))['rtmr3'];
-  const [before, moreBefore] = [await rtmr3(), await more()];
+  const read = (): Promise<unknown[]> =>
+    Promise.all(registers.map((register) => (register === 'RTMR3' ? rtmr3() : quotedPcr14(client))));
+  const before = await read();
   expectEqual((await client.post('/EmitEvent', { event: 'example', payload: '00ff' })).text, 'null', 'answer');
-  expectTrue((await rtmr3()) !== before, 'RTMR3 did not change');
-  expectTrue(moreBefore === '' || (await more()) !== moreBefore, 'PCR 14 did not change');
+  for (const [i, value] of (await read()).entries()) expectTrue(value !== before[i], `${registers[i]} did not change`);
 }
 
 async function quotedPcr14(client: Client): Promise<string> {
   const { platform } = decodeAttestation(await attested(client));
+  if (platform.kind === 'aws-nitro-tpm') return hex(quotedPcr(parseNsmDocument(platform.attestationDoc).pcrs, 14));
   const value =
     platform.kind === 'gcp-tdx' ? platform.tpmQuote.pcrValues.find(({ index }) => index === 14)?.value : undefined;
   if (value === undefined) throw new CheckFailed('the attestation holds no PCR 14');

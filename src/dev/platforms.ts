@@ -4,12 +4,13 @@ import { hex } from '../encoding/hex.js';
 import { developmentGcpImage } from '../simulator/gcp-image.js';
 import type { MachineName } from '../simulator/machines.js';
 import { developmentPcrs } from '../simulator/nitro-platform.js';
+import { developmentAwsImage } from '../simulator/nitro-tpm-image.js';
 import type { DevelopmentRootKey } from '../simulator/roots.js';
 import { snpLaunchDigest } from '../simulator/snp-machine.js';
 import { developmentBoot } from '../simulator/tdx-boot-log.js';
 
 /** The platform of the applications in a development system. Its KMS always runs on TDX. */
-export type DevelopmentPlatform = 'tdx' | 'gcp-tdx' | 'nitro' | 'sev-snp';
+export type DevelopmentPlatform = 'tdx' | 'gcp-tdx' | 'nitro' | 'nitro-tpm' | 'sev-snp';
 
 /** Values of an OS image that operators and policies need; hex. */
 export interface ImageKind {
@@ -44,6 +45,7 @@ export interface MachineKind {
 /** Report data of the documented examples, hex. */
 export const CHALLENGE = '1234deadbeef';
 const GET_QUOTE: MachineKind['example'] = { path: `/GetQuote?report_data=0x${CHALLENGE}`, body: null };
+const ATTEST: MachineKind['example'] = { path: '/Attest', body: `{"report_data":"${CHALLENGE}"}` };
 
 /** An image identified by its hash alone. */
 function named(image: Uint8Array, launches: ImageKind['launches']): ImageKind {
@@ -96,11 +98,23 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
       return { vmConfig: { os_image_hash: hex(image) }, osImageHash: measured, composeHash: measured, launches: [] };
     },
   },
+  'nitro-tpm': {
+    variant: 'dstack-aws-nitro-tpm',
+    machine: 'nitro-tpm',
+    quotes: 'none',
+    example: ATTEST,
+    roots: ['aws_nitro_tpm'],
+    // The image's own document verifies its boot PCRs; nothing is registered.
+    image: (image) => {
+      const vmConfig = developmentAwsImage(image);
+      return { vmConfig, osImageHash: vmConfig.os_image_hash, composeHash: null, launches: [] };
+    },
+  },
   'sev-snp': {
     variant: 'dstack-amd-sev-snp',
     machine: 'sev-snp',
     quotes: 'none',
-    example: { path: '/Attest', body: `{"report_data":"${CHALLENGE}"}` },
+    example: ATTEST,
     roots: ['sev_snp_genoa'],
     image: (image) => named(image, [{ measurement: hex(snpLaunchDigest(image)) }]),
   },

@@ -180,8 +180,9 @@ function kmsConfig({ directory, platform, kmsPort, paths }: Workspace): Record<s
         known_measurements: join(directory, 'images.json'),
         gcp_pcr0: [hex(developmentGcpPcr0())],
       },
-      // SEV-SNP key release is off by default.
+      // Key release to SEV-SNP and NitroTPM is off by default.
       ...(platform === 'sev-snp' ? { sev_snp_key_release: true } : {}),
+      ...(platform === 'nitro-tpm' ? { aws_nitro_tpm_key_release: true } : {}),
       auth_api: { type: 'file', file: { path: paths.policy } },
       onboard: { address: '127.0.0.1', port: kmsPort },
       evidence: { source: 'development', seed_file: join(directory, 'seed') },

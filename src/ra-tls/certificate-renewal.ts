@@ -8,7 +8,7 @@ import { parsePemChain } from '../x509/pem.js';
 import type { Log } from '../log/log.js';
 
 /**
- * Seconds after which a certificate gets new evidence. Verifiers accept a Nitro Enclave document for an hour; other
+ * Seconds after which a certificate gets new evidence. Verifiers accept an AWS Nitro document for an hour; other
  * evidence does not expire.
  */
 const RENEW_AFTER_SECONDS = { nitro: 30 * 60, others: 86_400 };
@@ -132,6 +132,7 @@ export function certificateEnds(shown: ReadonlyMap<string, string>): Metric {
 function renewAfter(cert: string): number {
   const [leaf] = parsePemChain(cert, MAX_CHAIN);
   const evidence = leaf === undefined ? null : evidenceInCertificate(leaf, null);
-  const isNitro = evidence !== null && teeVariantOf(decodeSentEvidence(evidence).platform) === 'dstack-nitro-enclave';
+  const variant = evidence === null ? null : teeVariantOf(decodeSentEvidence(evidence).platform);
+  const isNitro = variant === 'dstack-nitro-enclave' || variant === 'dstack-aws-nitro-tpm';
   return isNitro ? RENEW_AFTER_SECONDS.nitro : RENEW_AFTER_SECONDS.others;
 }

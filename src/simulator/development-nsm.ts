@@ -1,14 +1,17 @@
 import type { EvidenceOptions, NsmRequest } from '../attestation/evidence/evidence-source.js';
+import type { NitroPlatform } from '../attestation/nitro/document.js';
 import { checkNsmRequest } from '../attester/nsm-client.js';
 import { createDevelopmentNitroPki } from './nitro-pki.js';
 import { signNsmDocument } from './nsm-document.js';
 
 export interface DevelopmentNsmOptions {
+  /** By default an enclave. */
+  readonly platform?: NitroPlatform;
   /** 32 bytes. */
   readonly seed: Uint8Array;
   /** Unix seconds, fractions count; stamps the documents. */
   readonly clock: () => number;
-  /** By index, 48 bytes each. */
+  /** By index, 48 bytes each; read for every document. */
   readonly pcrs: ReadonlyMap<number, Uint8Array>;
   readonly moduleId: string;
   /** Payload map of indefinite length, as AWS writes it (trap T14). */
@@ -25,6 +28,7 @@ export interface DevelopmentNsm {
 
 /** @throws TypeError unless `seed` is 32 bytes */
 export function createDevelopmentNsm({
+  platform = 'nitro-enclave',
   seed,
   clock,
   pcrs,
@@ -38,6 +42,7 @@ export function createDevelopmentNsm({
       const { userData, nonce, publicKey } = checkNsmRequest(request);
       signal?.throwIfAborted();
       const content = {
+        platform,
         moduleId,
         timestampMs: Math.floor(clock() * 1000),
         pcrs,

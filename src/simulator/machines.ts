@@ -4,12 +4,13 @@ import type { DevelopmentApp } from './boot-events.js';
 import { bootedKernel } from './gcp-image.js';
 import { createDevelopmentGcpTdx } from './gcp-tdx-platform.js';
 import { createDevelopmentNitro, developmentPcrs } from './nitro-platform.js';
+import { createDevelopmentNitroTpm } from './nitro-tpm-platform.js';
 import { createDevelopmentSnp } from './snp-platform.js';
 import { createDevelopmentTdx } from './tdx-platform.js';
 import type { TdxQuoteFormat } from './tdx-quote.js';
 
 /** Kinds of machine the development platform imitates. */
-export type MachineName = 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'sev-snp';
+export type MachineName = 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'nitro-tpm' | 'sev-snp';
 
 /** An application on a machine at the start of provisioning. */
 export interface MachineInputs extends Pick<DevelopmentApp, 'appId' | 'composeHash' | 'instanceId' | 'gpuEvent'> {
@@ -55,6 +56,10 @@ export function createMachine(name: MachineName, inputs: MachineInputs): Machine
     }
     case 'nitro-enclave': {
       const evidence = createDevelopmentNitro({ ...inputs, pcrs: developmentPcrs(inputs.imageHash) });
+      return { evidence, roots: [evidence.root] };
+    }
+    case 'nitro-tpm': {
+      const evidence = createDevelopmentNitroTpm({ ...inputs, ...bootOf(inputs) });
       return { evidence, roots: [evidence.root] };
     }
     case 'sev-snp': {

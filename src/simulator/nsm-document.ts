@@ -1,5 +1,5 @@
 import type { KeyObject } from 'node:crypto';
-import type { NsmDocument } from '../attestation/nitro/document.js';
+import { type NsmDocument, PCR_MAP_NAMES } from '../attestation/nitro/document.js';
 import { cborArray, cborBytes, cborMap, cborNegative, cborNull, cborText, cborUint } from '../encoding/cbor-write.js';
 import { es384 } from './es384.js';
 
@@ -40,7 +40,7 @@ function encodePayload(content: NsmDocumentContent, form: NsmDocumentForm): Uint
       [cborText('module_id'), cborText(content.moduleId)],
       [cborText('digest'), cborText('SHA384')],
       [cborText('timestamp'), cborUint(content.timestampMs)],
-      [cborText('pcrs'), cborMap(pcrs)],
+      [cborText(PCR_MAP_NAMES[content.platform]), cborMap(pcrs)],
       [cborText('certificate'), cborBytes(content.certificate)],
       [cborText('cabundle'), cborArray(content.cabundle.map(cborBytes))],
       [cborText('public_key'), optional(content.publicKey)],

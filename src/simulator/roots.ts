@@ -19,9 +19,11 @@ export interface DevelopmentRoots extends TrustRoots {
  * @throws TypeError unless `seed` is 32 bytes
  */
 export function developmentRoots(seed: Uint8Array): DevelopmentRoots {
+  const aws = createDevelopmentNitroPki(seed).root;
   return {
     tdx: createDevelopmentTdxPki(seed).root,
-    nitroEnclave: createDevelopmentNitroPki(seed).root,
+    nitroEnclave: aws,
+    nitroTpm: aws,
     gcpTpm: createDevelopmentTpmPki(seed).root,
     sevSnp: {
       Genoa: developmentSnpRoot(seed, 'Genoa'),
@@ -35,6 +37,8 @@ export function developmentRoots(seed: Uint8Array): DevelopmentRoots {
 export const DEVELOPMENT_ROOT_FILES = {
   tdx: 'tdx-root.pem',
   aws_nitro_enclave: 'nitro-enclave-root.pem',
+  // AWS has one root for both platforms.
+  aws_nitro_tpm: 'nitro-enclave-root.pem',
   gcp_tpm: 'gcp-tpm-root.pem',
   sev_snp_genoa: 'sev-snp-genoa-root.pem',
   sev_snp_milan: 'sev-snp-milan-root.pem',

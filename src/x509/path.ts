@@ -32,6 +32,8 @@ export interface PathRequest {
   readonly anchor: Certificate;
   /** Unix seconds. */
   readonly now: number;
+  /** How far `now` may be before a certificate's notBefore; 0 unless given. Expiry has no tolerance. */
+  readonly notBeforeToleranceSeconds?: number;
   /** Every certificate of the path that has an extended key usage must list this one; null accepts any. */
   readonly extendedKeyUsage: string | null;
   /** null: revocation is not checked. */
@@ -113,7 +115,7 @@ class PathSearch {
 function checkLink(certificate: Certificate, position: number, request: PathRequest): Link {
   const constraints = pathConstraintsOf(certificate);
   const window: TimeWindow = {
-    from: certificate.notBefore,
+    from: certificate.notBefore - (request.notBeforeToleranceSeconds ?? 0),
     until: certificate.notAfter,
     early: 'CERTIFICATE_NOT_YET_VALID',
     late: 'CERTIFICATE_EXPIRED',

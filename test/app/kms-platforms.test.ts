@@ -47,7 +47,7 @@ describe('a KMS with the answers of every vendor', () => {
     const callers = audited
       .filter(({ procedure }) => procedure === 'dstack.kms.v1.KMS/GetKey')
       .map(({ appId }) => appId);
-    expect(callers).toEqual(Array(4).fill(hex(app.appId)));
+    expect(callers).toEqual(Array(5).fill(hex(app.appId)));
   });
 
   it('gives none to a machine that booted another image than it names', async () => {
@@ -84,6 +84,25 @@ describe('a KMS with the answers of every vendor', () => {
   it('gives none to a GCP machine with firmware that is not known', async () => {
     const port = await startKms({ image: { gcp_pcr0: ['00'.repeat(32)] } });
     expect(await getKey(port, machineNamed('gcp-tdx', app))).toMatchObject({ code: 'UNAUTHORIZED' });
+  });
+
+  it.each([
+    ['nitro-tpm', { aws_nitro_tpm_key_release: undefined }, 'aws nitro-tpm', 'nitro-enclave'],
+    ['nitro-enclave', { nitro_enclave_key_release: false }, 'aws nitro enclave', 'nitro-tpm'],
+  ] as const)('gives none to %s with %o', async (name, core, gate, other) => {
+    const port = await startKms(core);
+    expect(await getKey(port, machineNamed(name, app))).toMatchObject({
+      error: expect.stringContaining(`${gate} key release is not enabled`),
+    });
+    expect(await getKey(port, machineNamed(other, app))).toHaveProperty('key');
+  });
+
+  it('gives none to a NitroTPM guest without the document of its image', async () => {
+    expect(await getKey(await startKms(), machineNamed('nitro-tpm', app, { os_image_hash: hex(IMAGE) }))).toMatchObject(
+      {
+        error: expect.stringContaining('has no aws_measurement'),
+      },
+    );
   });
 
   it('gives none to SEV-SNP guests unless told to', async () => {

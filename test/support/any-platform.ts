@@ -4,14 +4,20 @@ import type { EvidenceSource } from '../../src/attestation/evidence/evidence-sou
 import { developmentGcpPcr0 } from '../../src/simulator/gcp-firmware.js';
 import { developmentGcpImage } from '../../src/simulator/gcp-image.js';
 import { createMachine, type MachineName } from '../../src/simulator/machines.js';
+import { developmentAwsImage } from '../../src/simulator/nitro-tpm-image.js';
 import { snpLaunchDigest } from '../../src/simulator/snp-machine.js';
 import { clock, IMAGE, launchMeasurements, SEED, type TestApp, type Workspace } from './development-kms.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const gcpImage = developmentGcpImage(IMAGE);
 
-export const PLATFORMS: readonly MachineName[] = ['tdx', 'gcp-tdx', 'nitro-enclave', 'sev-snp'];
+export const PLATFORMS: readonly MachineName[] = ['tdx', 'gcp-tdx', 'nitro-enclave', 'nitro-tpm', 'sev-snp'];
 export const GCP_CONFIG = { os_image_hash: hex(gcpImage.osImageHash), gcp_measurement: gcpImage.document };
+export const AWS_CONFIG = developmentAwsImage(IMAGE);
+const CONFIGS: Partial<Record<MachineName, Record<string, unknown>>> = {
+  'gcp-tdx': GCP_CONFIG,
+  'nitro-tpm': AWS_CONFIG,
+};
 
 /** `core.…` of a KMS that makes its own root and serves machines of every platform. */
 export function everyPlatform({ directory }: Workspace): Record<string, unknown> {
@@ -22,6 +28,7 @@ export function everyPlatform({ directory }: Workspace): Record<string, unknown>
     enforce_self_authorization: false,
     onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
     sev_snp_key_release: true,
+    aws_nitro_tpm_key_release: true,
     image: { known_measurements: known, gcp_pcr0: [hex(developmentGcpPcr0())] },
   };
 }
@@ -30,7 +37,7 @@ export function everyPlatform({ directory }: Workspace): Record<string, unknown>
 export function machineNamed(
   name: MachineName,
   app: TestApp,
-  vmConfig: Readonly<Record<string, unknown>> = name === 'gcp-tdx' ? GCP_CONFIG : { os_image_hash: hex(IMAGE) },
+  vmConfig: Readonly<Record<string, unknown>> = CONFIGS[name] ?? { os_image_hash: hex(IMAGE) },
 ): EvidenceSource {
   return createMachine(name, {
     ...app,

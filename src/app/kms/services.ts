@@ -105,6 +105,8 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     appraisal: config.appraisal,
     images: policy.images,
     sevSnpKeyRelease: config.sevSnpKeyRelease,
+    nitroEnclaveKeyRelease: config.nitroEnclaveKeyRelease,
+    nitroTpmKeyRelease: config.nitroTpmKeyRelease,
     acceptedUnchecked: ({ appId, osImageHash }, unchecked) =>
       log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),
   };
@@ -148,15 +150,16 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
  * must not verify. GCP machines also need the TDX root, and SEV-SNP has no root unless one is configured.
  * @throws ConfigError CONFIG_INVALID
  */
-function assertDevelopmentApart({ authApi, attestation: { rootCa } }: KmsConfig): void {
+function assertDevelopmentApart({ authApi, attestation: { rootCa }, nitroTpmKeyRelease }: KmsConfig): void {
+  const trustsEc2 = nitroTpmKeyRelease && rootCa.awsNitroTpm === null;
   if (
     authApi.type !== 'dev' ||
     authApi.insecureAllowVendorRoots ||
-    (rootCa.tdx !== null && rootCa.awsNitroEnclave !== null)
+    (rootCa.tdx !== null && rootCa.awsNitroEnclave !== null && !trustsEc2)
   )
     return;
   const ways =
-    'replace core.attestation.root_ca.tdx and .aws_nitro_enclave, or set core.auth_api.dev.insecure_allow_vendor_roots = true';
+    'replace core.attestation.root_ca.tdx and .aws_nitro_enclave (and the root of each platform whose key release is on), or set core.auth_api.dev.insecure_allow_vendor_roots = true';
   throw new ConfigError(
     'CONFIG_INVALID',
     `core.auth_api.type = "dev" would give keys to every real machine there is: ${ways}`,

@@ -5,6 +5,7 @@ import type { VerifiedAttestation } from '../evidence/verified.js';
 import { type Claim, claimOf } from './claim.js';
 import { enclaveClaims } from './enclave.js';
 import { listedClaim } from './listed.js';
+import { nitroTpmClaims } from './nitro-tpm.js';
 import type { AppraisalPolicy } from './policy.js';
 import { snpGuestClaims } from './snp-guest.js';
 import { tcbClaims } from './tcb.js';
@@ -68,6 +69,8 @@ function platformClaims(verified: VerifiedAttestation, policy: AppraisalPolicy, 
       );
     case 'nitro-enclave':
       return enclaveClaims(platform.document, { embedded: verified.attestation.stack.config, given: config }, policy);
+    case 'aws-nitro-tpm':
+      return nitroTpmClaims();
     case 'sev-snp':
       return snpGuestClaims(
         platform.report,

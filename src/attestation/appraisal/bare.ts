@@ -5,6 +5,7 @@ import type { SnpVerdict } from '../sev-snp/verify.js';
 import { type Verdict, verdictOf } from './appraise.js';
 import { type Claim, claimOf } from './claim.js';
 import { enclaveClaims } from './enclave.js';
+import { nitroTpmClaims } from './nitro-tpm.js';
 import type { AppraisalPolicy } from './policy.js';
 import { snpGuestClaims } from './snp-guest.js';
 import { tcbClaims } from './tcb.js';
@@ -36,7 +37,11 @@ export function judgeReport(
 }
 
 export function judgeDocument(document: NsmDocument, policy: AppraisalPolicy): Verdict {
-  return verdictOfBare('nitro-enclave', enclaveClaims(document, null, policy));
+  const { platform } = document;
+  return verdictOfBare(
+    platform,
+    platform === 'nitro-enclave' ? enclaveClaims(document, null, policy) : nitroTpmClaims(),
+  );
 }
 
 /** Verification refuses the quotes of debuggable enclaves. */

@@ -3,6 +3,7 @@ import { ukiEvent } from '../event-log/uki-event.js';
 import type { TdxEvent } from '../evidence/attestation.js';
 import { nitroImageHash } from '../evidence/measurements.js';
 import { gcpUkiDigest } from '../launch/gcp-kernel.js';
+import { checkNitroTpmLaunch } from '../launch/nitro-tpm-launch.js';
 import { notVerifiable, otherImage } from '../launch/refusals.js';
 import { checkSnpLaunch } from '../launch/snp-launch.js';
 import { checkTdxLaunch, type Unchecked } from '../launch/tdx-launch.js';
@@ -25,7 +26,7 @@ export interface NamedImage {
 export type LaunchEvidence =
   | { readonly kind: 'tdx'; readonly report: TdReport; readonly eventLog: readonly TdxEvent[] }
   | { readonly kind: 'gcp-tdx'; readonly tpm: VerifiedTpmQuote }
-  | { readonly kind: 'nitro-enclave'; readonly document: NsmDocument }
+  | { readonly kind: 'nitro-enclave' | 'aws-nitro-tpm'; readonly document: NsmDocument }
   | { readonly kind: 'sev-snp'; readonly report: SnpReport };
 
 /**
@@ -33,6 +34,7 @@ export type LaunchEvidence =
  * On plain TDX and SEV-SNP, the launch measurements in the signed report must be those registered for the image, or, if
  * none are, those computed from its documents in the VM configuration or from its files.
  * On GCP, the vTPM must have measured known firmware, and then the kernel named in the image's own document.
+ * On a NitroTPM, the boot PCRs must be those in the image's own document.
  * On a Nitro Enclave, the hash is computed from the measurements.
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH, or naming the measurement that differs;
  *   VerificationError VM_CONFIG_MALFORMED, TPM_PCR_MISSING, SNP_HOST_DATA_MISMATCH; PolicyError when the list or the
@@ -54,6 +56,9 @@ export async function checkImage(
       break;
     case 'nitro-enclave':
       matchNitro(launch.document, image.hash);
+      break;
+    case 'aws-nitro-tpm':
+      checkNitroTpmLaunch(launch.document, image);
       break;
     case 'sev-snp':
       matchSnp(launch.report, image, rules.known);

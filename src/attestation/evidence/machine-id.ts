@@ -3,11 +3,11 @@ import { rawDeviceId } from './measurements.js';
 import type { PlatformClaims } from './verified.js';
 
 /**
- * The machine under the workload, as its vendor signs it. Differs from the device id of policies on AWS, where all
- * enclaves share one: here it is the parent instance, `i-0123…` of the module id `i-0123…-enc…`.
+ * The machine under the workload, as its vendor signs it. On AWS it is the EC2 instance, `i-0123…` of the module id
+ * `i-0123…-enc…` or `i-0123…-tpm…`.
  */
 export function machineId(platform: PlatformClaims): string {
-  return platform.kind === 'nitro-enclave'
-    ? platform.document.moduleId.replace(/-enc.*$/, '')
+  return platform.kind === 'nitro-enclave' || platform.kind === 'aws-nitro-tpm'
+    ? platform.document.moduleId.replace(/-(enc|tpm).*$/, '')
     : hex(rawDeviceId(platform));
 }

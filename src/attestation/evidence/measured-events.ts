@@ -6,7 +6,7 @@ import type { VerifiedAttestation } from './verified.js';
 
 /** True where the hardware measures run-time events. On SEV-SNP and in enclaves they are the host's word. */
 export function measuresEvents({ platform }: Pick<VerifiedAttestation, 'platform'>): boolean {
-  return platform.kind === 'tdx' || platform.kind === 'gcp-tdx';
+  return platform.kind === 'tdx' || platform.kind === 'gcp-tdx' || platform.kind === 'aws-nitro-tpm';
 }
 
 /** The run-time events that a hardware signature covers. */

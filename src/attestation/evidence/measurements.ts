@@ -1,18 +1,17 @@
 import { sha256 } from '../../crypto/sha256.js';
 import { isAllZero } from '../../encoding/bytes.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
 import type { AppInfo } from '../../x509/app-info-extension.js';
 import { BOOT_MR_DONE, claim, claims } from '../event-log/boundary.js';
 import { malformedLog } from '../event-log/log-error.js';
 import { replayRuntimeEvents } from '../event-log/replay.js';
 import { type NsmDocument, parseNsmDocument } from '../nitro/document.js';
+import { bootPcrs, EVENT_PCR } from '../nitro/tpm-pcrs.js';
 import { pcr } from '../nitro/verify.js';
 import { keyProviderInfoOf, type MrConfig, parseMrConfig } from '../sev-snp/mr-config.js';
 import { parseSnpReport, type SnpReport } from '../sev-snp/report.js';
 import { type TdReport, tdReportOf } from '../tdx/quote.js';
 import { type Pcrs, quotedPcr } from '../tpm/pcrs.js';
-import { PLATFORM_NAMES } from '../tee-variant.js';
-import { type Attestation, type RuntimeEvent, type StackEvidence, teeVariantOf, type TpmQuote } from './attestation.js';
+import type { Attestation, RuntimeEvent, StackEvidence, TpmQuote } from './attestation.js';
 import type { PlatformClaims, VerifiedAttestation } from './verified.js';
 import { osImageHashOf, snpImageHashOf } from './vm-config.js';
 
@@ -70,6 +69,11 @@ export function appInfo(verified: VerifiedAttestation, options: AppInfoOptions):
       };
     case 'nitro-enclave':
       return { ...claimed, deviceId, ...nitroMeasurements(platform.document, claimed.osImageHash) };
+    case 'aws-nitro-tpm': {
+      const { document, bootPcr14 } = platform;
+      const pcr14 = options.view === 'boot-time' ? bootPcr14 : quotedPcr(document.pcrs, EVENT_PCR);
+      return { ...claimed, deviceId, ...nitroTpmMeasurements(document, attestation.stack, options.view, pcr14) };
+    }
   }
 }
 
@@ -77,8 +81,7 @@ export function appInfo(verified: VerifiedAttestation, options: AppInfoOptions):
  * The same for unverified evidence: for display, and for an agent that describes itself. The device is not known then,
  * so except on SEV-SNP its id is the SHA-256 of no bytes. V1 evidence may embed a whole system configuration.
  * @throws VerificationError VM_CONFIG_MALFORMED, EVENT_LOG_MALFORMED, QUOTE_MALFORMED, NSM_DOCUMENT_MALFORMED,
- *   SNP_REPORT_MALFORMED, MR_CONFIG_MALFORMED
- * @throws AppraisalError PLATFORM_NOT_SUPPORTED
+ *   SNP_REPORT_MALFORMED, MR_CONFIG_MALFORMED, TPM_PCR_MISSING
  */
 export function unverifiedAppInfo({ platform, stack, wire }: Attestation, options: AppInfoOptions): AppInfo {
   if (platform.kind === 'sev-snp')
@@ -95,10 +98,7 @@ export function unverifiedAppInfo({ platform, stack, wire }: Attestation, option
     case 'nitro-enclave':
       return { ...claimed, ...nitroMeasurements(parseNsmDocument(platform.nsmQuote), claimed.osImageHash) };
     case 'aws-nitro-tpm':
-      throw new AppraisalError(
-        'PLATFORM_NOT_SUPPORTED',
-        `measurements of ${PLATFORM_NAMES[teeVariantOf(platform)]} are not supported`,
-      );
+      return { ...claimed, ...nitroTpmMeasurements(parseNsmDocument(platform.attestationDoc), stack, options.view) };
   }
 }
 
@@ -189,6 +189,17 @@ function claimedPcrs({ pcrValues }: TpmQuote): Pcrs {
   return new Map(pcrValues.map(({ index, value }) => [index, value]));
 }
 
+/** @param pcr14 as of the view; replayed from the events unless verification has done that */
+function nitroTpmMeasurements(
+  document: NsmDocument,
+  { runtimeEvents }: StackEvidence,
+  view: MeasurementView,
+  pcr14 = replayRuntimeEvents(runtimeEvents, 'sha384', view === 'boot-time' ? BOOT_MR_DONE : null),
+): Pick<AppInfo, 'mrSystem' | 'mrAggregated'> {
+  const boot = bootPcrs(document);
+  return { mrSystem: sha256(...boot, providerHash(runtimeEvents, view)), mrAggregated: sha256(...boot, pcr14) };
+}
+
 function nitroMeasurements(
   document: NsmDocument,
   osImageHash: Uint8Array,
@@ -235,6 +246,8 @@ export function rawDeviceId(platform: PlatformClaims): Uint8Array {
       const { moduleId } = platform.document;
       return Buffer.from(moduleId.slice(0, Math.max(moduleId.indexOf('-'), 0)), 'utf8');
     }
+    case 'aws-nitro-tpm':
+      return Buffer.from(platform.document.moduleId, 'utf8');
     case 'sev-snp':
       return platform.report.chipId;
   }

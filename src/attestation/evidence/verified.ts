@@ -27,6 +27,7 @@ export type PlatformClaims =
       readonly bootPcr14: Uint8Array;
     }
   | { readonly kind: 'nitro-enclave'; readonly document: NsmDocument }
+  | { readonly kind: 'aws-nitro-tpm'; readonly document: NsmDocument; readonly bootPcr14: Uint8Array }
   | { readonly kind: 'sev-snp'; readonly report: SnpReport; readonly mrConfig: MrConfig };
 
 /** Evidence that passed every authenticity check at `verifiedAt`. */

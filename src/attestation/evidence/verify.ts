@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto';
 import { REPORT_DATA_TAG, taggedReportData } from '../../crypto/report-data.js';
 import { equalBytes, isAllZero } from '../../encoding/bytes.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { withContext } from '../../errors/with-context.js';
 import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../certificate-fetcher.js';
@@ -11,16 +10,16 @@ import { type QuoteVerdict, verifyQuoteWith } from '../dcap/verify-quote.js';
 import { BOOT_MR_DONE } from '../event-log/boundary.js';
 import { replayWithMark } from '../event-log/replay.js';
 import { checkV2Events } from '../event-log/v2-events.js';
-import { verifyNsmDocument } from '../nitro/verify.js';
 import { parseQuote, type Quote, type TdReport } from '../tdx/quote.js';
+import { checkPcr14 } from '../tpm/event-pcr.js';
 import { type Pcrs, quotedPcr } from '../tpm/pcrs.js';
 import { verifyTpmQuote } from '../tpm/verify.js';
-import { PLATFORM_NAMES } from '../tee-variant.js';
 import type { TrustRoots } from '../trust-roots.js';
-import { type Attestation, type PlatformEvidence, type StackEvidence, teeVariantOf } from './attestation.js';
+import type { Attestation, PlatformEvidence, StackEvidence } from './attestation.js';
 import { checkQuoteSignatures } from '../dcap/quote-signatures.js';
 import type { VerifiedAttestation } from './verified.js';
 import type { VerifierCache } from './verifier-cache.js';
+import { verifyNitro } from './verify-nitro.js';
 import { verifySevSnp } from './verify-sev-snp.js';
 
 export interface VerifyOptions {
@@ -42,8 +41,7 @@ export interface VerifyOptions {
  * report data belong to the signed evidence (spec/attestation.md section 5.2). `appraise` decides whether it is
  * acceptable.
  * @throws VerificationError with the code of the first check that failed
- * @throws AppraisalError DEBUG_MODE for a debuggable trust domain or SEV-SNP guest, PLATFORM_NOT_SUPPORTED for
- *   platforms this release does not verify
+ * @throws AppraisalError DEBUG_MODE for a debuggable trust domain or SEV-SNP guest
  * @throws CollateralError when collateral or certificates are unavailable
  */
 export async function verifyAttestation(
@@ -58,16 +56,12 @@ export async function verifyAttestation(
     case 'gcp-tdx':
       return verifyGcpTdx(attestation, platform, options);
     case 'nitro-enclave':
-      return verifyNitro(attestation, platform.nsmQuote, options);
+    case 'aws-nitro-tpm':
+      return verifyNitro(attestation, platform, options);
     case 'sev-snp': {
       const { now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL } = options;
       return verifySevSnp(attestation, platform, { now, roots: roots.sevSnp, certificates, kdsUrl: amdKdsUrl });
     }
-    case 'aws-nitro-tpm':
-      throw new AppraisalError(
-        'PLATFORM_NOT_SUPPORTED',
-        `evidence of ${PLATFORM_NAMES[teeVariantOf(platform)]} cannot be verified by this release`,
-      );
   }
 }
 
@@ -179,54 +173,7 @@ async function verifyGcpTdx(
 function checkGcpPcrs(pcrs: Pcrs, { runtimeEvents }: StackEvidence): Uint8Array {
   quotedPcr(pcrs, 0);
   quotedPcr(pcrs, 2);
-  const quoted = Buffer.from(quotedPcr(pcrs, 14));
-  const { end, atMark } = replayWithMark(runtimeEvents, 'sha256', BOOT_MR_DONE);
-  const replayed = Buffer.from(end);
-  if (quoted.equals(replayed)) return atMark;
-  throw new VerificationError(
-    'TPM_PCR14_MISMATCH',
-    `PCR14 mismatch, quoted: ${quoted.toString('hex')}, replayed: ${replayed.toString('hex')}`,
-  );
-}
-
-function verifyNitro(
-  attestation: Attestation,
-  nsmQuote: Uint8Array,
-  { now, roots, cache }: VerifyOptions,
-): VerifiedAttestation {
-  const { document, validUntil } = verifiedDocument(nsmQuote, {
-    nowMs: now * 1000,
-    root: roots.nitroEnclave,
-    memory: cache.certificates,
-  });
-  const { userData } = document;
-  if (userData === null)
-    throw new VerificationError('NSM_USER_DATA_MISSING', 'NSM attestation document does not contain user_data');
-  if (!equalBytes(userData, attestation.stack.reportData)) {
-    throw new VerificationError('NSM_USER_DATA_MISMATCH', 'NSM user_data does not match report_data');
-  }
-  return {
-    variant: 'dstack-nitro-enclave',
-    attestation,
-    reportData: userData,
-    platform: { kind: 'nitro-enclave', document },
-    tcbStatus: '',
-    advisoryIds: [],
-    tcb: null,
-    verifiedAt: now,
-    validUntil,
-  };
-}
-
-function verifiedDocument(
-  bytes: Uint8Array,
-  options: Parameters<typeof verifyNsmDocument>[1],
-): ReturnType<typeof verifyNsmDocument> {
-  try {
-    return verifyNsmDocument(bytes, options);
-  } catch (error) {
-    throw withContext(error, 'NSM attestation verification failed');
-  }
+  return checkPcr14(pcrs, runtimeEvents, 'sha256');
 }
 
 /** A pod's report data are a hash of its payload. Checked before any other work (spec/attestation.md section 4). */

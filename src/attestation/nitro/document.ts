@@ -2,8 +2,18 @@ import { type CborMap, type CborValue, isCborMap } from '../../encoding/cbor.js'
 import { splitCoseSign1 } from './cose-sign1.js';
 import { documentCbor, malformedDocument } from './document-cbor.js';
 
+/** AWS signs the documents of both under one root. */
+export type NitroPlatform = 'nitro-enclave' | 'aws-nitro-tpm';
+
+/** The name of the PCR map is the only signed field that is defined to tell the platforms apart. */
+export const PCR_MAP_NAMES: Readonly<Record<NitroPlatform, string>> = {
+  'nitro-enclave': 'pcrs',
+  'aws-nitro-tpm': 'nitrotpm_pcrs',
+};
+
 /** The payload of an NSM attestation document (spec/attestation.md section 7). */
 export interface NsmDocument {
+  readonly platform: NitroPlatform;
   readonly moduleId: string;
   /** Name of the PCR hash; SHA384 in every verified document. */
   readonly digest: string;
@@ -39,11 +49,13 @@ export function parseNsmDocument(bytes: Uint8Array): NsmDocument {
 export function parseNsmPayload(payload: Uint8Array): NsmDocument {
   const map = documentCbor(payload);
   if (!isCborMap(map)) return malformedDocument('payload is not a map');
+  const platform = platformOf(map);
   return {
+    platform,
     moduleId: textField(map, 'module_id'),
     digest: textField(map, 'digest'),
     timestampMs: uintField(map, 'timestamp'),
-    pcrs: pcrsField(map),
+    pcrs: pcrsField(map, PCR_MAP_NAMES[platform]),
     certificate: byteField(map.entries.get('certificate'), 'certificate'),
     cabundle: cabundleField(map),
     publicKey: optionalByteField(map, 'public_key'),
@@ -80,10 +92,16 @@ function optionalByteField(map: CborMap, name: string): Uint8Array | null {
   return byteField(value, name);
 }
 
-function pcrsField(map: CborMap): ReadonlyMap<number, Uint8Array> {
-  if (map.entries.has('pcrs') && map.entries.has('nitrotpm_pcrs')) malformedDocument('both pcrs and nitrotpm_pcrs');
-  const value = map.entries.get('pcrs') ?? map.entries.get('nitrotpm_pcrs');
-  if (!isCborMap(value)) return malformedDocument('pcrs is not a map');
+function platformOf({ entries }: CborMap): NitroPlatform {
+  if (!entries.has(PCR_MAP_NAMES['aws-nitro-tpm'])) return 'nitro-enclave';
+  return entries.has(PCR_MAP_NAMES['nitro-enclave'])
+    ? malformedDocument('both pcrs and nitrotpm_pcrs')
+    : 'aws-nitro-tpm';
+}
+
+function pcrsField(map: CborMap, name: string): ReadonlyMap<number, Uint8Array> {
+  const value = map.entries.get(name);
+  if (!isCborMap(value)) return malformedDocument(`${name} is not a map`);
   if (value.entries.size > MAX_PCRS) malformedDocument(`more than ${MAX_PCRS} PCRs`);
   const pcrs = new Map<number, Uint8Array>();
   for (const [index, pcr] of value.entries) {

@@ -11,7 +11,7 @@ import { earliestEnd } from '../../x509/time-window.js';
 import type { VerifyingKey } from '../../x509/verifying-key.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import { type CoseSign1, sigStructure, splitCoseSign1 } from './cose-sign1.js';
-import { type NsmDocument, parseNsmPayload } from './document.js';
+import { type NitroPlatform, type NsmDocument, parseNsmPayload } from './document.js';
 import { malformedDocument } from './document-cbor.js';
 
 /** COSE header labels and the one algorithm an NSM signs with (RFC 9052 section 3.1, RFC 9053 section 2.1). */
@@ -36,6 +36,7 @@ export interface VerifiedNsmDocument {
  * user_data, nonce and public_key are returned, not checked.
  * @param options.nowMs unix milliseconds, as the document's own timestamp
  * @param options.root DER of the AWS Nitro Enclaves root; `cabundle[0]` is never trusted in its place
+ * @param options.platform what the document must come from; by default an enclave
  * @param options.memory certificates of earlier documents: only their signatures are not verified again
  * @throws VerificationError of the NSM and X.509 codes
  */
@@ -44,18 +45,36 @@ export function verifyNsmDocument(
   {
     nowMs,
     root,
+    platform = 'nitro-enclave',
     memory = new CertificateMemory(),
-  }: { readonly nowMs: number; readonly root: Uint8Array; readonly memory?: CertificateMemory },
+  }: {
+    readonly nowMs: number;
+    readonly root: Uint8Array;
+    readonly platform?: NitroPlatform;
+    readonly memory?: CertificateMemory;
+  },
 ): VerifiedNsmDocument {
   const sign1 = splitCoseSign1(bytes);
   checkHeader(sign1.protectedHeader);
   const document = parseNsmPayload(sign1.payload);
+  assertPlatform(document, platform);
   checkPcrs(document);
   checkFreshness(document.timestampMs, nowMs);
   const path = verifyChain(document, memory.anchor(root), nowMs, memory);
   checkSignature(sign1, path.leafKey);
   const staleAt = Math.floor((document.timestampMs + MAX_AGE_MS) / 1000);
   return { document, validUntil: Math.min(staleAt, earliestEnd(path.windows)) };
+}
+
+/** @throws VerificationError NSM_PLATFORM_MISMATCH */
+export function assertPlatform({ platform }: NsmDocument, expected: NitroPlatform): void {
+  if (platform === expected) return;
+  throw new VerificationError(
+    'NSM_PLATFORM_MISMATCH',
+    platform === 'aws-nitro-tpm'
+      ? 'the document is not of an enclave, but of the NitroTPM of an EC2 instance'
+      : 'the document is not of a NitroTPM, but of a Nitro Enclave',
+  );
 }
 
 function checkHeader({ entries }: CborMap): void {
@@ -109,6 +128,8 @@ function verifyChain(
     intermediates: document.cabundle.slice(1).map((der) => memory.parse(der)),
     anchor,
     now: Math.floor(nowMs / 1000),
+    // AWS issues the leaf seconds before the document, so a slow clock needs the same tolerance for both.
+    notBeforeToleranceSeconds: MAX_AHEAD_MS / 1000,
     extendedKeyUsage: PKIX_OID.clientAuth,
     revocation: null,
     memory,

@@ -16,12 +16,13 @@ type Technology = keyof TrustRoots | 'gpu';
  */
 const TECHNOLOGIES: Readonly<Record<string, readonly Technology[]>> = {
   prime256v1: ['tdx', 'gcpTpm'],
-  secp384r1: ['nitroEnclave', 'sevSnp', 'gpu'],
+  secp384r1: ['nitroEnclave', 'nitroTpm', 'sevSnp', 'gpu'],
   rsa: ['gcpTpm', 'sevSnp'],
 };
 const VENDORS: Readonly<Record<Technology, string>> = {
   tdx: 'Intel',
   nitroEnclave: 'AWS',
+  nitroTpm: 'AWS',
   gcpTpm: 'Google',
   sevSnp: 'AMD',
   gpu: 'NVIDIA',
@@ -77,7 +78,7 @@ export function assignRoots(roots: readonly Certificate[]): ExplicitRoot[] {
 export function replacementWarnings(explicit: readonly ExplicitRoot[]): string[] {
   return explicit.map(({ root, technologies }) => {
     const fingerprint = createHash('sha256').update(root.raw).digest('hex');
-    const vendors = technologies.map((technology) => VENDORS[technology]).join(' or ');
+    const vendors = [...new Set(technologies.map((technology) => VENDORS[technology]))].join(' or ');
     return `WARNING: ${vendors}'s root is replaced by --root ${fingerprint}: evidence need not come from ${vendors} hardware`;
   });
 }

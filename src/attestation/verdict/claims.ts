@@ -5,6 +5,7 @@ import { appInfo, type MeasurementView, nitroImageHash } from '../evidence/measu
 import type { AppInfo } from '../../x509/app-info-extension.js';
 import type { VerifiedAttestation } from '../evidence/verified.js';
 import type { NsmDocument } from '../nitro/document.js';
+import { BOOT_PCRS, bootPcrDigest } from '../nitro/tpm-pcrs.js';
 import type { VerifiedNsmDocument } from '../nitro/verify.js';
 import type { SnpReport } from '../sev-snp/report.js';
 import type { SnpVerdict } from '../sev-snp/verify.js';
@@ -49,11 +50,14 @@ function snpClaims(report: SnpReport): Claims {
 }
 
 function nsmClaims(document: NsmDocument): Claims {
+  const has = (index: number): boolean => document.pcrs.has(index);
   return {
     moduleId: document.moduleId,
     timestamp: isoTime(document.timestampMs / 1000),
     digest: document.digest,
-    imageHash: [0, 1, 2].every((index) => document.pcrs.has(index)) ? hex(nitroImageHash(document)) : null,
+    ...(document.platform === 'nitro-enclave'
+      ? { imageHash: [0, 1, 2].every(has) ? hex(nitroImageHash(document)) : null }
+      : { imageHash: null, bootPcrDigest: BOOT_PCRS.every(has) ? hex(bootPcrDigest(document)) : null }),
     pcrs: Object.fromEntries([...document.pcrs].map(([index, value]) => [index, hex(value)])),
     userData: hexOrNull(document.userData),
     nonce: hexOrNull(document.nonce),
@@ -67,7 +71,8 @@ export function attestationClaims(verified: VerifiedAttestation): Claims {
   return {
     kind: 'attestation',
     teeVariant: variant,
-    tcbStatus,
+    // What policies are told about a NitroTPM is no statement of AWS.
+    tcbStatus: variant === 'dstack-aws-nitro-tpm' ? '' : tcbStatus,
     advisoryIds,
     validUntil: isoTime(validUntil),
     reportData: hex(verified.reportData),
@@ -91,6 +96,7 @@ function launchClaims({ platform }: VerifiedAttestation): Claims {
     case 'sev-snp':
       return snpClaims(platform.report);
     case 'nitro-enclave':
+    case 'aws-nitro-tpm':
       return nsmClaims(platform.document);
   }
 }
@@ -111,6 +117,7 @@ function signedAppInfo(verified: VerifiedAttestation, view: MeasurementView): Cl
       return { ...identityClaims(info), mrAggregated };
     case 'tdx':
     case 'sev-snp':
+    case 'aws-nitro-tpm':
       return { ...identityClaims(info), mrSystem, mrAggregated };
   }
 }

@@ -11,6 +11,7 @@ import { checkQuoteSignatures, pckChainOf } from '../dcap/quote-signatures.js';
 import { verifyAttestation, type VerifyOptions, verifyQuoteBytes } from '../evidence/verify.js';
 import type { Evidence, QuoteLog } from '../forms/evidence.js';
 import { parseNsmDocument } from '../nitro/document.js';
+import { nitroRoot } from '../nitro/root.js';
 import { verifyNsmDocument } from '../nitro/verify.js';
 import { legacyAttestation } from '../ra-tls/legacy-evidence.js';
 import { carriedCertificates } from '../sev-snp/certificates.js';
@@ -25,7 +26,7 @@ import type { NeededAnchor } from '../roots/given-roots.js';
 
 /** Decoded evidence. */
 export interface Examination {
-  /** Trust anchors needed to verify it; none when this release cannot verify its kind. */
+  /** Trust anchors needed to verify it. */
   readonly anchors: readonly NeededAnchor[];
   /** @throws VerificationError, AppraisalError, CollateralError */
   verify(options: VerifyOptions): Promise<Confirmed>;
@@ -119,13 +120,17 @@ function examineReport(bytes: Uint8Array): Examination {
 
 function examineDocument(bytes: Uint8Array): Examination {
   const document = parseNsmDocument(bytes);
+  const { platform } = document;
+  const technology = platform === 'nitro-enclave' ? 'nitroEnclave' : 'nitroTpm';
   return {
-    anchors: [{ technology: 'nitroEnclave', certificates: () => [document.certificate, ...document.cabundle] }],
+    anchors: [{ technology, certificates: () => [document.certificate, ...document.cabundle] }],
     verify: async ({ now, roots }) => ({
-      claims: documentClaims(verifyNsmDocument(bytes, { nowMs: now * 1000, root: roots.nitroEnclave })),
+      claims: documentClaims(
+        verifyNsmDocument(bytes, { nowMs: now * 1000, root: nitroRoot(roots, platform), platform }),
+      ),
       reportData: document.userData,
       appInfo: null,
-      launch: { kind: 'nitro-enclave', document },
+      launch: { kind: platform, document },
       measuredEvents: [],
       vmConfig: '',
       appraise: (policy) => judgeDocument(document, policy),
@@ -166,7 +171,7 @@ function anchorsOf(platform: PlatformEvidence): readonly NeededAnchor[] {
     case 'sev-snp':
       return [{ technology: 'sevSnp', certificates: () => snpCertificates(platform.certChain) }];
     case 'aws-nitro-tpm':
-      return [];
+      return [{ technology: 'nitroTpm', certificates: () => nsmCertificates(platform.attestationDoc) }];
   }
 }
 

@@ -15,7 +15,7 @@ export function devCommand(): Command {
     .description('Run a KMS and a guest agent on simulated hardware. Their keys stay the same at every start.')
     .addOption(
       new Option('--platform <name>', 'what the application runs on')
-        .choices(['tdx', 'gcp-tdx', 'nitro', 'sev-snp'])
+        .choices(['tdx', 'gcp-tdx', 'nitro', 'nitro-tpm', 'sev-snp'])
         .default('tdx'),
     )
     .option('--gpus <count>', 'give its machine 1 to 8 simulated NVIDIA GPUs', gpuCount)

@@ -27,6 +27,7 @@ const HARDWARE: Readonly<Record<string, string>> = {
   tdx: 'Intel TDX',
   'gcp-tdx': 'Intel TDX on GCP',
   'nitro-enclave': 'an AWS Nitro Enclave',
+  'aws-nitro-tpm': 'an AWS NitroTPM',
   'sev-snp': 'AMD SEV-SNP',
   'amd-sev-snp': 'AMD SEV-SNP',
 };
@@ -50,15 +51,25 @@ export function rowsOf({ checks }: EvidenceVerdict, asked: Asked): readonly Row[
   const hardware = at('hardware');
   if (hardware.refusal !== null) return notGenuine(messageChain(hardware.refusal));
   return [
-    passed('evidence', `signed by ${hardwareOf(hardware)}`),
+    passed('evidence', `signed by ${hardwareOf(hardware)}${caveatOf(hardware)}`),
     failed('firmware', at('tcb-status'), at('advisories')) ?? firmware(at('tcb-status'), at('advisories')),
-    failed('debug mode', at('debug-disabled'), at('page-removal-hidden')) ?? passed('debug mode', 'off'),
+    failed('debug mode', at('debug-disabled'), at('page-removal-hidden')) ?? debugMode(at('debug-disabled')),
     ...reportData(at('report-data'), at('binding'), asked),
     failed('application', at('app-id'), at('compose-hash')) ??
       application([at('app-id'), at('compose-hash')], at('os-image-hash'), at('image-measured')),
     failed('operating system', at('os-image-hash'), at('image-measured')) ?? operatingSystem(at('os-image-hash')),
     ...gpus(at('gpus')),
   ];
+}
+
+function caveatOf({ value }: Check): string {
+  return String(value).endsWith('aws-nitro-tpm') ? ": measured boot of an EC2 instance under AWS's hypervisor" : '';
+}
+
+function debugMode({ tier }: Check): Row {
+  return tier === 'none'
+    ? notChecked('debug mode', "the evidence does not say who can read the machine's memory")
+    : passed('debug mode', 'off');
 }
 
 function notGenuine(detail: string): readonly Row[] {

@@ -7,7 +7,7 @@ import type { PolicyChange } from '../../kms/app-authorizer.js';
 import type { Objection } from './objection.js';
 import type { AppRules } from './policy-format.js';
 
-const MEASURING: ReadonlySet<TeeVariant> = new Set(['dstack-tdx', 'dstack-gcp-tdx']);
+const MEASURING: ReadonlySet<TeeVariant> = new Set(['dstack-tdx', 'dstack-gcp-tdx', 'dstack-aws-nitro-tpm']);
 
 const FIRMWARE = [
   { name: 'driver', rule: 'minimumGpuDriver', claim: 'driverVersion', scheme: DRIVER_VERSION },

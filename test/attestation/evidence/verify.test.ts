@@ -197,9 +197,7 @@ describe('pods', () => {
       },
     });
     await expect(verifyAttestation(pod('q'), options)).rejects.toEqual(verification('REPORT_DATA_MISMATCH'));
-    await expect(verifyAttestation(pod('p'), options)).rejects.toEqual(
-      refusal('AppraisalError', 'PLATFORM_NOT_SUPPORTED'),
-    );
+    await expect(verifyAttestation(pod('p'), options)).rejects.toEqual(verification('NSM_DOCUMENT_MALFORMED'));
   });
 });
 
@@ -263,14 +261,12 @@ describe('measurements of unverified evidence (spec/attestation.md section 5.1)'
     ).toBe(image);
   });
 
-  it('NitroTPM has none', () => {
+  it('a NitroTPM without a document has none', () => {
     const attestation: Attestation = {
       ...read('sev-snp.bin'),
       platform: { kind: 'aws-nitro-tpm', attestationDoc: new Uint8Array() },
     };
-    expect(() => unverifiedAppInfo(attestation, { view: 'runtime' })).toThrow(
-      refusal('AppraisalError', 'PLATFORM_NOT_SUPPORTED'),
-    );
+    expect(() => unverifiedAppInfo(attestation, { view: 'runtime' })).toThrow(verification('NSM_DOCUMENT_MALFORMED'));
   });
 
   it('a configuration given replaces the embedded one', () => {

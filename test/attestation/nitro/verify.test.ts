@@ -94,9 +94,11 @@ describe('accepted forms', () => {
     expect(verified).toMatchObject(rest);
   });
 
-  it('PCRs under their NitroTPM name', () => {
+  it('PCRs under their NitroTPM name, but never as an enclave', () => {
     const { pcrs, ...others } = payload();
-    expect(verifyNsmDocument(seal(encode({ ...others, nitrotpm_pcrs: pcrs })), options).document.pcrs.size).toBe(32);
+    const bytes = seal(encode({ ...others, nitrotpm_pcrs: pcrs }));
+    expect(verifyNsmDocument(bytes, { ...options, platform: 'aws-nitro-tpm' }).document.pcrs.size).toBe(32);
+    expect(() => verifyNsmDocument(bytes, options)).toThrow(code('NSM_PLATFORM_MISMATCH'));
   });
 
   it('empty user data are not absent ones', () => {

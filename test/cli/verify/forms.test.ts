@@ -48,7 +48,11 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
       headline: 'GENUINE, application and operating system as expected',
     });
     expect(lines.filter((line) => /not checked|warning|failed/.test(line))).toEqual(
-      platform === 'nitro' ? [expect.stringContaining('firmware')] : [],
+      platform === 'nitro'
+        ? [expect.stringContaining('firmware')]
+        : platform === 'nitro-tpm'
+          ? [expect.stringContaining('firmware'), expect.stringContaining('debug mode')]
+          : [],
     );
   });
 });

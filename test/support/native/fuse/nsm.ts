@@ -121,6 +121,7 @@ export class Nsm {
     const userData = bytes('user_data');
     return signNsmDocument(
       {
+        platform: 'nitro-enclave',
         moduleId: 'i-0123456789abcdef0-enc0123456789abcdef',
         timestampMs: Date.now(),
         pcrs: new Map(this.#pcrs.slice(0, FIRST_FREE_PCR).entries()),

@@ -1,0 +1,68 @@
+import { equalBytes } from '../../encoding/bytes.js';
+import { VerificationError } from '../../errors/verification-error.js';
+import { withContext } from '../../errors/with-context.js';
+import type { NitroPlatform } from '../nitro/document.js';
+import { nitroRoot } from '../nitro/root.js';
+import { bootPcrs } from '../nitro/tpm-pcrs.js';
+import { type VerifiedNsmDocument, verifyNsmDocument } from '../nitro/verify.js';
+import { checkPcr14 } from '../tpm/event-pcr.js';
+import type { TrustRoots } from '../trust-roots.js';
+import { type Attestation, type PlatformEvidence, teeVariantOf } from './attestation.js';
+import type { VerifiedAttestation } from './verified.js';
+import type { VerifierCache } from './verifier-cache.js';
+
+type NitroEvidence = Extract<PlatformEvidence, { kind: NitroPlatform }>;
+
+interface NitroOptions {
+  /** Unix seconds. */
+  readonly now: number;
+  readonly roots: TrustRoots;
+  readonly cache: VerifierCache;
+}
+
+/**
+ * Verifies the attestation of a Nitro Enclave or a NitroTPM (spec/attestation.md section 5.2). Its variant is not
+ * signed, so the document must confirm it.
+ * @throws VerificationError
+ */
+export function verifyNitro(
+  attestation: Attestation,
+  evidence: NitroEvidence,
+  options: NitroOptions,
+): VerifiedAttestation {
+  const { document, validUntil } = verifiedDocument(evidence, options);
+  const { userData } = document;
+  if (userData === null)
+    throw new VerificationError('NSM_USER_DATA_MISSING', 'NSM attestation document does not contain user_data');
+  if (!equalBytes(userData, attestation.stack.reportData))
+    throw new VerificationError('NSM_USER_DATA_MISMATCH', 'NSM user_data does not match report_data');
+  const verified = {
+    variant: teeVariantOf(evidence),
+    attestation,
+    reportData: userData,
+    advisoryIds: [],
+    tcb: null,
+    verifiedAt: options.now,
+    validUntil,
+  };
+  const { kind } = evidence;
+  if (kind === 'nitro-enclave') return { ...verified, platform: { kind, document }, tcbStatus: '' };
+  // Throws unless all are present: the measurements are made of them.
+  bootPcrs(document);
+  const bootPcr14 = checkPcr14(document.pcrs, attestation.stack.runtimeEvents, 'sha384');
+  // AWS publishes no TCB status. Deployed contracts accept only this word, so policies get it; verdicts do not.
+  return { ...verified, platform: { kind, document, bootPcr14 }, tcbStatus: 'UpToDate' };
+}
+
+function verifiedDocument(evidence: NitroEvidence, { now, roots, cache }: NitroOptions): VerifiedNsmDocument {
+  try {
+    return verifyNsmDocument(evidence.kind === 'nitro-enclave' ? evidence.nsmQuote : evidence.attestationDoc, {
+      nowMs: now * 1000,
+      root: nitroRoot(roots, evidence.kind),
+      platform: evidence.kind,
+      memory: cache.certificates,
+    });
+  } catch (error) {
+    throw withContext(error, 'NSM attestation verification failed');
+  }
+}
