@@ -13,14 +13,14 @@ export type KeyProvider =
   | { readonly kind: 'tpm'; readonly key: string; readonly pubkey: Uint8Array }
   /**
    * `url` ends in `/prpc`; `pubkey` is the SubjectPublicKeyInfo of the KMS root CA; the temp CA pair is public by
-   * design.
+   * design, and absent from the files of guests that know epochs.
    */
   | {
       readonly kind: 'kms';
       readonly url: string;
       readonly pubkey: Uint8Array;
-      readonly tmpCaKey: string;
-      readonly tmpCaCert: string;
+      readonly tmpCaKey?: string;
+      readonly tmpCaCert?: string;
     };
 
 /** The keys an instance was provisioned with. */
@@ -28,6 +28,8 @@ export interface AppKeys {
   readonly diskCryptKey: Uint8Array;
   /** Empty without a KMS. */
   readonly envCryptKey: Uint8Array;
+  /** X25519 key that opens a sealed environment; missing where the KMS is older than epochs. */
+  readonly sealedEnvKey?: Uint8Array;
   /** secp256k1 scalar, 32 bytes: the root of every key of the application. */
   readonly k256Key: Uint8Array;
   /** The KMS root's signature over the application's public key, 65 bytes; empty without a KMS. */
@@ -52,12 +54,13 @@ export function parseAppKeys(text: string): AppKeys {
   const keys: AppKeys = {
     diskCryptKey: file.hex('disk_crypt_key', null),
     envCryptKey: file.has('env_crypt_key') ? file.hex('env_crypt_key', null) : new Uint8Array(),
+    ...sealedEnvKeyOf(file),
     k256Key: file.hex('k256_key', 32),
     k256Signature: file.hex('k256_signature', null),
     gatewayAppId: file.string('gateway_app_id'),
     caCert: file.string('ca_cert'),
     keyProvider: provider(file),
-    ...epochsOf(file),
+    ...storedEpochs(file),
   };
   if (![0, 65].includes(keys.k256Signature.length)) throw file.refusal('k256_signature', 'must be 65 bytes or empty');
   return keys;
@@ -68,11 +71,13 @@ export function formatAppKeys(keys: AppKeys): string {
   return JSON.stringify({
     disk_crypt_key: hex(keys.diskCryptKey),
     env_crypt_key: hex(keys.envCryptKey),
+    sealed_env_key: keys.sealedEnvKey && hex(keys.sealedEnvKey),
     k256_key: hex(keys.k256Key),
     k256_signature: hex(keys.k256Signature),
     gateway_app_id: keys.gatewayAppId,
     ca_cert: keys.caCert,
-    key_provider: providerJson(keys.keyProvider),
+    key_provider: providerJson(keys),
+    // Version 0.1 reads the epochs here, and would otherwise label these keys as epoch 0.
     root_epoch: keys.rootEpoch || undefined,
     app_epoch: keys.appEpoch || undefined,
   });
@@ -83,6 +88,22 @@ export function epochsOf(fields: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEp
   const epoch = (key: string): number => (fields.has(key) ? fields.integer(key, 0xffff_ffff) : 0);
   const [rootEpoch, appEpoch] = [epoch('root_epoch'), epoch('app_epoch')];
   return { ...(rootEpoch === 0 ? {} : { rootEpoch }), ...(appEpoch === 0 ? {} : { appEpoch }) };
+}
+
+/** `sealed_env_key` of a file or an answer; nothing where it is absent or empty. */
+export function sealedEnvKeyOf(fields: JsonFields): Pick<AppKeys, 'sealedEnvKey'> {
+  return fields.optionalString('sealed_env_key') ? { sealedEnvKey: fields.hex('sealed_env_key', 32) } : {};
+}
+
+/** Upstream dstack stores the epochs in `key_provider.Kms`; version 0.1 stored them at the top level. */
+function storedEpochs(file: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEpoch'> {
+  const kms = file.object('key_provider').optionalObject('Kms');
+  if (kms === null) return epochsOf(file);
+  for (const key of ['root_epoch', 'app_epoch']) {
+    if (file.has(key) && kms.has(key) && file.value(key) !== kms.value(key))
+      throw file.refusal(key, `differs from key_provider.Kms.${key}`);
+  }
+  return { ...epochsOf(file), ...epochsOf(kms) };
 }
 
 /** Id of the provider as measured: enclave measurement, KMS root SPKI, or empty. */
@@ -116,15 +137,15 @@ function provider(file: JsonFields): KeyProvider {
         kind: 'kms',
         url: body.string('url'),
         pubkey: body.hex('pubkey', null),
-        tmpCaKey: body.string('tmp_ca_key'),
-        tmpCaCert: body.string('tmp_ca_cert'),
+        ...(body.has('tmp_ca_key') ? { tmpCaKey: body.string('tmp_ca_key') } : {}),
+        ...(body.has('tmp_ca_cert') ? { tmpCaCert: body.string('tmp_ca_cert') } : {}),
       };
     default:
       throw file.refusal('key_provider', 'must be one of None, Local, Tpm, Kms');
   }
 }
 
-function providerJson(provided: KeyProvider): unknown {
+function providerJson({ keyProvider: provided, rootEpoch = 0, appEpoch = 0 }: AppKeys): unknown {
   switch (provided.kind) {
     case 'none':
       return { None: { key: provided.key } };
@@ -139,6 +160,8 @@ function providerJson(provided: KeyProvider): unknown {
           pubkey: hex(provided.pubkey),
           tmp_ca_key: provided.tmpCaKey,
           tmp_ca_cert: provided.tmpCaCert,
+          root_epoch: rootEpoch,
+          app_epoch: appEpoch,
         },
       };
   }

@@ -14,7 +14,7 @@ export interface KmsKeySource {
 }
 
 /** The answer of a KMS to an instance at boot; lengths as in AppKeys. */
-export interface KmsAppKeys extends Pick<AppKeys, 'rootEpoch' | 'appEpoch'> {
+export interface KmsAppKeys extends Pick<AppKeys, 'rootEpoch' | 'appEpoch' | 'sealedEnvKey'> {
   /** Root CA, PEM. */
   readonly caCert: string;
   readonly diskCryptKey: Uint8Array;

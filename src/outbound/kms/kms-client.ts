@@ -4,7 +4,7 @@ import { MAX_SENT_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
 import { Recent } from '../../cache/recent.js';
 import { hex } from '../../encoding/hex.js';
 import type { JsonFields } from '../../encoding/json-fields.js';
-import { epochsOf } from '../../guest-agent/app-keys.js';
+import { epochsOf, sealedEnvKeyOf } from '../../guest-agent/app-keys.js';
 import type { KmsAppKeys, KmsKeySource } from '../../guest-agent/provision.js';
 import { type ClientCertificateOptions, makeClientCertificate, readTempCa, type TempCa } from './client-certificate.js';
 import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
@@ -148,6 +148,7 @@ function appKeyAnswer(answer: JsonFields): KmsAppKeys {
     caCert: answer.string('ca_cert'),
     diskCryptKey: answer.hex('disk_crypt_key', 32),
     envCryptKey: answer.hex('env_crypt_key', 32),
+    ...sealedEnvKeyOf(answer),
     k256Key: answer.hex('k256_key', 32),
     k256Signature: answer.hex('k256_signature', 65),
     gatewayAppId: answer.string('gateway_app_id'),
