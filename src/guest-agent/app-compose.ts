@@ -24,7 +24,7 @@ export interface AppCompose {
   readonly keyProviderId: Uint8Array;
   readonly eventLogVersion: 1 | 2;
   /** How to tell whether the application is healthy: its containers, or a file it writes. null: not watched. */
-  readonly healthCheck: { readonly statusFile: string | null } | null;
+  readonly healthCheck: { readonly statusFile: string | null; readonly runner: string } | null;
   /** The exact text of the file, published in `tcb_info`. */
   readonly text: string;
   /** SHA-256 of the exact bytes, as measured by the boot flow. */
@@ -107,5 +107,5 @@ function healthCheck(file: JsonFields): AppCompose['healthCheck'] {
   const requirements = file.optionalObject('requirements');
   if (requirements?.boolean('health_check', false) !== true) return null;
   const statusFile = requirements.optionalString('health_status_file') ?? '';
-  return { statusFile: statusFile === '' ? null : statusFile };
+  return { statusFile: statusFile === '' ? null : statusFile, runner: file.string('runner') };
 }

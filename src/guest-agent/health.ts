@@ -20,14 +20,18 @@ const MAX_FILE_AGE = 60;
 /** Looks that may fail one after the other before the last result is given up. */
 const TOLERATED_FAILURES = 2;
 
-/** Healthy when every container with a health check is, all of them run, and there is such a container. */
+/**
+ * Healthy when some container has a health check, and all that have one run and pass it. The others are not judged: a
+ * migration that has finished is no failure.
+ */
 export function healthOfContainers(containers: readonly Container[]): Health {
   if (containers.length === 0) return unknownHealth('the application has no containers');
-  const unhealthy = containers
-    .filter(({ running, health }) => !running || health === 'starting' || health === 'unhealthy')
+  const checked = containers.filter(({ health }) => health !== 'none');
+  if (checked.length === 0) return unknownHealth('no container has a health check');
+  // nerdctl keeps the last result of a container that has stopped.
+  const unhealthy = checked
+    .filter(({ running, health }) => !running || health !== 'healthy')
     .map(({ name, running, health }) => ({ name, status: running ? health : 'unhealthy' }));
-  if (unhealthy.length === 0 && containers.every(({ health }) => health === 'none'))
-    return unknownHealth('no container has a health check');
   return { healthy: unhealthy.length === 0, unhealthy, error: '' };
 }
 

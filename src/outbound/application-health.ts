@@ -2,6 +2,7 @@ import { readConfiguredFile } from '../config/load-file.js';
 import { messageChain } from '../errors/base.js';
 import type { AppCompose } from '../guest-agent/app-compose.js';
 import { type Health, healthOfContainers, healthOfStatusFile, HealthWatch } from '../guest-agent/health.js';
+import { applicationContainers } from './application-containers.js';
 import type { ContainerEngine } from './container-engine.js';
 import type { Log } from '../log/log.js';
 
@@ -30,10 +31,10 @@ export function watchApplicationHealth(
   },
 ): ApplicationHealth {
   if (healthCheck === null) return { current: () => NOT_WATCHED, close: async () => undefined };
-  const { statusFile } = healthCheck;
+  const { statusFile, runner } = healthCheck;
   const look = async (): Promise<Health> =>
     statusFile === null
-      ? healthOfContainers(await engine.composeContainers())
+      ? healthOfContainers(await applicationContainers(runner, engine))
       : healthOfStatusFile(readConfiguredFile(statusFile, MAX_STATUS_FILE_BYTES).toString('utf8'), clock());
   const watch = new HealthWatch(look, (error) =>
     log.warn({ error: messageChain(error) }, 'the health of the application cannot be read'),

@@ -5,6 +5,7 @@ import { ServiceError } from '../errors/service-error.js';
 import type { Containers, ContainerSummary, LogPiece, LogQuery } from '../guest-agent/containers.js';
 import type { Container } from '../guest-agent/health.js';
 import { boundedText } from './bounded-body.js';
+import { type ComposeContainer, inspectedContainer, parseInspection, PROJECT_LABEL } from './container-inspect.js';
 import { type RenderedLog, renderedLog } from './container-log.js';
 
 /** Bytes: some thousand containers. */
@@ -12,8 +13,7 @@ const MAX_ANSWER_BYTES = 4 * 1024 * 1024;
 /** Milliseconds. */
 const ANSWER_MS = 4_000;
 
-/** Containers that Compose started. In a confidential VM these are the application's. */
-const OF_COMPOSE = { filters: '{"label":["com.docker.compose.project"]}' };
+const OF_COMPOSE = { filters: JSON.stringify({ label: [PROJECT_LABEL] }) };
 
 const listSchema = z.array(
   z.object({
@@ -24,6 +24,7 @@ const listSchema = z.array(
     Created: z.int().default(0),
     State: z.string(),
     Status: z.string(),
+    Labels: z.record(z.string(), z.string()).nullish(),
   }),
 );
 
@@ -38,15 +39,31 @@ export class ContainerEngine implements Containers {
     this.#socketPath = socketPath;
   }
 
-  readonly list = async (): Promise<readonly ContainerSummary[]> => this.#list({});
-
-  /** The application's containers, stopped ones too. Rejects as `list`. */
-  async composeContainers(): Promise<readonly Container[]> {
-    return (await this.#list(OF_COMPOSE)).map(({ id, names, state, status }) => ({
-      name: names[0]?.replace(/^\//, '') ?? id,
-      running: state === 'running',
-      health: healthIn(status),
+  readonly list = async (): Promise<readonly ContainerSummary[]> =>
+    (await this.#list({})).map((found) => ({
+      id: found.Id,
+      names: found.Names ?? [],
+      image: found.Image,
+      imageId: found.ImageID,
+      created: found.Created,
+      state: found.State,
+      status: found.Status,
     }));
+
+  /** The containers of all Compose projects, stopped ones too. Rejects as `list`. */
+  async composeContainers(): Promise<readonly ComposeContainer[]> {
+    const containers: ComposeContainer[] = [];
+    for (const found of await this.#list(OF_COMPOSE)) {
+      const running = found.State === 'running';
+      containers.push({
+        name: found.Names?.[0]?.replace(/^\//, '') ?? found.Id,
+        project: found.Labels?.[PROJECT_LABEL] ?? '',
+        running,
+        // The list does not say whether a stopped container has a health check.
+        health: running ? healthIn(found.Status) : await this.#inspectHealth(found.Id),
+      });
+    }
+    return containers;
   }
 
   readonly logs = async (
@@ -76,24 +93,26 @@ export class ContainerEngine implements Containers {
     await this.#dispatcher?.destroy();
   }
 
-  async #list(filters: Readonly<Record<string, string>>): Promise<readonly ContainerSummary[]> {
+  async #list(filters: Readonly<Record<string, string>>): Promise<z.infer<typeof listSchema>> {
     const signal = AbortSignal.timeout(ANSWER_MS);
     const { statusCode, body } = await this.#get('/containers/json', { all: true, ...filters }, signal);
     try {
       const text = await boundedText(body, MAX_ANSWER_BYTES);
       if (statusCode !== 200) throw new Error(`the container engine answered ${statusCode}`);
-      return listSchema.parse(JSON.parse(text)).map((found) => ({
-        id: found.Id,
-        names: found.Names ?? [],
-        image: found.Image,
-        imageId: found.ImageID,
-        created: found.Created,
-        state: found.State,
-        status: found.Status,
-      }));
+      return listSchema.parse(JSON.parse(text));
     } catch (cause) {
       throw new ServiceError('NOT_READY', 'Failed to list containers', { cause });
     }
+  }
+
+  async #inspectHealth(id: string): Promise<Container['health']> {
+    const path = `/containers/${encodeURIComponent(id)}/json`;
+    const { statusCode, body } = await this.#get(path, {}, AbortSignal.timeout(ANSWER_MS));
+    const text = await boundedText(body, MAX_ANSWER_BYTES);
+    // Removed since it was listed.
+    if (statusCode === 404) return 'none';
+    if (statusCode !== 200) throw new ServiceError('NOT_READY', `the container engine answered ${statusCode}`);
+    return inspectedContainer.parse(parseInspection(text)).health;
   }
 
   async #get(

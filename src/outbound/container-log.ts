@@ -3,7 +3,10 @@ import { messageChain } from '../errors/base.js';
 import type { LogPiece } from '../guest-agent/containers.js';
 
 const HEADER_BYTES = 8;
-const CHANNELS = ['stdin', 'stdout', 'stderr'] as const;
+const CHANNELS = ['stdin', 'stdout', 'stderr', 'systemerr'] as const;
+
+/** Output of the container, or an error of the engine itself. */
+type Frame = LogPiece | { readonly channel: 'systemerr'; readonly message: Uint8Array };
 
 /** Bytes. The engine writes at most 16 KiB at a time; anything longer is passed on in parts. */
 const MAX_PIECE = 64 * 1024;
@@ -18,14 +21,14 @@ const SILENCE_MS = 600_000;
 export class ContainerLogDecoder {
   #rest: Buffer = Buffer.alloc(0);
   /** Channel of the piece that is arriving; null between two pieces. */
-  #channel: LogPiece['channel'] | null = null;
+  #channel: Frame['channel'] | null = null;
   /** Bytes of it still to come. */
   #left = 0;
 
   /** What is complete with `chunk`. */
-  push(chunk: Uint8Array): LogPiece[] {
+  push(chunk: Uint8Array): Frame[] {
     this.#rest = Buffer.concat([this.#rest, chunk]);
-    const pieces: LogPiece[] = [];
+    const pieces: Frame[] = [];
     while (this.#rest.length > 0) {
       this.#channel ??= this.#readHeader();
       if (this.#channel === null) break;
@@ -40,7 +43,7 @@ export class ContainerLogDecoder {
   }
 
   /** null until the header is complete. */
-  #readHeader(): LogPiece['channel'] | null {
+  #readHeader(): Frame['channel'] | null {
     const channel = CHANNELS[this.#rest[0] ?? 0];
     if (channel === undefined || this.#rest.subarray(1, 4).some((byte) => byte !== 0)) return 'console';
     if (this.#rest.length < HEADER_BYTES) return null;
@@ -49,6 +52,8 @@ export class ContainerLogDecoder {
     return channel;
   }
 }
+
+const errorLine = (error: string): string => `${JSON.stringify({ error })}\n`;
 
 /** A log on its way to a reader. */
 export interface RenderedLog {
@@ -63,10 +68,12 @@ export interface RenderedLog {
  */
 export function renderedLog(log: Readable, render: (piece: LogPiece) => string, silenceMs = SILENCE_MS): RenderedLog {
   const decoder = new ContainerLogDecoder();
+  const renderFrame = (frame: Frame): string =>
+    frame.channel === 'systemerr' ? errorLine(Buffer.from(frame.message).toString().trim()) : render(frame);
   const text = new Transform({
     transform(chunk: Buffer, _encoding, done: TransformCallback) {
       silence.refresh();
-      done(null, decoder.push(chunk).map(render).join(''));
+      done(null, decoder.push(chunk).map(renderFrame).join(''));
     },
   });
   const end = (lastLine = ''): void => {
@@ -75,7 +82,7 @@ export function renderedLog(log: Readable, render: (piece: LogPiece) => string, 
   };
   // With text still waiting it is the reader that does nothing.
   const silence = setTimeout(() => (text.readableLength > 0 ? text.destroy() : end()), silenceMs).unref();
-  log.once('error', (error) => end(`${JSON.stringify({ error: messageChain(error) })}\n`));
+  log.once('error', (error) => end(errorLine(messageChain(error))));
   text.once('close', () => {
     clearTimeout(silence);
     log.destroy();

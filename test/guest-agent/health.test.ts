@@ -9,7 +9,8 @@ describe('healthOfContainers', () => {
     ['all healthy', [container('healthy'), container('none')], true, []],
     ['one starting', [container('healthy'), container('starting')], false, ['starting starting']],
     ['one unhealthy', [container('unhealthy')], false, ['unhealthy unhealthy']],
-    ['one stopped', [container('healthy'), container('none', false)], false, ['none unhealthy']],
+    ['one without a check has finished', [container('healthy'), container('none', false)], true, []],
+    ['one stopped after a passed check', [container('healthy', false)], false, ['healthy unhealthy']],
     ['no health check', [container('none')], false, []],
     ['no container', [], false, []],
   ])('%s', (_what, containers, healthy, unhealthy) => {

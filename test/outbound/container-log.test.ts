@@ -4,7 +4,7 @@ import { expect, it } from 'vitest';
 import type { LogPiece } from '../../src/guest-agent/containers.js';
 import { ContainerLogDecoder, renderedLog } from '../../src/outbound/container-log.js';
 
-const asText = ({ message }: LogPiece): string => Buffer.from(message).toString();
+const asText = ({ message }: Pick<LogPiece, 'message'>): string => Buffer.from(message).toString();
 
 it('a container with a terminal has no headers', () => {
   const pieces = new ContainerLogDecoder().push(Buffer.from('a\r\n'));
@@ -26,6 +26,13 @@ it('the last line says why the engine broke off', async () => {
   log.write('one\n');
   setImmediate(() => log.destroy(new Error('the engine stopped')));
   expect(await textOf(text)).toBe('one\n{"error":"the engine stopped"}\n');
+});
+
+it('an error of the engine is a line of its own, and the frames after it are decoded', async () => {
+  const frame = (stream: number, text: string): Buffer =>
+    Buffer.concat([Uint8Array.of(stream, 0, 0, 0, 0, 0, 0, text.length), Buffer.from(text)]);
+  const log = new PassThrough().end(Buffer.concat([frame(1, 'one\n'), frame(3, 'disk failed\n'), frame(2, 'two\n')]));
+  expect(await textOf(renderedLog(log, asText).text)).toBe('one\n{"error":"disk failed"}\ntwo\n');
 });
 
 it('a silent log ends, and so does a reader that does not read', async () => {
