@@ -23,8 +23,10 @@ namespace {
 constexpr size_t kReportData = 64;
 // A quote is longer than its fixed parts and shorter than the buffer, so a full buffer means truncation.
 constexpr size_t kQuoteLonger = 1020;
-constexpr size_t kQuoteShorter = 8192;
+constexpr size_t kQuoteShorter = 128 * 1024 + 1;  // Linux 7.0 has a buffer of 128 KiB
 constexpr int kTries = 3;
+// The driver answers EBUSY at once for as long as the host works on an earlier quote, so asking often is cheap.
+constexpr int kBusyTries = 30;
 constexpr char kProvider[] = "tdx_guest";
 
 struct TsmQuoteRequest {
@@ -137,7 +139,7 @@ std::optional<Failure> TsmQuoteWorker::WriteReportData() const {
       if (error_number == 0 && close_error != EINTR) error_number = close_error;
     }
     if (error_number == 0) return std::nullopt;
-    if (error_number != EBUSY || tries == kTries) return FromErrnoOrDeadline(what, error_number, request_.deadline);
+    if (error_number != EBUSY || tries == kBusyTries) return FromErrnoOrDeadline(what, error_number, request_.deadline);
     if (!request_.deadline.Sleep(request_.busy_wait_ms)) return TimedOut(what);
   }
 }
@@ -158,7 +160,7 @@ std::optional<Failure> TsmQuoteWorker::AwaitGeneration(int64_t before, int64_t* 
 
 std::optional<Failure> TsmQuoteWorker::ReadQuote() {
   const std::string what = "read " + Attribute("outblob");
-  for (int tries = 1;; tries++) {
+  for (int busy = 0, interrupted = 0;;) {
     const UniqueFd fd = UniqueFd::Open(Attribute("outblob"), O_RDONLY);
     if (!fd.valid()) return FromErrno(what, errno);
     quote_.assign(kQuoteShorter, 0);
@@ -168,9 +170,12 @@ std::optional<Failure> TsmQuoteWorker::ReadQuote() {
       quote_.resize(static_cast<size_t>(length));
       return std::nullopt;
     }
-    if (length == 0) return Failure{FailureCode::kFailed, 0, what + ": empty"};
-    const bool again = error_number == EBUSY || error_number == EINTR || error_number == ETIMEDOUT;
-    if (!again || tries == kTries) return FromErrnoOrDeadline(what, error_number, request_.deadline);
+    // Linux reports an error of the host as an empty quote. The next request may succeed.
+    if (length == 0) return Failure{FailureCode::kBusy, 0, "the host's quote generation service failed: empty quote"};
+    const bool again = error_number == EBUSY
+                           ? ++busy < kBusyTries
+                           : (error_number == EINTR || error_number == ETIMEDOUT) && ++interrupted < kTries;
+    if (!again) return FromErrnoOrDeadline(what, error_number, request_.deadline);
     if (!request_.deadline.Sleep(request_.busy_wait_ms)) return TimedOut(what);
   }
 }

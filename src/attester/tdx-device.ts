@@ -57,7 +57,7 @@ export interface TdxTimes {
 }
 
 export const TDX_TIMES: TdxTimes = {
-  busyWaitMs: 10_000,
+  busyWaitMs: 1_000,
   pollIntervalMs: 10,
   generationWaitMs: 5_000,
   quoteDeadlineMs: 60_000,

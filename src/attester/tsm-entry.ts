@@ -38,7 +38,7 @@ export async function checkOverride(path: string, what: string): Promise<void> {
 }
 
 /**
- * Finds the configfs-tsm entry to quote with, creating the default one at most once per resolver
+ * Finds the configfs-tsm entry to quote with, creating the default one if it is missing
  * (spec/attestation.md section 1.1). The result is null where the kernel has no configfs-tsm.
  */
 export function createTsmEntryResolver(paths: TsmPaths): () => Promise<string | null> {
@@ -48,7 +48,8 @@ export function createTsmEntryResolver(paths: TsmPaths): () => Promise<string | 
     if (paths.override !== null) return overridden(paths.override);
     if (await isTdxEntry(entry)) return entry;
     if (!(await isDirectory(paths.base))) return null;
-    creation ??= create(entry);
+    // A failure is not kept: mkdir gives ENXIO until the driver is loaded.
+    creation ??= create(entry).finally(() => (creation = null));
     await creation;
     return entry;
   };

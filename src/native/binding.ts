@@ -10,7 +10,7 @@ export interface TsmQuoteRequest {
   readonly entryPath: string;
   /** 64 bytes. */
   readonly reportData: Uint8Array;
-  /** Pause before another try while the device is busy; three tries in all. */
+  /** Pause before another try while the device is busy; 30 tries in all. */
   readonly busyWaitMs: number;
   /** Pause between checks of the lock, and of the generation counter. */
   readonly pollIntervalMs: number;
@@ -205,7 +205,7 @@ export interface NativeP256Key {
 
 /** The addon's functions. Failures are EvidenceSourceError; asynchronous operations run on the libuv thread pool. */
 export interface NativeBinding {
-  /** A TDX quote of 1021 to 8191 bytes. */
+  /** A TDX quote of 1021 bytes to 128 KiB. */
   tsmQuote(request: TsmQuoteRequest): Promise<Uint8Array>;
   /** A TDREPORT, 1024 bytes. */
   tdxReport(request: DeviceReportRequest): Promise<Uint8Array>;

@@ -21,7 +21,7 @@ describe('the configfs-tsm entry', () => {
     ).toBeNull();
   });
 
-  test('is created when missing, but only once', async () => {
+  test('is created when missing, again after a failure', async () => {
     const base = await scratch();
     const resolve = createTsmEntryResolver({ base, entryName, override: null });
     // Outside configfs a new directory has no provider file, so the new entry is refused.
@@ -29,7 +29,7 @@ describe('the configfs-tsm entry', () => {
     expect(await readdir(base)).toEqual([entryName]);
     await rm(join(base, entryName), { recursive: true });
     await expect(resolve()).rejects.toMatchObject({ code: 'DEVICE_FAILED' });
-    expect(await readdir(base)).toEqual([]);
+    expect(await readdir(base)).toEqual([entryName]);
     await makeEntry(join(base, entryName));
     expect(await resolve()).toBe(join(base, entryName));
   });

@@ -95,9 +95,9 @@ describe('a write of inblob', () => {
     expect((await devices.seen()).inblobs).toEqual([reportHex]);
   });
 
-  test('refused three times as busy is final', async () => {
+  test('refused 30 times as busy is final', async () => {
     const entry = await makeEntry();
-    await devices.misbehave({ tsm: { writeErrnos: [EBUSY, EBUSY, EBUSY] } });
+    await devices.misbehave({ tsm: { writeErrnos: Array<number>(30).fill(EBUSY) } });
     await expectFailure(quote(entry), 'DEVICE_BUSY', EBUSY);
     expect((await devices.seen()).inblobs).toEqual([]);
   });
@@ -173,14 +173,14 @@ describe('a read of outblob', () => {
   );
 
   test.each([
-    [EBUSY, 'DEVICE_BUSY'],
-    [EINTR, 'DEVICE_FAILED'],
-    [ETIMEDOUT, 'DEVICE_TIMEOUT'],
-  ])('that fails with errno %i three times is %s', async (errno, code) => {
+    [EBUSY, 30, 'DEVICE_BUSY'],
+    [EINTR, 3, 'DEVICE_FAILED'],
+    [ETIMEDOUT, 3, 'DEVICE_TIMEOUT'],
+  ])('that fails with errno %i %i times is %s', async (errno, times, code) => {
     const entry = await makeEntry();
-    await devices.misbehave({ tsm: { readErrnos: [errno, errno, errno] } });
+    await devices.misbehave({ tsm: { readErrnos: Array<number>(times).fill(errno) } });
     await expectFailure(quote(entry), code, errno);
-    expect((await devices.seen()).reads).toBe(3);
+    expect((await devices.seen()).reads).toBe(times);
   });
 
   test.each([EIO, EINVAL])('that fails with errno %i is final at once', async (errno) => {
@@ -190,13 +190,22 @@ describe('a read of outblob', () => {
     expect((await devices.seen()).reads).toBe(1);
   });
 
-  test.each([1021, 8191])('of %i bytes is a quote', async (blobBytes) => {
+  test.each([1021, 8192, 128 * 1024])('of %i bytes is a quote', async (blobBytes) => {
     const entry = await makeEntry();
     await devices.misbehave({ tsm: { blobBytes } });
     await expect(quote(entry)).resolves.toHaveLength(blobBytes);
   });
 
-  test.each([0, 1, 1020, 8192, 20_000])('of %i bytes is none', async (blobBytes) => {
+  test('that is empty is a failure of the host, and worth repeating', async () => {
+    const entry = await makeEntry();
+    await devices.misbehave({ tsm: { blobBytes: 0 } });
+    await expect(quote(entry)).rejects.toMatchObject({
+      code: 'DEVICE_BUSY',
+      message: expect.stringContaining("the host's quote generation service failed"),
+    });
+  });
+
+  test.each([1, 1020, 128 * 1024 + 1])('of %i bytes is none', async (blobBytes) => {
     const entry = await makeEntry();
     await devices.misbehave({ tsm: { blobBytes } });
     await expectFailure(quote(entry), 'DEVICE_FAILED', null);

@@ -21,7 +21,10 @@ export function parseCcel(table: Uint8Array): TdxEvent[] {
   const events: TdxEvent[] = [];
   for (let count = 0; reader.peek() !== END_MARK; count++) {
     if (count >= MAX_OWN_EVENTS) malformedLog(`more than ${MAX_OWN_EVENTS} events`);
-    const event = bootEvent(reader.record());
+    const record = reader.record();
+    // OVMF fills the rest of the table with 0xFF, td-shim with zeros.
+    if (isZeros(record)) break;
+    const event = bootEvent(record);
     if (event !== null) events.push(event);
   }
   return labelAcpiEvents(events);
@@ -30,6 +33,10 @@ export function parseCcel(table: Uint8Array): TdxEvent[] {
 /** True for the three kinds of events whose payload is the marker text `ACPI DATA`. */
 export function isAcpiData(event: TdxEvent): boolean {
   return event.imr === 0 && event.eventType === EV_PLATFORM_CONFIG_FLAGS && ACPI_DATA.equals(event.eventPayload);
+}
+
+function isZeros({ register, eventType, digests, payload }: TcgRecord): boolean {
+  return register === 0 && eventType === 0 && digests.length === 0 && payload.length === 0;
 }
 
 function labelAcpiEvents(events: readonly TdxEvent[]): TdxEvent[] {
