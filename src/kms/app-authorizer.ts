@@ -1,4 +1,5 @@
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
+import type { SnpTcbRequirements } from '../attestation/sev-snp/tcb-requirements.js';
 
 /** Operations, by the names that policy services know (spec/epochs.md section 9.1). */
 export type AppOperation = 'app_get_key' | 'app_get_cert';
@@ -83,6 +84,8 @@ export interface AppAuthorizer {
   appEpoch(appId: string, sender: string): Promise<number>;
   /** Asks about no machine. Missing, or undefined, where the policy knows no epochs. */
   currentRoot?(): Promise<CurrentRoot | undefined>;
+  /** The minimum firmware of SEV-SNP machines, which the KMS applies itself. Missing where the policy cannot have one. */
+  sevSnpTcbRequirements?(): Promise<SnpTcbRequirements>;
   info(): Promise<AuthorizerInfo>;
   /** @param refusal why the machine was refused, by this policy or by an earlier check */
   advise(as: 'app' | 'kms', bootInfo: BootInfo, refusal: Error): PolicyAdvice;

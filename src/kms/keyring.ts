@@ -12,7 +12,7 @@ export interface PublicRoots {
 }
 
 const UNKNOWN =
-  'the root keys were rotated, and the policy does not say which are current: only auth services since dstack 0.6.4 do';
+  'the root keys were rotated, and the policy does not say which are current: only auth services since dstack 0.6.4 do, and a policy file with rootEpochs';
 
 export interface HeldEpoch extends RootEpoch {
   readonly deriver: AppKeyDeriver;
@@ -133,6 +133,7 @@ export function onlyCurrentKeys(authorizer: AppAuthorizer, keyring: Keyring, out
     authorizeKms: (...question) => checked(authorizer.authorizeKms(...question)),
     appEpoch: (...question) => authorizer.appEpoch(...question),
     currentRoot: async () => check(await authorizer.currentRoot?.()),
+    sevSnpTcbRequirements: async () => (await authorizer.sevSnpTcbRequirements?.()) ?? null,
     info: () => authorizer.info(),
     advise: (...refusal) => authorizer.advise(...refusal),
   };

@@ -18,6 +18,7 @@ import {
   clock,
   configOf,
   createWorkspace,
+  IMAGE,
   machineOf,
   NOW,
   type Workspace,
@@ -257,4 +258,29 @@ it('a client that pins the current root gets the keys of an earlier one, and kee
   expect(keys).toMatchObject({ k256_key: KEYS['root 0, app 1'].k256_key, app_epoch: 1 });
   expect(rootIn(keys)).toBe(root);
   expect(await client.getKeyWithEpochs('wallet', { appEpoch: 0 })).toMatchObject({ rootEpoch: 1, appEpoch: 0 });
+});
+
+it('a policy file selects root and application epochs as a policy service does', async () => {
+  const at = await rotated();
+  const path = join(at.directory, 'epochs.json');
+  const rootEpochs = ROOTS.map(({ rootCaKey, k256 }) => ({
+    caPubkey: `0x${hex(rootCaKey.spki)}`,
+    k256Pubkey: hex(k256.publicKey),
+  }));
+  const entries = {
+    [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true, currentAppEpoch: 1 },
+  };
+  const policy = { osImages: [hex(IMAGE)], apps: entries, rootEpochs, currentRootEpoch: 1 };
+  writeFileSync(path, JSON.stringify(policy));
+  const kms = await start(at, { auth_api: { type: 'file', file: { path } }, enforce_self_authorization: false });
+  expect(await getAppKey(kms)).toMatchObject({ ...KEYS['root 1, app 1'], root_epoch: 1, app_epoch: 1 });
+  expect(await getAppKey(kms, { root_epoch: 0, app_epoch: 0 })).toMatchObject(KEYS['root 0, app 0']);
+  expect(await getAppKey(kms, { app_epoch: 2 })).toMatchObject({ error: expect.stringContaining('not active') });
+  expect(await callAnonymously(kms, 'GetSealedEnvPubKey', { app_id: hex(app.appId) })).toMatchObject({
+    root_epoch: 1,
+    app_epoch: 1,
+  });
+
+  writeFileSync(path, JSON.stringify({ ...policy, rootEpochs: rootEpochs.toReversed() }, null, 1));
+  expect(await getAppKey(kms)).toMatchObject({ code: 'INTERNAL_ERROR' });
 });

@@ -1,3 +1,4 @@
+import { acceptsStatus } from '../../attestation/dcap/tcb-status.js';
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { AppraisalError } from '../../errors/appraisal-error.js';
 import { PolicyError } from '../../errors/policy-error.js';
@@ -5,6 +6,7 @@ import type { PolicyChange } from '../../kms/app-authorizer.js';
 import { gpuObjections } from './gpu-objections.js';
 import type { Objection } from './objection.js';
 import type { AppRules, GeneralRules, KmsRules } from './policy-format.js';
+import type { DeviceRules } from './policy-review.js';
 
 /** Everything that speaks against an application, in the order and the words of spec/kms.md section 16.3. */
 export function appObjections(
@@ -67,7 +69,7 @@ export function allowsImage({ osImageHash }: BootInfo, general: GeneralRules, en
  */
 function platformObjections(info: BootInfo, policy: GeneralRules): Objection[] {
   const found: Objection[] = [];
-  if (info.teeVariant !== 'dstack-nitro-enclave' && !policy.allowedTcbStatuses.includes(info.tcbStatus)) {
+  if (info.teeVariant !== 'dstack-nitro-enclave' && !acceptsStatus(policy.allowedTcbStatuses, info.tcbStatus)) {
     found.push({ error: new AppraisalError('TCB_STATUS_NOT_ACCEPTED', 'TCB status is not allowed'), change: null });
   }
   if (info.advisoryIds.some((id) => !policy.allowedAdvisoryIds.includes(id))) {
@@ -80,12 +82,9 @@ function hasTicket({ launchTicketHash }: BootInfo, { launchTickets }: AppRules):
   return launchTickets === null || (launchTicketHash !== undefined && launchTickets.includes(launchTicketHash));
 }
 
-/** An empty list of devices allows any device (spec/kms.md section 16.3). */
-function allowsDevice(
-  { deviceId }: BootInfo,
-  list: { readonly devices: readonly string[]; readonly allowAnyDevice: boolean },
-): boolean {
-  return list.allowAnyDevice || list.devices.length === 0 || list.devices.includes(deviceId);
+/** An empty list allows any device, unless `allowAnyDevice` is explicitly false (spec/kms.md section 16.3). */
+function allowsDevice({ deviceId }: BootInfo, list: DeviceRules): boolean {
+  return (list.allowAnyDevice ?? list.devices.length === 0) || list.devices.includes(deviceId);
 }
 
 function denied(reason: string, change: PolicyChange | undefined): Objection {

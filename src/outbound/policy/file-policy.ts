@@ -1,6 +1,16 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
+import type { SnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
 import { PolicyError } from '../../errors/policy-error.js';
-import type { AppAuthorizer, Authorization, KeyNames, PolicyAdvice } from '../../kms/app-authorizer.js';
+import type {
+  AppAuthorizer,
+  Authorization,
+  CurrentRoot,
+  KeyNames,
+  KmsOperation,
+  PolicyAdvice,
+  WantedEpochs,
+} from '../../kms/app-authorizer.js';
+import { epochsOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appObjections, kmsObjections } from './file-objections.js';
 import type { AppRules, PolicyParts } from './policy-format.js';
 import type { WatchedJsonFile } from './watched-json-file.js';
@@ -21,12 +31,20 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     return this.#authorize('app', info);
   }
 
-  authorizeKms(info: BootInfo): Promise<Authorization> {
-    return this.#authorize('kms', info);
+  authorizeKms(info: BootInfo, _operation?: KmsOperation, wanted?: WantedEpochs): Promise<Authorization> {
+    return this.#authorize('kms', info, wanted);
   }
 
-  async appEpoch(): Promise<number> {
-    return 0;
+  async appEpoch(appId: string): Promise<number> {
+    return wellFormed(this.#part('apps').get(appId))?.currentAppEpoch ?? 0;
+  }
+
+  async currentRoot(): Promise<CurrentRoot | undefined> {
+    return registeredRoots(this.#part('general'));
+  }
+
+  async sevSnpTcbRequirements(): Promise<SnpTcbRequirements> {
+    return this.#part('general').sevSnpTcbRequirements;
   }
 
   /** @throws PolicyError BACKEND_… */
@@ -40,8 +58,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async info() {
-    const { general } = this.#file.read();
-    if (general === null) throw this.#file.problem;
+    const general = this.#part('general');
     const { gatewayAppId, kmsContractAddr, chainId, appImplementation } = general;
     return {
       gatewayAppId,
@@ -49,41 +66,50 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       chainId: BigInt(chainId),
       appImplementation,
       ethRpcUrl: null,
-      rootEpoch: null,
+      rootEpoch: registeredRoots(general)?.rootEpoch ?? null,
     };
   }
 
   async exists(appId: string, name: string): Promise<boolean> {
-    const { apps } = this.#file.read();
-    if (apps === null) throw this.#file.problem;
-    const declared = wellFormed(apps.get(appId))?.declaredKeys ?? null;
+    const declared = wellFormed(this.#part('apps').get(appId))?.declaredKeys ?? null;
     return declared === null || declared.includes(name);
   }
 
-  async #authorize(as: 'app' | 'kms', info: BootInfo): Promise<Authorization> {
-    const { gatewayAppId, objections } = this.#judge(as, info);
+  #part<Name extends keyof PolicyParts>(name: Name): NonNullable<PolicyParts[Name]> {
+    const part = this.#file.read()[name];
+    if (part === null) throw this.#file.problem;
+    return part;
+  }
+
+  async #authorize(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs = {}): Promise<Authorization> {
+    const { general, entry, objections } = this.#judge(as, info);
     const [first] = objections;
     if (first !== undefined) throw first.error;
-    return { gatewayAppId, policyVersion: this.#file.sha256 };
+    return {
+      gatewayAppId: general.gatewayAppId,
+      policyVersion: this.#file.sha256,
+      ...epochsOf(general, entry, wanted),
+    };
   }
 
   #judge(as: 'app' | 'kms', info: BootInfo) {
-    const { general, kms, apps } = this.#file.read();
-    if (general === null) throw this.#file.problem;
-    const { gatewayAppId } = general;
+    const { general, statuses, kms, apps } = this.#file.read();
+    if (general === null || (statuses === null && info.tcbStatus !== '')) throw this.#file.problem;
+    const rules = { ...general, allowedTcbStatuses: [...(statuses ?? [])] };
     if (as === 'kms') {
       if (kms === null) throw this.#file.problem;
       return {
-        gatewayAppId,
-        objections: kmsObjections(info, general, kms),
+        general,
+        objections: kmsObjections(info, rules, kms),
         imageAllowed: allowsImage(info, general),
       };
     }
     if (apps === null) throw this.#file.problem;
     const entry = wellFormed(apps.get(info.appId));
     return {
-      gatewayAppId,
-      objections: appObjections(info, general, entry),
+      general,
+      entry,
+      objections: appObjections(info, rules, entry),
       imageAllowed: allowsImage(info, general, entry),
     };
   }

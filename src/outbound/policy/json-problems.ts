@@ -1,4 +1,5 @@
 import type { ZodError } from 'zod';
+import type { DuplicateKey } from '../../encoding/json.js';
 
 /** Problems reported for one value. */
 const MAX_ISSUES = 4;
@@ -12,4 +13,8 @@ export function problemsOf(error: ZodError | undefined, place: string): readonly
     const at = [...(place === '' ? [] : [place]), ...path.map(String)].join('.');
     return at === '' ? message : `${at}: ${message}`;
   });
+}
+
+export function duplicateProblem({ path, position }: DuplicateKey): string {
+  return `${path.join('.')}: must not be there twice (${position})`;
 }

@@ -2,7 +2,7 @@ import { z } from 'zod';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { PolicyError } from '../../errors/policy-error.js';
 import type { KnownImages, SnpLaunch, TdxLaunch } from '../../attestation/appraisal/known-images.js';
-import { problemsOf } from './json-problems.js';
+import { duplicateProblem, problemsOf } from './json-problems.js';
 import type { Format, WatchedJsonFile } from './watched-json-file.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
@@ -30,7 +30,7 @@ export type ImageParts = { readonly images: ReadonlyMap<string, Launches | strin
 export const IMAGES_FORMAT: Format<ImageParts> = {
   name: 'list of known images',
   nothing: { images: null },
-  understand(json) {
+  understand(json, conflicts = []) {
     if (!isJsonObject(json)) return { parts: { images: null }, problems: ['must be an object'] };
     const images = new Map<string, Launches | string>();
     for (const [name, value] of Object.entries(json)) {
@@ -39,6 +39,7 @@ export const IMAGES_FORMAT: Format<ImageParts> = {
       const entry = imageEntry(name, hash, value);
       images.set(hash, typeof known === 'string' ? known : typeof entry === 'string' ? entry : [...known, ...entry]);
     }
+    for (const key of conflicts) images.set(plainHex(String(key.path[0])), duplicateProblem(key));
     return { parts: { images }, problems: [...images.values()].filter((entry) => typeof entry === 'string') };
   },
   *lines({ images }) {

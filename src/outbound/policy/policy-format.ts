@@ -1,9 +1,13 @@
 import { z } from 'zod';
 import { DRIVER_VERSION, VBIOS_VERSION } from '../../attestation/gpu/versions.js';
+import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
+import { hexValue } from '../../config/values.js';
 import { sha256 } from '../../crypto/sha256.js';
 import { hex as bytesToHex } from '../../encoding/hex.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
-import { problemsOf } from './json-problems.js';
+import { FormatError, tryRead } from '../../errors/format-error.js';
+import { duplicateProblem, problemsOf } from './json-problems.js';
+import { deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
 import type { Format } from './watched-json-file.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
@@ -30,11 +34,24 @@ const orNoHash = (element: z.ZodType<string>) =>
     .max(65_536)
     .default([]);
 const sharedHexList = orNoHash(hex);
+const allowAnyDevice = z
+  .boolean()
+  .optional()
+  .transform((flag) => flag ?? null);
+const epoch = z.int().min(0).max(0xffff_ffff).default(0);
+const publicKey = hexValue(1, 1024).transform(bytesToHex);
+const snpTcbRequirements = z.unknown().transform((json, context) => {
+  const list = tryRead(() => readSnpTcbRequirements(json));
+  if (!(list instanceof FormatError)) return list;
+  context.addIssue({ code: 'custom', message: list.message });
+  return z.NEVER;
+});
 
 const app = z.strictObject({
   composeHashes: hexList,
   devices: z.array(device).max(65_536).default([]),
-  allowAnyDevice: z.boolean().default(false),
+  allowAnyDevice,
+  currentAppEpoch: epoch,
   /** OS images that this application may run on, besides those allowed for everybody. */
   osImages: hexList,
   /** Hashes of launch tickets, of which a machine must present one; absent: none is needed. */
@@ -50,17 +67,28 @@ const app = z.strictObject({
 const kms = z.strictObject({
   mrAggregated: sharedHexList,
   devices: orNoHash(device),
-  allowAnyDevice: z.boolean().default(false),
+  allowAnyDevice,
 });
-const general = z.strictObject({
-  gatewayAppId: z.string().default(''),
-  kmsContractAddr: z.string().default(''),
-  chainId: z.number().int().min(0).default(0),
-  appImplementation: z.string().default(''),
-  osImages: sharedHexList,
-  allowedTcbStatuses: z.array(z.string()).default(['UpToDate']),
-  allowedAdvisoryIds: z.array(z.string()).default([]),
-});
+const general = z
+  .strictObject({
+    gatewayAppId: z.string().default(''),
+    kmsContractAddr: z.string().default(''),
+    chainId: z.number().int().min(0).default(0),
+    appImplementation: z.string().default(''),
+    osImages: sharedHexList,
+    allowedTcbStatuses: z.array(z.string()).default(['UpToDate']),
+    allowedAdvisoryIds: z.array(z.string()).default([]),
+    sevSnpTcbRequirements: snpTcbRequirements.nullable().default(null),
+    rootEpochs: z
+      .array(z.strictObject({ caPubkey: publicKey, k256Pubkey: publicKey }))
+      .max(1024)
+      .default([]),
+    currentRootEpoch: epoch,
+  })
+  .refine(({ rootEpochs, currentRootEpoch }) => currentRootEpoch === 0 || currentRootEpoch < rootEpochs.length, {
+    path: ['currentRootEpoch'],
+    message: 'must be the index of an entry of rootEpochs',
+  });
 
 export type GeneralRules = z.infer<typeof general>;
 export type KmsRules = z.infer<typeof kms>;
@@ -69,12 +97,17 @@ export type AppRules = z.infer<typeof app>;
 export type PolicyParts = {
   /** Rules for every application and KMS. */
   readonly general: GeneralRules | null;
+  /**
+   * `allowedTcbStatuses`; null when it has nothing but mistakes. As a part of its own it gets the grace period without
+   * holding back other changes, or stopping platforms that have no status.
+   */
+  readonly statuses: readonly string[] | null;
   readonly kms: KmsRules | null;
   /** By application id, lower-case hex. A malformed entry is a text that describes the mistake. */
   readonly apps: ReadonlyMap<string, AppRules | string> | null;
 };
 
-const NOTHING: PolicyParts = { general: null, kms: null, apps: null };
+const NOTHING: PolicyParts = { general: null, statuses: null, kms: null, apps: null };
 
 /**
  * The auth-simple format (spec/kms.md section 16.3) with `osImages`, `launchTickets`, `minimumGpu…` and `declaredKeys` of
@@ -84,27 +117,36 @@ const NOTHING: PolicyParts = { general: null, kms: null, apps: null };
 export const POLICY_FORMAT: Format<PolicyParts> = {
   name: 'policy file',
   nothing: NOTHING,
-  understand(json) {
+  understand(json, conflicts = []) {
     if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
     const { kms: kmsJson = {}, apps: appsJson = {}, ...generalJson } = json;
     const [generalRules, kmsRules] = [general.safeParse(generalJson), kms.safeParse(kmsJson)];
-    const apps = isJsonObject(appsJson) ? appEntries(appsJson) : null;
+    const ofApps = conflicts.filter(({ path }) => path[0] === 'apps' && path.length > 1);
+    const ofParts = conflicts.filter((key) => !ofApps.includes(key));
+    const ambiguous = new Set(ofParts.map(({ path: [top] }) => (top === 'apps' || top === 'kms' ? top : 'general')));
+    const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
+    for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
+    const shared = ambiguous.has('general') ? null : (generalRules.data ?? null);
+    const parts: PolicyParts = {
+      general: shared,
+      statuses: shared && usableStatuses(shared.allowedTcbStatuses),
+      kms: ambiguous.has('kms') ? null : (kmsRules.data ?? null),
+      apps,
+    };
     return {
-      parts: { general: generalRules.data ?? null, kms: kmsRules.data ?? null, apps },
+      parts,
       problems: [
+        ...ofParts.map(duplicateProblem),
         ...problemsOf(generalRules.error, ''),
-        ...noHashes(generalRules.data?.osImages, 'osImages'),
         ...problemsOf(kmsRules.error, 'kms'),
-        ...noHashes(kmsRules.data?.mrAggregated, 'kms.mrAggregated'),
-        ...noHashes(kmsRules.data?.devices, 'kms.devices'),
-        ...(apps === null
-          ? ['apps: must be an object']
-          : [...apps.values()].filter((entry) => typeof entry === 'string')),
+        ...(isJsonObject(appsJson) ? [] : ['apps: must be an object']),
+        ...problemsIn(parts),
       ],
+      warnings: [...warningsAbout(parts)],
     };
   },
-  *lines({ general: generalRules, kms: kmsRules, apps }) {
-    yield* linesOf('', generalRules ?? {});
+  *lines({ general: generalRules, statuses, kms: kmsRules, apps }) {
+    yield* linesOf('', { ...generalRules, allowedTcbStatuses: statuses });
     yield* linesOf('kms.', kmsRules ?? {});
     for (const [id, entry] of apps ?? []) {
       yield `apps.${id}`;
@@ -131,14 +173,38 @@ function appEntry(name: string, id: string, value: unknown): AppRules | string {
   return result.success ? result.data : problemsOf(result.error, `apps.${name}`).join('; ');
 }
 
-function noHashes(list: readonly string[] | undefined, path: string): readonly string[] {
-  return (list ?? []).flatMap((entry, index) => (entry === NO_HASH ? [`${path}.${index}: must be hex`] : []));
+function usableStatuses(statuses: readonly string[]): readonly string[] | null {
+  return statuses.length > 0 && statusProblems(statuses).length === statuses.length ? null : statuses;
+}
+
+function* problemsIn(parts: PolicyParts): Iterable<string> {
+  yield* statusProblems(parts.general?.allowedTcbStatuses ?? []);
+  yield* hashProblems('', { osImages: parts.general?.osImages });
+  yield* hashProblems('kms.', { mrAggregated: parts.kms?.mrAggregated, devices: parts.kms?.devices });
+  for (const [id, entry] of parts.apps ?? []) {
+    if (typeof entry === 'string') {
+      yield entry;
+      continue;
+    }
+    const { composeHashes, devices, osImages, launchTickets, currentAppEpoch } = entry;
+    yield* hashProblems(`apps.${id}.`, { composeHashes, devices, osImages, launchTickets });
+    if (currentAppEpoch > 0 && parts.general?.rootEpochs.length === 0)
+      yield `apps.${id}.currentAppEpoch: needs the root keys of the KMS in rootEpochs`;
+  }
+}
+
+function* warningsAbout(parts: PolicyParts): Iterable<string> {
+  if (parts.kms !== null && parts.kms.mrAggregated.length > 0) yield* deviceWarnings('kms', parts.kms);
+  for (const [id, entry] of parts.apps ?? [])
+    if (typeof entry !== 'string' && entry.composeHashes.length > 0) yield* deviceWarnings(`apps.${id}`, entry);
 }
 
 /** Yields one line for each list element and for each other value that is set. */
 function* linesOf(prefix: string, rules: object): Iterable<string> {
   for (const [key, value] of Object.entries(rules) as [string, unknown][]) {
-    if (Array.isArray(value)) for (const element of value) yield `${prefix}${key} ${String(element)}`;
-    else if (value !== null && value !== '' && value !== false && value !== 0) yield `${prefix}${key} ${String(value)}`;
+    if (Array.isArray(value))
+      for (const element of value)
+        yield `${prefix}${key} ${typeof element === 'string' ? element : JSON.stringify(element)}`;
+    else if (value !== null && value !== '' && value !== 0) yield `${prefix}${key} ${String(value)}`;
   }
 }

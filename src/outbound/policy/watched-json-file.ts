@@ -1,4 +1,5 @@
 import { statSync } from 'node:fs';
+import type { DuplicateKey } from '../../encoding/json.js';
 import { messageChain } from '../../errors/base.js';
 import { PolicyError } from '../../errors/policy-error.js';
 import { versionOf } from '../bounded-file.js';
@@ -20,8 +21,13 @@ export interface Format<T extends Parts> {
   readonly nothing: T;
   /**
    * Reads the parts. `problems` lists everything malformed with its path in the file, also inside parts that were read.
+   * `warnings` lists what is valid but may not be meant.
+   * @param conflicts keys that the file has twice, with different values
    */
-  understand(json: unknown): { readonly parts: T; readonly problems: readonly string[] };
+  understand(
+    json: unknown,
+    conflicts?: readonly DuplicateKey[],
+  ): { readonly parts: T; readonly problems: readonly string[]; readonly warnings?: readonly string[] };
   /** Every setting of the parts, one line each, for the log of changes. */
   lines(parts: T): Iterable<string>;
 }
@@ -71,6 +77,7 @@ export class WatchedJsonFile<T extends Parts> {
   /** Parts missing from the file, and since when. */
   readonly #missing = new Map<string, number>();
   #remindAt = 0;
+  #warnings: ReadonlySet<string> = new Set();
 
   constructor(options: WatchedFileOptions, format: Format<T>) {
     this.#options = options;
@@ -144,8 +151,9 @@ export class WatchedJsonFile<T extends Parts> {
     const before = this.#problem?.message;
     this.#version = version;
     try {
-      const { json, sha256 } = readJsonFile(path);
-      const { parts, problems } = this.#format.understand(json);
+      const { json, sha256, conflicts, repetitions } = readJsonFile(path);
+      const { parts, problems, warnings = [] } = this.#format.understand(json, conflicts);
+      this.#warn([...repetitions, ...warnings]);
       this.#sha256 = sha256;
       this.#problem =
         problems.length === 0
@@ -162,6 +170,18 @@ export class WatchedJsonFile<T extends Parts> {
       if (this.#problem.code === 'BACKEND_UNAVAILABLE' && version !== 'absent') this.#version = null;
     }
     this.#note(this.#problem !== null && this.#problem.message !== before);
+  }
+
+  /** Logs the warnings that the previous content did not have. */
+  #warn(warnings: readonly string[]): void {
+    const { log, path } = this.#options;
+    const added = warnings.filter((warning) => !this.#warnings.has(warning));
+    this.#warnings = new Set(warnings);
+    if (added.length > 0)
+      log.warn(
+        { path, count: added.length, warnings: added.slice(0, MAX_PROBLEMS) },
+        `entries of the ${this.#format.name} need attention`,
+      );
   }
 
   #replace(parts: T): void {

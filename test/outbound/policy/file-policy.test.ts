@@ -25,11 +25,11 @@ const tdx: BootInfo = {
 };
 const nitro: BootInfo = { ...tdx, teeVariant: 'dstack-nitro-enclave', tcbStatus: '' };
 
-const app = { composeHashes: [tdx.composeHash], devices: [] as string[], allowAnyDevice: false };
+const app = { composeHashes: [tdx.composeHash], devices: [tdx.deviceId] };
 const policy = {
   gatewayAppId: 'gw',
   osImages: [tdx.osImageHash],
-  kms: { mrAggregated: [tdx.mrAggregated] },
+  kms: { mrAggregated: [tdx.mrAggregated], devices: [tdx.deviceId] },
   apps: { [tdx.appId]: app },
 };
 
@@ -202,8 +202,8 @@ describe('a mistake in the policy file', () => {
     write({ ...policy, osImages: ['image', tdx.osImageHash], kms: { mrAggregated: [7, tdx.mrAggregated] } });
     await files.authorizeApp(tdx);
     await files.authorizeKms(tdx);
-    expect(String(logged.find(({ level }) => level === 'warn')?.fields['error'])).toMatch(
-      /osImages\.0: must be hex; kms\.mrAggregated\.0: must be hex$/,
+    expect(String(logged.findLast(({ level }) => level === 'warn')?.fields['error'])).toMatch(
+      /osImages\.0: must be hex[^;]*; kms\.mrAggregated\.0: must be hex[^;]*$/,
     );
   });
 
@@ -350,6 +350,7 @@ describe('a change of the policy file', () => {
     expect(changes()).toEqual([
       '- gatewayAppId gw',
       `- ${known}.composeHashes ${tdx.composeHash}`,
+      `- ${known}.devices ${tdx.deviceId}`,
       '+ gatewayAppId other',
       `+ ${known}.declaredKeys`,
       `+ ${known}.composeHashes c1`,

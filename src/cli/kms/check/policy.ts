@@ -23,7 +23,8 @@ export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Pro
     case 'file':
       return tryFile('policy', authApi.path, POLICY_FORMAT, ({ general, kms, apps }) => {
         const counts = `${apps?.size ?? 0} applications, ${general?.osImages.length ?? 0} OS images, ${kms?.mrAggregated.length ?? 0} KMSs`;
-        return kms?.mrAggregated.length === 0 && enforceSelfAuthorization
+        const deniesDevices = kms?.allowAnyDevice === false && kms.devices.length === 0;
+        return (kms?.mrAggregated.length === 0 || deniesDevices) && enforceSelfAuthorization
           ? { status: 'failed', says: `${counts}: this KMS itself is not allowed to run` }
           : { says: counts };
       });
@@ -44,9 +45,11 @@ function tryFile<T extends Parts>(
   describe: (parts: T) => { readonly status?: TrialStatus; readonly says: string },
 ): Promise<Trial> {
   return trial(subject, path, async () => {
-    const { parts, problems } = format.understand(readJsonFile(path).json);
-    if (problems.length === 0) return describe(parts);
-    const isUsable = Object.values(parts).every((part) => part !== null);
-    return { status: isUsable ? 'warning' : 'failed', says: problems.join('; ') };
+    const { json, conflicts, repetitions } = readJsonFile(path);
+    const { parts, problems, warnings = [] } = format.understand(json, conflicts);
+    const mistakes = [...problems, ...repetitions];
+    if (mistakes.length > 0) return { status: 'failed', says: [...mistakes, ...warnings].join('; ') };
+    const { status = warnings.length > 0 ? 'warning' : 'ok', says } = describe(parts);
+    return { status, says: [says, ...warnings].join('; ') };
   });
 }
