@@ -20,8 +20,22 @@ export function messageChain(error: unknown): string {
   const parts: string[] = [];
   let at: unknown = error;
   for (let depth = 0; at instanceof Error && depth < 16; depth++) {
-    parts.push(at.message);
+    // Node reports a failure to connect to each address of a host without a message of its own.
+    parts.push(at instanceof AggregateError && at.message === '' ? at.errors.map(messageOf).join(', ') : at.message);
     at = at.cause;
   }
-  return parts.length > 0 ? parts.join(': ') : String(error);
+  return parts.length > 0 ? joinMessages(parts) : String(error);
+}
+
+/** Joins the messages of an error and its causes. A cause that an outer message quotes is not repeated. */
+export function joinMessages(messages: readonly string[]): string {
+  const clause = (text: string): string => `: ${text.replace(/\s+/g, ' ').trim()}: `;
+  return messages.reduce((text, message) => {
+    if (text === '') return message;
+    return clause(text).includes(clause(message)) ? text : `${text}: ${message}`;
+  }, '');
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }

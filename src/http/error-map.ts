@@ -1,5 +1,5 @@
 import { AppraisalError } from '../errors/appraisal-error.js';
-import { DstackError } from '../errors/base.js';
+import { DstackError, joinMessages } from '../errors/base.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
 import type { EvidenceSourceCode } from '../errors/evidence-source-error.js';
 import { type PolicyCode, PolicyError } from '../errors/policy-error.js';
@@ -108,7 +108,7 @@ function visibleText(error: unknown, showCauses: boolean): string {
     parts.push(at.message);
     at = at.cause;
   }
-  const text = parts.join(': ');
+  const text = joinMessages(parts);
   // Never cut a surrogate pair in two: half of one has no UTF-8 form.
   return text.length <= MAX_TEXT ? text : `${text.slice(0, MAX_TEXT - 3).replace(/[\ud800-\udbff]$/, '')}...`;
 }
