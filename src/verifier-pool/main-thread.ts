@@ -15,9 +15,9 @@ const HELD = { capacity: 32, maxKeyLength: 64 };
 
 /**
  * Milliseconds for which a thread uses its collateral without asking for a newer edition. The question waits for the
- * main thread, longest when that has most to do. Collateral is renewed every few hours.
+ * main thread, longest when that has most to do. A changed `collateral_file` takes this long to apply.
  */
-const CURRENT_MS = 10_000;
+const CURRENT_MS = 1_000;
 
 interface Held {
   readonly edition: number;
