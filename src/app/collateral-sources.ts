@@ -1,4 +1,3 @@
-import type { Dispatcher } from 'undici';
 import { type CertificateFetcher, NO_CERTIFICATES } from '../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../attestation/collateral.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
@@ -15,6 +14,7 @@ import { CertificateCache } from '../outbound/collateral/certificate-cache.js';
 import { CertificateMetrics } from '../outbound/collateral/certificate-metrics.js';
 import { createCertificateStore, IMPORTED_FILE, PUBLISHED_FILE } from '../outbound/collateral/certificate-store.js';
 import { CollateralFile, followingFile } from '../outbound/collateral/collateral-file.js';
+import { HttpClient } from '../outbound/http/client.js';
 import type { OpenTransport } from '../outbound/proxy/transport.js';
 import type { Log } from '../log/log.js';
 
@@ -50,7 +50,7 @@ export interface SourceContext {
   readonly log: Log;
   /** As for `CertificateCache`. */
   readonly peerShare?: number;
-  /** Opens connections to the services (default: TCP). */
+  /** Opens connections to the services (default: as `HTTPS_PROXY` says). */
   readonly openTransport?: OpenTransport | undefined;
 }
 
@@ -76,15 +76,7 @@ export function createCollateralSources(
         );
   const { directory } = collateralCache;
   const ending = new AbortController();
-  let proxied: Dispatcher | null = null;
-  const dispatcher =
-    openTransport === undefined
-      ? undefined
-      : async (): Promise<Dispatcher> => {
-          // Loaded for the first request, like the HTTP client itself, and for the next one when that fails.
-          const { dispatcherThrough } = await import('../outbound/proxy/http.js');
-          return (proxied ??= dispatcherThrough(openTransport));
-        };
+  const http = new HttpClient(openTransport);
   const metrics = new CollateralMetrics();
   const certificateMetrics = new CertificateMetrics();
   const accept = acceptanceOf({ root: roots.tdx, clock, maxAgeSeconds: collateralCache.maxAgeSeconds });
@@ -92,7 +84,7 @@ export function createCollateralSources(
     urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls,
     accept,
     signal: ending.signal,
-    dispatcher,
+    http,
     observe: (endpoint, error) => {
       metrics.count(endpoint, error);
       if (error !== null)
@@ -112,7 +104,8 @@ export function createCollateralSources(
     hosts: certificateHosts,
     clock,
     signal: ending.signal,
-    dispatcher,
+    http,
+    finishLookups: true,
     store: recorded !== null || directory === null ? null : createCertificateStore(directory, PUBLISHED_FILE),
     imports: recorded !== null || directory === null ? null : createCertificateStore(directory, IMPORTED_FILE),
     metrics: certificateMetrics,
@@ -126,7 +119,7 @@ export function createCollateralSources(
     async close() {
       ending.abort();
       await Promise.all([cache.close(), published.close()]);
-      await proxied?.destroy();
+      await http.close();
     },
     metrics: () => [...metrics.metrics(cache.state), ...certificateMetrics.metrics()],
     recovery: () => cache.recovery,

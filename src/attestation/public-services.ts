@@ -1,3 +1,4 @@
+import { retryAfterMs } from '../encoding/retry-after.js';
 import { CollateralError } from '../errors/collateral-error.js';
 import {
   DEFAULT_AMD_KDS_URL,
@@ -39,9 +40,16 @@ export interface PublicServices {
   readonly certificateHosts?: readonly string[];
   /** Reference measurements of GPUs, and OCSP answers about their keys; NVIDIA's own services unless given. */
   readonly gpus?: GpuServices;
+  /** Sent as a bearer token, only over HTTPS and only to hosts below nvidia.com. */
+  readonly nvidiaServiceKey?: string;
 }
 
 const TIMEOUT_MS = 10_000;
+/** Statuses after which a request is repeated, as NVIDIA's own client does. */
+const TRANSIENT: ReadonlySet<number> = new Set([408, 429, 500, 502, 503, 504]);
+const RETRIES = 5;
+/** Milliseconds of all pauses of one request together. */
+const MAX_WAIT_MS = 30_000;
 
 /**
  * Looks everything up when it is needed, with the `fetch` given, and keeps nothing. Each verification makes up to six
@@ -54,6 +62,7 @@ export function publicServices(
     amdKdsUrl = DEFAULT_AMD_KDS_URL,
     certificateHosts = DEFAULT_CERTIFICATE_HOSTS,
     gpus = NVIDIA_SERVICES,
+    nvidiaServiceKey = '',
   }: PublicServices = {},
 ): Sources & { readonly gpus: GpuAnswers } {
   return {
@@ -78,7 +87,8 @@ export function publicServices(
     gpus: {
       async lookUp(question) {
         const { url, request } = gpuRequest(question, gpus);
-        const answer = await get(fetch, url, MAX_PUBLISHED_LENGTH[question.kind], request);
+        const headers = { ...request.headers, ...nvidiaAuthorization(url, nvidiaServiceKey.trim()) };
+        const answer = await get(fetch, url, MAX_PUBLISHED_LENGTH[question.kind], { ...request, headers });
         return readPublished(question, successful(answer, url).body);
       },
     },
@@ -90,7 +100,27 @@ function successful(answer: PccsAnswer, url: string): PccsAnswer {
   throw new CollateralError('COLLATERAL_UNAVAILABLE', `${new URL(url).host} answered ${answer.status}`);
 }
 
-async function get(
+function nvidiaAuthorization(url: string, key: string): Readonly<Record<string, string>> {
+  const { protocol, hostname } = new URL(url);
+  if (key === '' || protocol !== 'https:' || !hostname.endsWith('.nvidia.com')) return {};
+  // `fetch` would quote the key in its error.
+  if (/[^!-~]/.test(key))
+    throw new CollateralError('COLLATERAL_UNAVAILABLE', 'the NVIDIA service key has characters that no token has');
+  return { authorization: `Bearer ${key}` };
+}
+
+async function get(...request: Parameters<typeof getOnce>): Promise<PccsAnswer> {
+  for (let retry = 0, waitedMs = 0; ; retry++) {
+    const answer = await getOnce(...request);
+    if (!TRANSIENT.has(answer.status) || retry === RETRIES) return answer;
+    // A browser may hide Retry-After. The pauses after a 429 still add up to more than AMD's ten seconds.
+    const pauseMs = retryAfterMs(answer.headers) ?? (answer.status === 429 ? 500 : 100) * 2 ** retry;
+    if ((waitedMs += pauseMs) > MAX_WAIT_MS) return answer;
+    await new Promise((resolve) => setTimeout(resolve, pauseMs));
+  }
+}
+
+async function getOnce(
   fetch: Fetch,
   url: string,
   maxBytes: number,

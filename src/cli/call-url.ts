@@ -1,8 +1,6 @@
-import { type IncomingMessage, request as httpRequest } from 'node:http';
-import { request as httpsRequest } from 'node:https';
-import { TLSSocket } from 'node:tls';
+import { messageChain } from '../errors/base.js';
 import { CommandError } from '../errors/command-error.js';
-import { boundedBytes } from '../outbound/bounded-body.js';
+import { requestUnverified } from '../outbound/http/unpooled.js';
 
 export interface UrlAnswer {
   readonly status: number;
@@ -34,26 +32,10 @@ export async function callUrl(
 ): Promise<UrlAnswer> {
   const signal = AbortSignal.timeout(timeoutMs);
   const headers = message === null ? more : { 'content-type': 'application/json', ...more };
-  const options = {
-    method: message === null ? 'GET' : 'POST',
-    headers,
-    agent: false as const,
-    signal,
-    ...(socketPath === null ? {} : { socketPath }),
-  };
+  const body = message === null ? null : JSON.stringify(message);
   try {
-    const answer = await new Promise<IncomingMessage>((resolve, reject) => {
-      const request =
-        url.protocol === 'https:'
-          ? httpsRequest(url, { ...options, rejectUnauthorized: false }, resolve)
-          : httpRequest(url, options, resolve);
-      // There is no other event when the server changes to another protocol.
-      request.once('close', () => reject(new Error('the connection ended')));
-      request.on('error', reject).end(message === null ? '' : JSON.stringify(message));
-    });
-    const { socket, statusCode: status = 0 } = answer;
-    const certificate = socket instanceof TLSSocket ? Uint8Array.from(socket.getPeerCertificate().raw) : null;
-    return { status, body: Uint8Array.from(await boundedBytes(answer, maxAnswer)), certificate };
+    const answer = await requestUnverified(url, { body, headers, maxBytes: maxAnswer, signal }, socketPath);
+    return { ...answer, body: Uint8Array.from(answer.body) };
   } catch (cause) {
     const why = signal.aborted ? `does not answer within ${timeoutMs / 1000} s` : `gives no answer: ${reasonOf(cause)}`;
     throw new CommandError('UNAVAILABLE', `${socketPath ?? url.origin} ${why}`);
@@ -63,5 +45,5 @@ export async function callUrl(
 /** Node puts the useful part into the code, and for several addresses nothing into the message. */
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  return 'code' in error && typeof error.code === 'string' ? error.code : error.message;
+  return 'code' in error && typeof error.code === 'string' ? error.code : messageChain(error);
 }

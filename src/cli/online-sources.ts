@@ -2,12 +2,14 @@ import type { CertificateFetcher } from '../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../attestation/collateral.js';
 import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.js';
 import type { GpuAnswers } from '../attestation/gpu/options.js';
-import type { GpuServices } from '../attestation/gpu/published.js';
+import { type GpuServices, NVIDIA_SERVICES } from '../attestation/gpu/published.js';
 import { publicServices } from '../attestation/public-services.js';
 import { CollateralError } from '../errors/collateral-error.js';
 import { type AcceptCollateral, acceptanceOf } from '../outbound/collateral/collateral-source.js';
 import { createPccs } from '../outbound/collateral/pccs.js';
 import { CertificateCache } from '../outbound/collateral/certificate-cache.js';
+import { asFetch } from '../outbound/http/as-fetch.js';
+import { HttpClient } from '../outbound/http/client.js';
 
 /** Services and hosts used by a command that may use the network. */
 export interface OnlinePlaces {
@@ -40,8 +42,14 @@ export function createOnlineSources(
   return {
     collateral: { getCollateral: async (wanted) => (await pccs.fetch(wanted)).collateral },
     certificates: new CertificateCache({ hosts: certificateHosts, clock }),
-    gpus: publicServices(fetch, gpus === undefined ? {} : { gpus }).gpus,
+    gpus: onlineGpuAnswers(gpus),
   };
+}
+
+/** Asks the services about GPUs. The service key is in the variable that NVIDIA's `nvattest` reads. */
+export function onlineGpuAnswers(gpus: GpuServices = NVIDIA_SERVICES): GpuAnswers {
+  const nvidiaServiceKey = process.env['NV_ATTESTATION_SERVICE_KEY'] ?? '';
+  return publicServices(asFetch(new HttpClient()), { gpus, nvidiaServiceKey }).gpus;
 }
 
 /** Accepts collateral under the first root for which it verifies. */

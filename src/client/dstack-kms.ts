@@ -3,21 +3,21 @@ import { TlsKey, type TlsKeyOptions } from '../../sdk/typescript/src/index.js';
 import { STRICT_POLICY } from '../attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { type Fetch, publicServices } from '../attestation/public-services.js';
+import { publicServices } from '../attestation/public-services.js';
 import { vendorRoots } from '../attestation/roots/vendor-roots.js';
 import { deviceGpus } from '../attester/gpu/device-gpus.js';
 import { randomP256Key } from '../crypto/p256.js';
 import { p256KeyToPem } from '../crypto/p256-pem.js';
 import { certificateReportData } from '../crypto/report-data.js';
 import { ConfigError } from '../errors/config-error.js';
-import { vsockConnector } from '../native/vsock-connector.js';
+import { asFetch } from '../outbound/http/as-fetch.js';
+import { HttpClient } from '../outbound/http/client.js';
 import { appKeysFile } from '../outbound/kms/app-keys-file.js';
 import type { EpochOptions, KeyWithEpochs } from '../outbound/kms/key-epochs.js';
 import { attestedCsr } from '../outbound/kms/kms-cert-signer.js';
 import { createKmsClient, type KmsClient } from '../outbound/kms/kms-client.js';
 import { KmsReplicas } from '../outbound/kms/kms-replicas.js';
 import { namedProxy, proxyRoute } from '../outbound/proxy/route.js';
-import type { OpenTransport } from '../outbound/proxy/transport.js';
 import { parseCertificate } from '../x509/certificate.js';
 import { parsePemChain } from '../x509/pem.js';
 import { issueClientCertificate } from './client-certificate.js';
@@ -39,11 +39,11 @@ export class DstackKms {
     this.#evidence = ownEvidence(options);
     this.#vmConfig = options.vmConfig ?? '';
     const clock = (): number => Date.now() / 1000;
-    const openTransport = proxyRoute(namedProxy(options.proxy), process.env, vsockConnector);
+    const openTransport = proxyRoute(namedProxy(options.proxy), process.env);
     const shared = {
       evidence: this.#evidence,
       verifier: createAttestationVerifier({
-        ...(options.sources ?? publicServices(fetchOver(openTransport))),
+        ...(options.sources ?? publicServices(asFetch(new HttpClient(openTransport)))),
         roots: { ...vendorRoots(), ...options.trustRoots },
         clock,
       }),
@@ -114,17 +114,6 @@ export class DstackKms {
 
 function random(length: number): Uint8Array {
   return Uint8Array.from(randomBytes(length));
-}
-
-/** Loads undici, which takes memory, only for requests through a proxy. */
-function fetchOver(openTransport: OpenTransport | undefined): Fetch {
-  if (openTransport === undefined) return fetch;
-  let through: Fetch | null = null;
-  return async (...request) => {
-    const { fetchThrough } = await import('../outbound/proxy/http.js');
-    through ??= fetchThrough(openTransport);
-    return through(...request);
-  };
 }
 
 /** The key to pin, from a certificate or from hex; null for none. */

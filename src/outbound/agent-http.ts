@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
-import { request } from 'undici';
 import { isJsonObject } from '../encoding/json-fields.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
-import { boundedText } from './bounded-body.js';
-import { httpPlace, type VsockConnector } from './http-place.js';
+import { networkError, TimedOut } from './http/failures.js';
+import { httpPlace } from './http-place.js';
+import type { VsockConnector } from './proxy/transport.js';
 
 /** Bytes: an attestation in hex and the other fields of an answer. */
 const MAX_ANSWER_BYTES = 2 * 1024 * 1024;
@@ -31,20 +31,19 @@ export type AgentCall = (
  * @throws TypeError for another kind of address
  */
 export function createAgentCall(address: string, connectVsock: VsockConnector | null = null): AgentCall {
-  const { origin, dispatcher } = httpPlace(address, connectVsock);
+  const { origin, http } = httpPlace(address, connectVsock);
   return async (method, message, signal) => {
-    const deadline = AbortSignal.timeout(CALL_MS);
     try {
-      const answer = await request(`${origin}/${method}?json`, {
-        method: 'POST',
+      const answer = await http.request(`${origin}/${method}?json`, {
         headers: { 'content-type': 'application/json' },
         body: JSON.stringify(message),
-        dispatcher,
-        signal: signal === undefined ? deadline : AbortSignal.any([signal, deadline]),
+        timeoutMs: CALL_MS,
+        maxBytes: MAX_ANSWER_BYTES,
+        signals: signal === undefined ? [] : [signal],
       });
-      return parse(method, answer.statusCode, await boundedText(answer.body, MAX_ANSWER_BYTES));
+      return parse(method, answer.status, answer.body.toString());
     } catch (cause) {
-      throw asSourceError(cause, deadline, address);
+      throw asSourceError(cause, address);
     }
   };
 }
@@ -70,11 +69,11 @@ function parse(method: string, status: number, text: string): Readonly<Record<st
   return value;
 }
 
-function asSourceError(cause: unknown, deadline: AbortSignal, address: string): EvidenceSourceError {
+function asSourceError(cause: unknown, address: string): EvidenceSourceError {
   if (cause instanceof EvidenceSourceError) return cause;
-  if (deadline.aborted)
-    return new EvidenceSourceError('DEVICE_TIMEOUT', `guest agent at ${address} did not answer in ${CALL_MS} ms`, {
-      cause,
-    });
-  return new EvidenceSourceError('DEVICE_ABSENT', `guest agent at ${address} cannot be reached`, { cause });
+  if (cause instanceof TimedOut)
+    return new EvidenceSourceError('DEVICE_TIMEOUT', `guest agent at ${address} did not answer in ${CALL_MS} ms`);
+  return new EvidenceSourceError('DEVICE_ABSENT', `guest agent at ${address} cannot be reached`, {
+    cause: networkError(cause),
+  });
 }

@@ -1,4 +1,4 @@
-import { NoAnswer } from './http-get.js';
+import { NoAnswer } from './http/failures.js';
 import { backoff, type BackoffRange, type Timing } from './timing.js';
 
 /** Consecutive calls without an answer after which an address is no longer called. */

@@ -1,6 +1,5 @@
-import { request } from 'undici';
-import { boundedText } from './bounded-body.js';
-import { httpPlace, type VsockConnector } from './http-place.js';
+import { httpPlace } from './http-place.js';
+import type { VsockConnector } from './proxy/transport.js';
 
 /** Milliseconds. The machine does not stay up for a host that does not listen. */
 const NOTIFY_MS = 5_000;
@@ -14,16 +13,14 @@ export type NotifyHost = (event: string, payload: string) => Promise<void>;
  * @throws TypeError for an address of another kind
  */
 export function hostApi(address: string, connectVsock: VsockConnector): NotifyHost {
-  const { origin, dispatcher } = httpPlace(address, connectVsock);
+  const { origin, http } = httpPlace(address, connectVsock);
   return async (event, payload) => {
-    const { statusCode, body } = await request(`${origin}/Notify?json`, {
-      method: 'POST',
+    const { status, body } = await http.request(`${origin}/Notify?json`, {
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ event, payload }),
-      dispatcher,
-      signal: AbortSignal.timeout(NOTIFY_MS),
+      timeoutMs: NOTIFY_MS,
+      maxBytes: MAX_ANSWER_BYTES,
     });
-    const text = await boundedText(body, MAX_ANSWER_BYTES);
-    if (statusCode !== 200) throw new Error(`the host answered ${statusCode}: ${text.slice(0, 512)}`);
+    if (status !== 200) throw new Error(`the host answered ${status}: ${body.toString().slice(0, 512)}`);
   };
 }

@@ -1,24 +1,16 @@
-import type { Socket } from 'node:net';
-import { callbackify } from 'node:util';
-import { Agent, type Dispatcher } from 'undici';
+import { HttpClient } from './http/client.js';
+import { unixTransport, type VsockConnector } from './proxy/transport.js';
 
 /** Milliseconds for a connection over vsock; the machine at the other end answers at once or not at all. */
 const VSOCK_CONNECT_MS = 10_000;
 
 const MAX_U32 = 0xffff_ffff;
 
-/** Connects to a vsock address; `deadlineMs` is in milliseconds. */
-export type VsockConnector = (address: {
-  readonly cid: number;
-  readonly port: number;
-  readonly deadlineMs: number;
-}) => Promise<Socket>;
-
 /** How to send HTTP requests to an address of any kind. */
 export interface HttpPlace {
   /** URL without a trailing slash; paths are appended to it. */
   readonly origin: string;
-  readonly dispatcher: Dispatcher;
+  readonly http: HttpClient;
 }
 
 /**
@@ -30,16 +22,16 @@ export function httpPlace(address: string, connectVsock: VsockConnector | null):
   if (address.startsWith('unix:'))
     return {
       origin: 'http://localhost',
-      dispatcher: new Agent({ connect: { socketPath: address.slice('unix:'.length) } }),
+      http: new HttpClient(unixTransport(address.slice('unix:'.length))),
     };
   if (/^https?:\/\//.test(address) && URL.canParse(address))
-    return { origin: withoutQuery(new URL(address)), dispatcher: new Agent() };
+    return { origin: withoutQuery(new URL(address)), http: new HttpClient() };
   const vsock = /^vsock:\/\/(\d{1,10}):(\d{1,10})(\/[^?#]*)?$/.exec(address);
   const [cid, port] = [Number(vsock?.[1]), Number(vsock?.[2])];
   if (vsock !== null && connectVsock !== null && cid <= MAX_U32 && port >= 1 && port <= MAX_U32) {
     return {
       origin: `http://localhost${(vsock[3] ?? '').replace(/\/+$/, '')}`,
-      dispatcher: vsockAgent(() => connectVsock({ cid, port, deadlineMs: VSOCK_CONNECT_MS })),
+      http: new HttpClient(() => connectVsock({ cid, port, deadlineMs: VSOCK_CONNECT_MS })),
     };
   }
   throw new TypeError(`the address must be unix:<path>, http://… or vsock://<cid>:<port>, not ${address}`);
@@ -48,12 +40,4 @@ export function httpPlace(address: string, connectVsock: VsockConnector | null):
 /** A query would swallow the paths that follow: whoever writes the address could choose any URL of the server. */
 function withoutQuery({ origin, pathname }: URL): string {
   return `${origin}${pathname.replace(/\/+$/, '')}`;
-}
-
-function vsockAgent(connect: () => Promise<Socket>): Agent {
-  const connecting = callbackify(connect);
-  return new Agent({
-    connect: (_options, callback) =>
-      connecting((error, socket) => (error === null ? callback(null, socket) : callback(error, null))),
-  });
 }

@@ -1,9 +1,9 @@
-import { request as httpRequest, type IncomingMessage } from 'node:http';
 import { Duplex } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
 import { isJsonObject } from '../encoding/json-fields.js';
 import { KmsClientError } from '../errors/kms-client-error.js';
-import { BodyTooLarge, boundedText } from './bounded-body.js';
+import { BodyTooLarge } from './bounded-body.js';
+import { requestOver } from './http/unpooled.js';
 
 /** Bytes. Certificate chains with evidence are the largest answers. */
 const MAX_ANSWER = 4 * 1024 * 1024;
@@ -66,45 +66,21 @@ function borrow(socket: TLSSocket): Duplex {
   return stream.on('error', () => undefined);
 }
 
-function exchange(
+async function exchange(
   stream: Duplex,
   { keepOpen, host, path, body, signal }: PrpcCall,
 ): Promise<{ readonly status: number; readonly text: string }> {
-  return new Promise((resolve, reject) => {
-    const unreachable = (cause: unknown): void =>
-      reject(new KmsClientError('KMS_UNREACHABLE', `${path} was not answered`, { cause }));
-    const payload = Buffer.from(JSON.stringify(body), 'utf8');
-    const headers = {
-      Host: host,
-      'Content-Type': 'application/json',
-      'Content-Length': payload.length,
-      Connection: keepOpen ? 'keep-alive' : 'close',
-    };
-    const request = httpRequest({
-      createConnection: () => stream,
-      method: 'POST',
-      path: `${path}?json`,
-      headers,
+  try {
+    const response = await requestOver(stream, new URL(`https://${host}${path}?json`), {
+      body: JSON.stringify(body),
+      headers: { 'Content-Type': 'application/json', Connection: keepOpen ? 'keep-alive' : 'close' },
+      maxBytes: MAX_ANSWER,
       signal,
     });
-    request.once('error', unreachable);
-    // There is no other event when the server changes to another protocol.
-    const closed = (): void => unreachable(new Error('the connection ended'));
-    request.once('close', closed);
-    request.once('response', (response) => {
-      request.off('close', closed);
-      resolve(readAnswer(response).then((text) => ({ status: response.statusCode ?? 0, text })));
-    });
-    request.end(payload);
-  });
-}
-
-async function readAnswer(response: IncomingMessage): Promise<string> {
-  try {
-    return await boundedText(response, MAX_ANSWER);
+    return { status: response.status, text: response.body.toString() };
   } catch (cause) {
     if (cause instanceof BodyTooLarge) throw new KmsClientError('KMS_ANSWER_INVALID', cause.message);
-    throw new KmsClientError('KMS_UNREACHABLE', 'the connection broke', { cause });
+    throw new KmsClientError('KMS_UNREACHABLE', `${path} was not answered`, { cause });
   }
 }
 

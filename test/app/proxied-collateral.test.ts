@@ -2,11 +2,11 @@ import { expect, it, vi } from 'vitest';
 import { createCollateralSources } from '../../src/app/collateral-sources.js';
 import { SILENT } from '../../src/log/log.js';
 import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
-import * as proxied from '../../src/outbound/proxy/http.js';
+import * as proxied from '../../src/outbound/http/connection-pool.js';
 
 it('the way through a proxy that could not be loaded for one request is loaded for the next', async () => {
   // As when no more files can be opened.
-  const load = vi.spyOn(proxied, 'dispatcherThrough').mockImplementation(() => {
+  const load = vi.spyOn(proxied, 'connectionPool').mockImplementation(() => {
     throw new Error('EMFILE');
   });
   const openTransport = vi.fn(async () => {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import type { Log } from '../../src/log/log.js';
 import { startRelay } from '../../src/relay/relay.js';
-import { openTunnels } from '../../src/outbound/proxy/tunnel.js';
+import { openTunnels } from '../../src/outbound/http/tunnel.js';
 
 export interface TestRelay {
   /** Of its unix socket. */

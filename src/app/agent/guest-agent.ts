@@ -21,10 +21,9 @@ import type { PassedSocket } from '../../http/listen/unix.js';
 import { type Metric, metricsText } from '../../metrics/metric.js';
 import { loadNative } from '../../native/loader.js';
 import { listenOnVsock } from '../../native/vsock.js';
-import { vsockConnector } from '../../native/vsock-connector.js';
 import { ContainerEngine } from '../../outbound/container-engine.js';
 import { linuxMachine } from '../../outbound/machine/linux-machine.js';
-import { proxyRoute } from '../../outbound/proxy/route.js';
+import { logEnvironmentProxy, proxyRoute } from '../../outbound/proxy/route.js';
 import { watchApplicationHealth } from '../../outbound/application-health.js';
 import { certSignerFor, obtainKeys } from '../../provisioning/agent-keys.js';
 import { type AgentListeners, type ListenerInputs, openExternalListener } from './external-listener.js';
@@ -224,9 +223,8 @@ async function prepare(
   for (const line of platform.banner) log.warn({}, line);
   const roots = trustRoots(core.rootCa, log);
   const site = siteServices(core, sys, log);
-  const openTransport = proxyRoute(core.proxy, overrides.environment ?? {}, vsockConnector, (variable) =>
-    log.warn({}, `${variable} is ignored: a proxy must be http://host:port, vsock://cid:port or unix:/path`),
-  );
+  if (core.proxy === null) logEnvironmentProxy(overrides.environment ?? {}, log);
+  const openTransport = proxyRoute(core.proxy, overrides.environment ?? {});
   const sources = agentSources(core, site, platform.collateral, { roots, clock, log, openTransport });
   closing.push(() => sources.close());
   await sources.start();

@@ -22,6 +22,7 @@ import { createRefusals } from '../../kms/refusals/report.js';
 import { logSettings } from './start-log.js';
 import { type Log, SILENT } from '../../log/log.js';
 import { createThreadedVerifier, type ThreadedVerifier } from '../../verifier-pool/threaded-verifier.js';
+import { logEnvironmentProxy } from '../../outbound/proxy/route.js';
 import type { Timing } from '../../outbound/timing.js';
 import { Readiness } from '../../kms/readiness/readiness.js';
 import { trustRoots } from '../trust.js';
@@ -84,6 +85,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const environment = overrides.environment ?? {};
   if (overrides.roots === undefined) assertDevelopmentApart(config);
   logSettings(config, log);
+  logEnvironmentProxy(environment, log);
   warnOfRelaxations(config, log);
   const roots = overrides.roots ?? trustRoots(config.attestation.rootCa, log);
   const sources =

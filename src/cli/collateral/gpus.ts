@@ -5,7 +5,6 @@ import { recordedGpuAnswer, recordedGpuAnswers, recordedGpuQuestion } from '../.
 import { parseReport } from '../../attestation/gpu/report.js';
 import type { AnswerValidity, GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
 import { judgeGpus } from '../../attestation/gpu/verify.js';
-import { publicServices } from '../../attestation/public-services.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
 import { type ExplicitRoot, explicitRootsOf } from '../../attestation/roots/given-roots.js';
 import { nvidiaRoots } from '../../attestation/roots/nvidia-roots.js';
@@ -16,6 +15,7 @@ import type { CollateralError } from '../../errors/collateral-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { parseCertificate } from '../../x509/certificate.js';
+import { onlineGpuAnswers } from '../online-sources.js';
 import type { CollateralCommandIo } from './command.js';
 import type { Answer } from './record.js';
 
@@ -54,7 +54,7 @@ export async function recordGpuAnswers(
   const evidence = bundles.flatMap(parseGpuBundle);
   const [first] = evidence;
   if (first === undefined) throw new VerifyInputError('USAGE', 'the evidence is of no GPU');
-  const { gpus } = publicServices(fetch, services === undefined ? {} : { gpus: services });
+  const gpus = onlineGpuAnswers(services);
   const stale: CollateralError[] = [];
   const kept = new KeptGpuAnswers(gpus, io.now, before === null ? null : recordedGpuAnswers(before), (error) =>
     stale.push(error),

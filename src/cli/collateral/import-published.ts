@@ -2,7 +2,7 @@ import { isOfKeyService } from '../../attestation/certificate-fetcher.js';
 import { messageChain } from '../../errors/base.js';
 import { CollateralError } from '../../errors/collateral-error.js';
 import { isListed } from '../../attestation/host-list.js';
-import { placeOf } from '../../outbound/http-get.js';
+import { placeOf } from '../../outbound/http/failures.js';
 import {
   createCertificateStore,
   IMPORTED_FILE,

@@ -10,7 +10,7 @@ import { isListOfAny, vouchedFor } from '../../attestation/chained-certificates.
 import { equalBytes } from '../../encoding/bytes.js';
 import { CollateralError } from '../../errors/collateral-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
-import { placeOf } from '../../outbound/http-get.js';
+import { placeOf } from '../../outbound/http/failures.js';
 import type { StoredAnswer } from '../../outbound/collateral/certificate-store.js';
 import { certificateIn, type Validity, validityOf } from '../../outbound/collateral/certificate-validity.js';
 import { type Certificate, parseCertificate } from '../../x509/certificate.js';

@@ -6,7 +6,8 @@ import {
 import { isListed } from '../../attestation/host-list.js';
 import { type Renewable, RenewingCache } from '../../cache/renewing-cache.js';
 import { CollateralError } from '../../errors/collateral-error.js';
-import { type GetOptions, placeOf } from '../http-get.js';
+import { HttpClient } from '../http/client.js';
+import { placeOf } from '../http/failures.js';
 import { SYSTEM_TIMING, type Timing } from '../timing.js';
 import { CertificateClient } from './certificate-client.js';
 import { CertificateMetrics } from './certificate-metrics.js';
@@ -30,8 +31,17 @@ const RENEW_SECONDS: Readonly<Record<CertificateSourceKind, number>> = {
   'amd-vcek': 7 * 86_400,
 };
 const DEFAULT_REQUEST_MS = 10_000;
+/** Less than the minute after which a verification and its client give up. */
+const DEFAULT_WAIT_MS = 45_000;
+/** Seconds that a lookup may go on without a caller, and for which its answer is then kept. */
+const UNATTENDED_SECONDS = 360;
 
-export interface CertificateCacheOptions extends Pick<GetOptions, 'dispatcher'> {
+export interface CertificateCacheOptions {
+  readonly http?: HttpClient;
+  /** Milliseconds that a caller waits for a host that limits the request rate (default 45 s). */
+  readonly waitMs?: number;
+  /** True in services: a lookup stays in the host's queue after its caller has given up, for the next caller. */
+  readonly finishLookups?: boolean;
   /** As `isListed` takes them. */
   readonly hosts: readonly string[];
   /** Unix seconds. */
@@ -62,6 +72,8 @@ export class CertificateCache implements CertificateFetcher {
   readonly #hosts: readonly string[];
   readonly #clock: () => number;
   readonly #timing: Timing;
+  readonly #waitMs: number;
+  readonly #lookupMs: number;
   readonly #metrics: CertificateMetrics;
   readonly #client: CertificateClient;
   readonly #stored: StoredAnswers;
@@ -79,13 +91,17 @@ export class CertificateCache implements CertificateFetcher {
     warn = () => undefined,
     metrics = new CertificateMetrics(),
     peerShare = 0.25,
-    dispatcher,
+    http = new HttpClient(),
+    waitMs = DEFAULT_WAIT_MS,
+    finishLookups = false,
   }: CertificateCacheOptions) {
     this.#hosts = hosts;
     this.#clock = clock;
     this.#timing = timing;
+    this.#waitMs = waitMs;
+    this.#lookupMs = finishLookups ? UNATTENDED_SECONDS * 1000 : waitMs;
     this.#metrics = metrics;
-    this.#client = new CertificateClient({ clock, timing, requestMs, signal, peerShare, metrics, dispatcher });
+    this.#client = new CertificateClient({ clock, timing, requestMs, signal, peerShare, metrics, http });
     this.#stored = new StoredAnswers({ store, imports, warn });
     const endsAt = ({ validity }: Answer): number => validity.endsAt;
     this.#verified = new RenewingCache({ ...KEPT, clock, endsAt });
@@ -123,7 +139,13 @@ export class CertificateCache implements CertificateFetcher {
       // A renewal is not charged to the sender: other callers may depend on the answer.
       const payer = usable === null ? sender : null;
       const read = (body: Uint8Array): Answer => this.#accept(key, { url, kind, body });
-      return (await this.#unverified.lookUp(key, () => this.#client.get(url, kind, payer, read))).body;
+      const lookup = this.#unverified.lookUp(key, async () => {
+        // Nobody waits out a rate limit while an earlier answer is still valid.
+        const earlier = usable?.value ?? (await this.#stored.find(key));
+        const canFallBack = earlier !== null && this.#clock() <= earlier.validity.endsAt;
+        return this.#client.get(url, kind, payer, canFallBack ? 0 : this.#lookupMs, read);
+      });
+      return (await this.#inTime(lookup, key, url)).body;
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;
       const instead = await this.#insteadOfHost(key, usable);
@@ -152,6 +174,19 @@ export class CertificateCache implements CertificateFetcher {
         key,
       );
     }
+  }
+
+  /** Fails after the caller's time. The lookup goes on, and its answer is kept until the caller can be expected back. */
+  #inTime(lookup: Promise<Answer>, key: string, url: string): Promise<Answer> {
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(() => {
+        reject(
+          new CollateralError('COLLATERAL_UNAVAILABLE', `${placeOf(url)} limits the request rate; try again later`),
+        );
+        lookup.then(() => this.#unverified.get(key)?.renewIn(UNATTENDED_SECONDS)).catch(() => undefined);
+      }, this.#waitMs);
+      lookup.finally(() => clearTimeout(timer)).then(resolve, reject);
+    });
   }
 
   /** The answer used when the host does not deliver: the verified one, or a newer one from disk. */

@@ -3,14 +3,16 @@ import { BoundedMap } from '../../cache/bounded-map.js';
 import { CollateralError } from '../../errors/collateral-error.js';
 import { BodyTooLarge } from '../bounded-body.js';
 import { Circuit } from '../circuit.js';
-import { type GetOptions, httpGet, placeOf, UnwantedStatus } from '../http-get.js';
+import type { HttpClient } from '../http/client.js';
+import { placeOf, UnwantedStatus } from '../http/failures.js';
 import type { Timing } from '../timing.js';
 import type { CertificateMetrics } from './certificate-metrics.js';
 import { LookupShares } from './lookup-shares.js';
 
 const HOSTS = { capacity: 64, maxKeyLength: 300 };
 
-export interface CertificateClientOptions extends Pick<GetOptions, 'dispatcher'> {
+export interface CertificateClientOptions {
+  readonly http: HttpClient;
   /** Unix seconds. */
   readonly clock: () => number;
   readonly timing: Timing;
@@ -39,6 +41,7 @@ export class CertificateClient {
 
   /**
    * @param sender pays for the lookup; see `LookupShares`
+   * @param waitMs how long to wait for a host that limits the request rate
    * @param read turns the body into the result; a CollateralError counts as a failure of the host
    * @throws CollateralError
    */
@@ -46,6 +49,7 @@ export class CertificateClient {
     url: string,
     kind: CertificateSourceKind,
     sender: string | null,
+    waitMs: number,
     read: (body: Uint8Array) => T,
   ): Promise<T> {
     const { metrics, timing } = this.#options;
@@ -60,7 +64,7 @@ export class CertificateClient {
       lookup.asks();
       metrics.fetches.add({ kind });
       try {
-        return read(await circuit.call(() => this.#request(url, kind)));
+        return read(await circuit.call(() => this.#request(url, kind, sender, waitMs)));
       } catch (error) {
         if (error instanceof CollateralError) metrics.failures.add({ kind, code: error.code });
         throw error;
@@ -70,17 +74,18 @@ export class CertificateClient {
     }
   }
 
-  async #request(url: string, kind: CertificateSourceKind): Promise<Uint8Array> {
-    const { requestMs: timeoutMs, signal, dispatcher } = this.#options;
+  async #request(url: string, kind: CertificateSourceKind, sender: string | null, waitMs: number): Promise<Uint8Array> {
+    const { requestMs: timeoutMs, signal, http } = this.#options;
     try {
-      const answer = await httpGet(url, {
+      const answer = await http.request(url, {
         maxBytes: MAX_PUBLISHED_BYTES[kind],
         timeoutMs,
         signals: [signal],
-        dispatcher,
+        // Chains and revocation lists serve many machines, so they go ahead of the certificates of single chips.
+        rateLimit: { waitMs, lane: kind === 'amd-vcek' ? (sender ?? '') : null },
       });
       if (answer.status !== 200) throw new UnwantedStatus(answer.status);
-      return answer.body;
+      return new Uint8Array(answer.body);
     } catch (cause) {
       const code = cause instanceof BodyTooLarge ? 'COLLATERAL_ANSWER_INVALID' : 'COLLATERAL_UNAVAILABLE';
       throw new CollateralError(code, placeOf(url), { cause });

@@ -4,7 +4,7 @@ import { VerificationError } from '../../errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../x509/certificate.js';
 import { parseCrl } from '../../x509/crl.js';
 import { parsePemChain } from '../../x509/pem.js';
-import { placeOf } from '../http-get.js';
+import { placeOf } from '../http/failures.js';
 
 const MAX_CHAIN = 8;
 

@@ -3,12 +3,16 @@ import { type PccsGet, requestCollateral } from '../../attestation/dcap/ask-pccs
 import { isSuccess } from '../../attestation/dcap/pccs-answers.js';
 import { CollateralError } from '../../errors/collateral-error.js';
 import { BodyTooLarge } from '../bounded-body.js';
-import { type GetOptions, httpGet, NoAnswer, placeOf, UnwantedStatus } from '../http-get.js';
+import type { HttpClient, HttpRequest } from '../http/client.js';
+import { NoAnswer, placeOf, UnwantedStatus } from '../http/failures.js';
 
 /** Bytes of one answer; the largest list of PCK certificates Intel ever revoked takes some hundred KiB. */
 const MAX_BODY_BYTES = 8 * 1024 * 1024;
 
-export interface EndpointOptions extends Pick<GetOptions, 'dispatcher'> {
+export interface EndpointOptions {
+  readonly http: HttpClient;
+  /** Milliseconds to wait for a service that limits the request rate. */
+  readonly waitMs: number;
   /** Milliseconds one request may take. */
   readonly requestMs: number;
   readonly signal: AbortSignal;
@@ -23,14 +27,14 @@ export interface EndpointOptions extends Pick<GetOptions, 'dispatcher'> {
 export async function askPccs(
   url: string,
   wanted: CollateralRequest,
-  { requestMs, signal, dispatcher }: EndpointOptions,
+  { http, waitMs, requestMs, signal }: EndpointOptions,
 ): Promise<QuoteCollateral> {
   const failed = new AbortController();
   try {
     return await requestCollateral(
       url,
       wanted,
-      getter({ timeoutMs: requestMs, signals: [signal, failed.signal], dispatcher }),
+      getter(http, { timeoutMs: requestMs, signals: [signal, failed.signal], rateLimit: { waitMs } }),
     );
   } catch (error) {
     failed.abort();
@@ -38,11 +42,12 @@ export async function askPccs(
   }
 }
 
-function getter(options: Omit<GetOptions, 'maxBytes'>): PccsGet {
+function getter(http: HttpClient, options: HttpRequest): PccsGet {
   return async (url, { mayBeMissing }) => {
     try {
-      const answer = await httpGet(url, { ...options, maxBytes: MAX_BODY_BYTES });
-      if (isSuccess(answer) || mayBeMissing) return answer;
+      const answer = await http.request(url, { ...options, maxBytes: MAX_BODY_BYTES });
+      if (isSuccess(answer) || (mayBeMissing && answer.status !== 429))
+        return { ...answer, body: new Uint8Array(answer.body) };
       throw new UnwantedStatus(answer.status);
     } catch (cause) {
       if (cause instanceof BodyTooLarge)

@@ -3,7 +3,8 @@ import type { AcceptedCollateral } from '../../attestation/dcap/accept-collatera
 import { type CollateralCode, CollateralError } from '../../errors/collateral-error.js';
 import { Circuit } from '../circuit.js';
 import type { AcceptCollateral, CollateralSource } from './collateral-source.js';
-import { type GetOptions, NoAnswer, UnwantedStatus } from '../http-get.js';
+import { HttpClient } from '../http/client.js';
+import { NoAnswer, UnwantedStatus } from '../http/failures.js';
 import { askPccs } from './pccs-endpoint.js';
 import { backoff, type BackoffRange, SYSTEM_TIMING, type Timing } from '../timing.js';
 
@@ -12,8 +13,11 @@ const DEFAULT_REQUEST_MS = 10_000;
 const ROUNDS = 2;
 /** Milliseconds between them. */
 const PAUSE: BackoffRange = { first: 500, most: 5_000 };
+/** Milliseconds that one call may wait out `Retry-After`, for all addresses together. */
+const RATE_LIMIT_MS = 30_000;
 
-export interface PccsOptions extends Pick<GetOptions, 'dispatcher'> {
+export interface PccsOptions {
+  readonly http?: HttpClient;
   /** Base addresses, asked in order until one delivers what is accepted. */
   readonly urls: readonly string[];
   readonly accept: AcceptCollateral;
@@ -38,14 +42,14 @@ export function createPccs({
   requestMs = DEFAULT_REQUEST_MS,
   timing = SYSTEM_TIMING,
   signal = new AbortController().signal,
-  dispatcher,
+  http = new HttpClient(),
   observe = () => undefined,
 }: PccsOptions): CollateralSource {
   if (urls.length === 0) throw new TypeError('at least one PCCS address is needed');
   const endpoints = urls.map(
     (url, index) =>
       new Endpoint(
-        async (wanted) => accept(await askPccs(url, wanted, { requestMs, signal, dispatcher }), wanted),
+        async (wanted, waitMs) => accept(await askPccs(url, wanted, { http, waitMs, requestMs, signal }), wanted),
         new Circuit(timing),
         (error) => observe(index, error),
       ),
@@ -54,7 +58,9 @@ export function createPccs({
     async fetch(wanted) {
       const failures: CollateralError[] = [];
       for (let round = 1; round <= ROUNDS && !signal.aborted; round++) {
-        const outcome = await inOrder(endpoints, wanted, failures);
+        // Another address is better than waiting for one that limits the request rate.
+        const waitMs = round === 1 ? 0 : RATE_LIMIT_MS / endpoints.length;
+        const outcome = await inOrder(endpoints, wanted, waitMs, failures);
         if (outcome !== null) return outcome;
         if (round === ROUNDS || !failures.slice(-endpoints.length).some(mayPass)) break;
         await timing
@@ -76,12 +82,12 @@ export function createPccs({
 }
 
 class Endpoint {
-  readonly #ask: (wanted: CollateralRequest) => Promise<AcceptedCollateral>;
+  readonly #ask: (wanted: CollateralRequest, waitMs: number) => Promise<AcceptedCollateral>;
   readonly #circuit: Circuit;
   readonly #observe: (error: CollateralError | null) => void;
 
   constructor(
-    ask: (wanted: CollateralRequest) => Promise<AcceptedCollateral>,
+    ask: (wanted: CollateralRequest, waitMs: number) => Promise<AcceptedCollateral>,
     circuit: Circuit,
     observe: (error: CollateralError | null) => void,
   ) {
@@ -94,10 +100,10 @@ class Endpoint {
    * null when the address is skipped.
    * @throws CollateralError
    */
-  async fetch(wanted: CollateralRequest): Promise<AcceptedCollateral | null> {
+  async fetch(wanted: CollateralRequest, waitMs: number): Promise<AcceptedCollateral | null> {
     if (!this.#circuit.admits()) return null;
     try {
-      const accepted = await this.#circuit.call(() => this.#ask(wanted));
+      const accepted = await this.#circuit.call(() => this.#ask(wanted, waitMs));
       this.#observe(null);
       return accepted;
     } catch (error) {
@@ -110,11 +116,12 @@ class Endpoint {
 async function inOrder(
   endpoints: readonly Endpoint[],
   wanted: CollateralRequest,
+  waitMs: number,
   failures: CollateralError[],
 ): Promise<AcceptedCollateral | null> {
   for (const endpoint of endpoints) {
     try {
-      const accepted = await endpoint.fetch(wanted);
+      const accepted = await endpoint.fetch(wanted, waitMs);
       if (accepted !== null) return accepted;
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;

@@ -2,16 +2,17 @@ import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGunzip } from 'node:zlib';
-import { Agent, interceptors, request } from 'undici';
 import { notVerifiable } from '../../attestation/launch/refusals.js';
 import type { TdxImage } from '../../attestation/launch/tdx-document.js';
 import { AppraisalError } from '../../errors/appraisal-error.js';
 import { FileError } from '../../files/read-file.js';
-import { UnwantedStatus } from '../http-get.js';
+import { HttpClient } from '../http/client.js';
+import { UnwantedStatus } from '../http/failures.js';
 import { ImageFolder } from './image-folder.js';
 import { unpack } from './unpack.js';
 
-const MAX_REDIRECTIONS = 5;
+/** Milliseconds for which the server may be silent. The KMS also has a deadline for the whole download. */
+const RESPONSE_MS = 300_000;
 
 /** An image to measure, and where it is or comes from. */
 export interface ImageJob {
@@ -60,9 +61,11 @@ export async function measureImage(job: ImageJob): Promise<TdxImage> {
 }
 
 async function fetchArchive(url: string, folder: string): Promise<void> {
-  const dispatcher = new Agent().compose(interceptors.redirect({ maxRedirections: MAX_REDIRECTIONS }));
-  const { statusCode, body } = await request(url, { dispatcher });
-  if (statusCode !== 200) throw new UnwantedStatus(statusCode);
+  const { status, body } = await new HttpClient().download(url, { timeoutMs: RESPONSE_MS });
+  if (status !== 200) {
+    body.destroy();
+    throw new UnwantedStatus(status);
+  }
   const files = (archive: AsyncIterable<Uint8Array>): Promise<void> => unpack(archive, folder);
   await pipeline(body, createGunzip({ chunkSize: 2 ** 20 }), files).catch((error: unknown) => {
     const isCompression = error instanceof Error && 'code' in error && String(error.code).startsWith('Z_');

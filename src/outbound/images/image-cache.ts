@@ -5,7 +5,7 @@ import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { BoundedMap } from '../../cache/bounded-map.js';
 import { messageChain } from '../../errors/base.js';
 import { invalidArgument } from '../../errors/service-error.js';
-import { placeOf } from '../http-get.js';
+import { placeOf } from '../http/failures.js';
 import { measureOnThread } from './image-thread.js';
 
 /** Stands for the hash of the image in a download URL. */

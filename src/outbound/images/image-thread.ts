@@ -5,6 +5,7 @@ import { Worker } from 'node:worker_threads';
 import type { TdxImage } from '../../attestation/launch/tdx-document.js';
 import { type AppraisalCode, AppraisalError } from '../../errors/appraisal-error.js';
 import { PolicyError } from '../../errors/policy-error.js';
+import { proxyVariables } from '../proxy/environment.js';
 import type { ImageJob } from './fetch-image.js';
 
 /** What a thread says at its end. */
@@ -26,7 +27,8 @@ const STOPPING = 'the service stops';
  */
 export async function measureOnThread(job: ImageJob, timeoutMs: number, closing: AbortSignal): Promise<TdxImage> {
   if (closing.aborted) throw unavailable(job, STOPPING);
-  const worker = new Worker(entry(), { workerData: job, resourceLimits: RESOURCE_LIMITS, execArgv: [], env: {} });
+  const env = proxyVariables(process.env);
+  const worker = new Worker(entry(), { workerData: job, resourceLimits: RESOURCE_LIMITS, execArgv: [], env });
   const end = (): void => void worker.terminate();
   const timer = setTimeout(end, timeoutMs);
   closing.addEventListener('abort', end);

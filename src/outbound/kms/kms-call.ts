@@ -2,6 +2,7 @@ import { JsonFields } from '../../encoding/json-fields.js';
 import { ConfigError } from '../../errors/config-error.js';
 import { KmsClientError } from '../../errors/kms-client-error.js';
 import { prpcCall } from '../prpc-call.js';
+import { defaultRoute } from '../proxy/route.js';
 import type { OpenTransport } from '../proxy/transport.js';
 import type { ClientCertificate } from './client-certificate.js';
 import { bindKmsSession, type KmsSessionOptions } from './kms-session.js';
@@ -12,7 +13,7 @@ const CONNECT_TIMEOUT_MS = 5_000;
 export interface KmsCallOptions extends KmsSessionOptions {
   /** Base URL with or without a trailing `/prpc`, https. */
   readonly url: string;
-  /** As for `raTlsConnect`. */
+  /** Opens the connections; by default as `HTTPS_PROXY` and `NO_PROXY` say. */
   readonly openTransport?: OpenTransport | undefined;
   /** Milliseconds; spec/guest-agent.md section 13.1 unless given. */
   readonly connectTimeoutMs?: number | undefined;
@@ -39,13 +40,14 @@ export type KmsCall = (
  */
 export function createKmsCall(options: KmsCallOptions): KmsCall {
   const { host, hostname, port, pathname } = baseUrl(options.url);
+  const { openTransport = defaultRoute() } = options;
   const call: KmsCall = async (method, body, { trust, client, bind }, signal) => {
     const { socket, server } = await raTlsConnect({
       host: hostname.replace(/^\[|\]$/g, ''),
       port: port === '' ? 443 : Number(port),
       trust,
       client,
-      openTransport: options.openTransport,
+      openTransport,
       connectTimeoutMs: options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
       signal,
     });

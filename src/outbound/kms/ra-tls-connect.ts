@@ -1,7 +1,8 @@
-import { isIP, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { connect as tlsConnect, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { KmsClientError } from '../../errors/kms-client-error.js';
+import { serverName } from '../http/unpooled.js';
 import type { OpenTransport } from '../proxy/transport.js';
 
 /** How the server must prove itself. */
@@ -70,8 +71,7 @@ function handshake(
   const options: ConnectionOptions = {
     host,
     port,
-    // Gateways route by this name (SNI). RFC 6066 allows neither an IP address nor a trailing dot.
-    ...(isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {}),
+    ...serverName(host),
     minVersion: 'TLSv1.3',
     ALPNProtocols: ['http/1.1'],
     ...(transport === null ? {} : { socket: transport }),

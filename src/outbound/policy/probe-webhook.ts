@@ -1,5 +1,5 @@
 import { PolicyError } from '../../errors/policy-error.js';
-import { httpGet } from '../http-get.js';
+import { HttpClient } from '../http/client.js';
 import { webhookAddress } from './webhook-address.js';
 
 const PROBE_MS = 5_000;
@@ -14,12 +14,13 @@ export async function probeWebhook(url: string): Promise<void> {
   const address = webhookAddress(url);
   const unavailable = (cause: unknown): PolicyError =>
     new PolicyError('BACKEND_UNAVAILABLE', `no answer of the auth api ${address.place('')}`, { cause });
-  const { status } = await httpGet(address.url(''), {
-    maxBytes: MAX_ANSWER_BYTES,
-    timeoutMs: PROBE_MS,
-    signals: [],
-  }).catch((cause: unknown) => {
-    throw unavailable(cause);
-  });
+  const { status } = await new HttpClient()
+    .request(address.url(''), {
+      maxBytes: MAX_ANSWER_BYTES,
+      timeoutMs: PROBE_MS,
+    })
+    .catch((cause: unknown) => {
+      throw unavailable(cause);
+    });
   if (status >= 500) throw unavailable(new Error(`it answered ${status}`));
 }

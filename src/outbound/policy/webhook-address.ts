@@ -1,5 +1,5 @@
 import { unescape } from 'node:querystring';
-import { placeOf } from '../http-get.js';
+import { placeOf } from '../http/failures.js';
 
 /** Address of a policy service. Keeps the secrets of its URL out of logs. */
 export interface WebhookAddress {

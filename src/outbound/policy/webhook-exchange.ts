@@ -1,7 +1,6 @@
-import { request } from 'undici';
 import type { z } from 'zod';
 import { PolicyError } from '../../errors/policy-error.js';
-import { boundedText } from '../bounded-body.js';
+import { HttpClient } from '../http/client.js';
 import { webhookAddress } from './webhook-address.js';
 
 const MAX_ANSWER_BYTES = 64 * 1024;
@@ -17,7 +16,8 @@ export interface WebhookAnswer {
 }
 
 /**
- * Sends `body`, or GET for null, to `path` below the configured URL; "" is the URL itself. No retries, no redirects.
+ * Sends `body`, or GET for null, to `path` below the configured URL; "" is the URL itself. No redirects, and
+ * no retry unless the service asks for one with `Retry-After`.
  * @throws PolicyError BACKEND_UNAVAILABLE when there is no answer
  */
 export type WebhookExchange = (path: string, body: string | null) => Promise<WebhookAnswer>;
@@ -25,14 +25,16 @@ export type WebhookExchange = (path: string, body: string | null) => Promise<Web
 export function createWebhookExchange(configured: string, version: string, timeoutMs: number): WebhookExchange {
   const address = webhookAddress(configured);
   const common = { 'user-agent': `dstack-kms/${version}`, accept: '*/*', ...address.headers };
+  const http = new HttpClient();
   return async (path, body) => {
     const place = address.place(path);
-    const { status, text } = await fetchText(address.url(path), place, {
-      method: body === null ? 'GET' : 'POST',
-      headers: body === null ? common : { ...common, 'content-type': 'application/json' },
-      body,
-      signal: AbortSignal.timeout(timeoutMs),
-    });
+    const headers = body === null ? common : { ...common, 'content-type': 'application/json' };
+    const { status, body: bytes } = await http
+      .request(address.url(path), { headers, body, timeoutMs, maxBytes: MAX_ANSWER_BYTES, retry: true })
+      .catch((cause: unknown) => {
+        throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${place})`, { cause });
+      });
+    const text = bytes.toString();
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
     const quoted = (): string => address.redact(text).slice(0, MAX_QUOTED);
     const json = parseJson(text);
@@ -52,19 +54,6 @@ export function createWebhookExchange(configured: string, version: string, timeo
       },
     };
   };
-}
-
-async function fetchText(
-  url: string,
-  place: string,
-  options: NonNullable<Parameters<typeof request>[1]>,
-): Promise<{ readonly status: number; readonly text: string }> {
-  try {
-    const { statusCode, body } = await request(url, options);
-    return { status: statusCode, text: await boundedText(body, MAX_ANSWER_BYTES) };
-  } catch (cause) {
-    throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${place})`, { cause });
-  }
 }
 
 function parseJson(text: string): unknown {

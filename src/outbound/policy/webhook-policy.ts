@@ -46,7 +46,7 @@ export interface WebhookOptions {
 }
 
 /**
- * Asks an auth API for each decision (spec/kms.md section 15, spec/epochs.md section 8). No retries, no redirects, no
+ * Asks an auth API for each decision (spec/kms.md section 15, spec/epochs.md section 8). No redirects, no
  * caching, and any failure is a refusal. Identical requests are sent one at a time.
  */
 export function createWebhookPolicy({

@@ -9,7 +9,12 @@ export interface EnvironmentProxy {
   readonly bypasses: (to: Destination) => boolean;
 }
 
-type Environment = Readonly<Record<string, string | undefined>>;
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+/** The variables that `proxyOfEnvironment` reads, for a worker thread that gets no others. */
+export function proxyVariables(environment: Environment): Environment {
+  return Object.fromEntries(Object.entries(environment).filter(([name]) => /^(https|all|no)_proxy$/i.test(name)));
+}
 
 /**
  * `HTTPS_PROXY`, or else `ALL_PROXY`, except for the hosts in `NO_PROXY`; small letters win. As with curl, http:// URLs
@@ -29,8 +34,11 @@ export function proxyOfEnvironment(
     unusable?.(variable);
     return null;
   }
-  const isExcepted = exceptions(value('NO_PROXY'));
-  return { address, bypasses: ({ scheme, host }) => scheme === 'http' || isExcepted(host.toLowerCase()) };
+  const exceptions = value('NO_PROXY')
+    .toLowerCase()
+    .split(/[\s,]+/)
+    .map(exception);
+  return { address, bypasses: (to) => to.scheme === 'http' || exceptions.some((matches) => matches(to)) };
 }
 
 function addressOf(text: string): ProxyAddress | null {
@@ -41,19 +49,24 @@ function addressOf(text: string): ProxyAddress | null {
   }
 }
 
-/** Names stand for themselves and all below them; addresses may have a prefix length; `*` is everything. */
-function exceptions(list: string): (host: string) => boolean {
-  const addresses = new BlockList();
-  const names: string[] = [];
-  for (const entry of list.toLowerCase().split(/[\s,]+/)) {
-    const [address = '', prefix] = entry.split('/');
-    if (isIP(address) === 0) names.push(entry.replace(/^\*?\./, ''));
-    else addNet(addresses, address, prefix);
+/** One entry of `NO_PROXY`: `*`, or a host with an optional port. */
+function exception(entry: string): (to: Destination) => boolean {
+  if (entry === '*') return () => true;
+  const [, host = entry, port] = /^\[(.+)\](?::(\d+))?$/.exec(entry) ?? /^([^:]+):(\d+)$/.exec(entry) ?? [];
+  const matches = hostPattern(host);
+  return (to) => (port === undefined || Number(port) === to.port) && matches(to.host.toLowerCase().replace(/\.$/, ''));
+}
+
+/** Names stand for themselves and all below them; addresses may have a prefix length. */
+function hostPattern(pattern: string): (host: string) => boolean {
+  const [address = '', prefix] = pattern.split('/');
+  if (isIP(address) === 0) {
+    const name = pattern.replace(/^\*?\.|\.$/g, '');
+    return (host) => isIP(host) === 0 && name !== '' && (host === name || host.endsWith(`.${name}`));
   }
-  return (host) => {
-    if (isIP(host) !== 0) return names.includes('*') || addresses.check(host, familyOf(host));
-    return names.some((name) => name === '*' || (name !== '' && (host === name || host.endsWith(`.${name}`))));
-  };
+  const addresses = new BlockList();
+  addNet(addresses, address, prefix);
+  return (host) => isIP(host) !== 0 && addresses.check(host, familyOf(host));
 }
 
 function addNet(addresses: BlockList, address: string, prefix: string | undefined): void {

@@ -1,4 +1,5 @@
-import type { Socket } from 'node:net';
+import { once } from 'node:events';
+import { connect, type Socket } from 'node:net';
 
 export interface Destination {
   /** Name or address; IPv6 without brackets. */
@@ -13,3 +14,24 @@ export interface Destination {
  * @param signal ends the wait, not an open connection
  */
 export type OpenTransport = (to: Destination, signal: AbortSignal) => Promise<Socket | null>;
+
+/** Connects to a vsock address; `deadlineMs` is in milliseconds. */
+export type VsockConnector = (address: {
+  readonly cid: number;
+  readonly port: number;
+  readonly deadlineMs: number;
+}) => Promise<Socket>;
+
+/** Connects to a unix socket, whatever the destination. */
+export function unixTransport(path: string): OpenTransport {
+  return async () => {
+    const socket = connect({ path });
+    await once(socket, 'connect');
+    return socket;
+  };
+}
+
+export function destinationOf({ hostname, port, protocol }: Pick<URL, 'hostname' | 'port' | 'protocol'>): Destination {
+  const scheme = protocol === 'http:' ? 'http' : 'https';
+  return { host: hostname.replace(/^\[|\]$/g, ''), port: Number(port) || (scheme === 'http' ? 80 : 443), scheme };
+}

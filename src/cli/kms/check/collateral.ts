@@ -2,7 +2,8 @@ import { DEFAULT_PCCS_URL } from '../../../attestation/dcap/ask-pccs.js';
 import { pccsBase, ROOT_CRL_PATH } from '../../../attestation/dcap/pccs-answers.js';
 import type { KmsConfig } from '../../../config/kms-config.js';
 import { CollateralFile } from '../../../outbound/collateral/collateral-file.js';
-import { httpGet, placeOf } from '../../../outbound/http-get.js';
+import { HttpClient } from '../../../outbound/http/client.js';
+import { placeOf } from '../../../outbound/http/failures.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 
 const MAX_ANSWER = 8 * 1024 * 1024;
@@ -21,7 +22,7 @@ export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Tria
   return urls.map((url) => {
     const asked = pccsBase(url) + ROOT_CRL_PATH;
     return trial('collateral', `GET ${placeOf(asked)}`, async () => {
-      const { status } = await httpGet(asked, { maxBytes: MAX_ANSWER, timeoutMs: PATIENCE_MS, signals: [] });
+      const { status } = await new HttpClient().request(asked, { maxBytes: MAX_ANSWER, timeoutMs: PATIENCE_MS });
       // Intel's own service does not have this path, and says so.
       return status >= 500 ? { status: 'failed', says: `answers ${status}` } : { says: 'answers' };
     });

@@ -1,8 +1,7 @@
 import { request as httpRequest, type RequestOptions } from 'node:http';
 import { isIPv6, type Socket } from 'node:net';
 import type { ProxyAddress } from '../../config/proxy-address.js';
-import type { VsockConnector } from '../http-place.js';
-import type { Destination } from './transport.js';
+import type { Destination, VsockConnector } from '../proxy/transport.js';
 
 /** Milliseconds until the proxy must have opened the tunnel. */
 const OPEN_MS = 10_000;

@@ -1,0 +1,43 @@
+/** No response came, or not in time, or the connection broke. */
+export class NoAnswer extends Error {}
+
+/** The deadline has passed. */
+export class TimedOut extends NoAnswer {}
+
+/** The response has a status other than the one expected. */
+export class UnwantedStatus extends Error {
+  readonly status: number;
+
+  constructor(status: number, message = `answered ${status}`) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/** The request was not sent: its turn in the queue of its host would come too late. */
+export class HostBusy extends UnwantedStatus {
+  constructor(reason: string) {
+    super(429, reason);
+  }
+}
+
+/** The URL for a log or an error: without user, password and query. */
+export function placeOf(url: string): string {
+  const { origin, pathname } = new URL(url);
+  return origin + pathname;
+}
+
+/** The error of the operating system behind a `NoAnswer`, for messages that already say that no answer came. */
+export function networkError(error: unknown): unknown {
+  return error instanceof NoAnswer ? (error.cause ?? error) : error;
+}
+
+const UNKNOWN_CA = /SELF_SIGNED|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)/;
+
+/** Wraps an error of the network or of TLS. */
+export function noAnswer(cause: unknown): NoAnswer {
+  const hasUnknownCa = cause instanceof Error && 'code' in cause && UNKNOWN_CA.test(String(cause.code));
+  return new NoAnswer(hasUnknownCa ? 'no answer (to trust a private CA, set NODE_EXTRA_CA_CERTS)' : 'no answer', {
+    cause,
+  });
+}
