@@ -1,7 +1,6 @@
 import type { P256Key } from '../crypto/p256.js';
 import { ScaleError, ScaleReader } from '../encoding/scale.js';
 import { ScaleWriter } from '../encoding/scale-write.js';
-import { messageChain } from '../errors/base.js';
 import { invalidArgument } from '../errors/service-error.js';
 import { MAX_ATTESTATION_BYTES } from './evidence-limit.js';
 
@@ -60,7 +59,7 @@ export function decodeCsr(bytes: Uint8Array, version: 1 | 2): Csr {
   } catch (cause) {
     // The sender may see the reason: it concerns only its own request.
     if (cause instanceof ScaleError)
-      throw invalidArgument('Failed to parse csr', { cause: invalidArgument(messageChain(cause)) });
+      throw invalidArgument('Failed to parse csr', { cause: invalidArgument(upstreamText(cause)) });
     throw cause;
   }
 }
@@ -140,4 +139,9 @@ function decodeConfig(reader: ScaleReader, type: string): Omit<CsrConfig, 'withA
     clientAuth: reader.field(`${type}::usage_client_auth`, (r) => r.bool()),
     withAttestation: reader.field(`${type}::ext_quote`, (r) => r.bool()),
   };
+}
+
+/** The text of upstream dstack's KMS for the same request, byte for byte. Unlike `messageChain`, it repeats each cause. */
+function upstreamText({ message, cause }: ScaleError): string {
+  return cause instanceof ScaleError ? `${message}: ${upstreamText(cause)}` : message;
 }

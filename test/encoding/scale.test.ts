@@ -108,9 +108,7 @@ describe('ScaleReader', () => {
     );
     expect(error).toBeInstanceOf(ScaleError);
     expect(messageChain(error)).toBe(
-      'Could not decode `Request::config`:\n\tCould not decode `Config::subject`:\n\t\tNot enough data to fill buffer\n' +
-        ': Could not decode `Config::subject`:\n\tNot enough data to fill buffer\n' +
-        ': Not enough data to fill buffer',
+      'Could not decode `Request::config`:\n\tCould not decode `Config::subject`:\n\t\tNot enough data to fill buffer\n',
     );
     const other = new TypeError('of another kind');
     expect(

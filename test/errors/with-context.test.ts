@@ -37,11 +37,29 @@ describe('withContext', () => {
   });
 });
 
+const chain = (...messages: string[]): unknown =>
+  messages.reduceRight<unknown>((cause, message) => new Error(message, { cause }), undefined);
+
 describe('messageChain', () => {
   it('follows a bounded number of causes and renders non-errors', () => {
     const loop = new ServiceError('INTERNAL_ERROR', 'a');
     Object.defineProperty(loop, 'cause', { value: loop });
-    expect(messageChain(loop).split(': ')).toHaveLength(16);
+    expect(messageChain(loop)).toBe('a');
+    expect(messageChain(chain(...Array.from({ length: 20 }, (_, i) => `link ${i}`))).split(': ')).toHaveLength(16);
     expect(messageChain('text')).toBe('text');
+  });
+
+  it.each([
+    [['no tar', 'no tar'], 'no tar'],
+    [['cannot sign: refused', 'refused', 'reset'], 'cannot sign: refused: reset'],
+    [['cannot join: refused: reset', 'refused', 'reset'], 'cannot join: refused: reset'],
+    [['no answer of the KMS', 'no answer'], 'no answer of the KMS: no answer'],
+  ])('says each of %j once', (messages, text) => {
+    expect(messageChain(chain(...messages))).toBe(text);
+  });
+
+  it('names the failure of each address of a host', () => {
+    const cause = new AggregateError([new Error('refused by ::1'), new Error('refused by 127.0.0.1')]);
+    expect(messageChain(new Error('no answer', { cause }))).toBe('no answer: refused by ::1, refused by 127.0.0.1');
   });
 });

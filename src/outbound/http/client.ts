@@ -145,7 +145,15 @@ async function exchange<Body>(
 ): Promise<HttpResponse<Body>> {
   try {
     const method = body === null ? 'GET' : 'POST';
-    const response = await pool.request({ origin, path: pathname + search, method, headers, body, signal, bodyTimeout });
+    const response = await pool.request({
+      origin,
+      path: pathname + search,
+      method,
+      headers,
+      body,
+      signal,
+      bodyTimeout,
+    });
     const single = Object.entries(response.headers).filter(
       (pair): pair is [string, string] => typeof pair[1] === 'string',
     );
