@@ -1,10 +1,10 @@
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { detectPlatform, PLATFORM_PATHS } from './detect-platform.js';
 import { createGcpTdxEvidenceSource, GCP_TPM_DEFAULTS } from './gcp-tdx-device.js';
+import { createNitroTpmEvidenceSource, nitroTpmDefaults } from './nitro-tpm-device.js';
 import { createNsmEvidenceSource, NSM_DEFAULTS } from './nsm-device.js';
 import { createSnpEvidenceSource, SNP_PATHS, SNP_TIMES } from './snp-device.js';
 import { createTdxEvidenceSource, TDX_PATHS, TDX_TIMES, type TdxDeviceOptions } from './tdx-device.js';
-import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
 import { loadNative } from '../native/loader.js';
 
@@ -51,13 +51,15 @@ export async function deviceEvidence({
       });
     case 'dstack-nitro-enclave':
       return createNsmEvidenceSource({ native: loadNative(), ...NSM_DEFAULTS, appId });
+    case 'dstack-aws-nitro-tpm':
+      return createNitroTpmEvidenceSource({
+        ...nitroTpmDefaults(environment),
+        native: loadNative(),
+        config: vmConfig,
+        maxWaiting: MAX_WAITING,
+      });
     case null:
       throw new EvidenceSourceError('NOT_THIS_PLATFORM', 'no TEE was found on this machine');
-    case 'dstack-aws-nitro-tpm':
-      throw new EvidenceSourceError(
-        'NOT_THIS_PLATFORM',
-        `evidence of ${PLATFORM_NAMES[variant]} is not supported by this release`,
-      );
   }
 }
 

@@ -3,7 +3,9 @@ import { RUNTIME_IMR } from '../attestation/event-log/runtime-event.js';
 import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import { parseNsmDocument } from '../attestation/nitro/document.js';
 import { pcr14Agrees } from './gcp-tdx-device.js';
+import { eventPcrAgrees } from './nitro-tpm-device.js';
 import type { Log } from '../log/log.js';
 
 /**
@@ -26,6 +28,8 @@ export function explainedEvidence(source: EvidenceSource, onUnexplained: () => v
  * registers.
  */
 function isExplained({ platform, stack }: Attestation): boolean {
+  if (platform.kind === 'aws-nitro-tpm')
+    return eventPcrAgrees(parseNsmDocument(platform.attestationDoc), stack.runtimeEvents);
   if (platform.kind !== 'tdx' && platform.kind !== 'gcp-tdx') return true;
   const rtmr3 = Buffer.from(replayRuntimeEvents(stack.runtimeEvents, 'sha384'));
   if (!rtmr3.equals(tdReportOf(platform.quote).rtmrs[RUNTIME_IMR])) return false;

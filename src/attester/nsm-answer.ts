@@ -1,5 +1,5 @@
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
-import { type CborMap, type CborValue, decodeCbor, isCborMap } from '../encoding/cbor.js';
+import { type CborMap, type CborValue, decodeCbor, decodeLeadingCbor, isCborMap } from '../encoding/cbor.js';
 
 /** The module's description of itself. */
 export interface NsmDescription {
@@ -83,9 +83,14 @@ export function decodeAttestationAnswer(answer: Uint8Array): Uint8Array {
   return bytes(fieldsOf(answer, 'Attestation').get('document'), 'document', 1, answer.length);
 }
 
+/** The same from the NV index of a NitroTPM, which is longer than the answer. */
+export function decodeBufferedAttestationAnswer(buffer: Uint8Array): Uint8Array {
+  return bytes(fieldsOf(buffer, 'Attestation', decodeLeadingCbor).get('document'), 'document', 1, buffer.length);
+}
+
 /** The fields of the answer `kind`, an enum case as serde writes it: a map of one pair. */
-function fieldsOf(answer: Uint8Array, kind: string): CborMap['entries'] {
-  const map = parse(answer);
+function fieldsOf(answer: Uint8Array, kind: string, decode = decodeCbor): CborMap['entries'] {
+  const map = parse(answer, decode);
   if (isCborMap(map) && map.entries.size === 1) {
     const fields = map.entries.get(kind);
     if (isCborMap(fields)) return fields.entries;
@@ -96,9 +101,9 @@ function fieldsOf(answer: Uint8Array, kind: string): CborMap['entries'] {
   return unknownForm(kind);
 }
 
-function parse(answer: Uint8Array): CborValue {
+function parse(answer: Uint8Array, decode = decodeCbor): CborValue {
   try {
-    return decodeCbor(answer);
+    return decode(answer);
   } catch (cause) {
     throw new EvidenceSourceError('DEVICE_FAILED', 'the NSM gave an answer that is not CBOR', { cause });
   }

@@ -14,7 +14,7 @@ import { type LimitedSocket, socketsList } from './sockets-config.js';
 import { ignored } from './unsupported.js';
 
 /** Source of evidence. `auto` looks for a device; the others require one kind. */
-export type PlatformChoice = 'auto' | 'tdx' | 'gcp-tdx' | 'sev-snp' | 'nitro' | 'development' | 'fixture';
+export type PlatformChoice = 'auto' | 'tdx' | 'gcp-tdx' | 'sev-snp' | 'nitro' | 'nitro-tpm' | 'development' | 'fixture';
 
 export interface ExternalListener extends ListenerConfig {
   /** `ra-tls`: besides HTTP, HTTPS with a certificate of the application CA that embeds the attestation. */
@@ -99,7 +99,9 @@ const coreSchema = z.strictObject({
   compose_file: path.default('/dstack/.host-shared/app-compose.json'),
   sys_config_file: path.default('/dstack/.host-shared/.sys-config.json'),
   data_disks: z.array(path).default(['/']),
-  platform: z.enum(['auto', 'tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'development', 'fixture']).default('auto'),
+  platform: z
+    .enum(['auto', 'tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'nitro-tpm', 'development', 'fixture'])
+    .default('auto'),
   simulator: simulatorTable.prefault({}),
   provisioning: provisioningTable.prefault({}),
   proxy: proxyAddress.nullable().default(null),

@@ -59,6 +59,11 @@ export function decodeCbor(bytes: Uint8Array): CborValue {
   return value;
 }
 
+/** As `decodeCbor`, for a value at the start of a buffer of fixed size: what follows is ignored. @throws CborError */
+export function decodeLeadingCbor(bytes: Uint8Array): CborValue {
+  return new CborReader(bytes).value(0);
+}
+
 /** True for a map. TypeScript cannot narrow the union by `kind` alone. */
 export function isCborMap(value: CborValue | undefined): value is CborMap {
   return typeof value === 'object' && 'kind' in value && value.kind === 'map';

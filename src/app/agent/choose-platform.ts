@@ -24,6 +24,8 @@ export async function choosePlatform(inputs: PlatformInputs): Promise<AgentPlatf
       return devicePlatform(inputs, 'dstack-amd-sev-snp');
     case 'nitro':
       return devicePlatform(inputs, 'dstack-nitro-enclave');
+    case 'nitro-tpm':
+      return devicePlatform(inputs, 'dstack-aws-nitro-tpm');
     case 'auto':
       return devicePlatform(inputs, null);
   }

@@ -1,7 +1,6 @@
 import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
 import type { TpmClient } from './client.js';
-import { TPM_RH } from './constants.js';
-import { tpmSized, tpmU16, tpmU32 } from './marshal.js';
+import { createEndorsementPrimary, flushContext } from './context.js';
 import { readNv } from './nv.js';
 
 /** NV indices of the certificates and templates of Google's attestation keys (spec/attestation.md section 1.7). */
@@ -9,9 +8,6 @@ const GCP_NV = {
   ecc: { certificate: 0x01c1_0002, template: 0x01c1_0003 },
   rsa: { certificate: 0x01c1_0000, template: 0x01c1_0001 },
 } as const;
-
-/** TPM2B_SENSITIVE_CREATE with an empty password and no data. */
-const NO_SECRETS = tpmSized(Buffer.alloc(4));
 
 export interface AttestationKey {
   readonly handle: number;
@@ -55,18 +51,9 @@ async function create(
 ): Promise<AttestationKey> {
   // Both are read before the key is created, so that no unusable key is loaded.
   const der = await readNv(tpm, certificate);
-  const inPublic = tpmSized(await readNv(tpm, template));
-  const parameters = [NO_SECRETS, inPublic, tpmU16(0), tpmU32(0)];
-  return {
-    handle: await tpm.load({ name: 'createPrimary', handles: [TPM_RH.endorsement], authorized: true, parameters }),
-    certificate: der,
-  };
+  return { handle: await createEndorsementPrimary(tpm, await readNv(tpm, template)), certificate: der };
 }
 
-/**
- * The handle is a parameter of this command, not in the handle area (TPM 2.0 Library Part 3, section 28.4); without a
- * session the bytes are the same.
- */
 function flush(tpm: TpmClient, handle: number): Promise<null> {
-  return tpm.run({ name: 'flushContext', handles: [handle], authorized: false, parameters: [] }, () => null);
+  return tpm.run(flushContext(handle), () => null);
 }

@@ -20,6 +20,17 @@ export interface TpmOptions {
   readonly retryWaitMs: number;
 }
 
+/** A command that was answered with a response code other than success, and so was not carried out. */
+export class TpmRefusal extends EvidenceSourceError {
+  readonly responseCode: number;
+
+  constructor({ name, handles }: TpmCommand, rc: number, code: 'DEVICE_FAILED' | 'DEVICE_BUSY' = 'DEVICE_FAILED') {
+    const about = handles.map((handle) => ` 0x${handle.toString(16)}`).join('');
+    super(code, `the TPM refused ${name}${about}: response code 0x${rc.toString(16).padStart(8, '0')}`);
+    this.responseCode = rc;
+  }
+}
+
 /** Commands to a TPM whose device file is open. */
 export interface TpmClient {
   /**
@@ -31,6 +42,8 @@ export interface TpmClient {
   run<T>(command: TpmCommand, read: (parameters: TpmReader) => T): Promise<T>;
   /** As `run`, for a command whose response begins with a handle, which the caller has to flush. */
   load(command: TpmCommand): Promise<number>;
+  /** As `run`, but checks only the response code: for a vendor command, whose response has no published form. */
+  send(command: TpmCommand): Promise<void>;
 }
 
 /**
@@ -55,10 +68,14 @@ async function firstExisting(devices: readonly string[]): Promise<string> {
 }
 
 function clientOf(device: TpmDevice, options: TpmOptions): TpmClient {
-  async function succeed(command: TpmCommand): Promise<Buffer> {
+  async function accepted(command: TpmCommand): Promise<Buffer> {
     const response = await transceive(device, command, options);
     const rc = response.readUInt32BE(6);
-    if (rc !== 0) throw refused(command, rc);
+    if (rc !== 0) throw new TpmRefusal(command, rc);
+    return response;
+  }
+  async function succeed(command: TpmCommand): Promise<Buffer> {
+    const response = await accepted(command);
     const tag = response.readUInt16BE(0);
     if (tag !== (command.authorized ? TPM_ST.sessions : TPM_ST.noSessions))
       throw malformed(command, `the tag is 0x${tag.toString(16)}`);
@@ -69,6 +86,7 @@ function clientOf(device: TpmDevice, options: TpmOptions): TpmClient {
       const body = await succeed(command);
       return readWith(command, () => read(parametersOf(body, command)));
     },
+    send: async (command) => void (await accepted(command)),
     load: async (command) => {
       const body = await succeed(command);
       return readWith(command, () => readerOf(body).u32());
@@ -86,7 +104,7 @@ async function transceive(
     const response = Buffer.from(await device.transceive({ command: bytes, deadlineMs: commandDeadlineMs }));
     const rc = response.readUInt32BE(6);
     if (!TPM_RC_AGAIN.has(rc)) return response;
-    if (tries === TRIES) throw refused(command, rc, 'DEVICE_BUSY');
+    if (tries === TRIES) throw new TpmRefusal(command, rc, 'DEVICE_BUSY');
     await delay(waitMs);
   }
 }
@@ -112,18 +130,6 @@ function readWith<T>(command: TpmCommand, read: () => T): T {
     if (error instanceof VerificationError) throw malformed(command, error.message, error);
     throw error;
   }
-}
-
-function refused(
-  { name, handles }: TpmCommand,
-  rc: number,
-  code: 'DEVICE_FAILED' | 'DEVICE_BUSY' = 'DEVICE_FAILED',
-): EvidenceSourceError {
-  const about = handles.map((handle) => ` 0x${handle.toString(16)}`).join('');
-  return new EvidenceSourceError(
-    code,
-    `the TPM refused ${name}${about}: response code 0x${rc.toString(16).padStart(8, '0')}`,
-  );
 }
 
 function malformed({ name }: TpmCommand, detail: string, cause?: unknown): EvidenceSourceError {

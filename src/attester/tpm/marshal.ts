@@ -4,8 +4,8 @@ import { TPM_ALG, TPM_CC, TPM_RS_PW, TPM_ST, type TpmCommandName } from './const
 export interface TpmCommand {
   readonly name: TpmCommandName;
   readonly handles: readonly number[];
-  /** True for one session with an empty password, false for no session. */
-  readonly authorized: boolean;
+  /** False for no session, true for one with an empty password, or the TPMS_AUTH_COMMAND of one session. */
+  readonly authorized: boolean | Uint8Array;
   readonly parameters: readonly Uint8Array[];
 }
 
@@ -28,15 +28,17 @@ export function tpmSized(bytes: Uint8Array): Buffer {
   return Buffer.concat([tpmU16(bytes.length), bytes]);
 }
 
-/**
- * Authorisation area: its length, then one session with an empty password (TPM_RS_PW, no nonce, no attributes, no
- * value).
- */
-const EMPTY_PASSWORD = Buffer.concat([tpmU32(9), tpmU32(TPM_RS_PW), tpmU16(0), Buffer.of(0), tpmU16(0)]);
+/** The TPMS_AUTH_COMMAND of a password: TPM_RS_PW, no nonce, no attributes. */
+export function passwordSession(password: Uint8Array): Buffer {
+  return Buffer.concat([tpmU32(TPM_RS_PW), tpmU16(0), Buffer.of(0), tpmSized(password)]);
+}
+
+const EMPTY_PASSWORD = passwordSession(new Uint8Array());
 
 /** The bytes of a command, big-endian (TPM 2.0 Library Part 1, section 18; spec/attestation.md section 1.7). */
 export function encodeTpmCommand({ name, handles, authorized, parameters }: TpmCommand): Buffer {
-  const body = [...handles.map(tpmU32), ...(authorized ? [EMPTY_PASSWORD] : []), ...parameters];
+  const session = authorized === true ? EMPTY_PASSWORD : authorized;
+  const body = [...handles.map(tpmU32), ...(session ? [tpmU32(session.length), session] : []), ...parameters];
   const size = body.reduce((sum, part) => sum + part.length, HEADER_BYTES);
   return Buffer.concat([
     tpmU16(authorized ? TPM_ST.sessions : TPM_ST.noSessions),

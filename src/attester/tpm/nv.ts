@@ -1,13 +1,15 @@
 import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
 import type { TpmClient } from './client.js';
 import { TPM_RH } from './constants.js';
-import { tpmU16 } from './marshal.js';
+import { tpmSized, tpmU16 } from './marshal.js';
 
-/** Bytes per read that every TPM allows. */
+/** Bytes per read or write that every TPM allows. */
 const CHUNK = 1024;
 /** Certificates and key templates have less than 2 KiB. */
 const MAX_NV_BYTES = 8192;
 const MAX_POLICY = 64;
+/** An algorithm id and a SHA-512 digest. */
+const MAX_NAME = 66;
 
 /**
  * Reads a whole NV index in chunks of at most 1024 bytes. The read is authorised by the owner's empty password or, if
@@ -29,6 +31,27 @@ export async function readNv(tpm: TpmClient, index: number): Promise<Uint8Array>
       cause,
     });
   }
+}
+
+/** Reads a whole index with its own authorization. @param session a TPMS_AUTH_COMMAND */
+export async function readNvWith(tpm: TpmClient, index: number, session: Uint8Array): Promise<Uint8Array> {
+  return readAs(tpm, index, index, await nvSize(tpm, index), session);
+}
+
+/** Writes at the start of an index with its own authorization. @param session a TPMS_AUTH_COMMAND */
+export async function writeNvWith(tpm: TpmClient, index: number, session: Uint8Array, data: Uint8Array): Promise<void> {
+  for (let offset = 0; offset < data.length; offset += CHUNK) {
+    const parameters = [tpmSized(data.subarray(offset, offset + CHUNK)), tpmU16(offset)];
+    await tpm.run({ name: 'nvWrite', handles: [index, index], authorized: session, parameters }, () => null);
+  }
+}
+
+/** The name of an index covers its attributes, so the first write changes it. */
+export function nvName(tpm: TpmClient, index: number): Promise<Uint8Array> {
+  return tpm.run({ name: 'nvReadPublic', handles: [index], authorized: false, parameters: [] }, (reader) => {
+    reader.take(reader.u16());
+    return reader.sized(MAX_NAME, 'NV name');
+  });
 }
 
 /** True when the TPM refused the command. Time-outs and busy devices say nothing about the index. */
@@ -54,12 +77,18 @@ function nvSize(tpm: TpmClient, index: number): Promise<number> {
   });
 }
 
-async function readAs(tpm: TpmClient, authority: number, index: number, size: number): Promise<Uint8Array> {
+async function readAs(
+  tpm: TpmClient,
+  authority: number,
+  index: number,
+  size: number,
+  authorized: true | Uint8Array = true,
+): Promise<Uint8Array> {
   const bytes = new Uint8Array(size);
   for (let offset = 0; offset < size; offset += CHUNK) {
     const length = Math.min(CHUNK, size - offset);
     const chunk = await tpm.run(
-      { name: 'nvRead', handles: [authority, index], authorized: true, parameters: [tpmU16(length), tpmU16(offset)] },
+      { name: 'nvRead', handles: [authority, index], authorized, parameters: [tpmU16(length), tpmU16(offset)] },
       (reader) => reader.sized(length, 'NV data'),
     );
     if (chunk.length !== length)

@@ -35,14 +35,20 @@ function digestOf(value: Uint8Array, index: number): Uint8Array {
 }
 
 /**
- * PCR[index] := SHA256(PCR[index] || digest) in the SHA-256 bank. Sent again only when the TPM reports that it did not
+ * PCR[index] := H(PCR[index] || digest) in one bank. Sent again only when the TPM reports that it did not
  * carry out the command.
- * @param digest 32 bytes
+ * @param digest of the bank's hash
  */
-export function extendPcr(tpm: TpmClient, index: number, digest: Uint8Array): Promise<null> {
-  if (digest.length !== DIGEST_BYTES) throw new TypeError(`digest must be ${DIGEST_BYTES} bytes, not ${digest.length}`);
+export function extendPcr(
+  tpm: TpmClient,
+  index: number,
+  digest: Uint8Array,
+  bank: 'sha256' | 'sha384' = 'sha256',
+): Promise<null> {
+  const length = bank === 'sha256' ? DIGEST_BYTES : 48;
+  if (digest.length !== length) throw new TypeError(`digest must be ${length} bytes, not ${digest.length}`);
   return tpm.run(
-    { name: 'pcrExtend', handles: [index], authorized: true, parameters: [tpmU32(1), tpmU16(TPM_ALG.sha256), digest] },
+    { name: 'pcrExtend', handles: [index], authorized: true, parameters: [tpmU32(1), tpmU16(TPM_ALG[bank]), digest] },
     () => null,
   );
 }

@@ -89,6 +89,10 @@ export const NO_NSM_FAULTS: NsmFaults = {
 };
 
 export interface TpmFaults {
+  /** NitroTPM only: a command that takes this long. */
+  readonly slow?: { readonly command: number; readonly ms: number };
+  /** NitroTPM only: replaces the response of the NSM. */
+  readonly nsmAnswer?: Uint8Array;
   /** errnos for the next commands, which are not executed. */
   readonly writeErrnos: readonly number[];
   readonly readErrnos: readonly number[];

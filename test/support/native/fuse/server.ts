@@ -6,6 +6,7 @@ import type { Order, Seen } from './control.js';
 import { imageHash } from './machine.js';
 import { Nsm } from './nsm.js';
 import { SnpGuest } from './snp-guest.js';
+import { NitroTpmProxy } from './nitro-tpm.js';
 import { Swtpm } from './swtpm.js';
 import { TdxGuest } from './tdx-guest.js';
 import { TpmDevice } from './tpm-device.js';
@@ -20,12 +21,20 @@ const nsm = new Nsm();
 // Started with its first command.
 const swtpm = new Swtpm(process.env['SWTPM_STATE'] ?? '');
 const tpm = new TpmDevice(swtpm);
+const nitroProxy = new NitroTpmProxy(swtpm);
+const nitroTpm = new TpmDevice(nitroProxy);
 
 const root = directory({
   tsm: tsm.root,
   snp: snp.tsm.root,
   measurements: guest.measurements,
-  dev: directory({ tdx_guest: guest.device, nsm: nsm.device, tpmrm0: tpm.device, 'sev-guest': snp.device }),
+  dev: directory({
+    tdx_guest: guest.device,
+    nsm: nsm.device,
+    tpmrm0: tpm.device,
+    'nitro-tpm': nitroTpm.device,
+    'sev-guest': snp.device,
+  }),
 });
 
 async function obey(order: Order): Promise<Seen> {
@@ -33,7 +42,11 @@ async function obey(order: Order): Promise<Seen> {
   if (order.rtmr !== undefined) guest.set(order.rtmr);
   if (order.nsm !== undefined) nsm.set(order.nsm);
   if (order.snp !== undefined) snp.set(order.snp);
-  if (order.tpm !== undefined) tpm.set(order.tpm);
+  if (order.tpm !== undefined) {
+    tpm.set(order.tpm);
+    nitroTpm.set(order.tpm);
+    nitroProxy.faults = order.tpm;
+  }
   if (order.reboot === true) {
     await swtpm.reset();
     domain.reset();
@@ -44,8 +57,8 @@ async function obey(order: Order): Promise<Seen> {
     inblobs: [...tsm.inblobs, ...snp.tsm.inblobs],
     reads: tsm.reads + snp.tsm.reads,
     rtmrs: domain.rtmrs,
-    tpmCommands: [...tpm.commands],
-    tpmLeaked: tpm.leaked,
+    tpmCommands: [...tpm.commands, ...nitroTpm.commands],
+    tpmLeaked: tpm.leaked + nitroTpm.leaked,
   };
 }
 

@@ -29,7 +29,7 @@ interface Pending {
  */
 export class TpmDevice {
   readonly device: FileNode = { kind: 'file', open: ({ nonBlocking }) => this.#open(nonBlocking) };
-  readonly #tpm: Swtpm;
+  readonly #tpm: Pick<Swtpm, 'transmit'>;
   readonly #writeErrnos = new ErrnoQueue();
   readonly #readErrnos = new ErrnoQueue();
   #faults = NO_TPM_FAULTS;
@@ -39,7 +39,7 @@ export class TpmDevice {
   /** Command codes sent, in order. */
   readonly commands: number[] = [];
 
-  constructor(tpm: Swtpm) {
+  constructor(tpm: Pick<Swtpm, 'transmit'>) {
     this.#tpm = tpm;
   }
 

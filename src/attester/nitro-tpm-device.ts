@@ -1,0 +1,125 @@
+import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
+import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.js';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import { osImageHashOf } from '../attestation/evidence/vm-config.js';
+import { checkNitroTpmLaunch } from '../attestation/launch/nitro-tpm-launch.js';
+import { type NsmDocument, parseNsmDocument } from '../attestation/nitro/document.js';
+import { BOOT_PCRS, EVENT_PCR } from '../attestation/nitro/tpm-pcrs.js';
+import { assertPlatform } from '../attestation/nitro/verify.js';
+import { quotedPcr } from '../attestation/tpm/pcrs.js';
+import { wireFor } from '../attestation/wire/decode.js';
+import { equalBytes } from '../encoding/bytes.js';
+import { hex } from '../encoding/hex.js';
+import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import type { NativeBinding } from '../native/binding.js';
+import { createDeviceSource } from './device-source.js';
+import { decodeBufferedAttestationAnswer } from './nsm-answer.js';
+import { encodeNsmCommand } from './nsm-message.js';
+import { createRuntimeEventLog, RUNTIME_EVENT_PATHS, type RuntimeEventPaths } from './runtime-events.js';
+import { createSerialQueue } from './serial-queue.js';
+import { createSteadyLook } from './tdx-logs.js';
+import { type TpmOptions, withTpm } from './tpm/client.js';
+import { nsmRequestOverTpm } from './tpm/nsm-request.js';
+import { extendPcr } from './tpm/pcr.js';
+
+export interface NitroTpmDeviceOptions extends Omit<TpmOptions, 'native'> {
+  readonly native: Pick<NativeBinding, 'openTpm' | 'lockFile'>;
+  readonly runtimeEvents: RuntimeEventPaths;
+  /** VM configuration, JSON; "" for evidence that names no image. */
+  readonly config: string;
+  /** Milliseconds a caller waits: for evidence, or for its turn to emit an event. */
+  readonly callerDeadlineMs: number;
+  readonly maxWaiting: number;
+}
+
+/** @param environment `TPM_DEVICE` overrides the device file */
+export function nitroTpmDefaults(
+  environment: Readonly<Record<string, string | undefined>>,
+): Omit<NitroTpmDeviceOptions, 'native' | 'config' | 'maxWaiting'> {
+  const device = environment['TPM_DEVICE'];
+  return {
+    devices: device ? [device] : ['/dev/tpmrm0', '/dev/tpm0'],
+    commandDeadlineMs: 20_000,
+    retryWaitMs: 20,
+    callerDeadlineMs: 60_000,
+    runtimeEvents: RUNTIME_EVENT_PATHS,
+  };
+}
+
+interface Measured {
+  readonly attestationDoc: Uint8Array;
+  readonly document: NsmDocument;
+  readonly events: readonly RuntimeEvent[];
+}
+
+/** Evidence of an EC2 instance with a NitroTPM (spec/attestation.md sections 1.8 and 1.10). */
+export function createNitroTpmEvidenceSource(options: NitroTpmDeviceOptions): EvidenceSource {
+  const { native, config, callerDeadlineMs: deadlineMs, maxWaiting } = options;
+  // Without a resource manager the device has one user at a time.
+  const turns = createSerialQueue({ maxWaiting });
+  const inTurn = <T>(work: () => Promise<T>): Promise<T> =>
+    turns.run(work, { deadlineMs, signal: null, waitsFor: 'turn' });
+  const log = createRuntimeEventLog({
+    native,
+    paths: options.runtimeEvents,
+    extend: async (digest) => {
+      await inTurn(() => withTpm(options, (tpm) => extendPcr(tpm, EVENT_PCR, digest, 'sha384')));
+    },
+    lockDeadlineMs: deadlineMs,
+    turnDeadlineMs: deadlineMs,
+    maxWaiting,
+  });
+  const steady = createSteadyLook<Measured>(log, ({ document, events }) => eventPcrAgrees(document, events));
+
+  async function measure(userData: Buffer): Promise<Measured> {
+    const request = encodeNsmCommand({ kind: 'Attestation', userData, nonce: null, publicKey: null });
+    const attestationDoc = decodeBufferedAttestationAnswer(await inTurn(() => nsmRequestOverTpm(options, request)));
+    const document = parseOwnDocument(attestationDoc);
+    if (document.userData === null || !userData.equals(document.userData))
+      throw new EvidenceSourceError('DEVICE_FAILED', 'the NitroTPM signed other user data than it was given');
+    return { attestationDoc, document, events: await log.read() };
+  }
+
+  async function attest(reportData: Buffer): Promise<Attestation> {
+    const { attestationDoc, document, events } = await steady(() => measure(reportData));
+    if (config !== '') checkOwnImage(document, config);
+    return {
+      wire: wireFor(events),
+      platform: { kind: 'aws-nitro-tpm', attestationDoc },
+      stack: { kind: 'dstack', reportData, runtimeEvents: events, config, reportDataPayload: null },
+    };
+  }
+
+  return createDeviceSource(
+    { variant: 'dstack-aws-nitro-tpm', attest, nsmDocument: null, emitEvent: log.emit },
+    { deadlineMs, maxWaiting },
+  );
+}
+
+/** True when replaying the events gives the document's PCR 14. */
+export function eventPcrAgrees({ pcrs }: NsmDocument, events: readonly RuntimeEvent[]): boolean {
+  return equalBytes(replayRuntimeEvents(events, 'sha384'), quotedPcr(pcrs, EVENT_PCR));
+}
+
+function parseOwnDocument(bytes: Uint8Array): NsmDocument {
+  try {
+    const document = parseNsmDocument(bytes);
+    assertPlatform(document, 'aws-nitro-tpm');
+    for (const index of [...BOOT_PCRS, EVENT_PCR]) quotedPcr(document.pcrs, index);
+    return document;
+  } catch (cause) {
+    throw new EvidenceSourceError('DEVICE_FAILED', 'the NitroTPM gave a malformed attestation document', { cause });
+  }
+}
+
+function checkOwnImage(document: NsmDocument, vmConfig: string): void {
+  try {
+    checkNitroTpmLaunch(document, { hash: hex(osImageHashOf(vmConfig, { unwrap: false })), vmConfig });
+  } catch (cause) {
+    throw new EvidenceSourceError(
+      'DEVICE_FAILED',
+      'the VM configuration does not describe the image that this instance booted',
+      { cause },
+    );
+  }
+}
