@@ -113,9 +113,10 @@ export function certSignerFor(keys: AppKeys, inputs: KeyInputs): CertSigner {
 
 /**
  * The VM configuration the KMS checks the measurements against. An enclave sends none: its evidence names its image
- * (spec/guest-agent.md section 16).
+ * (spec/guest-agent.md section 16). Nor does a simulated SEV-SNP guest: only the copy in its evidence has `mr_config`.
  */
 function kmsVmConfig({ evidence, sys }: Pick<KeyInputs, 'evidence' | 'sys'>): string {
+  if (evidence.development && evidence.variant === 'dstack-amd-sev-snp') return '';
   return evidence.variant === 'dstack-nitro-enclave' ? '' : sys.vmConfig;
 }
 

@@ -5,8 +5,8 @@ import { mrConfigHostData } from '../attestation/sev-snp/mr-config.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import type { DevelopmentApp } from './boot-events.js';
 import { mrConfigDocument } from './mr-config.js';
+import { snpBoot } from './snp-boot.js';
 import { type SnpCertificateForm, snpCertificateChain } from './snp-certificates.js';
-import { snpLaunchDigest } from './snp-machine.js';
 import { createDevelopmentSnpPki, type DevelopmentSnpPki } from './snp-pki.js';
 import { DEFAULT_POLICY, signSnpReport } from './snp-report.js';
 import { vmConfigOf } from './tdx-platform.js';
@@ -44,14 +44,14 @@ export function createDevelopmentSnp(options: DevelopmentSnpOptions): Developmen
   if (imageHash.length !== 32) throw new TypeError('imageHash must be 32 bytes');
   const pki = createDevelopmentSnpPki(seed, options);
   const mrConfig = mrConfigDocument(app);
+  const { measurement, config } = snpBoot(imageHash, vmConfigOf(options), mrConfig);
   const launch = {
     version: reportVersion,
     policy,
-    measurement: snpLaunchDigest(imageHash),
+    measurement,
     hostData: mrConfigHostData(mrConfig),
   };
   const certChain = snpCertificateChain(pki, certificates);
-  const config = vmConfigOf(options);
   return {
     variant: 'dstack-amd-sev-snp',
     development: true,

@@ -1,6 +1,11 @@
 import { createHash } from 'node:crypto';
 import { replayRtmr } from '../attestation/event-log/replay.js';
 import type { TdxEvent } from '../attestation/evidence/attestation.js';
+import { vmConfigFields } from '../attestation/evidence/vm-config.js';
+import { machineShapeOf } from '../attestation/launch/acpi/shape.js';
+import { acpiDigests } from '../attestation/launch/acpi/tables.js';
+import { tdxImageOf } from '../attestation/launch/tdx-document.js';
+import { bootDigests, tdxMachineOf } from '../attestation/launch/tdx-registers.js';
 import { hex } from '../encoding/hex.js';
 
 const sha384 = (bytes: Uint8Array | string): Uint8Array => new Uint8Array(createHash('sha384').update(bytes).digest());
@@ -51,15 +56,25 @@ const MEASURED: readonly (readonly [number, number, string])[] = [
  * The firmware's part of the event log, and the registers it replays to. MRTD, RTMR1 and RTMR2 differ between images,
  * so that policies on measurements can be tried out.
  * @param imageHash OS image hash, 32 bytes
+ * @param vmConfig JSON; if it has the measurement document of the image, the machine measures what that describes
+ * @throws AppraisalError, VerificationError for a document or machine shape that no verifier could compute
  */
-export function developmentBoot(imageHash: Uint8Array): DevelopmentBoot {
-  const image = hex(imageHash);
-  const events = MEASURED.map(([imr, eventType, what]) => bootEvent(imr, eventType, what, image));
-  return {
-    mrTd: sha384(`dstack-node development firmware ${image}`),
-    rtmrs: [replayRtmr(events, 0), replayRtmr(events, 1), replayRtmr(events, 2)],
-    events,
-  };
+export function developmentBoot(imageHash: Uint8Array, vmConfig: string | null = null): DevelopmentBoot {
+  const hash = hex(imageHash);
+  const events = MEASURED.map(([imr, eventType, what]) => bootEvent(imr, eventType, what, hash));
+  const fields = vmConfigFields(vmConfig ?? '');
+  if ((fields.value('tdx_measurement') ?? null) === null)
+    return replayed(sha384(`dstack-node development firmware ${hash}`), events);
+  const [image, machine] = [tdxImageOf(fields, hash), tdxMachineOf(fields)];
+  const digests = bootDigests(image, machine, acpiDigests(machineShapeOf(fields))).map((register) => [...register]);
+  return replayed(
+    image.mrtd[machine.mrtd],
+    events.map((event) => ({ ...event, digest: digests[event.imr]?.shift() ?? event.digest })),
+  );
+}
+
+function replayed(mrTd: Uint8Array, events: readonly TdxEvent[]): DevelopmentBoot {
+  return { mrTd, rtmrs: [replayRtmr(events, 0), replayRtmr(events, 1), replayRtmr(events, 2)], events };
 }
 
 function bootEvent(imr: number, eventType: number, what: string, image: string): TdxEvent {

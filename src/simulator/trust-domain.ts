@@ -8,6 +8,8 @@ import type { DevelopmentQuoter } from './tdx-quote.js';
 export interface TrustDomainOptions {
   /** OS image hash, 32 bytes; determines the boot measurements. */
   readonly imageHash: Uint8Array;
+  /** VM configuration, JSON; with a measurement document in it, that determines them. */
+  readonly vmConfig?: string | null;
   /** 8 bytes; in a debug domain, bit 0 of byte 0 is set. */
   readonly tdAttributes?: Uint8Array;
 }
@@ -24,10 +26,13 @@ export class DevelopmentTrustDomain {
   #rtmr3: Uint8Array = ZERO_48;
 
   /** @throws TypeError for an image hash of another length */
-  constructor(quoter: DevelopmentQuoter, { imageHash, tdAttributes = DEFAULT_TD_ATTRIBUTES }: TrustDomainOptions) {
+  constructor(
+    quoter: DevelopmentQuoter,
+    { imageHash, vmConfig, tdAttributes = DEFAULT_TD_ATTRIBUTES }: TrustDomainOptions,
+  ) {
     if (imageHash.length !== 32) throw new TypeError('imageHash must be 32 bytes');
     this.#quoter = quoter;
-    this.#boot = developmentBoot(imageHash);
+    this.#boot = developmentBoot(imageHash, vmConfig);
     this.#log = [...this.#boot.events];
     this.#tdAttributes = tdAttributes;
   }

@@ -1,5 +1,5 @@
 import { CborError, type CborValue, decodeCbor, isCborMap } from '../../encoding/cbor.js';
-import { notVerifiable } from './refusals.js';
+import { notVerifiable, UnknownDocumentVersion } from './refusals.js';
 
 /** Strict access to the fields of a measurement document in CBOR; unknown keys are ignored. */
 export class ImageFields {
@@ -13,11 +13,18 @@ export class ImageFields {
     this.#place = place;
   }
 
-  /** @throws AppraisalError IMAGE_NOT_VERIFIABLE for anything but a map of this version */
-  static parse(document: Uint8Array, file: string, version: number): ImageFields {
+  /** @throws AppraisalError IMAGE_NOT_VERIFIABLE for anything but a map of one of these versions */
+  static parse(document: Uint8Array, file: string, ...supported: readonly number[]): ImageFields {
     const fields = new ImageFields(cborOf(document, file), file);
-    if (fields.#entries.get('version') !== version) throw notVerifiable(`${file} is not version ${version}`);
-    return fields;
+    if (supported.includes(fields.version)) return fields;
+    throw new UnknownDocumentVersion(
+      'IMAGE_NOT_VERIFIABLE',
+      `${file} has unsupported version ${fields.version} (supported: ${supported.join(', ')})`,
+    );
+  }
+
+  get version(): number {
+    return this.integer('version', 0, 0xffff_ffff);
   }
 
   map(key: string): ImageFields {
@@ -43,6 +50,15 @@ export class ImageFields {
     const value = this.#entries.get(key);
     if (typeof value !== 'string') throw this.refusal(key, 'is not a text');
     return value;
+  }
+
+  /** False when absent. */
+  flag(key: string): boolean {
+    const value = this.#entries.get(key);
+    if (value === undefined) return false;
+    if (typeof value !== 'object' || !('flag' in value) || value.flag === null)
+      throw this.refusal(key, 'is neither true nor false');
+    return value.flag;
   }
 
   /** Integer of `least` to `most`. */

@@ -41,16 +41,25 @@ function base64(value: unknown, name: string, most: number): Uint8Array {
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE
  */
 export function listedHash(checksumFile: Uint8Array, file: string): string {
+  const found = linesOf(checksumFile).filter(([, name]) => name === file);
+  const [[hash = ''] = []] = found;
+  if (found.length !== 1 || !/^[0-9a-f]{64}$/i.test(hash))
+    throw notVerifiable(`the checksum file does not list ${file} once`);
+  return hash.toLowerCase();
+}
+
+/** @throws AppraisalError IMAGE_NOT_VERIFIABLE for a malformed list */
+export function isListed(checksumFile: Uint8Array, file: string): boolean {
+  return linesOf(checksumFile).some(([, name]) => name === file);
+}
+
+function linesOf(checksumFile: Uint8Array): readonly (readonly string[])[] {
   const lines = textOf(checksumFile)
     .split('\n')
     .map((line) => line.trim().split(/\s+/))
     .filter(([hash]) => hash !== '');
   if (lines.some(([, name]) => name === undefined)) throw notVerifiable('the checksum file has a line without a name');
-  const found = lines.filter(([, name]) => name === file);
-  const [[hash = ''] = []] = found;
-  if (found.length !== 1 || !/^[0-9a-f]{64}$/i.test(hash))
-    throw notVerifiable(`the checksum file does not list ${file} once`);
-  return hash.toLowerCase();
+  return lines;
 }
 
 function textOf(checksumFile: Uint8Array): string {

@@ -7,6 +7,9 @@ export function notVerifiable(detail: string, cause?: unknown): AppraisalError {
   return new AppraisalError('IMAGE_NOT_VERIFIABLE', detail, { cause });
 }
 
+/** A measurement document that belongs to its image, in a version that this release cannot read. */
+export class UnknownDocumentVersion extends AppraisalError {}
+
 /** The documents are those of another image. */
 export function otherImage(detail: string): AppraisalError {
   return new AppraisalError('IMAGE_HASH_MISMATCH', detail);

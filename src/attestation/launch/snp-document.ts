@@ -1,10 +1,11 @@
 import { JsonFields } from '../../encoding/json-fields.js';
 import { VerificationError } from '../../errors/verification-error.js';
+import { assertRootfsPinned } from './command-line.js';
 import { ImageFields } from './image-fields.js';
 import { publishedDocument } from './published-document.js';
 import { notVerifiable } from './refusals.js';
 
-const FILE = 'measurement.snp.cbor';
+export const SNP_DOCUMENT = 'measurement.snp.cbor';
 const VERSION = 3;
 const MAX_SECTIONS = 64;
 /** Each costs a hash on the main thread; firmware in use has about 30. */
@@ -67,12 +68,15 @@ export function parseSnpMeasurement(
   const unknown = fields.keys.find((key) => !KEYS.has(key));
   if (unknown !== undefined) throw malformed(`${name}: has a field other than ${[...KEYS].join(', ')}`);
   const copy = { checksum_file: fields.value('checksum_file'), measurement: fields.value('measurement') };
-  return { image: parseSnpImage(publishedDocument(copy, name, FILE, osImageHash)), machine: snpMachineOf(fields) };
+  return {
+    image: parseSnpImage(publishedDocument(copy, name, SNP_DOCUMENT, osImageHash)),
+    machine: snpMachineOf(fields),
+  };
 }
 
 /** @throws AppraisalError IMAGE_NOT_VERIFIABLE naming the field */
 export function parseSnpImage(document: Uint8Array): SnpImage {
-  const fields = ImageFields.parse(document, FILE, VERSION);
+  const fields = ImageFields.parse(document, SNP_DOCUMENT, VERSION);
   return checkedSnpImage({
     firmware: fields.bytes('ovmf_hash', 48),
     kernel: fields.bytes('kernel_hash', 32),
@@ -91,8 +95,7 @@ export function parseSnpImage(document: Uint8Array): SnpImage {
 /** @throws AppraisalError IMAGE_NOT_VERIFIABLE for an image that no SEV-SNP guest can boot, or that binds no root file system */
 export function checkedSnpImage(image: SnpImage): SnpImage {
   const { sections, commandLine } = image;
-  if (!/(^|\s)dstack\.rootfs_hash=[0-9a-f]{64}(\s|$)/i.test(commandLine))
-    throw notVerifiable('the command line has no dstack.rootfs_hash');
+  assertRootfsPinned(commandLine);
   if (!sections.every(({ type, size }) => SECTION_TYPES.has(type) && size > 0))
     throw notVerifiable('the firmware has a section that is empty or of unknown type');
   if (!sections.some(({ type }) => type === KERNEL_HASHES))

@@ -1,19 +1,24 @@
 import { equalBytes } from '../../encoding/bytes.js';
 import type { JsonFields } from '../../encoding/json-fields.js';
+import { AppraisalError } from '../../errors/appraisal-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { vmConfigFields } from '../evidence/vm-config.js';
 import { mrConfigHostData } from '../sev-snp/mr-config.js';
 import type { SnpReport } from '../sev-snp/report.js';
 import { assertMeasured, notVerifiable } from './refusals.js';
 import { snpLaunchDigest } from './snp-digest.js';
-import { parseSnpMeasurement } from './snp-document.js';
+import { parseSnpMeasurement, type SnpMachine } from './snp-document.js';
+
+/** Bits of SEV_FEATURES in the VMSA. */
+const SNP_ACTIVE = 0x01;
+const DEBUG_SWAP = 0x20;
 
 /**
  * Checks that an SEV-SNP guest was launched from an OS image: computes the launch digest from the document in its VM
  * configuration and compares it with the report (spec/image-measurement.md section 4.1).
  * @param osImageHash 32 bytes, lower-case hex
- * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH, SNP_MEASUREMENT_MISMATCH; VerificationError
- *   VM_CONFIG_MALFORMED, SNP_HOST_DATA_MISMATCH
+ * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH, SNP_MEASUREMENT_MISMATCH, SNP_FEATURES_NOT_ALLOWED;
+ *   VerificationError VM_CONFIG_MALFORMED, SNP_HOST_DATA_MISMATCH
  */
 export function checkSnpLaunch(
   report: SnpReport,
@@ -22,8 +27,19 @@ export function checkSnpLaunch(
   const outer = vmConfigFields(vmConfig);
   const { image, machine } = parseSnpMeasurement(member(outer, 'sev_snp_measurement'), hash);
   assertMeasured('SNP_MEASUREMENT_MISMATCH', 'MEASUREMENT', snpLaunchDigest(image, machine), report.measurement);
+  assertAllowedFeatures(machine);
   if (!equalBytes(mrConfigHostData(member(outer, 'mr_config')), report.hostData))
     throw new VerificationError('SNP_HOST_DATA_MISMATCH', 'mr_config of the VM configuration is not that of HOST_DATA');
+}
+
+/**
+ * The host chooses the features, so a digest that is consistent with them does not make them safe.
+ * @throws AppraisalError SNP_FEATURES_NOT_ALLOWED
+ */
+export function assertAllowedFeatures({ features }: SnpMachine): void {
+  if (features === SNP_ACTIVE) return;
+  const found = `0x${features.toString(16)}${(features & DEBUG_SWAP) === 0 ? '' : ', with DebugSwap'}`;
+  throw new AppraisalError('SNP_FEATURES_NOT_ALLOWED', `guest_features is ${found}; only 0x1 (SNPActive) is allowed`);
 }
 
 /** A text of the configuration, or of the one within it. */

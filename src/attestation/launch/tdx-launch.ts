@@ -1,15 +1,24 @@
+import { equalBytes } from '../../encoding/bytes.js';
 import type { JsonFields } from '../../encoding/json-fields.js';
 import { DstackError } from '../../errors/base.js';
+import { withContext } from '../../errors/with-context.js';
 import { isAcpiData } from '../event-log/ccel.js';
 import type { TdxEvent } from '../evidence/attestation.js';
 import { vmConfigFields } from '../evidence/vm-config.js';
 import type { TdReport } from '../tdx/quote.js';
 import { machineShapeOf } from './acpi/shape.js';
 import { acpiDigests } from './acpi/tables.js';
-import { assertMeasured, notVerifiable } from './refusals.js';
+import { assertMeasured, notVerifiable, UnknownDocumentVersion } from './refusals.js';
 import { type TdxImage, tdxImageOf } from './tdx-document.js';
 import { SPLIT_FROM } from './td-hob.js';
-import { type AcpiDigests, kernelRegister, tdxMachineOf, tdxRegisters } from './tdx-registers.js';
+import {
+  type AcpiDigests,
+  kernelRegister,
+  measuredKernel,
+  type TdxMachine,
+  tdxMachineOf,
+  tdxRegisters,
+} from './tdx-registers.js';
 
 const TWO_GIB = 0x8000_0000;
 
@@ -52,24 +61,70 @@ export async function checkTdxLaunch(
 ): Promise<readonly Unchecked[]> {
   const fields = vmConfigFields(vmConfig);
   const variant = variantOf(fields);
-  const isDescribed = variant === 'lite' || (fields.value('tdx_measurement') ?? null) !== null;
-  const image = isDescribed || files === null ? tdxImageOf(fields, hash) : await files.tdxImage(hash, SPLIT_FROM);
+  const image = await imageOf(fields, hash, files);
   const logged = loggedAcpiDigests(eventLog, variant);
   const machine = tdxMachineOf(fields);
-  const { memorySize } = machine;
-  const isUsual = memorySize === TWO_GIB || memorySize >= SPLIT_FROM;
-  if (!isUsual && files === null)
-    throw notVerifiable(`memory_size is ${memorySize}, but must be ${TWO_GIB} or at least ${SPLIT_FROM}`);
+  if (files === null && dependsOnMemory(image, machine))
+    throw notVerifiable(`memory_size is ${machine.memorySize}, but must be ${TWO_GIB} or at least ${SPLIT_FROM}`);
   const expected = tdxRegisters(image, machine, logged ?? acpiDigests(machineShapeOf(fields)));
   const [rtmr0, rtmr1, rtmr2] = report.rtmrs;
   assertMeasured('MRTD_MISMATCH', 'MRTD', expected.mrtd, report.mrTd);
   assertMeasured('RTMR0_MISMATCH', 'RTMR0', expected.rtmr0, rtmr0);
   // Only now is it known how much memory the machine has, so nobody makes this process measure a kernel for every size.
-  const kernel = isUsual || files === null ? image.kernel : (await files.tdxImage(hash, memorySize)).kernel;
-  assertMeasured('RTMR1_MISMATCH', 'RTMR1', kernelRegister(kernel), rtmr1);
+  await checkKernel(rtmr1, { hash, image, files }, machine);
   assertMeasured('RTMR2_MISMATCH', 'RTMR2', expected.rtmr2, rtmr2);
   // And that the digests in the log are those that the firmware measured.
   return logged === null ? [] : uncheckedTables(fields, logged, insecureAnyAcpiTables.has(hash));
+}
+
+/** From the document of the image; from its files if there is none, or one of an unknown version. */
+async function imageOf(vmConfig: JsonFields, hash: string, files: ImageSource | null): Promise<TdxImage> {
+  const isDescribed = variantOf(vmConfig) === 'lite' || (vmConfig.value('tdx_measurement') ?? null) !== null;
+  if (!isDescribed && files !== null) return files.tdxImage(hash, SPLIT_FROM);
+  try {
+    return tdxImageOf(vmConfig, hash);
+  } catch (error) {
+    if (!(error instanceof UnknownDocumentVersion)) throw error;
+    return fromFiles(files, hash, SPLIT_FROM, error.message);
+  }
+}
+
+/** @param reason why the document is not enough */
+async function fromFiles(
+  files: ImageSource | null,
+  hash: string,
+  memorySize: number,
+  reason: string,
+): Promise<TdxImage> {
+  const needed = `${reason}, so the files of the image are needed`;
+  if (files === null) throw notVerifiable(needed);
+  try {
+    return await files.tdxImage(hash, memorySize);
+  } catch (error) {
+    throw withContext(error, needed);
+  }
+}
+
+/** QEMU writes the address of the initrd into the kernel. It is the same at 2 GiB and from SPLIT_FROM on. */
+function dependsOnMemory({ isKernelNormalized = false }: TdxImage, { memorySize, patchesKernel }: TdxMachine): boolean {
+  return !isKernelNormalized && patchesKernel && memorySize !== TWO_GIB && memorySize < SPLIT_FROM;
+}
+
+async function checkKernel(
+  rtmr1: Uint8Array,
+  { hash, image, files }: { readonly hash: string; readonly image: TdxImage; readonly files: ImageSource | null },
+  machine: TdxMachine,
+): Promise<void> {
+  let measured = image;
+  if (dependsOnMemory(image, machine)) {
+    measured = await fromFiles(files, hash, machine.memorySize, `memory_size is ${machine.memorySize}`);
+  } else if (!machine.patchesKernel && image.isKernelNormalized !== true) {
+    // The version of QEMU is only the host's word, and the patched kernel is that of the image too.
+    if (equalBytes(kernelRegister(image.kernel), rtmr1)) return;
+    const reason = 'QEMU 10.2 and later boots the kernel unpatched, and the document has no digest of that';
+    if (image.unpatchedKernel === undefined) measured = await fromFiles(files, hash, SPLIT_FROM, reason);
+  }
+  assertMeasured('RTMR1_MISMATCH', 'RTMR1', kernelRegister(measuredKernel(measured, machine)), rtmr1);
 }
 
 /** @throws as `checkAcpiTables`, unless the machine may have any tables */

@@ -24,9 +24,12 @@ export interface TdxMachine {
   /** In bytes. */
   readonly memorySize: number;
   readonly mrtd: keyof TdxImage['mrtd'];
+  /** False where QEMU leaves the kernel header of a confidential guest as it is. */
+  readonly patchesKernel: boolean;
 }
 
 const SINGLE_PASS_SINCE = 9000;
+const UNPATCHED_KERNEL_SINCE = 10_002;
 const MAX_MEMORY = 2 ** 50;
 
 const constant = (digest: string): Uint8Array => new Uint8Array(Buffer.from(digest, 'hex'));
@@ -55,9 +58,10 @@ const SECURE_BOOT = [
  */
 export function tdxMachineOf(vmConfig: JsonFields): TdxMachine {
   const memorySize = vmConfig.integer('memory_size', MAX_MEMORY);
+  const qemu = qemuVersionOf(vmConfig);
   // The name of the setting says the opposite of what it does.
-  const isTwoPass = vmConfig.boolean('qemu_single_pass_add_pages', qemuVersionOf(vmConfig) < SINGLE_PASS_SINCE);
-  return { memorySize, mrtd: isTwoPass ? 'twoPass' : 'singlePass' };
+  const isTwoPass = vmConfig.boolean('qemu_single_pass_add_pages', qemu < SINGLE_PASS_SINCE);
+  return { memorySize, mrtd: isTwoPass ? 'twoPass' : 'singlePass', patchesKernel: qemu < UNPATCHED_KERNEL_SINCE };
 }
 
 /**
@@ -65,10 +69,26 @@ export function tdxMachineOf(vmConfig: JsonFields): TdxMachine {
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE when the machine has too little memory
  */
 export function tdxRegisters(image: TdxImage, machine: TdxMachine, acpi: AcpiDigests): TdxRegisters {
-  const hob = sha384(tdHob(image.memory, machine.memorySize));
+  const [rtmr0, rtmr1, rtmr2] = bootDigests(image, machine, acpi);
   return {
     mrtd: image.mrtd[machine.mrtd],
-    rtmr0: registerOf([
+    rtmr0: registerOf(rtmr0),
+    rtmr1: registerOf(rtmr1),
+    rtmr2: registerOf(rtmr2),
+  };
+}
+
+type Digests = readonly Uint8Array[];
+
+/** What the firmware extends into RTMR0, RTMR1 and RTMR2, in order. @throws as `tdxRegisters` */
+export function bootDigests(
+  image: TdxImage,
+  machine: TdxMachine,
+  acpi: AcpiDigests,
+): readonly [Digests, Digests, Digests] {
+  const hob = sha384(tdHob(image.memory, machine.memorySize));
+  return [
+    [
       hob,
       FIRMWARE_VOLUME,
       ...SECURE_BOOT,
@@ -78,21 +98,30 @@ export function tdxRegisters(image: TdxImage, machine: TdxMachine, acpi: AcpiDig
       acpi.tables,
       sha384(new Uint8Array(2)),
       FIRST_BOOT_OPTION,
-    ]),
-    rtmr1: kernelRegister(image.kernel),
-    rtmr2: registerOf([image.commandLine, image.initrd]),
-  };
+    ],
+    kernelEvents(measuredKernel(image, machine)),
+    [image.commandLine, image.initrd],
+  ];
+}
+
+/** The kernel digest of an image that was measured for the memory size of this machine. */
+export function measuredKernel({ kernel, unpatchedKernel = kernel }: TdxImage, machine: TdxMachine): Uint8Array {
+  return machine.patchesKernel ? kernel : unpatchedKernel;
 }
 
 /** RTMR1 of a machine that boots the kernel with this digest. */
 export function kernelRegister(kernel: Uint8Array): Uint8Array {
-  return registerOf([
+  return registerOf(kernelEvents(kernel));
+}
+
+function kernelEvents(kernel: Uint8Array): Digests {
+  return [
     kernel,
     ascii('Calling EFI Application from Boot Option'),
     SEPARATOR,
     ascii('Exit Boot Services Invocation'),
     ascii('Exit Boot Services Returned with Success'),
-  ]);
+  ];
 }
 
 /** Digest of an empty EFI variable. */

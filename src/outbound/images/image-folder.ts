@@ -3,12 +3,13 @@ import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { snpImageOfFiles } from '../../attestation/launch/image-files/snp-image.js';
 import { tdxImageOfFiles } from '../../attestation/launch/image-files/tdx-image.js';
-import { listedHash } from '../../attestation/launch/published-document.js';
+import { isListed, listedHash } from '../../attestation/launch/published-document.js';
 import { notVerifiable, otherImage } from '../../attestation/launch/refusals.js';
-import type { SnpImage } from '../../attestation/launch/snp-document.js';
+import { parseSnpImage, SNP_DOCUMENT, type SnpImage } from '../../attestation/launch/snp-document.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import type { TdxImage } from '../../attestation/launch/tdx-document.js';
 import { sha256 } from '../../crypto/sha256.js';
+import { equalBytes } from '../../encoding/bytes.js';
 import { hex } from '../../encoding/hex.js';
 import { JsonFields } from '../../encoding/json-fields.js';
 import { readWholeFile } from '../../files/read-file.js';
@@ -54,19 +55,32 @@ export class ImageFolder implements ImageSource {
       kernel: await this.#file(metadata.string('kernel')),
       initrd,
       commandLine: metadata.string('cmdline'),
+      isKernelNormalized: metadata.boolean('kernel_header_normalized', false),
     };
     return tdxImageOfFiles(files, memorySize);
   }
 
-  /** @throws as `tdxImage` */
+  /**
+   * Released images leave their SEV firmware out of the checksums: the listed document covers it. An unlisted file is
+   * never read.
+   * @throws as `tdxImage`
+   */
   async snpImage(): Promise<SnpImage> {
     const metadata = await this.#metadata();
-    return snpImageOfFiles({
-      firmware: await this.#file(metadata.optionalString('bios-sev') ?? metadata.string('bios')),
-      kernel: await this.#file(metadata.string('kernel')),
-      initrd: (await this.#digests(metadata.string('initrd'))).sha256,
-      commandLine: metadata.string('cmdline'),
-    });
+    const firmware = metadata.optionalString('bios-sev') ?? metadata.string('bios');
+    const kernel = await this.#file(metadata.string('kernel'));
+    const { sha256: initrd } = await this.#digests(metadata.string('initrd'));
+    const commandLine = metadata.string('cmdline');
+    if (isListed(this.#checksums, firmware) || !isListed(this.#checksums, SNP_DOCUMENT))
+      return snpImageOfFiles({ firmware: await this.#file(firmware), kernel, initrd, commandLine });
+    const image = parseSnpImage(await this.#file(SNP_DOCUMENT, MAX_TEXT_BYTES));
+    if (
+      !equalBytes(image.kernel, sha256(kernel)) ||
+      !equalBytes(image.initrd, initrd) ||
+      image.commandLine !== commandLine.trim()
+    )
+      throw otherImage(`${SNP_DOCUMENT} describes another kernel, initrd or command line than the image has`);
+    return image;
   }
 
   /** Release of dstack, such as 0.5.5; "" when the image does not say. */

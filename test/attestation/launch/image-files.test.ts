@@ -43,7 +43,7 @@ it('firmware decides about MRTD and the memory it uses', () => {
 });
 
 it('the files of an image measure what its documents say', () => {
-  expect(tdxImageOfFiles(files, 2 ** 32)).toEqual(parseTdxImage(vector('images/image/measurement.tdx.cbor')));
+  expect(tdxImageOfFiles(files, 2 ** 32)).toMatchObject(parseTdxImage(vector('images/image/measurement.tdx.cbor')));
   const snp = snpImageOfFiles({ firmware, kernel, initrd: sha256(initrd), commandLine });
   expect(snp).toEqual(parseSnpImage(vector('images/image/measurement.snp.cbor')));
 });

@@ -18,7 +18,10 @@ import { tarOf } from '../../support/tar.js';
 import { vector } from '../../support/vectors.js';
 
 const HASH = hashOf(SMALL_IMAGE);
-const MEASURED = parseTdxImage(vector('images/image/measurement.tdx.cbor'));
+const MEASURED = {
+  ...parseTdxImage(vector('images/image/measurement.tdx.cbor')),
+  unpatchedKernel: expect.any(Uint8Array) as Uint8Array,
+};
 const BOOT_FILES = ['bzImage', 'initramfs.cpio.gz', 'metadata.json', 'ovmf.fd', 'sha256sum.txt'];
 
 const job = (url: string | null, folder = join(temporaryFolder(), HASH)) => ({

@@ -9,7 +9,10 @@ import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '.
 import { vector } from '../../support/vectors.js';
 
 const HASH = hashOf(SMALL_IMAGE);
-const MEASURED = parseTdxImage(vector('images/image/measurement.tdx.cbor'));
+const MEASURED = {
+  ...parseTdxImage(vector('images/image/measurement.tdx.cbor')),
+  unpatchedKernel: expect.any(Uint8Array) as Uint8Array,
+};
 const MEMORY = 2 ** 32;
 
 async function setUp(options: Partial<ImageCacheOptions> = {}) {

@@ -3,7 +3,7 @@
  * for devices, processors and hot-plugging.
  */
 export const DSDT_TEMPLATES = `
-dsdt <dbg><pci><hpc?H><pic><irq><gpe><cpu><e02><pxb?N><crs><slp><fwc><bus><cnt><e01?H>
+dsdt <dbg><pci><hpc?H><pic><irq><gpe><cpu><e02><pxbs><crs><slp><fwc><bus><cnt><e01?H>
 dbg 10{5c00 5b80"DBG_"010b020401 5b81{"DBG_"01"DBGB"08} 14{"DBUG"01 986860 966060 7487600161 700062 a2{956261
   708388606200"DBGB" 7562} 700a0a"DBGB"}}
 idA 11{0a105b4ddb33f71f1c4096577441c03dd766}
@@ -58,10 +58,10 @@ proc8 5b83{"C"<hex><i8>0000000000 14{"_STA"08a4"CSTA"<i>} 08"_MAT"11{0a080008<i8
 procx 5b82{"C"<hex> 08"_HID"0d"ACPI0007"00 08"_UID"<i> 14{"_STA"08a4"CSTA"<i>}
   08"_MAT"11{0a1009100000<i32>01000000<i32>} <ej0> 14{"_OST"0b"COST"<i>68696a} <pxm?N>}
 eject 14{"_EJ0"01"CEJ0"<i>}
-pxm+ 08"_PXM"00
+pxm+ 08"_PXM"<node>
 e02 14{5c2e"_GPE_E02"00 5c2f03"_SB_CPUSCSCN"}
-pxb+ 10{5c"_SB_" 5b82{"PC05" 08"_UID"0a05 08"_BBN"0a05 08"_HID"0c41d00a08 08"_CID"0c41d00a03 <osc> 08"_PXM"00
-  14{"_PRT"00a412{80<prtx>}} 08"_CRS"[880d00020c00 0000 0500 0500 0000 0100]}}
+pxb 10{5c"_SB_" 5b82{"PC"<hex> 08"_UID"<nr> 08"_BBN"<nr> 08"_HID"0c41d00a08 08"_CID"0c41d00a03 <osc> 08"_PXM"<node>
+  14{"_PRT"00a412{80<prtx>}} 08"_CRS"[880d00020c00 0000 <nr16> <nr16> 0000 0100]}}
 crs 10{5c2e"_SB_PCI0" 08"_CRS"[880d00020c00 0000 0000 <maxbus> 0000 <nbus> 4701f80cf80c0108 880d00010c03 0000 0000
   f70c 0000 f80c 880d00010c03 0000 000d ffff 0000 00f3 871700000c03 00000000 00000a00 ffff0b00 00000000 00000200
   871700000c01 00000000 <low> ffffffdf 00000000 <nlow> 871700000c01 00000000 000000f0 ffffbffe 00000000 0000c00e

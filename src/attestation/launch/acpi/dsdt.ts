@@ -1,12 +1,11 @@
 import { littleEndian } from '../little-endian.js';
 import { DSDT_TEMPLATES } from './dsdt-templates.js';
-import type { MachineShape } from './shape.js';
+import { EXPANDER_SLOT, type MachineShape, nodeOf } from './shape.js';
 import { ascii, integer, Templates, type Values } from './template.js';
 
 const PINS = [0, 1, 2, 3];
 const WINDOW_START = 0x3800_0000_0000;
 const GIB = 2 ** 30;
-const EXPANDER = 0x80;
 const LPC = 0xf8;
 /** Functions of the chipset in slot 31. */
 const CHIPSET = [LPC, 0xfa, 0xfb];
@@ -20,10 +19,10 @@ interface Device {
 
 /** Body of the DSDT without its head (spec/acpi-tables.md sections 3.2 and 4). */
 export function dsdt(shape: MachineShape, lowMemory: number): Uint8Array {
-  const { qemu, hotplug, hugepages } = shape;
+  const { qemu, hotplug, nodes, expanders } = shape;
   const templates = new Templates(DSDT_TEMPLATES, {
     H: hotplug,
-    N: hugepages,
+    N: nodes > 0,
     E: qemu < 9002,
     I: qemu < 11_000,
     Q: qemu >= 10_000,
@@ -42,15 +41,16 @@ export function dsdt(shape: MachineShape, lowMemory: number): Uint8Array {
     prta: routes('GSI', linkOf),
     lnks: templates.each('lnk', eight, (i) => ({ x: ascii(letterOf(i)), uid: integer(i) })),
     gsis: templates.each('gsi', eight, (i) => ({ x: ascii(letterOf(i)), g: Uint8Array.of(16 + i) })),
-    ...processors(templates, shape.cpus),
-    ...(hugepages
-      ? {
-          'pxb+': templates.expand('pxb+', {
-            mask: Uint8Array.of(0x1f),
-            prtx: routes('LNK', (slot, pin) => (slot + pin + 3) % 4),
-          }),
-        }
-      : {}),
+    ...processors(templates, shape),
+    // QEMU lists the bus that it added last first.
+    pxbs: templates.each('pxb', [...expanders.entries()].toReversed(), ([node, bus]) => ({
+      hex: hexDigits(bus, 2),
+      nr: integer(bus),
+      nr16: littleEndian(bus, 2),
+      node: integer(node),
+      mask: Uint8Array.of(0x1f),
+      prtx: routes('LNK', (slot, pin) => (slot + pin + 3) % 4),
+    })),
     ...windows(shape, lowMemory),
     ...devices(templates, shape),
   });
@@ -74,10 +74,18 @@ function hexDigits(value: number, length: number): Uint8Array {
   return ascii(value.toString(16).toUpperCase().padStart(length, '0'));
 }
 
-function processors(templates: Templates, count: number): Values {
+function processors(templates: Templates, shape: MachineShape): Values {
+  const count = shape.cpus;
   const all = Array.from({ length: count }, (_, i) => {
     const values = { i: integer(i), hex: hexDigits(i, 3), i8: Uint8Array.of(i), i32: littleEndian(i, 4) };
-    return { i, values: { ...values, ej0: i === 0 ? NOTHING : templates.expand('eject', values) } };
+    return {
+      i,
+      values: {
+        ...values,
+        node: integer(nodeOf(shape, i)),
+        ej0: i === 0 ? NOTHING : templates.expand('eject', values),
+      },
+    };
   });
   return {
     cpus: integer(count),
@@ -87,8 +95,9 @@ function processors(templates: Templates, count: number): Values {
 }
 
 /** Bus numbers and address windows of the root bus. */
-function windows({ hugepages, window }: MachineShape, lowMemory: number): Values {
-  const lastBus = hugepages ? 4 : 255;
+function windows({ expanders, window }: MachineShape, lowMemory: number): Values {
+  // As in QEMU: an expander on the very last bus so far does not lower the limit.
+  const lastBus = expanders.reduceRight((last, bus) => (bus < last ? bus - 1 : last), 255);
   const size = Math.ceil(window / GIB) * GIB;
   return {
     maxbus: littleEndian(lastBus, 2),
@@ -101,12 +110,12 @@ function windows({ hugepages, window }: MachineShape, lowMemory: number): Values
 }
 
 function devices(templates: Templates, shape: MachineShape): Values {
-  const ports: Device[] = Array.from({ length: shape.ports }, (_, i) => ({
-    slot: 8 * (shape.devices + i),
-    port: integer(shape.ports - 1 - i),
-  }));
-  const plain = [...Array.from({ length: shape.devices }, (_, i) => 8 * i), ...CHIPSET];
-  if (shape.hugepages) plain.push(EXPANDER);
+  const slotsOf = (wanted: string): number[] =>
+    shape.devices.flatMap((kind, i) =>
+      kind === wanted ? 8 * (i < EXPANDER_SLOT ? i : i + shape.expanders.length) : [],
+    );
+  const ports = slotsOf('root_port').map((slot, i, { length }): Device => ({ slot, port: integer(length - 1 - i) }));
+  const plain = [...slotsOf('endpoint'), ...shape.expanders.map((_, i) => 8 * (EXPANDER_SLOT + i)), ...CHIPSET];
   const all = [...ports, ...plain.map((slot): Device => ({ slot, port: null }))].sort((a, b) => a.slot - b.slot);
   const valuesOf = ({ slot, port }: Device): Values => ({ df: hexDigits(slot, 2), b: port ?? NOTHING });
   const highestFirst = ports.toReversed();

@@ -5,7 +5,7 @@ import type { AcpiDigests } from '../tdx-registers.js';
 import { SPLIT_FROM } from '../td-hob.js';
 import { dsdt } from './dsdt.js';
 import { loaderOf, type Place, rsdpOf } from './loader.js';
-import type { MachineShape } from './shape.js';
+import { type MachineShape, nodeOf } from './shape.js';
 import { TABLE_TEMPLATES } from './table-templates.js';
 import { ascii, Templates } from './template.js';
 
@@ -15,7 +15,7 @@ const IRQS = Array.from({ length: 16 }, (_, i) => i);
 const PADDED_TO = 131_072;
 const HEAD_BYTES = 36;
 /** Machines of one shape are many, and the tables take milliseconds. */
-const computed = new BoundedMap<AcpiDigests>({ capacity: 64, maxKeyLength: 512 });
+const computed = new BoundedMap<AcpiDigests>({ capacity: 64, maxKeyLength: 1024 });
 
 /** Digests of the three files with ACPI tables that QEMU gives the firmware of a machine of this shape. */
 export function acpiDigests(shape: MachineShape): AcpiDigests {
@@ -31,7 +31,7 @@ export function acpiDigests(shape: MachineShape): AcpiDigests {
 
 /** The tables as QEMU writes them, checksums still 0 (spec/acpi-tables.md section 2). */
 export function acpiTables(shape: MachineShape): { readonly bytes: Uint8Array; readonly places: readonly Place[] } {
-  const { cpus, memory, hugepages, pic, qemu } = shape;
+  const { cpus, memory, nodes, pic, qemu } = shape;
   const lowMemory = memory < SPLIT_FROM ? memory : LOW_MEMORY;
   const templates = new Templates(TABLE_TEMPLATES, { E: qemu < 9002 });
   const written: Uint8Array[] = [templates.expand('FACS')];
@@ -47,7 +47,13 @@ export function acpiTables(shape: MachineShape): { readonly bytes: Uint8Array; r
   const ids = Array.from({ length: cpus }, (_, i) => i);
   const perCpu = (short: string, long: string): Uint8Array =>
     Buffer.concat(
-      ids.map((i) => templates.expand(i < 255 ? short : long, { i8: Uint8Array.of(i), i32: littleEndian(i, 4) })),
+      ids.map((i) =>
+        templates.expand(i < 255 ? short : long, {
+          i8: Uint8Array.of(i),
+          i32: littleEndian(i, 4),
+          node: Uint8Array.of(nodeOf(shape, i)),
+        }),
+      ),
     );
   add('DSDT', 1, dsdt(shape, lowMemory));
   add('FACP', 3, templates.expand('FACP', { flags: littleEndian(0x84a5 + (cpus > 8 ? 0x4_0000 : 0), 4) }));
@@ -58,11 +64,11 @@ export function acpiTables(shape: MachineShape): { readonly bytes: Uint8Array; r
     nmi: templates.expand(cpus <= 255 ? 'nmi8' : 'nmix'),
   };
   add('APIC', 3, templates.expand('APIC', apic));
-  if (hugepages)
+  if (nodes > 0)
     add(
       'SRAT',
       1,
-      templates.expand('SRAT', { affs: perCpu('aff8', 'affx'), mems: memories(templates, memory, lowMemory) }),
+      templates.expand('SRAT', { affs: perCpu('aff8', 'affx'), mems: memories(templates, shape, lowMemory) }),
     );
   for (const name of ['MCFG', 'WAET']) add(name, 1, templates.expand(name));
   const pointers = places.slice(1).map((place) => littleEndian(place.offset, 4));
@@ -70,16 +76,27 @@ export function acpiTables(shape: MachineShape): { readonly bytes: Uint8Array; r
   return { bytes: Buffer.concat(written), places };
 }
 
-/** The memory of the one NUMA node: below 640 KiB, from 1 MiB on, and above 4 GiB. */
-function memories(templates: Templates, memory: number, lowMemory: number): Uint8Array {
-  const ranges = [
-    [0, Math.min(lowMemory, 0xa_0000)],
-    [0x10_0000, lowMemory - 0x10_0000],
-    [HIGH_MEMORY, memory - lowMemory],
-  ] as const;
-  return templates.each('mem', ranges, ([start, size]) => ({
-    start: littleEndian(size > 0 ? start : 0, 8),
-    size: littleEndian(Math.max(size, 0), 8),
+/** Each node's share of the memory below 640 KiB, from 1 MiB on, and above 4 GiB; then empty entries, up to nodes + 2. */
+function memories(templates: Templates, { memory, nodes }: MachineShape, lowMemory: number): Uint8Array {
+  const regions = [
+    { from: 0, to: Math.min(lowMemory, 0xa_0000), shift: 0 },
+    { from: 0x10_0000, to: lowMemory, shift: 0 },
+    { from: lowMemory, to: memory, shift: HIGH_MEMORY - lowMemory },
+  ];
+  const share = memory / nodes;
+  const ranges = Array.from({ length: nodes }, (_, node) =>
+    regions.map(({ from, to, shift }) => {
+      const start = Math.max(from, node * share);
+      return { node, start: start + shift, size: Math.min(to, (node + 1) * share) - start };
+    }),
+  )
+    .flat()
+    .filter(({ size }) => size > 0);
+  while (ranges.length < nodes + 2) ranges.push({ node: 0, start: 0, size: 0 });
+  return templates.each('mem', ranges, ({ node, start, size }) => ({
+    node: Uint8Array.of(node),
+    start: littleEndian(start, 8),
+    size: littleEndian(size, 8),
     on: littleEndian(size > 0 ? 1 : 0, 4),
   }));
 }

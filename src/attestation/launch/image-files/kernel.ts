@@ -28,6 +28,12 @@ export function kernelDigest(file: Uint8Array, machine: KernelMachine): Uint8Arr
   return authenticode(patched);
 }
 
+/** The same digest of the file as shipped. @throws as `kernelDigest` */
+export function unpatchedKernelDigest(file: Uint8Array): Uint8Array {
+  if (file.length < LEAST_BYTES) throw malformed('is too short');
+  return authenticode(file);
+}
+
 function patchHeader(file: Uint8Array, { initrdSize, memorySize }: KernelMachine): void {
   const view = new DataView(file.buffer);
   const protocol = view.getUint16(0x206, true);
@@ -60,7 +66,7 @@ function highestInitrd(view: DataView, protocol: number): number {
 
 /** Hashes a PE file without its checksum and signatures. */
 function authenticode(file: Uint8Array): Uint8Array {
-  const view = new DataView(file.buffer);
+  const view = new DataView(file.buffer, file.byteOffset, file.byteLength);
   const at = (offset: number, size: 2 | 4): number => {
     if (offset + size > file.length) throw malformed('ends within its PE header');
     return size === 2 ? view.getUint16(offset, true) : view.getUint32(offset, true);

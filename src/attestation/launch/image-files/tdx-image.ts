@@ -1,8 +1,8 @@
+import { assertRootfsUnambiguous, commandLineDigest } from '../command-line.js';
 import { notVerifiable } from '../refusals.js';
-import { sha384 } from '../sha384.js';
 import type { TdxImage } from '../tdx-document.js';
 import { readTdxFirmware } from './firmware.js';
-import { kernelDigest } from './kernel.js';
+import { kernelDigest, unpatchedKernelDigest } from './kernel.js';
 
 /** The files of an OS image that a TDX guest boots. */
 export interface TdxBootFiles {
@@ -12,6 +12,8 @@ export interface TdxBootFiles {
   readonly initrd: { readonly size: number; readonly sha384: Uint8Array };
   /** As in `metadata.json`. */
   readonly commandLine: string;
+  /** `kernel_header_normalized` of `metadata.json`. */
+  readonly isKernelNormalized?: boolean;
 }
 
 /**
@@ -19,12 +21,17 @@ export interface TdxBootFiles {
  * @param memorySize of the machine in bytes: QEMU puts the initrd's address into the kernel
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE for files that no TDX guest can boot
  */
-export function tdxImageOfFiles({ firmware, kernel, initrd, commandLine }: TdxBootFiles, memorySize: number): TdxImage {
+export function tdxImageOfFiles(files: TdxBootFiles, memorySize: number): TdxImage {
+  const { firmware, kernel, initrd, commandLine, isKernelNormalized = false } = files;
   if (initrd.size === 0) throw notVerifiable('the initrd is empty');
+  assertRootfsUnambiguous(commandLine);
+  const unpatchedKernel = unpatchedKernelDigest(kernel);
   return {
     ...readTdxFirmware(firmware),
-    kernel: kernelDigest(kernel, { initrdSize: initrd.size, memorySize }),
-    commandLine: sha384(Buffer.from(`${commandLine} initrd=initrd\0`, 'utf16le')),
+    kernel: isKernelNormalized ? unpatchedKernel : kernelDigest(kernel, { initrdSize: initrd.size, memorySize }),
+    isKernelNormalized,
+    unpatchedKernel,
+    commandLine: commandLineDigest(commandLine),
     initrd: initrd.sha384,
   };
 }
