@@ -10,7 +10,7 @@ import { percentile } from './median.js';
 import { residentMiB } from './resident-memory.js';
 
 const ROOT = new URL('../../', import.meta.url);
-export const FIXTURE = fileURLToPath(new URL('test/vectors/guest-agent', ROOT));
+export const FIXTURE = fileURLToPath(new URL('fixtures/simulator', ROOT));
 const DSTACK = fileURLToPath(new URL('dist/src/bin/dstack.js', ROOT));
 
 /** Calls, each with what the existing agent needs for it on the same evidence, in units of this agent's Sign. */

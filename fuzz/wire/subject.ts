@@ -30,9 +30,7 @@ process.send?.(doorOf(kind === 'tls' || kind === 'onboard' ? await startKms() : 
 
 async function startAgent(): Promise<ListenAddress | null> {
   // Recorded keys, since no KMS runs here.
-  const keys = parseAppKeys(
-    readFileSync(new URL('../../../test/vectors/guest-agent/appkeys.json', import.meta.url), 'utf8'),
-  );
+  const keys = parseAppKeys(readFileSync(new URL('../../../fixtures/simulator/appkeys.json', import.meta.url), 'utf8'));
   const workspace = createWorkspace(folder, { kms: PORT, agent: PORT }, Date.now() / 1000);
   writeApplication(workspace, Buffer.from(keyProviderId(keys.keyProvider)).toString('hex'));
   const vsock = { address: 'vsock:0xffffffff', port: VSOCK_PORT };

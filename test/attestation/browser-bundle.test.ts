@@ -1,15 +1,13 @@
-import { execFile } from 'node:child_process';
-import { mkdtemp, readdir, readFile, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { pathToFileURL } from 'node:url';
-import { promisify } from 'node:util';
-import { afterAll, beforeAll, expect, test } from 'vitest';
+import { expect, test } from 'vitest';
 import * as library from '../../src/attestation/index.js';
+import { testBundledVerifier } from '../support/attestation/bundle-tests.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
-import { needChromium, serve, withPage } from '../support/chromium.js';
+import { NOW, root as quoteRoot } from '../support/attestation/mini-platform.js';
+import { SGX_SAMPLE, TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
 import { root } from '../support/packed-package.js';
-import { type Case, type Result, runCases } from '../support/attestation/run-cases.mjs';
+import { type Case, runCases } from '../support/attestation/run-cases.mjs';
 
 // The verifier bundled for browsers must give the verdicts of the services, down to the last claim and error text.
 
@@ -19,29 +17,22 @@ const text = (file: string): Promise<string> => readFile(join(VECTORS, file), 'u
 /** Bits changed in each piece of evidence below, at regular distances. */
 const CHANGES = 24;
 
-/** Real hardware: file, collateral, and unix time. */
-const HARDWARE: readonly (readonly [string, string | null, number])[] = [
-  ['tdx/v4-uptodate.quote', 'tdx/v4-uptodate.collateral.json', 1_752_919_234],
-  ['tdx/v4-uptodate.quote', 'tdx/v4-uptodate.collateral.json', 1_752_919_235],
-  ['tdx/v5-td15.quote', 'tdx/v5-td15.collateral.json', 1_774_003_274],
-  ['tdx/v4-nocollateral.hex', null, 1_752_919_234],
-  ['sgx/v3.quote', 'sgx/v3.collateral.json', 1_752_919_277],
-  ['nitro/versioned-v0-app.bin', null, 1_766_678_659.346],
-  ['nitro/versioned-v0-2.bin', null, 1_766_668_537.578],
-  ['nitro/versioned-v0-debug.bin', null, 1_766_650_846.577],
-];
-
 async function recordedCases(): Promise<readonly Case[]> {
   const cases: Case[] = [];
-  for (const [file, collateral, at] of HARDWARE)
-    cases.push({
-      name: `${file} at ${at}`,
-      evidence: await base64(file),
-      collateral: collateral === null ? null : await text(collateral),
-      roots: [],
-      at,
+  for (const { quote, collateral } of [TDX_SAMPLE, SGX_SAMPLE]) {
+    const bare = {
+      evidence: Buffer.from(quote).toString('base64'),
+      collateral,
+      roots: [Buffer.from(quoteRoot.der).toString('base64')],
+      at: NOW,
       expected: {},
-    });
+    };
+    cases.push(
+      { ...bare, name: 'a quote' },
+      { ...bare, name: 'expired collateral', at: NOW + 60 * 86_400 },
+      { ...bare, name: 'no collateral', collateral: null },
+    );
+  }
   const shared = {
     collateral: await text('evidence/collateral.json'),
     roots: await Promise.all(
@@ -69,50 +60,14 @@ function changed(cases: readonly Case[]): readonly Case[] {
   });
 }
 
-let folder = '';
-let cases: readonly Case[] = [];
-let expected: readonly Result[] = [];
+const recorded = await recordedCases();
+const cases = [...recorded, ...changed(recorded)];
 
-beforeAll(async () => {
-  folder = await mkdtemp(join(tmpdir(), 'browser-'));
-  const bundle = `import { bundleVerifier } from '${root}/scripts/bundle-verifier.mjs';
-    await bundleVerifier('${folder}/verify.mjs');`;
-  await promisify(execFile)(process.execPath, ['--input-type=module', '-e', bundle]);
-  const recorded = await recordedCases();
-  cases = [...recorded, ...changed(recorded)];
-  expected = await runCases(library, cases);
-}, 60_000);
-
-afterAll(() => rm(folder, { recursive: true, force: true }));
-
-test('the cases are accepted and refused, for many reasons', () => {
+test('the cases are accepted and refused, for many reasons', async () => {
+  const expected = await runCases(library, cases);
   const codes = new Set(expected.map(({ verdict }) => verdict.refusal?.code ?? verdict.error?.code ?? 'accepted'));
   expect(codes.has('accepted')).toBe(true);
   expect(codes.size).toBeGreaterThan(20);
 });
 
-test('the bundle imports nothing, and gives the same verdicts in Node', async () => {
-  const file = join(folder, 'verify.mjs');
-  expect(await readFile(file, 'utf8')).not.toMatch(/^import\s|[^.\w](require|import)\(/m);
-  expect(await readFile(join(folder, 'third-party-licenses.txt'), 'utf8')).toContain('@noble/curves');
-  const bundled = (await import(pathToFileURL(file).href)) as typeof library;
-  expect(await runCases(bundled, cases)).toEqual(expected);
-}, 120_000);
-
-test('and in a browser', async (context) => {
-  needChromium(context);
-  const site = await serve({
-    '/': ['text/html', '<!doctype html>'],
-    '/verify.mjs': ['text/javascript', await readFile(join(folder, 'verify.mjs'))],
-    '/run-cases.mjs': ['text/javascript', await readFile(join(root, 'test/support/attestation/run-cases.mjs'))],
-    '/cases.json': ['application/json', JSON.stringify(cases)],
-  });
-  const run = `Promise.all([import('/verify.mjs'), import('/run-cases.mjs'), fetch('/cases.json')])
-    .then(async ([library, { runCases }, cases]) => runCases(library, await cases.json()))`;
-  try {
-    const results = await withPage(`${site.origin}/`, join(folder, 'profile'), ({ evaluate }) => evaluate(run));
-    expect(results).toEqual(expected);
-  } finally {
-    site.close();
-  }
-}, 180_000);
+testBundledVerifier(cases);

@@ -16,7 +16,7 @@ import { bootEvents } from '../../src/simulator/boot-events.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
-import { vector } from '../support/vectors.js';
+import { ccelTable } from '../support/attestation/firmware-logs.js';
 import { scratch } from '../support/native/addon.js';
 import { app, imageHash, seed } from '../support/native/fuse/machine.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';
@@ -45,7 +45,7 @@ function verify(attestation: Attestation): Promise<VerifiedAttestation> {
 async function tdxSource({ eventVersion = '1', sysfs = true } = {}): Promise<EvidenceSource> {
   const folder = await scratch();
   await writeFile(join(folder, 'version'), eventVersion);
-  await writeFile(join(folder, 'CCEL'), vector('eventlog/ccel.bin'));
+  await writeFile(join(folder, 'CCEL'), ccelTable());
   return createTdxEvidenceSource({
     native,
     paths: {

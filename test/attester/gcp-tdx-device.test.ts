@@ -16,7 +16,7 @@ import { developmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
 import { createDevelopmentTpmPki } from '../../src/simulator/tpm-pki.js';
-import { vector } from '../support/vectors.js';
+import { ccelTable } from '../support/attestation/firmware-logs.js';
 import { app } from '../support/simulator/development.js';
 import { scratch } from '../support/native/addon.js';
 import { bootFirmware, provisionGcp, unprovisionGcp } from '../support/native/fuse/gcp-tpm.js';
@@ -62,7 +62,7 @@ beforeEach(async ({ task }) => {
   eventLogFile = join(folder, 'events');
   await writeFile(join(folder, 'firmware'), await bootFirmware(tpm()));
   await writeFile(join(folder, 'version'), '1');
-  await writeFile(join(folder, 'CCEL'), vector('eventlog/ccel.bin'));
+  await writeFile(join(folder, 'CCEL'), ccelTable());
   source = createGcpTdxEvidenceSource({
     native,
     paths: {

@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { readFile } from 'node:fs/promises';
 import { describe, expect, test } from 'vitest';
 import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../src/attester/nsm-device.js';
 import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
@@ -71,22 +70,6 @@ describe('the NSM evidence source', () => {
     const again = decodeAttestation(encodeAttestation(attestation));
     expect(encodeAttestation(again)).toEqual(encodeAttestation(attestation));
     expect(source).toMatchObject({ variant: 'dstack-nitro-enclave', development: false, emitEvent: null });
-  });
-
-  test('computes the image hash a real enclave was recorded with', async () => {
-    const recorded = decodeAttestation(await readFile(new URL('../vectors/nitro/versioned-v0-2.bin', import.meta.url)));
-    if (recorded.platform.kind !== 'nitro-enclave') throw new Error('not a Nitro vector');
-    const document = recorded.platform.nsmQuote;
-    const source = createNsmEvidenceSource({
-      ...NSM_DEFAULTS,
-      native: { nsmRequest: async () => answer(document) },
-      appId: null,
-    });
-    const attestation = await source.attest(recorded.stack.reportData);
-    expect(attestation.stack.config).toBe(
-      '{"os_image_hash":"e0e742bd62280472ea840647754203d599cb39a7966cfed11237c1e86de9c857"}',
-    );
-    expect(attestation.stack.runtimeEvents).toEqual([]);
   });
 
   test('a debug enclave has the hash zero', async () => {

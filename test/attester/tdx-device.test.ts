@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { parseCcel } from '../../src/attestation/event-log/ccel.js';
@@ -12,10 +12,11 @@ import { parseQuote } from '../../src/attestation/tdx/quote.js';
 import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
 import type { NativeBinding, QgsExchangeRequest } from '../../src/native/binding.js';
 import { loadNative } from '../../src/native/loader.js';
+import { fixtureAttestation } from '../support/agent-fixture.js';
+import { ccelTable } from '../support/attestation/firmware-logs.js';
 import { scratch } from '../support/native/addon.js';
 import { makeEntry, serveEntry } from '../support/native/tsm-entry.js';
 
-const vector = (name: string): URL => new URL(`../vectors/${name}`, import.meta.url);
 const RTMR3_OFFSET = 48 + 472;
 const REPORT_DATA_OFFSET = 568;
 const reportData = Uint8Array.from({ length: 64 }, (_, i) => 200 - i);
@@ -24,9 +25,9 @@ const real = loadNative();
 let recorded: Attestation;
 let template: Buffer;
 
-beforeAll(async () => {
-  // A quote of real hardware, with the run-time events measured into its RTMR3.
-  recorded = decodeAttestation(await readFile(vector('guest-agent/attestation.bin')));
+beforeAll(() => {
+  // A quote with the run-time events measured into its RTMR3.
+  recorded = decodeAttestation(fixtureAttestation());
   if (recorded.platform.kind !== 'tdx') throw new Error('not a TDX vector');
   template = Buffer.from(recorded.platform.quote);
 });
@@ -37,7 +38,7 @@ async function makePaths({ version = '1', ccel = true } = {}): Promise<TdxPaths>
   const events = join(root, 'log');
   await mkdir(events);
   await writeFile(join(events, 'version'), version);
-  if (ccel) await writeFile(join(root, 'CCEL'), await readFile(vector('eventlog/ccel.bin')));
+  if (ccel) await writeFile(join(root, 'CCEL'), ccelTable());
   await makeEntry(join(root, 'tsm', 'com.intel.dcap'));
   await mkdir(join(root, 'measurements'));
   await writeFile(join(root, 'measurements', 'rtmr3:sha384'), '');
@@ -105,7 +106,7 @@ describe('the TDX evidence source', () => {
     expect(Buffer.from(quote.report.reportData)).toEqual(Buffer.from(reportData));
     expect(attestation.stack).toMatchObject({ kind: 'dstack', config: '{"vm":1}', reportDataPayload: null });
     expect(attestation.stack.runtimeEvents).toEqual(recorded.stack.runtimeEvents);
-    const boot = parseCcel(await readFile(vector('eventlog/ccel.bin')));
+    const boot = parseCcel(ccelTable());
     expect(attestation.platform.eventLog.slice(0, boot.length)).toEqual(boot);
     expect(Buffer.from(replayRtmr(attestation.platform.eventLog, 3))).toEqual(
       template.subarray(RTMR3_OFFSET, RTMR3_OFFSET + 48),

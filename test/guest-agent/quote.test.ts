@@ -1,6 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
+import { tdReportOf } from '../../src/attestation/tdx/quote.js';
 import { decodeAttestation } from '../../src/attestation/wire/decode.js';
+import { sha256 } from '../../src/crypto/sha256.js';
 import { appKeyReportData, createAppKeyAttester } from '../../src/guest-agent/app-key-attestation.js';
 import { createAttestationPage } from '../../src/guest-agent/attestation-page.js';
 import { createKeyDeriver } from '../../src/guest-agent/derive-key.js';
@@ -79,7 +81,7 @@ describe('createQuoter', () => {
     const quoter = createQuoter({ evidence: fixtureEvidence(), vmConfig: '', simulatorForm: true });
     const answer = await quoter.getQuote(new Uint8Array(64));
     expect(decodeAttestation(answer.attestation).wire).toBe('v1');
-    expect(JSON.parse(answer.eventLog)).toHaveLength(33);
+    expect(JSON.parse(answer.eventLog)).toHaveLength(29);
     expect(Buffer.from(await quoter.attest(new Uint8Array(64)))).toEqual(fixtureFile('attestation.bin'));
   });
 
@@ -191,13 +193,16 @@ describe('createInfo', () => {
   };
 
   // spec/sdk-contract.md section 12.2
-  it('reads the identity of the recorded instance out of its evidence', async () => {
+  it('reads the identity of the simulator out of its evidence', async () => {
     const info = await describeInstance(fixtureEvidence()).get();
     expect(hex(info.app.appId)).toBe('5bb4ff9a3837357f19dc176407a5709c62eb6c56');
     expect(hex(info.app.instanceId)).toBe('1691ed1b47506cad7d08834668691d88246f5b1f');
-    expect(hex(info.app.composeHash)).toBe('c143116fef3940e7f776bfc0919c256232ae5338a6e948c96b711e0b2383483a');
-    expect(hex(info.app.osImageHash)).toBe('e61be43dd1cc6a6f5edefd7c51b608983780839b0000ce60dd99737dcffe09b9');
-    expect(hex(info.app.mrAggregated)).toBe('85334a62c97d0f8bf82d0245d31b539d17a2d7c258e2a13efc928aaea0e107cb');
+    expect(hex(info.app.composeHash)).toBe(hex(sha256(fixtureFile('app-compose.json'))));
+    expect(hex(info.app.osImageHash)).toBe(/[0-9a-f]{64}/.exec(fixtureFile('sys-config.json').toString())?.[0]);
+    const { platform } = fixtureEvidence().recorded;
+    if (platform.kind !== 'tdx') throw new Error('not TDX');
+    const { mrTd, rtmrs } = tdReportOf(platform.quote);
+    expect(hex(info.app.mrAggregated)).toBe(hex(sha256(Buffer.concat([mrTd, ...rtmrs]))));
     expect(hex(info.app.deviceId)).toBe('e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855');
     expect(JSON.parse(info.keyProviderInfo)).toMatchObject({ name: 'kms' });
     const tcb = JSON.parse(info.tcbInfo) as Record<string, unknown>;
@@ -215,8 +220,8 @@ describe('createInfo', () => {
       'app_compose',
       'development',
     ]);
-    expect(tcb['mrtd']).toMatch(/^e53236d4.*5822$/);
-    expect(tcb['rtmr3']).toMatch(/^f28a1490.*fadf$/);
+    expect(tcb['mrtd']).toBe(hex(mrTd));
+    expect(tcb['rtmr3']).toBe(hex(rtmrs[3]));
     expect(tcb['app_compose']).toBe('{"a": 1}');
     expect((tcb['event_log'] as { digest: string }[]).every(({ digest }) => digest.length === 96)).toBe(true);
     expect(info.tcbInfo).toContain('\n  "mrtd"');

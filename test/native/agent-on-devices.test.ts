@@ -15,9 +15,9 @@ import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx-colla
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
 import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
 import { createAgentDirectory } from '../support/agent-directory.js';
+import { ccelTable } from '../support/attestation/firmware-logs.js';
 import { ROOT_PEM, startTestKms } from '../support/test-kms.js';
 import { verifyCertificate } from '../support/attestation/certificate-evidence.js';
-import { vector } from '../support/vectors.js';
 import { scratch } from '../support/native/addon.js';
 import { seed } from '../support/native/fuse/machine.js';
 import { mountDevices } from '../support/native/fuse/mounted.js';
@@ -50,7 +50,7 @@ interface Answer {
 /** Variables that make a program use the mounted devices. */
 async function deviceEnvironment(): Promise<Record<string, string>> {
   const log = join(await scratch(), 'CCEL');
-  await writeFile(log, vector('eventlog/ccel.bin'));
+  await writeFile(log, ccelTable());
   return {
     DCAP_TDX_QUOTE_CONFIGFS_PATH: tsmEntry(),
     DCAP_TDX_RTMR_SYSFS_PATH: devices.path('measurements'),

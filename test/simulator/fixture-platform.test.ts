@@ -1,7 +1,5 @@
 import { describe, expect, it } from 'vitest';
 import { verifyQuote } from '../../src/attestation/dcap/verify-quote.js';
-import { claim } from '../../src/attestation/event-log/boundary.js';
-import { replayRtmr } from '../../src/attestation/event-log/replay.js';
 import type { Attestation } from '../../src/attestation/evidence/attestation.js';
 import { appInfo } from '../../src/attestation/evidence/measurements.js';
 import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.js';
@@ -20,11 +18,13 @@ import { ownAppInfo } from '../../src/guest-agent/own-app-info.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { recordingJson } from '../../src/attestation/recording.js';
 import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { hex, unhex, vector } from '../support/vectors.js';
+import { fixtureAttestation } from '../support/agent-fixture.js';
+import { quote as makeQuote } from '../support/attestation/mini-platform.js';
+import { unhex, vector } from '../support/vectors.js';
 import { thrownBy } from '../support/bytes.js';
 import { clock, NOW, reportData, seed } from '../support/simulator/development.js';
 
-const recording = vector('guest-agent/attestation.bin');
+const recording = fixtureAttestation();
 const plain: FixtureOptions = { attestation: recording, patchReportData: true, seed: null, clock };
 const signed: FixtureOptions = { ...plain, seed };
 
@@ -51,23 +51,6 @@ const measurements = ({ mrTd, mrConfigId, mrOwner, mrOwnerConfig, rtmrs, tdAttri
 
 describe('the public simulator recording', () => {
   const fixture = createFixtureEvidence(plain);
-
-  it('has the identity of spec/sdk-contract.md section 12.2', () => {
-    const { stack, platform } = fixture.recorded;
-    expect(hex(claim(stack.runtimeEvents, 'app-id'))).toBe('5bb4ff9a3837357f19dc176407a5709c62eb6c56');
-    expect(hex(claim(stack.runtimeEvents, 'instance-id'))).toBe('1691ed1b47506cad7d08834668691d88246f5b1f');
-    expect(hex(claim(stack.runtimeEvents, 'compose-hash'))).toBe(
-      'c143116fef3940e7f776bfc0919c256232ae5338a6e948c96b711e0b2383483a',
-    );
-    const report = reportOf(fixture.recorded);
-    expect(hex(report.mrTd)).toMatch(/^e53236d4.*5822$/);
-    expect(hex(report.rtmrs[3])).toMatch(/^f28a1490.*fadf$/);
-    expect(quoteOf(fixture.recorded)).toHaveLength(5010);
-    if (platform.kind !== 'tdx') throw new Error('no TDX evidence');
-    expect(platform.eventLog).toHaveLength(33);
-    expect(stack.runtimeEvents).toHaveLength(9);
-    expect(hex(replayRtmr(platform.eventLog, 3))).toBe(hex(report.rtmrs[3]));
-  });
 
   it('is answered with report data overwritten in quote and stack, nothing else', async () => {
     const attestation = await fixture.attest(reportData);
@@ -135,7 +118,7 @@ describe('recordings of other kinds', () => {
 
   it('a version 5 quote has its report data six bytes further on', async () => {
     const { recorded } = createFixtureEvidence(plain);
-    const v5 = vector('tdx/v5-td15.quote');
+    const v5 = makeQuote({ version: 5 });
     const attestation = encodeAttestation({ ...recorded, platform: { kind: 'tdx', quote: v5, eventLog: [] } });
     const fixture = createFixtureEvidence({ ...plain, attestation });
     const patched = await fixture.attest(reportData);

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { CollateralGetter } from '../../src/attestation/collateral.js';
 import type { Attestation } from '../../src/attestation/evidence/attestation.js';
 import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
+import { unverifiedAppInfo } from '../../src/attestation/evidence/measurements.js';
 import { verifyAttestation } from '../../src/attestation/evidence/verify.js';
 import type { VerifyOptions } from '../../src/attestation/evidence/verify.js';
 import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.js';
@@ -15,7 +16,8 @@ import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nit
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
 import type { DevelopmentTdxOptions } from '../../src/simulator/tdx-platform.js';
-import { vector, vectorText } from '../support/vectors.js';
+import { fixtureAttestation } from '../support/agent-fixture.js';
+import { vector, vectorText, hex } from '../support/vectors.js';
 import { app, clock, imageHash, NOW, otherSeed, reportData, seed } from '../support/simulator/development.js';
 
 const options: DevelopmentTdxOptions = { seed, clock, app, imageHash, vmConfig: null };
@@ -83,16 +85,17 @@ describe('development evidence in the production verifier', () => {
 
   it('a recording signed anew is genuine', async () => {
     const fixture = createFixtureEvidence({
-      attestation: vector('guest-agent/attestation.bin'),
+      attestation: fixtureAttestation(),
       patchReportData: true,
       seed,
       clock,
     });
+    const recorded = unverifiedAppInfo(fixture.recorded, { view: 'runtime' });
     const info = bootInfo(await verify(await fixture.attest(reportData)), { view: 'runtime' });
     expect(info).toMatchObject({
       appId: '5bb4ff9a3837357f19dc176407a5709c62eb6c56',
-      mrAggregated: '85334a62c97d0f8bf82d0245d31b539d17a2d7c258e2a13efc928aaea0e107cb',
-      mrSystem: '51ea38f8eee6dc72dbae9b74531ae6d6204295d265dabb4e6c34621a2a1a1197',
+      mrAggregated: hex(recorded.mrAggregated),
+      mrSystem: hex(recorded.mrSystem),
     });
   });
 });

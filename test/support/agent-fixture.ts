@@ -3,16 +3,18 @@ import { expect } from 'vitest';
 import { parseAppKeys, type AppKeys } from '../../src/guest-agent/app-keys.js';
 import { createFixtureEvidence, type FixtureEvidence } from '../../src/simulator/fixture-platform.js';
 
-/** The public simulator's input files (test/vectors/README.md). */
-export const FIXTURE_DIR = new URL('../vectors/guest-agent/', import.meta.url);
+/** The input files of `dstack simulator`. */
+export const FIXTURE_DIR = new URL('../../fixtures/simulator/', import.meta.url);
 
 export const fixtureFile = (name: string): Buffer => readFileSync(new URL(name, FIXTURE_DIR));
 
+export const fixtureAttestation = (): Uint8Array => Uint8Array.from(fixtureFile('attestation.bin'));
+
 export const fixtureKeys = (): AppKeys => parseAppKeys(fixtureFile('appkeys.json').toString());
 
-export const fixtureEvidence = (): FixtureEvidence =>
+export const fixtureEvidence = (attestation = fixtureAttestation()): FixtureEvidence =>
   createFixtureEvidence({
-    attestation: fixtureFile('attestation.bin'),
+    attestation,
     patchReportData: true,
     seed: null,
     clock: () => 1_790_000_000_000,

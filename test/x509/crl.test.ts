@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { VerificationError } from '../../src/errors/verification-error.js';
 import { parseCrl, serialKey } from '../../src/x509/crl.js';
-import { vector, vectorJson } from '../support/vectors.js';
+import { vector } from '../support/vectors.js';
 import { boolean, contextConstructed, contextPrimitive, enumerated, integer, sequence } from '../support/der.js';
 import { crl, testKey } from '../support/mini-ca.js';
 import type { CrlOptions } from '../support/mini-ca.js';
@@ -22,19 +22,6 @@ function codeOf(run: () => unknown): string {
 }
 
 describe('parseCrl', () => {
-  test('reads a list of Intel', () => {
-    const { pck_crl: text } = vectorJson<{ pck_crl: string }>('tdx/v4-uptodate.collateral.json');
-    const list = parseCrl(Uint8Array.from(Buffer.from(text, 'hex')));
-    expect(list.nextUpdate).toBe(1_752_919_235);
-    expect(list.revokedSerials.has(serialKey(Buffer.from('6FC34E5023E728923435D61AA4B83C618166AD35', 'hex')))).toBe(
-      true,
-    );
-    expect(list.revokedSerials.has(serialKey(Buffer.from('00EFAE6E9715FCA13B87E333E8261ED6D990A926AD', 'hex')))).toBe(
-      true,
-    );
-    expect(list.revokedSerials.has(serialKey(Buffer.from('01', 'hex')))).toBe(false);
-  });
-
   const refused: [string, Partial<CrlOptions>][] = [
     ['version 1', { version: 0 }],
     ['no nextUpdate', { nextUpdate: null }],

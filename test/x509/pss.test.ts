@@ -1,23 +1,21 @@
 import { constants, createPublicKey, generateKeyPairSync, sign } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { snpRoot } from '../../src/attestation/sev-snp/root.js';
-import { type Certificate, parseCertificate } from '../../src/x509/certificate.js';
+import { parseCertificate } from '../../src/x509/certificate.js';
 import { publicKeyOf } from '../../src/x509/path.js';
-import { parsePemChain } from '../../src/x509/pem.js';
 import { isPssSha384 } from '../../src/x509/pss.js';
 import { isSignedBy } from '../../src/x509/signature.js';
 import { certify, rsa } from '../support/attestation/mini-amd.js';
 import { pssIdentifier } from '../support/mini-ca.js';
-import { unhex, vectorText } from '../support/vectors.js';
+import { unhex } from '../support/vectors.js';
 
-const [asvk, ark] = parsePemChain(vectorText('sev-snp/genoa-vlek-chain.pem'), 2).map(parseCertificate) as [
-  Certificate,
-  Certificate,
-];
+const root = certify('root', { key: rsa(), ca: true });
+const ark = parseCertificate(root.der);
+const asvk = parseCertificate(certify('signer', { key: rsa(), ca: true, issuer: root }).der);
 const unsupported = expect.objectContaining({ code: 'SIGNATURE_ALGORITHM_UNSUPPORTED' });
 
 describe('RSASSA-PSS with SHA-384', () => {
-  it("verifies certificates of AMD's", () => {
+  it('verifies a chain', () => {
     expect(isSignedBy(asvk, publicKeyOf(ark, 'ec-or-rsa'))).toBe(true);
     expect(snpRoot(ark.raw).raw).toBe(ark.raw);
     expect(isSignedBy(ark, publicKeyOf(asvk, 'ec-or-rsa'))).toBe(false);

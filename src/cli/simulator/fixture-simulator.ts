@@ -28,8 +28,8 @@ export interface FixtureSimulator {
   stop(graceMs: number): Promise<void>;
 }
 
-/** The recording of the public simulator (test/vectors/README.md); its keys are public. */
-const OWN_RECORDING = fileURLToPath(new URL('../../../../test/vectors/guest-agent/', import.meta.url));
+/** Generated evidence, with the published test keys and ids of upstream's simulator. */
+const OWN_RECORDING = fileURLToPath(new URL('../../../../fixtures/simulator/', import.meta.url));
 
 type Document = Record<string, unknown>;
 
@@ -44,7 +44,9 @@ export async function startFixtureSimulator(options: FixtureSimulatorOptions): P
     ...(log === undefined ? {} : { log }),
     ...(build === undefined ? {} : { build }),
   });
-  const listeners = Object.values(await app.start()) as (Listener | null)[];
+  const { internal, internalV0, external, guestApi, sockets: limited } = await app.start();
+  // `--tcp` numbers its ports in this order.
+  const listeners = [internal, internalV0, external, guestApi, ...limited];
   return { listeners: listeners.filter((listener) => listener !== null), stop: (graceMs) => app.stop(graceMs) };
 }
 

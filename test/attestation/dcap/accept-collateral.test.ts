@@ -1,11 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { acceptCollateral, isOlder } from '../../../src/attestation/dcap/accept-collateral.js';
-import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { VerificationError } from '../../../src/errors/verification-error.js';
 import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
-import { vectorText } from '../../support/vectors.js';
 
 const options = { root: pki.root, now: NOW };
 
@@ -27,34 +25,6 @@ function lastByteChanged(bytes: Uint8Array): Uint8Array {
 }
 
 describe('acceptCollateral', () => {
-  it('accepts what Intel published, under its root, while it is valid', () => {
-    const collateral = parseCollateralJson(vectorText('tdx/v4-uptodate.collateral.json'));
-    const fmspc = Uint8Array.from(
-      Buffer.from(String((JSON.parse(collateral.tcbInfo) as Record<string, unknown>)['fmspc']), 'hex'),
-    );
-    const accepted = acceptCollateral(
-      collateral,
-      { tee: 'tdx', fmspc, ca: 'platform' },
-      { root: vendorRoots().tdx, now: 1_750_400_000 },
-    );
-    expect(accepted.validUntil).toBe(
-      Math.min(
-        accepted.pckCrl.nextUpdate - 1,
-        accepted.rootCaCrl.nextUpdate - 1,
-        accepted.tcbInfo.nextUpdate,
-        accepted.qeIdentity.nextUpdate,
-      ),
-    );
-    expect(accepted.pckCrl.number).toBe(1n);
-    expect(
-      refusal(
-        collateral,
-        { tee: 'tdx', fmspc, ca: 'platform' },
-        { root: vendorRoots().tdx, now: accepted.validUntil + 1 },
-      ),
-    ).not.toBe('accepted');
-  });
-
   const good = signedCollateral();
   it.each<[string, string, QuoteCollateral]>([
     ['a forged TCB info', 'TCB_INFO_SIGNATURE_INVALID', forged(good)],

@@ -2,6 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { CollateralRequest } from '../../../src/attestation/collateral.js';
 import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
+import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { jsonMemberText } from '../../../src/encoding/json-member.js';
 import {
   assembleCollateral,
@@ -14,8 +15,10 @@ import { recordedAnswers } from '../../../src/attestation/dcap/recorded-answers.
 import { isRecordingText, parseRecording, recordingJson } from '../../../src/attestation/recording.js';
 import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
 import { CollateralError } from '../../../src/errors/collateral-error.js';
+import { certificatePem } from '../../../src/x509/pem.js';
+import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { hex, unhex, vectorText } from '../../support/vectors.js';
-import { collateral, NOW, quote, root } from '../../support/attestation/mini-platform.js';
+import { collateral, NOW, quote, root, tcbSigner } from '../../support/attestation/mini-platform.js';
 
 /** Created once, because ECDSA signatures differ each time. */
 const GIVEN = collateral();
@@ -56,10 +59,10 @@ const patch = (key: keyof PccsAnswers, change: Partial<PccsAnswer>): PccsAnswers
   answers({ [key]: { ...answers()[key], ...change } });
 
 describe('the JSON form', () => {
-  const text = vectorText('tdx/v4-uptodate.collateral.json');
+  const text = TDX_SAMPLE.collateral;
   const fields = JSON.parse(text) as Record<string, unknown>;
 
-  test('of a recorded file', () => {
+  test('of a generated file', () => {
     const parsed = parseCollateralJson(text);
     expect(parsed.tcbInfo).toBe(fields['tcb_info']);
     expect(hex(parsed.pckCrl)).toBe(fields['pck_crl']);
@@ -171,9 +174,7 @@ describe('answers of a collateral service', () => {
   });
 
   test('the root list is looked for where the last certificate of a chain says', () => {
-    const { qe_identity_issuer_chain: pem } = JSON.parse(vectorText('tdx/v4-uptodate.collateral.json')) as {
-      qe_identity_issuer_chain: string;
-    };
+    const pem = [tcbSigner.der, vendorRoots().tdx].map(certificatePem).join('');
     const headers = { 'SGX-Enclave-Identity-Issuer-Chain': encodeURIComponent(pem) };
     expect(rootCrlLocation({ status: 200, headers, body: new Uint8Array() })).toBe(
       'https://certificates.trustedservices.intel.com/IntelSGXRootCA.der',

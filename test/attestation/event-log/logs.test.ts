@@ -8,7 +8,8 @@ import { formatRuntimeLogLine, parseRuntimeLog } from '../../../src/attestation/
 import { formatEventLog, parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
 import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
 import { VerificationError } from '../../../src/errors/verification-error.js';
-import { hex, unhex, vector, vectorJson } from '../../support/vectors.js';
+import { ccelTable, TDX_BOOT } from '../../support/attestation/firmware-logs.js';
+import { hex, unhex } from '../../support/vectors.js';
 
 const malformed = expect.objectContaining({ name: 'VerificationError', code: 'EVENT_LOG_MALFORMED' });
 
@@ -22,17 +23,12 @@ function survives(decode: () => unknown): void {
 }
 
 describe('ACPI CCEL', () => {
-  const table = vector('eventlog/ccel.bin');
+  const table = ccelTable();
 
-  it('replays to the recorded boot registers', () => {
+  it('replays to the boot registers', () => {
     const events = parseCcel(table);
-    expect(events).toHaveLength(18);
-    expect(hex(replayRtmr(events, 0))).toBe(
-      '274c2344116db7c663470693b5ba62b8621eac28cb41d2f816ddf188f9f423f900a1c44d32386fd3c993dc814e62af9d',
-    );
-    expect(hex(replayRtmr(events, 1))).toBe(
-      'bdcf4ee0f7fdfe7c73fbb19ded73193aee23a6726b86d3b282ea097cf4c9ed7a0db21b5c1ccd513e410d90e310836b26',
-    );
+    expect(formatEventLog(events)).toBe(formatEventLog(TDX_BOOT.events));
+    expect(([0, 1, 2] as const).map((imr) => replayRtmr(events, imr))).toEqual(TDX_BOOT.rtmrs);
   });
 
   it('labels the ACPI DATA events in order', () => {
@@ -69,14 +65,6 @@ describe('ACPI CCEL', () => {
 });
 
 describe('event log JSON', () => {
-  it.each(['guest-agent/getquote-1.json', 'guest-agent/getquote-2.json'])(
-    'reads and rewrites %s byte for byte',
-    (file) => {
-      const { event_log: log } = vectorJson<{ event_log: string }>(file);
-      expect(formatEventLog(parseEventLog(log))).toBe(log);
-    },
-  );
-
   it('has the documented shape, with version and preimage only where they mean something', () => {
     const v1 = '{"imr":3,"event_type":134217729,"digest":"","event":"app-id","event_payload":"deadbeef"}';
     const v2 =

@@ -2,10 +2,8 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { asTdxEvent, eventDigest, eventPreimage } from '../../../src/attestation/event-log/runtime-event.js';
 import { replayRtmr, replayRuntimeEvents } from '../../../src/attestation/event-log/replay.js';
-import { parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
 import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import { hex, unhex, vectorJson } from '../../support/vectors.js';
+import { hex, unhex } from '../../support/vectors.js';
 
 const event = (name: string, payload: string, version: 1 | 2): RuntimeEvent => ({
   event: name,
@@ -86,17 +84,6 @@ describe('replay', () => {
     expect(replayRuntimeEvents(mixed, 'sha384', 'app-id')).toEqual(replayRuntimeEvents(mixed.slice(0, 1), 'sha384'));
     expect(replayRuntimeEvents(mixed, 'sha384', 'never')).toEqual(replayRuntimeEvents(mixed, 'sha384'));
   });
-
-  it.each(['guest-agent/getquote-1.json', 'guest-agent/getquote-2.json'])(
-    'recorded answer %s reproduces its quoted registers',
-    (file) => {
-      const answer = vectorJson<{ quote: string; event_log: string }>(file);
-      const { report } = parseQuote(unhex(answer.quote));
-      if (report.kind === 'sgx') throw new Error('not a TDX quote');
-      const log = parseEventLog(answer.event_log);
-      for (const imr of [0, 1, 2, 3] as const) expect(hex(replayRtmr(log, imr))).toBe(hex(report.rtmrs[imr]));
-    },
-  );
 
   it('ignores a stored digest of a run-time event', () => {
     const honest = asTdxEvent(V1, { withPreimage: false });

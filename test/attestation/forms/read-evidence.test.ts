@@ -4,10 +4,11 @@ import { P256Key } from '../../../src/crypto/p256.js';
 import { loadCertificateAuthority } from '../../../src/x509/certificate-authority.js';
 import { certificatePem } from '../../../src/x509/pem.js';
 import { issueRaClient, issueRootCa } from '../../../src/x509/profiles.js';
+import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { hex, vector } from '../../support/vectors.js';
 
 const attestation = vector('evidence/tdx.bin');
-const quote = vector('tdx/v4-uptodate.quote');
+const { quote } = TDX_SAMPLE;
 const validity = { notBefore: 1_700_000_000, notAfter: 1_800_000_000 };
 const [ROOT_KEY, OTHER_KEY] = [1, 2].map((fill) => new P256Key(new Uint8Array(32).fill(fill))) as [P256Key, P256Key];
 const [ROOT_PEM, OTHER_PEM] = [ROOT_KEY, OTHER_KEY].map((key) => certificatePem(issueRootCa(key, validity))) as [

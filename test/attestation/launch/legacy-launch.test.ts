@@ -1,16 +1,14 @@
 import { describe, expect, it } from 'vitest';
-import { parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
-import { replayRtmr } from '../../../src/attestation/event-log/replay.js';
 import type { TdxEvent } from '../../../src/attestation/evidence/attestation.js';
 import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
 import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
 import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
 import { sha384 } from '../../../src/attestation/launch/sha384.js';
-import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
 import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.js';
 import { type AcpiDigests, tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
 import { ImageFolder } from '../../../src/outbound/images/image-folder.js';
+import { quote } from '../../support/attestation/mini-platform.js';
 import {
   changedAt,
   hashOf,
@@ -19,11 +17,8 @@ import {
   SMALL_IMAGE,
   temporaryFolder,
 } from '../../support/images/small-image.js';
-import { hex, unhex, vector, vectorJson } from '../../support/vectors.js';
 
 // Machines of variant legacy bring no measurements of their image: they are computed from its files.
-
-const recorded = vectorJson<{ quote: string; event_log: string; vm_config: string }>('images/quote-report.json');
 
 const shape = (more: object = {}): Record<string, unknown> => ({
   cpu_count: 2,
@@ -65,7 +60,7 @@ async function check({
     await ImageFolder.open(temporaryFolder(SMALL_IMAGE))
   ).tdxImage(hashOf(SMALL_IMAGE), machine.memorySize);
   const { mrtd: mrTd, rtmr0, rtmr1, rtmr2 } = tdxRegisters(booted, machine, acpi);
-  const report = { ...tdReportOf(unhex(recorded.quote)), mrTd, rtmrs: [rtmr0, rtmr1, rtmr2, sha384()] as const };
+  const report = { ...tdReportOf(quote()), mrTd, rtmrs: [rtmr0, rtmr1, rtmr2, sha384()] as const };
   const hash = hashOf(image);
   const files = await ImageFolder.open(temporaryFolder(image));
   const insecureAnyAcpiTables = new Set(anyTables ? [hash] : []);
@@ -103,17 +98,4 @@ describe('one changed byte', () => {
     await expect(check({ image: published(changedAt(file, at)) })).rejects.toMatchObject({ code });
     await expect(check({ image: changedAt(file, at) })).rejects.toMatchObject({ code: 'IMAGE_HASH_MISMATCH' });
   });
-});
-
-it('the tables of a recorded machine with a GPU are computed, and with them RTMR0', () => {
-  const log = parseEventLog(recorded.event_log);
-  const vmConfig = vmConfigFields(recorded.vm_config);
-  const acpi = acpiDigests(machineShapeOf(vmConfig));
-  const logged = log.filter(({ eventPayload }) => Buffer.from(eventPayload).toString() === 'ACPI DATA');
-  expect(logged.map(({ digest }) => hex(digest))).toEqual([acpi.loader, acpi.rsdp, acpi.tables].map(hex));
-  // The firmware of this image uses the same memory as that of the machine.
-  const image = parseTdxImage(vector('images/image/measurement.tdx.cbor'));
-  const { rtmr0 } = tdxRegisters(image, tdxMachineOf(vmConfig), acpi);
-  expect(hex(rtmr0)).toBe(hex(tdReportOf(unhex(recorded.quote)).rtmrs[0]));
-  expect(hex(replayRtmr(log, 0))).toBe(hex(rtmr0));
 });

@@ -1,70 +1,45 @@
 import { describe, expect, it } from 'vitest';
 import { snpLaunchDigest } from '../../../src/attestation/launch/snp-digest.js';
-import { parseSnpImage, parseSnpMeasurement } from '../../../src/attestation/launch/snp-document.js';
+import { parseSnpImage } from '../../../src/attestation/launch/snp-document.js';
 import { checkSnpLaunch } from '../../../src/attestation/launch/snp-launch.js';
-import { parseSnpReport, type SnpReport } from '../../../src/attestation/sev-snp/report.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { hex, unhex, vector, vectorJson } from '../../support/vectors.js';
+import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
+import { snpGuest } from '../../support/images/small-image-guests.js';
+import { hex, vector, vectorJson } from '../../support/vectors.js';
 
-interface Case {
-  readonly name: string;
-  readonly accept: boolean;
-  /** Text of the existing verifier. */
-  readonly reason?: string;
-  readonly config?: string;
-}
+const { platform, stack } = await (await snpGuest()).attest(new Uint8Array(64));
 
-const { attestation } = vectorJson<{ attestation: string }>('images/sev-snp-attestation.json');
-const { platform, stack } = decodeAttestation(unhex(attestation));
-const { cases } = vectorJson<{ cases: readonly Case[] }>('images/snp-cases.json');
-
-/** The code for a refusal, by the words of the existing verifier. */
-const CODES: readonly (readonly [RegExp, string])[] = [
-  [/measurement mismatch/, 'SNP_MEASUREMENT_MISMATCH'],
-  [/host_data mismatch/, 'SNP_HOST_DATA_MISMATCH'],
-  [/hash mismatch/, 'IMAGE_HASH_MISMATCH'],
-  [/^vcpu|^unknown vcpu|guest_features|unknown field/, 'VM_CONFIG_MALFORMED'],
-  [/./, 'IMAGE_NOT_VERIFIABLE'],
-];
-
-function report(): SnpReport {
+describe('a guest that booted the small image', () => {
   if (platform.kind !== 'sev-snp') throw new Error('not SEV-SNP');
-  return parseSnpReport(platform.report);
-}
-
-function check({ config = stack.config }: Case): void {
-  const { os_image_hash: hash } = JSON.parse(config) as { os_image_hash: string };
-  checkSnpLaunch(report(), { hash, vmConfig: config });
-}
-
-describe('a recorded machine, and changes to it', () => {
-  const decided = cases.filter(({ name }) => name !== 'os_image_hash missing');
-  it.each(decided.filter(({ accept }) => accept))('accepts: $name', (found) => {
-    expect(() => check(found)).not.toThrow();
+  const config = JSON.parse(stack.config) as { os_image_hash: string; sev_snp_measurement: string };
+  const check = (changes: object): void => {
+    const changed = { ...config, ...changes };
+    checkSnpLaunch(parseSnpReport(platform.report), { hash: changed.os_image_hash, vmConfig: JSON.stringify(changed) });
+  };
+  const launched = (changes: object): object => ({
+    sev_snp_measurement: JSON.stringify({ ...JSON.parse(config.sev_snp_measurement), ...changes }),
   });
 
-  it.each(decided.filter(({ accept }) => !accept))('refuses: $name', (found) => {
-    const code = CODES.find(([words]) => words.test(found.reason ?? ''))?.[1];
-    expect(() => check(found)).toThrow(expect.objectContaining({ code }));
+  it('is accepted, also with a configuration within the configuration', () => {
+    expect(() => check({})).not.toThrow();
+    expect(() =>
+      check({ vm_config: stack.config, sev_snp_measurement: undefined, mr_config: undefined }),
+    ).not.toThrow();
   });
 
-  it('reads a configuration within the configuration', () => {
-    const vmConfig = JSON.stringify({ vm_config: stack.config });
-    const { os_image_hash: hash } = JSON.parse(stack.config) as { os_image_hash: string };
-    expect(() => checkSnpLaunch(report(), { hash, vmConfig })).not.toThrow();
+  it.each<[string, object, string]>([
+    ['another image hash', { os_image_hash: '11'.repeat(32) }, 'IMAGE_HASH_MISMATCH'],
+    ['another document', launched({ measurement: 'oA==' }), 'IMAGE_HASH_MISMATCH'],
+    ['more processors', launched({ vcpus: 3 }), 'SNP_MEASUREMENT_MISMATCH'],
+    ['other processors', launched({ vcpu_type: 'EPYC-Milan' }), 'SNP_MEASUREMENT_MISMATCH'],
+    ['no processors', launched({ vcpus: 0 }), 'VM_CONFIG_MALFORMED'],
+    ['unknown processors', launched({ vcpu_type: 'Z80' }), 'VM_CONFIG_MALFORMED'],
+    ['no guest features', launched({ guest_features: 0 }), 'VM_CONFIG_MALFORMED'],
+    ['another application', { mr_config: '{}' }, 'SNP_HOST_DATA_MISMATCH'],
+    ['no application', { mr_config: undefined }, 'IMAGE_NOT_VERIFIABLE'],
+    ['no document', { sev_snp_measurement: undefined }, 'IMAGE_NOT_VERIFIABLE'],
+  ])('is refused with %s', (_, changes, code) => {
+    expect(() => check(changes)).toThrow(expect.objectContaining({ code }));
   });
-});
-
-it('the digest after each processor of the recorded machine', () => {
-  const steps = vectorJson<{
-    vcpus: number;
-    steps: readonly { readonly step: string; readonly ld_after?: string }[];
-  }>('images/snp-steps.json');
-  const { sev_snp_measurement: text, os_image_hash: hash } = JSON.parse(stack.config) as Record<string, string>;
-  const { image, machine } = parseSnpMeasurement(text ?? '', hash ?? '');
-  const after = steps.steps.filter(({ step }) => step === 'vmsa').map((step) => step.ld_after);
-  expect(after).toHaveLength(steps.vcpus);
-  after.forEach((digest, i) => expect(hex(snpLaunchDigest(image, { ...machine, vcpus: i + 1 }))).toBe(digest));
 });
 
 describe('the launch digest of an image on other machines', () => {

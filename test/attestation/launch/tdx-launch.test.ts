@@ -1,10 +1,10 @@
 import { describe, expect, it } from 'vitest';
-import { parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
+import { parseEventLog, formatEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
 import { parseFirmwareMemory, tdHob } from '../../../src/attestation/launch/td-hob.js';
 import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.js';
-import { sha384 } from '../../../src/attestation/launch/sha384.js';
 import { type TdReport, tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { hex, unhex, vectorJson } from '../../support/vectors.js';
+import { tdxLiteGuest } from '../../support/images/small-image-guests.js';
+import { unhex, vectorJson } from '../../support/vectors.js';
 
 interface Registers {
   readonly mrtd: string;
@@ -14,35 +14,18 @@ interface Registers {
 }
 
 interface Case {
-  readonly name: string;
-  /** null where another rule decides. */
-  readonly accept: boolean | null;
-  /** Text of the existing verifier. */
-  readonly reason?: string;
   readonly vm_config?: string;
   readonly event_log?: readonly unknown[];
   readonly quote?: Partial<Registers>;
 }
 
-const recorded = vectorJson<{ quote: string; event_log: string; vm_config: string }>('images/tdx-lite-getquote.json');
-const { cases } = vectorJson<{ cases: readonly Case[] }>('images/tdx-cases.json');
-const steps = vectorJson<{ td_hob: string; hobs: readonly { memory_size: number; hob: string; sha384: string }[] }>(
-  'images/tdx-steps.json',
-);
-
-/** The code for a refusal, by the words of the existing verifier. */
-const CODES: readonly (readonly [RegExp, string])[] = [
-  [/MRTD mismatch/, 'MRTD_MISMATCH'],
-  [/RTMR0 mismatch/, 'RTMR0_MISMATCH'],
-  [/RTMR1 mismatch/, 'RTMR1_MISMATCH'],
-  [/RTMR2 mismatch/, 'RTMR2_MISMATCH'],
-  [/hash mismatch/, 'IMAGE_HASH_MISMATCH'],
-  [/got 0 bytes|vm config|QEMU version/, 'VM_CONFIG_MALFORMED'],
-  [/./, 'IMAGE_NOT_VERIFIABLE'],
-];
+const { platform, stack } = await tdxLiteGuest().attest(new Uint8Array(64));
+if (platform.kind !== 'tdx') throw new Error('not TDX');
+const guest = { quote: platform.quote, event_log: formatEventLog(platform.eventLog), vm_config: stack.config };
+const { firmware } = vectorJson<{ firmware: { td_hob: string } }>('images/image-expected.json');
 
 function report(changes: Partial<Registers> = {}): TdReport {
-  const found = tdReportOf(unhex(recorded.quote));
+  const found = tdReportOf(guest.quote);
   const [rtmr0, rtmr1, rtmr2, rtmr3] = found.rtmrs;
   const of = (name: keyof Registers, value: Uint8Array): Uint8Array =>
     changes[name] === undefined ? value : unhex(changes[name]);
@@ -55,35 +38,39 @@ function report(changes: Partial<Registers> = {}): TdReport {
 
 /** @param tables `any` as the existing verifier, which does not look at the ACPI tables of variant lite */
 async function check(
-  { vm_config: vmConfig = recorded.vm_config, event_log: events, quote }: Omit<Case, 'name' | 'accept'>,
+  { vm_config: vmConfig = guest.vm_config, event_log: events, quote }: Case,
   tables: 'any' | 'strict' = 'any',
 ): Promise<readonly Unchecked[]> {
-  const log = events === undefined ? recorded.event_log : JSON.stringify(events);
+  const log = events === undefined ? guest.event_log : JSON.stringify(events);
   const { os_image_hash: hash } = JSON.parse(vmConfig) as { os_image_hash: string };
   const insecureAnyAcpiTables = new Set(tables === 'any' ? [hash] : ['00'.repeat(32)]);
   const rules = { files: null, insecureAnyAcpiTables };
   return checkTdxLaunch(report(quote), parseEventLog(log), { hash, vmConfig }, rules);
 }
 
-describe('a recorded machine of variant lite, and changes to it', () => {
-  const decided = cases.filter(({ accept, name }) => accept !== null && name !== 'quote rtmr3 1 byte');
-  it.each(decided.filter(({ accept }) => accept === true))('accepts: $name', async (found) => {
-    await check(found);
-  });
+const changed = (more: object) => ({
+  vm_config: JSON.stringify({ ...(JSON.parse(guest.vm_config) as object), ...more }),
+});
 
-  it.each(decided.filter(({ accept }) => accept === false))('refuses: $name', async (found) => {
-    const code = CODES.find(([words]) => words.test(found.reason ?? ''))?.[1];
-    await expect(check(found)).rejects.toMatchObject({ code });
-  });
+it.each<[string, Case, string]>([
+  ...['mrtd', 'rtmr0', 'rtmr1', 'rtmr2'].map((name): [string, Case, string] => [
+    `another ${name}`,
+    { quote: { [name]: '11'.repeat(48) } },
+    `${name.toUpperCase()}_MISMATCH`,
+  ]),
+  ['another image hash', changed({ os_image_hash: '11'.repeat(32) }), 'IMAGE_HASH_MISMATCH'],
+  ['more memory', changed({ memory_size: 2 ** 32 }), 'RTMR0_MISMATCH'],
+  ['a QEMU that adds pages in another order', changed({ qemu_version: '9.1.0' }), 'MRTD_MISMATCH'],
+  ['a QEMU version that is none', changed({ qemu_version: 'new' }), 'VM_CONFIG_MALFORMED'],
+  ['no document', changed({ tdx_measurement: undefined }), 'IMAGE_NOT_VERIFIABLE'],
+  ['no ACPI events', { event_log: [] }, 'IMAGE_NOT_VERIFIABLE'],
+])('a machine of variant lite is refused with %s', async (_, changes, code) => {
+  await expect(check(changes)).rejects.toMatchObject({ code });
 });
 
 describe('ACPI tables', () => {
-  const changed = (more: object) => ({
-    vm_config: JSON.stringify({ ...(JSON.parse(recorded.vm_config) as object), ...more }),
-  });
-
   it.each([
-    ['the recorded shape', {}],
+    ['its own shape', {}],
     ['variant legacy', { tdx_attestation_variant: 'legacy' }],
     ['another version of QEMU that makes the same', { qemu_version: '8.0.0' }],
     ['a volume in place of the NIC', { num_nics: 0, num_verity_volumes: 1 }],
@@ -111,19 +98,15 @@ describe('ACPI tables', () => {
 });
 
 describe('the list of memory resources', () => {
-  const memory = parseFirmwareMemory(unhex(steps.td_hob));
-  it.each(steps.hobs)('of $memory_size bytes', ({ memory_size: size, hob, sha384: digest }) => {
-    expect(hex(tdHob(memory, size))).toBe(hob);
-    expect(hex(sha384(tdHob(memory, size)))).toBe(digest);
-  });
+  const memory = parseFirmwareMemory(unhex(firmware.td_hob));
 
   it('needs as much memory as the firmware uses', () => {
     expect(() => tdHob(memory, 0x81_0000)).toThrow(expect.objectContaining({ code: 'IMAGE_NOT_VERIFIABLE' }));
   });
 
   it.each([
-    ['one byte missing', steps.td_hob.slice(0, -2)],
-    ['a range more than counted', `${steps.td_hob}2001`],
+    ['one byte missing', firmware.td_hob.slice(0, -2)],
+    ['a range more than counted', `${firmware.td_hob}2001`],
     ['ranges that overlap', '80100902000609020b'.replace('0902', '0502')],
     ['a number of 35 bits', '808080808001'],
     ['memory above 2 GiB', '80100901008080808001'],

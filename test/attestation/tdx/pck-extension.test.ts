@@ -1,22 +1,10 @@
 import { describe, expect, test } from 'vitest';
 import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../../../src/attestation/tdx/pck-extension.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import { VerificationError } from '../../../src/errors/verification-error.js';
-import { parseCertificate } from '../../../src/x509/certificate.js';
-import type { Certificate } from '../../../src/x509/certificate.js';
-import { parsePemChain } from '../../../src/x509/pem.js';
 import { enumerated, integer, octetString, oid, sequence } from '../../support/der.js';
 import { nameDer } from '../../support/mini-ca.js';
-import { pckExtension } from '../../support/attestation/mini-platform.js';
-import { hex, vector } from '../../support/vectors.js';
-
-function leafOf(quote: string): Certificate {
-  const [leaf = new Uint8Array()] = parsePemChain(
-    Buffer.from(parseQuote(vector(quote)).auth.certification.data).toString('latin1'),
-    3,
-  );
-  return parseCertificate(leaf);
-}
+import { pckExtension, PPID } from '../../support/attestation/mini-platform.js';
+import { hex } from '../../support/vectors.js';
 
 function codeOf(value: Uint8Array): string {
   try {
@@ -45,19 +33,16 @@ const build = (changes: Record<string, Uint8Array | null>): Uint8Array =>
   );
 
 describe('the SGX extension', () => {
-  test('of a real platform', () => {
-    const leaf = leafOf('tdx/v4-uptodate.quote');
-    const value = leaf.extensions.get(PCK_EXTENSION_OID)?.value ?? new Uint8Array();
-    const { ppid, fmspc, pceSvn, pceId, cpuSvn } = parsePckExtension(value);
-    expect([hex(ppid), hex(fmspc), pceSvn, hex(pceId), cpuSvn.length]).toEqual([
-      '811dca2a26b952e85bb6448b097ba4fd',
-      'b0c06f000000',
+  test('of a generated platform', () => {
+    const { ppid, fmspc, pceSvn, pceId, cpuSvn } = parsePckExtension(pckExtension().value);
+    expect([hex(ppid), hex(fmspc), pceSvn, hex(pceId), hex(cpuSvn)]).toEqual([
+      hex(PPID),
+      '000102030405',
       11,
       '0000',
-      16,
+      '05'.repeat(16),
     ]);
-    expect(pckCaOf(leaf.issuerRaw)).toBe('platform');
-    expect(pckCaOf(leafOf('sgx/v3.quote').issuerRaw)).toBe('processor');
+    expect(pckCaOf(nameDer('Test SGX PCK Platform CA'))).toBe('platform');
   });
 
   test('the CA is the processor one when its name says neither or both', () => {

@@ -1,14 +1,17 @@
+import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import type { TdReport } from '../../../src/attestation/tdx/quote.js';
 import { VerificationError } from '../../../src/errors/verification-error.js';
 import { quote as makeQuote } from '../../support/attestation/mini-platform.js';
-import { hex, unhex, vector, vectorText } from '../../support/vectors.js';
+import { hex } from '../../support/vectors.js';
 
-const v4 = vector('tdx/v4-uptodate.quote');
-const v5 = vector('tdx/v5-td15.quote');
-const sgx = vector('sgx/v3.quote');
+/** No two fields are equal, so a wrong offset shows. */
+const body = (bytes: Buffer): void => bytes.set(createHash('shake256', { outputLength: bytes.length }).digest());
+const v4 = Uint8Array.of(...makeQuote({ body }), ...new Uint8Array(70));
+const v5 = makeQuote({ version: 5, body });
+const sgx = makeQuote({ version: 3, body });
 
 function codeOf(bytes: Uint8Array): string {
   try {
@@ -81,7 +84,7 @@ describe('parseQuote', () => {
     expect(auth.certification.type).toBe(5);
     expect(auth.certification.data.at(-1)).toBe(0);
     expect(auth.qeAuthData).toHaveLength(32);
-    expect(auth.endorsement.length).toBe(4300 - 64);
+    expect(auth.endorsement.length).toBe(Buffer.from(v4).readUInt32LE(632) - 64);
     expect(hex(auth.endorsement.subarray(0, 64))).toBe(hex(auth.attestationKey));
     expect(parseQuote(v4.subarray(0, v4.length - 70))).toEqual(parseQuote(v4));
   });
@@ -92,10 +95,6 @@ describe('parseQuote', () => {
     bytes[568] = 0x5a;
     expect(report.reportData[0]).toBe(0x5a);
     expect(parseQuote(Buffer.from(v4)).report.reportData.constructor).toBe(Uint8Array);
-  });
-
-  test('a quote recorded as hex text', () => {
-    expect(parseQuote(unhex(vectorText('tdx/v4-nocollateral.hex').trim().slice(2))).header.version).toBe(4);
   });
 });
 

@@ -31,6 +31,7 @@ import {
   sized,
   tpmQuote,
   tpmSignature,
+  attest,
 } from '../../support/attestation/mini-vtpm.js';
 
 const ecc = ak('ecc');
@@ -271,15 +272,8 @@ describe('the certificate of an attestation key', () => {
 });
 
 describe('TPMS_ATTEST', () => {
-  it('of a real TPM', () => {
-    const { extraData, selections, pcrDigest } = parseTpmAttest(vector('tpm/tpms-attest.bin'));
-    expect(hex(extraData)).toBe('12345678');
-    expect(hex(pcrDigest)).toBe('d8de2be2e8a319cddf3d1ce1a310f45e30fd335255278e4fcbd59a5f58887648');
-    expect(selections.every(({ algorithm }) => algorithm === 0x000b)).toBe(true);
-  });
-
   it('every truncation is refused, what follows is ignored', () => {
-    const message = vector('tpm/tpms-attest.bin');
+    const message = attest({ extraData: Uint8Array.of(1, 2, 3, 4), pcrDigest: digestOf(PCRS) });
     for (let end = 0; end < message.length; end++)
       expect(() => parseTpmAttest(message.subarray(0, end))).toThrow(
         expect.objectContaining({ name: 'VerificationError' }),

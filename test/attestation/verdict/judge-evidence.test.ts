@@ -11,6 +11,8 @@ import {
 import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
+import { NOW, root } from '../../support/attestation/mini-platform.js';
+import { SGX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { hex, vector, vectorText } from '../../support/vectors.js';
 
 const { made_at: madeAt, report_data: reportData, cases } = evidenceIndex;
@@ -64,9 +66,9 @@ describe('expected values', () => {
 });
 
 it('accepts no firmware but the newest, unless told to', async () => {
-  const sources = recordedSources(vectorText('sgx/v3.collateral.json'));
-  const options = { at: new Date(1_752_919_277_000), sources };
-  const quote = vector('sgx/v3.quote');
+  const sources = recordedSources(SGX_SAMPLE.collateral);
+  const options = { at: new Date(NOW * 1000), sources, roots: [root.der] };
+  const { quote } = SGX_SAMPLE;
   expect((await judgeEvidence(quote, options)).refusal?.code).toBe('TCB_STATUS_NOT_ACCEPTED');
   expect((await judgeEvidence(quote, { ...options, tcb: ANY_TCB })).accepted).toBe(true);
 });

@@ -1,174 +1,60 @@
 import { generateKeyPairSync } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import type { Claims } from '../../../src/attestation/verdict/verdict.js';
-import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import { type EvidenceCase, evidenceIndex, type IndexedAppInfo } from '../../support/attestation/evidence-index.js';
+import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.js';
+import { NOW, root } from '../../support/attestation/mini-platform.js';
+import { SGX_SAMPLE, TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
+import { ACCEPTED, refused, verifyOn } from '../../support/cli/verify-files.js';
 import { certificate, testKey } from '../../support/mini-ca.js';
 import { hex, vector } from '../../support/vectors.js';
 
-const path = (file: string): string => fileURLToPath(new URL(`../../vectors/${file}`, import.meta.url));
-const NOTHING: VerifyCommandOptions = { file: '', collateral: null, at: null, roots: [], reportData: null, json: true };
+const GENERATED: Readonly<Record<string, Uint8Array>> = {
+  'tdx.quote': TDX_SAMPLE.quote,
+  'tdx.json': Buffer.from(TDX_SAMPLE.collateral),
+  'sgx.quote': SGX_SAMPLE.quote,
+  'sgx.json': Buffer.from(SGX_SAMPLE.collateral),
+  'root.der': root.der,
+  'nitro-root.der': nitroRoot.der,
+};
+const verify = verifyOn((name) => GENERATED[name] ?? vector(name));
+const good: Partial<VerifyCommandOptions> = {
+  file: 'tdx.quote',
+  collateral: 'tdx.json',
+  at: String(NOW),
+  roots: ['root.der'],
+};
 
-interface Outcome {
-  readonly exit: number;
-  readonly verdict: { readonly accepted: boolean; readonly code: string | null; readonly claims: Claims };
-  readonly out: readonly string[];
-  readonly err: readonly string[];
-}
-
-/** Runs the command on files of test/vectors; `files` replaces them by name. */
-async function verify(
-  options: Partial<VerifyCommandOptions>,
-  files: Readonly<Record<string, Uint8Array>> = {},
-): Promise<Outcome> {
-  const out: string[] = [];
-  const err: string[] = [];
-  const exit = await runVerify(
-    { ...NOTHING, ...options },
-    {
-      readFile: async (name) => files[name] ?? readFileSync(path(name)),
-      now: () => 1_000,
-      out: (line) => out.push(line),
-      err: (line) => err.push(line),
-    },
-  );
-  return {
-    exit,
-    verdict: options.json === false ? { accepted: false, code: null, claims: {} } : JSON.parse(out.join('\n')),
-    out,
-    err,
-  };
-}
-
-const ACCEPTED = { exit: 0, verdict: { accepted: true, code: null } };
-const refused = (code: string) => ({ exit: 1, verdict: { accepted: false, code } });
-
-describe('quotes of real hardware, under the vendor root', () => {
-  it('tdx/v4-uptodate', async () => {
-    const outcome = await verify({
-      file: 'tdx/v4-uptodate.quote',
-      collateral: 'tdx/v4-uptodate.collateral.json',
-      at: '1752919234',
+describe('bare evidence', () => {
+  it('a TDX quote is accepted under its root only', async () => {
+    expect(await verify(good)).toMatchObject({
+      exit: 0,
+      verdict: { claims: { kind: 'tdx-quote', quoteVersion: 4, tcbStatus: 'UpToDate', fmspc: '000102030405' } },
     });
-    expect(outcome).toMatchObject(ACCEPTED);
-    expect(outcome.verdict.claims).toMatchObject({
-      kind: 'tdx-quote',
-      quoteVersion: 4,
-      tcbStatus: 'UpToDate',
-      advisoryIds: [],
-      fmspc: 'b0c06f000000',
-      validUntil: '2025-07-19T10:00:34Z',
+    expect(await verify({ ...good, roots: [] })).toMatchObject({ exit: 1 });
+  });
+
+  it('an SGX quote has its status for the reader to judge', async () => {
+    expect(await verify({ ...good, file: 'sgx.quote', collateral: 'sgx.json' })).toMatchObject({
+      exit: 0,
+      verdict: { claims: { kind: 'sgx-quote', tcbStatus: 'SWHardeningNeeded', advisoryIds: ['INTEL-SA-00615'] } },
     });
-    expect(outcome.err).toEqual([]);
   });
 
-  it.each(['1752919234', '1750329147'])('tdx/v4-uptodate is valid at both ends of its window: %s', async (at) => {
-    expect(
-      await verify({ file: 'tdx/v4-uptodate.quote', collateral: 'tdx/v4-uptodate.collateral.json', at }),
-    ).toMatchObject(ACCEPTED);
-  });
-
-  // The validity ends with nextUpdate of a revocation list: in that second the list is no longer valid.
-  it.each(['1752919235', '1750329146'])('and not at %s', async (at) => {
-    expect(
-      await verify({ file: 'tdx/v4-uptodate.quote', collateral: 'tdx/v4-uptodate.collateral.json', at }),
-    ).toMatchObject({ exit: 1 });
-  });
-
-  it('tdx/v5-td15: genuine signatures, no matching TCB level', async () => {
-    const outcome = await verify({
-      file: 'tdx/v5-td15.quote',
-      collateral: 'tdx/v5-td15.collateral.json',
-      at: '1774003274',
-    });
-    expect(outcome).toMatchObject(refused('TCB_LEVEL_NOT_FOUND'));
-    expect(outcome.verdict.claims).toEqual({});
-  });
-
-  it('tdx/v4-nocollateral: hex text; without collateral there is no verdict', async () => {
-    const outcome = await verify({ file: 'tdx/v4-nocollateral.hex', at: '1752919234' });
-    expect(outcome).toMatchObject({
-      exit: 3,
-      verdict: { accepted: false, code: 'COLLATERAL_UNAVAILABLE', claims: {} },
-    });
-    const { out } = await verify({ file: 'tdx/v4-nocollateral.hex', at: '1752919234', json: false });
-    expect(out[0]).toMatch(/^UNDECIDED COLLATERAL_UNAVAILABLE/);
-  });
-
-  it('a forgery is called one even without collateral', async () => {
-    const forged = vector('tdx/v4-uptodate.quote');
-    forged[200] = (forged[200] ?? 0) ^ 1;
-    expect(await verify({ file: 'forged', at: '1752919234' }, { forged })).toMatchObject(
+  it('without collateral a quote is undecided, unless it is forged', async () => {
+    const alone = { ...good, collateral: null };
+    expect(await verify(alone)).toMatchObject({ exit: 3, verdict: { code: 'COLLATERAL_UNAVAILABLE' } });
+    expect(await verify(alone, { 'tdx.quote': TDX_SAMPLE.quote.with(200, 1) })).toMatchObject(
       refused('QUOTE_SIGNATURE_INVALID'),
     );
   });
 
-  it('sgx/v3: genuine, status for the reader to judge', async () => {
-    const outcome = await verify({ file: 'sgx/v3.quote', collateral: 'sgx/v3.collateral.json', at: '1752919277' });
-    expect(outcome).toMatchObject(ACCEPTED);
-    expect(outcome.verdict.claims).toMatchObject({
-      kind: 'sgx-quote',
-      quoteVersion: 3,
-      tcbStatus: 'ConfigurationAndSWHardeningNeeded',
-      advisoryIds: ['INTEL-SA-00289', 'INTEL-SA-00615'],
-      fmspc: '00a067110000',
-    });
-  });
-
-  it('is refused under another root', async () => {
-    const outcome = await verify({
-      file: 'tdx/v4-uptodate.quote',
-      collateral: 'tdx/v4-uptodate.collateral.json',
-      at: '1752919234',
-      roots: ['evidence/roots/tdx.pem'],
-    });
-    expect(outcome).toMatchObject({ exit: 1, verdict: { accepted: false } });
-    expect(outcome.err[0]).toContain('WARNING');
-  });
-});
-
-describe('Nitro documents of real hardware (README times are milliseconds)', () => {
-  it.each([
-    [
-      'nitro/versioned-v0-app.bin',
-      1_766_678_659_346,
-      '1894b0b29e94a9db16e88a2914f0923e52bb16c08bf3bb484df786a147e2eb79',
-    ],
-    ['nitro/versioned-v0-2.bin', 1_766_668_537_578, 'e0e742bd62280472ea840647754203d599cb39a7966cfed11237c1e86de9c857'],
-  ])('%s', async (file, ms, image) => {
-    const outcome = await verify({ file, at: String(ms / 1000) });
-    expect(outcome).toMatchObject(ACCEPTED);
-    expect(outcome.verdict.claims).toMatchObject({
-      teeVariant: 'dstack-nitro-enclave',
-      tcbStatus: '',
-      appInfo: { mrSystem: image, osImageHash: image },
-    });
-
-    const { platform } = decodeAttestation(vector(file));
-    if (platform.kind !== 'nitro-enclave') throw new Error('not Nitro');
-    for (const document of [
-      platform.nsmQuote,
-      Buffer.from(`0x${hex(platform.nsmQuote)}\n`),
-      Buffer.concat([Uint8Array.of(0xd2), platform.nsmQuote]),
-    ]) {
-      const bare = await verify({ file: 'document', at: String(ms / 1000) }, { document });
-      expect(bare).toMatchObject(ACCEPTED);
-      expect(bare.verdict.claims).toMatchObject({ kind: 'nsm-document', imageHash: image });
-    }
-  });
-
-  it('nitro/versioned-v0-debug.bin is genuine and refused', async () => {
-    const outcome = await verify({ file: 'nitro/versioned-v0-debug.bin', at: '1766650846.577' });
-    expect(outcome).toMatchObject(refused('DEBUG_MODE'));
-    expect(outcome.verdict.claims).toMatchObject({ teeVariant: 'dstack-nitro-enclave' });
-    const { platform } = decodeAttestation(vector('nitro/versioned-v0-debug.bin'));
-    if (platform.kind !== 'nitro-enclave') throw new Error('not Nitro');
-    expect(await verify({ file: 'document', at: '1766650846.577' }, { document: platform.nsmQuote })).toMatchObject(
-      refused('DEBUG_MODE'),
-    );
+  it('an NSM document is accepted as bytes, as hex and tagged, but not in debug mode', async () => {
+    const options = { file: 'nsm', at: String(MADE_AT_MS / 1000), roots: ['nitro-root.der'] };
+    for (const nsm of [document(), Buffer.from(hex(document())), Uint8Array.of(0xd2, ...document())])
+      expect(await verify(options, { nsm })).toMatchObject(ACCEPTED);
+    const pcrs = new Map(Array.from({ length: 16 }, (_, i) => [i, new Uint8Array(48)]));
+    expect(await verify(options, { nsm: document({ pcrs }) })).toMatchObject(refused('DEBUG_MODE'));
   });
 });
 
@@ -258,30 +144,14 @@ describe('recorded evidence (evidence/index.json)', () => {
       });
     }
   });
-
-  it('a root of one technology leaves the vendor root of the other in place', async () => {
-    const outcome = await verify({
-      file: 'tdx/v4-uptodate.quote',
-      collateral: 'tdx/v4-uptodate.collateral.json',
-      at: '1752919234',
-      roots: ['evidence/roots/nsm.pem'],
-    });
-    expect(outcome).toMatchObject(ACCEPTED);
-  });
 });
 
 describe('the command itself', () => {
-  const good: Partial<VerifyCommandOptions> = {
-    file: 'tdx/v4-uptodate.quote',
-    collateral: 'tdx/v4-uptodate.collateral.json',
-    at: '1752919234',
-  };
-
   it.each<[string, Partial<VerifyCommandOptions>, string]>([
     ['a missing file', { file: 'no-such-file' }, 'INPUT_UNREADABLE'],
     ['a file that is no evidence', { file: 'evidence/index.json' }, 'INPUT_UNREADABLE'],
     ['missing collateral', { ...good, collateral: 'no-such-file' }, 'INPUT_UNREADABLE'],
-    ['collateral that is none', { ...good, collateral: 'guest-agent/sys-config.json' }, 'INPUT_UNREADABLE'],
+    ['collateral that is none', { ...good, collateral: 'images/image/metadata.json' }, 'INPUT_UNREADABLE'],
     ['answers that are none', { ...good, collateral: 'kms/boot-info.json' }, 'INPUT_UNREADABLE'],
     ['a root that is none', { ...good, roots: ['evidence/index.json'] }, 'INPUT_UNREADABLE'],
     ['a time that is none', { ...good, at: 'yesterday' }, 'USAGE'],
@@ -293,7 +163,7 @@ describe('the command itself', () => {
       exit: 2,
       verdict: { accepted: false, code, reason: expect.any(String), checks: [], claims: {} },
     });
-    expect(err).toHaveLength(1);
+    expect(err.filter((line) => !line.startsWith('WARNING'))).toHaveLength(1);
   });
 
   it('a root with a key no vendor uses: exit 2', async () => {
@@ -316,7 +186,7 @@ describe('the command itself', () => {
   it('evidence that is cut short is refused, not unreadable', async () => {
     const cut = vector('evidence/tdx.bin').subarray(0, 4000);
     expect(await verify({ file: 'cut' }, { cut })).toMatchObject(refused('ATTESTATION_MALFORMED'));
-    const cutQuote = vector('tdx/v4-uptodate.quote').subarray(0, 600);
+    const cutQuote = TDX_SAMPLE.quote.subarray(0, 600);
     expect(await verify({ file: 'cutQuote' }, { cutQuote })).toMatchObject(refused('QUOTE_MALFORMED'));
   });
 
@@ -324,7 +194,7 @@ describe('the command itself', () => {
     const accepted = await verify({ ...good, json: false });
     expect([accepted.exit, accepted.out[0]]).toEqual([0, 'GENUINE, application not checked']);
     expect(accepted.out).toContain('  passed       firmware          up to date');
-    const late = await verify({ ...good, at: '1752919235', json: false });
+    const late = await verify({ ...good, at: String(NOW + 60 * 86_400), json: false });
     expect([late.exit, late.out[0]?.startsWith('REFUSED ')]).toEqual([1, true]);
     const attestation = Buffer.concat([
       Buffer.from('00020884', 'hex'),

@@ -1,7 +1,7 @@
-import { readFileSync } from 'node:fs';
 import { connect } from 'node:net';
+import { captureText } from '../conformance.js';
 
-/** One line of test/vectors/wire/guest-agent.jsonl; see test/vectors/README.md. */
+/** One line of the capture wire/guest-agent.jsonl. */
 export interface RecordedExchange {
   readonly id: string;
   readonly sock: 'dstack' | 'tappd' | 'external' | 'guest';
@@ -26,7 +26,7 @@ export interface WireAnswer {
 }
 
 export function recordedExchanges(): RecordedExchange[] {
-  const text = readFileSync(new URL('../../vectors/wire/guest-agent.jsonl', import.meta.url), 'utf8');
+  const text = captureText('wire/guest-agent.jsonl');
   return text
     .split('\n')
     .filter((line) => line !== '')

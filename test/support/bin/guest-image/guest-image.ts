@@ -1,14 +1,15 @@
 import { type ChildProcess, execFile, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { fixtureFile } from '../../agent-fixture.js';
+import { AGENT_UNITS } from './agent-units.js';
 
 const ROOT = fileURLToPath(new URL('../../../../', import.meta.url));
-const UNITS = join(ROOT, 'test/vectors/guest-image');
 const HOST_SHARED = 'dstack/.host-shared';
 
 /** Stands for Docker: what matters is when it may start. */
@@ -118,14 +119,13 @@ async function firstProcess(machine: ChildProcess): Promise<number> {
 function writeImage(folder: string, files: Readonly<Record<string, string>>): void {
   const units = join(folder, 'etc/systemd/system');
   mkdirSync(units, { recursive: true });
-  cpSync(UNITS, units, { recursive: true });
-  const recording = (name: string): string => readFileSync(join(ROOT, 'test/vectors/guest-agent', name), 'utf8');
   const all = {
+    ...AGENT_UNITS,
     'etc/systemd/system/docker.service': DOCKER,
     'etc/systemd/system/application.service': APPLICATION,
-    [`${HOST_SHARED}/.appkeys.json`]: recording('appkeys.json'),
+    [`${HOST_SHARED}/.appkeys.json`]: fixtureFile('appkeys.json').toString(),
     [`${HOST_SHARED}/app-compose.json`]: '{"manifest_version":2,"name":"test-app","runner":"docker-compose"}',
-    [`${HOST_SHARED}/.sys-config.json`]: recording('sys-config.json'),
+    [`${HOST_SHARED}/.sys-config.json`]: fixtureFile('sys-config.json').toString(),
     // As the boot flow writes it.
     'dstack/agent.json': JSON.stringify({ default: { core: { data_disks: ['/'] } } }),
     'block-on-signal.mjs': readFileSync(new URL('block-on-signal.mjs', import.meta.url), 'utf8'),

@@ -1,19 +1,19 @@
-import { readFileSync } from 'node:fs';
 import type { DescMethod, DescService } from '@bufbuild/protobuf';
 import { fromBinary, toBinary } from '@bufbuild/protobuf';
 import { describe, expect, it } from 'vitest';
-import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { GuestApi } from '../../../gen/dstack/guestagent/v1/guest_api_pb.js';
-import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
-import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
-import { decodePrpcBinary } from '../../../src/http/prpc/decode-binary.js';
-import { decodePrpcJson } from '../../../src/http/prpc/decode-json.js';
-import { decodePrpcQuery } from '../../../src/http/prpc/decode-query.js';
-import { encodePrpcErrorBinary, encodePrpcErrorJson } from '../../../src/http/prpc/encode-error.js';
-import { encodePrpcJson } from '../../../src/http/prpc/encode-json.js';
-import { prpcMethodName } from '../../../src/http/prpc/method-name.js';
-import { prpcMode } from '../../../src/http/prpc/mode.js';
-import { refusal } from '../../support/http/message-of.js';
+import { GuestAgent } from '../../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+import { GuestApi } from '../../../../gen/dstack/guestagent/v1/guest_api_pb.js';
+import { Tappd } from '../../../../gen/dstack/guestagent/v1/tappd_pb.js';
+import { Worker } from '../../../../gen/dstack/guestagent/v1/worker_pb.js';
+import { decodePrpcBinary } from '../../../../src/http/prpc/decode-binary.js';
+import { decodePrpcJson } from '../../../../src/http/prpc/decode-json.js';
+import { decodePrpcQuery } from '../../../../src/http/prpc/decode-query.js';
+import { encodePrpcErrorBinary, encodePrpcErrorJson } from '../../../../src/http/prpc/encode-error.js';
+import { encodePrpcJson } from '../../../../src/http/prpc/encode-json.js';
+import { prpcMethodName } from '../../../../src/http/prpc/method-name.js';
+import { prpcMode } from '../../../../src/http/prpc/mode.js';
+import { captureText } from '../../../support/conformance.js';
+import { refusal } from '../../../support/http/message-of.js';
 
 /** A recorded exchange with the existing guest agent (test/vectors/README.md). */
 interface Exchange {
@@ -73,7 +73,7 @@ function parse(text: string, line: number): Exchange | null {
   };
 }
 
-const exchanges = readFileSync(new URL('../../vectors/wire/guest-agent.jsonl', import.meta.url), 'utf8')
+const exchanges = captureText('wire/guest-agent.jsonl')
   .trimEnd()
   .split('\n')
   .map((text, index) => parse(text, index + 1))

@@ -1,17 +1,16 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type FixtureSimulator, startFixtureSimulator } from '../../src/cli/simulator/fixture-simulator.js';
-import { FIXTURE_DIR } from '../support/agent-fixture.js';
+import { type FixtureSimulator, startFixtureSimulator } from '../../../src/cli/simulator/fixture-simulator.js';
 import {
   exchangeRaw,
   type RecordedExchange,
   recordedExchanges,
   requestBytes,
   type WireAnswer,
-} from '../support/app/wire-recording.js';
+} from '../../support/app/wire-recording.js';
+import { capturePath } from '../../support/conformance.js';
 
 /** Position of the report data in both quotes (TDX quote version 4), in hex digits. */
 const REPORT_DATA = { from: 568 * 2, to: 632 * 2 };
@@ -22,7 +21,7 @@ const directory = mkdtempSync(join(tmpdir(), 'replay-'));
 let simulator: FixtureSimulator;
 
 beforeAll(async () => {
-  simulator = await startFixtureSimulator({ fixtureDir: fileURLToPath(FIXTURE_DIR), listenDir: directory });
+  simulator = await startFixtureSimulator({ fixtureDir: capturePath('guest-agent'), listenDir: directory });
 });
 
 afterAll(async () => {

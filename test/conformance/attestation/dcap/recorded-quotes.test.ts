@@ -1,24 +1,25 @@
 import { QuoteVerifier } from '@phala/dcap-qvl';
 import { describe, expect, test } from 'vitest';
-import { checkCollateral } from '../../../src/attestation/dcap/checked-collateral.js';
-import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
-import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';
-import { verifyQuote, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
-import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { parseQuote } from '../../../src/attestation/tdx/quote.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
-import { hex, unhex, vector, vectorText } from '../../support/vectors.js';
+import { checkCollateral } from '../../../../src/attestation/dcap/checked-collateral.js';
+import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.js';
+import { collateralRequestOf } from '../../../../src/attestation/dcap/pck-chain.js';
+import { verifyQuote, verifyQuoteWith } from '../../../../src/attestation/dcap/verify-quote.js';
+import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
+import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
+import { VerificationError } from '../../../../src/errors/verification-error.js';
+import { capture, captureText } from '../../../support/conformance.js';
+import { hex, unhex } from '../../../support/vectors.js';
 
 const root = vendorRoots().tdx;
 
 const recorded = {
   v4: {
-    quote: vector('tdx/v4-uptodate.quote'),
-    text: vectorText('tdx/v4-uptodate.collateral.json'),
+    quote: capture('tdx/v4-uptodate.quote'),
+    text: captureText('tdx/v4-uptodate.collateral.json'),
     now: 1_752_919_234,
   },
-  v5: { quote: vector('tdx/v5-td15.quote'), text: vectorText('tdx/v5-td15.collateral.json'), now: 1_774_003_274 },
-  sgx: { quote: vector('sgx/v3.quote'), text: vectorText('sgx/v3.collateral.json'), now: 1_752_919_277 },
+  v5: { quote: capture('tdx/v5-td15.quote'), text: captureText('tdx/v5-td15.collateral.json'), now: 1_774_003_274 },
+  sgx: { quote: capture('sgx/v3.quote'), text: captureText('sgx/v3.collateral.json'), now: 1_752_919_277 },
 };
 type Recorded = (typeof recorded)['v4'];
 
@@ -67,7 +68,7 @@ describe('quotes of real machines', () => {
   });
 
   test('without collateral of its own a quote passes every signature under that of the same platform family', () => {
-    const quote = unhex(vectorText('tdx/v4-nocollateral.hex').trim().slice(2));
+    const quote = unhex(captureText('tdx/v4-nocollateral.hex').trim().slice(2));
     const { now, text } = recorded.v4;
     expect(codeOf(() => verifyQuote(quote, parseCollateralJson(text), { now, root }))).toBe('TCB_LEVEL_NOT_FOUND');
     expect(collateralRequestOf(parseQuote(quote))).toEqual({

@@ -1,0 +1,19 @@
+import { describe, expect, it } from 'vitest';
+import { replayRtmr } from '../../../../src/attestation/event-log/replay.js';
+import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.js';
+import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
+import { captureJson } from '../../../support/conformance.js';
+import { hex, unhex } from '../../../support/vectors.js';
+
+describe('replay', () => {
+  it.each(['guest-agent/getquote-1.json', 'guest-agent/getquote-2.json'])(
+    'recorded answer %s reproduces its quoted registers',
+    (file) => {
+      const answer = captureJson<{ quote: string; event_log: string }>(file);
+      const { report } = parseQuote(unhex(answer.quote));
+      if (report.kind === 'sgx') throw new Error('not a TDX quote');
+      const log = parseEventLog(answer.event_log);
+      for (const imr of [0, 1, 2, 3] as const) expect(hex(replayRtmr(log, imr))).toBe(hex(report.rtmrs[imr]));
+    },
+  );
+});

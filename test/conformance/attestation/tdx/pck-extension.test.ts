@@ -1,0 +1,33 @@
+import { describe, expect, test } from 'vitest';
+import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../../../../src/attestation/tdx/pck-extension.js';
+import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
+import { parseCertificate } from '../../../../src/x509/certificate.js';
+import type { Certificate } from '../../../../src/x509/certificate.js';
+import { parsePemChain } from '../../../../src/x509/pem.js';
+import { capture } from '../../../support/conformance.js';
+import { hex } from '../../../support/vectors.js';
+
+function leafOf(quote: string): Certificate {
+  const [leaf = new Uint8Array()] = parsePemChain(
+    Buffer.from(parseQuote(capture(quote)).auth.certification.data).toString('latin1'),
+    3,
+  );
+  return parseCertificate(leaf);
+}
+
+describe('the SGX extension', () => {
+  test('of a real platform', () => {
+    const leaf = leafOf('tdx/v4-uptodate.quote');
+    const value = leaf.extensions.get(PCK_EXTENSION_OID)?.value ?? new Uint8Array();
+    const { ppid, fmspc, pceSvn, pceId, cpuSvn } = parsePckExtension(value);
+    expect([hex(ppid), hex(fmspc), pceSvn, hex(pceId), cpuSvn.length]).toEqual([
+      '811dca2a26b952e85bb6448b097ba4fd',
+      'b0c06f000000',
+      11,
+      '0000',
+      16,
+    ]);
+    expect(pckCaOf(leaf.issuerRaw)).toBe('platform');
+    expect(pckCaOf(leafOf('sgx/v3.quote').issuerRaw)).toBe('processor');
+  });
+});

@@ -1,0 +1,47 @@
+import { describe, expect, it } from 'vitest';
+import { parseEventLog } from '../../../../src/attestation/event-log/tdx-event-json.js';
+import { decodeAttestation, encodeAttestation } from '../../../../src/attestation/wire/decode.js';
+import { stripForCertificate, stripForQuoteAnswer } from '../../../../src/attestation/wire/strip.js';
+import { capture, captureJson } from '../../../support/conformance.js';
+import { hex, unhex } from '../../../support/vectors.js';
+
+describe('byte-exact both ways', () => {
+  it.each(['guest-agent/attestation.bin', 'nitro/versioned-v0-app.bin', 'nitro/versioned-v0-2.bin'])(
+    'recorded %s',
+    (file) => {
+      const bytes = capture(file);
+      expect(hex(encodeAttestation(decodeAttestation(bytes)))).toBe(hex(bytes));
+    },
+  );
+});
+
+describe('stripped forms (spec/attestation.md section 2.6)', () => {
+  it('GetQuote form keeps every event, and is what the existing agent answers', () => {
+    const { platform } = decodeAttestation(capture('guest-agent/attestation.bin'));
+    if (platform.kind !== 'tdx') throw new Error('not TDX');
+    const log = stripForQuoteAnswer(platform.eventLog);
+    expect(log.map((event) => [event.imr, event.event])).toEqual(
+      platform.eventLog.map((event) => [event.imr, event.event]),
+    );
+    for (const event of log)
+      expect(event.imr === 3 ? event.digest : event.digest.length).toEqual(event.imr === 3 ? new Uint8Array() : 48);
+    expect(log.filter((event) => event.imr !== 3 && event.eventPayload.length > 0).map((event) => event.event)).toEqual(
+      platform.eventLog
+        .filter((event) => Buffer.from(event.eventPayload).toString() === 'ACPI DATA')
+        .map((event) => event.event),
+    );
+    const recorded = parseEventLog(captureJson<{ event_log: string }>('guest-agent/getquote-2.json').event_log);
+    expect(stripForQuoteAnswer(recorded)).toEqual(recorded);
+  });
+
+  it('the recorded stripped attestation is the certificate form of the GetQuote answer of its boot', () => {
+    const attestation = decodeAttestation(
+      unhex(captureJson<{ attestation: string }>('guest-agent/attestation-2.json').attestation),
+    );
+    const recorded = parseEventLog(captureJson<{ event_log: string }>('guest-agent/getquote-2.json').event_log);
+    if (attestation.platform.kind !== 'tdx') throw new Error('not TDX');
+    expect(stripForCertificate({ ...attestation, platform: { ...attestation.platform, eventLog: recorded } })).toEqual(
+      attestation,
+    );
+  });
+});
