@@ -7,6 +7,8 @@ export type PasswordCheck = (user: string, password: string) => Promise<boolean>
 export interface AdminCredentials {
   /** null without a token. */
   readonly token: string | null;
+  /** SHA-256 of another token, in hex; null without. */
+  readonly tokenHash: string | null;
   /** null without an htpasswd file. */
   readonly checkPassword: PasswordCheck | null;
 }
@@ -17,9 +19,11 @@ export interface AdminCredentials {
  */
 export async function isAdministrator(
   headers: IncomingHttpHeaders,
-  { token, checkPassword }: AdminCredentials,
+  { token, tokenHash, checkPassword }: AdminCredentials,
 ): Promise<boolean> {
-  const isToken = (text: string): boolean => token !== null && equalSecrets(text, token);
+  const isToken = (text: string): boolean =>
+    (token !== null && hasDigest(text, digest(token))) ||
+    (tokenHash !== null && hasDigest(text, Buffer.from(tokenHash, 'hex')));
   const given = headers['x-admin-token'];
   if (typeof given === 'string' && isToken(given)) return true;
   const authorization = headers.authorization ?? '';
@@ -33,7 +37,10 @@ export async function isAdministrator(
 }
 
 /** Compares digests, so that the time taken says nothing about the secret, its length included. */
-function equalSecrets(one: string, other: string): boolean {
-  const digest = (text: string): Buffer => createHash('sha256').update(text, 'utf8').digest();
-  return timingSafeEqual(digest(one), digest(other));
+function hasDigest(text: string, expected: Buffer): boolean {
+  return timingSafeEqual(digest(text), expected);
+}
+
+function digest(text: string): Buffer {
+  return createHash('sha256').update(text, 'utf8').digest();
 }

@@ -1,8 +1,15 @@
 import { z } from 'zod';
+import { duration } from './duration.js';
+import { pathOrBlank } from './values.js';
 
 /** How the KMS decides on releases. */
 export type AuthApiConfig =
-  | { readonly type: 'webhook'; readonly url: string; readonly calls: 'auto' | 'authorize' | 'bootAuth' }
+  | {
+      readonly type: 'webhook';
+      readonly url: string;
+      readonly calls: 'auto' | 'authorize' | 'bootAuth';
+      readonly timeoutMs: number;
+    }
   | { readonly type: 'dev'; readonly gatewayAppId: string; readonly insecureAllowVendorRoots: boolean }
   | { readonly type: 'file'; readonly path: string; readonly gracePeriodSeconds: number };
 
@@ -14,6 +21,7 @@ export const authApiTable = z
       .strictObject({
         url: z.url({ protocol: /^https?$/ }).default('http://auth-api:8000'),
         calls: z.enum(['auto', 'authorize', 'bootAuth']).default('auto'),
+        timeout: duration.default(10),
       })
       .prefault({}),
     dev: z
@@ -23,7 +31,7 @@ export const authApiTable = z
       })
       .prefault({}),
     file: z
-      .strictObject({ path: z.string().default(''), grace_period: z.number().int().min(0).max(86_400).default(600) })
+      .strictObject({ path: pathOrBlank.default(''), grace_period: z.number().int().min(0).max(86_400).default(600) })
       .prefault({}),
   })
   .superRefine(({ type, file }, context) => {
@@ -34,7 +42,12 @@ export const authApiTable = z
 export function authApiOf(raw: z.infer<typeof authApiTable>): AuthApiConfig {
   switch (raw.type) {
     case 'webhook':
-      return { type: 'webhook', ...raw.webhook };
+      return {
+        type: 'webhook',
+        url: raw.webhook.url,
+        calls: raw.webhook.calls,
+        timeoutMs: Math.round(raw.webhook.timeout * 1000),
+      };
     case 'dev':
       return {
         type: 'dev',

@@ -11,10 +11,13 @@ import { type ConfigDocument, readConfigFiles } from './config-files.js';
 import { evidenceQueueTable, quoteLimitsOf } from './evidence-queue-config.js';
 import { type ImageConfig, imageOf, imageTable } from './image-config.js';
 import { type KmsEvidenceConfig, kmsEvidenceOf, kmsEvidenceTable } from './kms-evidence-config.js';
+import { foldListeners } from './kms-listeners.js';
 import { parseConfig } from './load-file.js';
+import { valueAt } from './merge.js';
 import { type OnboardConfig, onboardOf, onboardTable } from './onboard-config.js';
 import { type RpcConfig, rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
 import { ignored } from './unsupported.js';
+import { hexText, pathOrBlank, pathValue } from './values.js';
 import { keysWithoutEffect } from './without-effect.js';
 
 /** The checked configuration of the KMS; the names of durations end in their unit. */
@@ -22,6 +25,8 @@ export interface KmsConfig {
   readonly rpc: RpcConfig;
   readonly onboard: OnboardConfig;
   readonly certDir: string;
+  /** Directory of the root keys; null if they are in `certDir`. */
+  readonly keyringDir: string | null;
   /** False to keep the keys in memory only, and to get them from a KMS of `join` at every start. */
   readonly persist: boolean;
   /** secp256k1 root public keys, 33 bytes in lower-case hex. This KMS must have one of them; null for any. */
@@ -58,10 +63,7 @@ export interface KmsConfig {
   readonly requireSessionBinding: boolean;
 }
 
-const rootPublicKey = z
-  .string()
-  .regex(/^(0x)?0[23][0-9a-f]{64}$/i, 'must be a compressed secp256k1 public key, 33 bytes of hex')
-  .transform((value) => value.toLowerCase().replace(/^0x/, ''));
+const rootPublicKey = hexText(33).refine((key) => /^0[23]/.test(key), 'must be a compressed secp256k1 public key');
 
 const kmsUrl = z
   .url({ protocol: /^https$/, error: 'must be an https URL' })
@@ -71,6 +73,7 @@ const kmsUrl = z
 
 const core = z.strictObject({
   cert_dir: certDirKey,
+  keyring_dir: pathValue.nullable().default(null),
   persist: z.boolean().default(true),
   expected_root: z
     .preprocess(
@@ -79,8 +82,8 @@ const core = z.strictObject({
     )
     .default(null),
   join: z.array(kmsUrl).max(16).default([]),
-  join_ticket_file: z.string().default(''),
-  handover: z.enum(['policy', 'window', 'off']).default('policy'),
+  join_ticket_file: pathOrBlank.default(''),
+  handover: z.enum(['policy', 'window', 'off']).optional(),
   subject_postfix: ignored,
   site_name: z.string().default(''),
   reserved_names: z.array(z.string().min(1).max(253)).max(64).default([]),
@@ -121,6 +124,16 @@ const schema = z
       context.addIssue({ code: 'custom', message });
     for (const message of joinProblems(value.core))
       context.addIssue({ code: 'custom', path: ['core', 'join'], message });
+    const {
+      handover,
+      onboard: { public_key_handover: isPublic },
+    } = value.core;
+    if (handover !== undefined && isPublic === (handover === 'off'))
+      context.addIssue({
+        code: 'custom',
+        path: ['core', 'handover'],
+        message: `contradicts core.onboard.public_key_handover = ${isPublic}; keep one`,
+      });
     if (!value.core.persist && value.core.join.length === 0)
       context.addIssue({
         code: 'custom',
@@ -173,19 +186,23 @@ export function parseKmsConfig(
   source: string,
   environment: Readonly<Record<string, string | undefined>> = {},
 ): KmsConfig {
-  const { rpc, core: raw } = parseConfig(schema, value, source);
+  const folded = foldListeners(value, source);
+  const { rpc, core: raw } = parseConfig(schema, folded.value, source, folded.asWritten);
+  // The versions of upstream dstack that have `[listeners]` hand over no root keys on the public port by default.
+  const isHandoverPublic = raw.onboard.public_key_handover ?? valueAt(value, 'listeners') === undefined;
   const admin = adminOf(raw.admin, raw.cert_dir, environment);
   const problem = adminProblem(admin, raw.admin.insecure_no_auth);
-  if (problem !== null) throw new ConfigError('CONFIG_INVALID', `${source}: ${problem}`);
+  if (problem !== null) throw new ConfigError('CONFIG_INVALID', `${source}: ${folded.asWritten(problem)}`);
   return {
     rpc: rpcOf(rpc),
     onboard: onboardOf(raw.onboard),
     certDir: raw.cert_dir,
+    keyringDir: raw.keyring_dir,
     persist: raw.persist,
     expectedRoots: raw.expected_root,
     join: raw.join,
     joinTicketFile: raw.join_ticket_file || null,
-    handover: raw.handover,
+    handover: raw.handover ?? (isHandoverPublic ? 'policy' : 'off'),
     siteName: raw.site_name,
     reservedNames: raw.reserved_names,
     enforceSelfAuthorization: raw.enforce_self_authorization,
@@ -204,6 +221,6 @@ export function parseKmsConfig(
     evidenceQueue: quoteLimitsOf(raw.evidence_queue),
     callerEvidenceMaxAgeSeconds: raw.caller_evidence_max_age,
     requireSessionBinding: raw.require_session_binding,
-    withoutEffect: keysWithoutEffect(value),
+    withoutEffect: [...keysWithoutEffect(value), ...folded.withoutEffect],
   };
 }

@@ -1,6 +1,8 @@
 import { parse as parseToml, TomlError } from 'smol-toml';
 import type { ZodType } from 'zod';
+import { decodeText } from '../encoding/text.js';
 import { ConfigError } from '../errors/config-error.js';
+import { readOrThrow } from '../errors/format-error.js';
 import { type FileDemands, FileError, readWholeFileSync } from '../files/read-file.js';
 
 /** Bytes. A larger configuration file is a mistake. */
@@ -27,9 +29,15 @@ export function loadConfigFile(path: string): unknown {
 /**
  * Checks a configuration value against its schema.
  * @param source origin of the value for the error text (a file path)
+ * @param asWritten rewrites the keys in a message, if the file has other names for them
  * @throws ConfigError CONFIG_INVALID naming every offending key path, one line.
  */
-export function parseConfig<T>(schema: ZodType<T>, value: unknown, source: string): T {
+export function parseConfig<T>(
+  schema: ZodType<T>,
+  value: unknown,
+  source: string,
+  asWritten = (message: string) => message,
+): T {
   // Generating a parser takes longer than the one document that it would read.
   const result = schema.safeParse(value, { jitless: true });
   if (result.success) return result.data;
@@ -37,7 +45,7 @@ export function parseConfig<T>(schema: ZodType<T>, value: unknown, source: strin
     const path = issue.path.map(String).join('.');
     return path === '' ? issue.message : `${path}: ${issue.message}`;
   });
-  throw new ConfigError('CONFIG_INVALID', `${source}: ${issues.join('; ')}`);
+  throw new ConfigError('CONFIG_INVALID', `${source}: ${asWritten(issues.join('; '))}`);
 }
 
 /**
@@ -52,4 +60,12 @@ export function readConfiguredFile(path: string, maxBytes: number, demands?: Fil
       ? new ConfigError('CONFIG_UNREADABLE', cause.message, { cause: cause.cause })
       : cause;
   }
+}
+
+/** The same as text. @throws ConfigError CONFIG_UNREADABLE, CONFIG_MALFORMED */
+export function readConfiguredText(path: string, maxBytes: number, demands?: FileDemands): string {
+  return readOrThrow(
+    () => decodeText(readConfiguredFile(path, maxBytes, demands)),
+    (reason) => new ConfigError('CONFIG_MALFORMED', `${path} ${reason}`),
+  );
 }

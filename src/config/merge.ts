@@ -32,3 +32,8 @@ function mergeTables(
 export function isTable(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Date);
 }
+
+/** The value of a dotted key; undefined if it is not set. */
+export function valueAt(document: unknown, key: string): unknown {
+  return key.split('.').reduce((at, name) => (isTable(at) && Object.hasOwn(at, name) ? at[name] : undefined), document);
+}

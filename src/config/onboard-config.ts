@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { ignored } from './unsupported.js';
+import { ignored, replaced } from './unsupported.js';
 
 /** The service of a KMS that has no keys yet. */
 export interface OnboardConfig {
@@ -25,6 +25,10 @@ export const onboardTable = z.strictObject({
   address: z.string().min(1).default('0.0.0.0'),
   port: z.number().int().min(0).max(65_535).default(8000),
   allowed_hosts: z.array(hostName).max(64).default([]),
+  public_key_handover: z.boolean().optional(),
+  tls: replaced(
+    'Onboard is served over plain HTTP: bind it to 127.0.0.1 and terminate TLS in a proxy, or use core.join',
+  ),
   quote_enabled: ignored,
 });
 

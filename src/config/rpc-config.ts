@@ -1,6 +1,7 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import { alwaysOff, ignored } from './unsupported.js';
+import { pathValue } from './values.js';
 
 /** The listener of the KMS. */
 export interface RpcConfig {
@@ -10,7 +11,7 @@ export interface RpcConfig {
   readonly peerShare: number;
 }
 
-const path = z.string().min(1).optional();
+const path = pathValue.optional();
 
 /** `rpc` of the KMS. */
 export const rpcTable = z.strictObject({

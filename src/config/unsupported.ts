@@ -10,3 +10,8 @@ export function alwaysOff(why: string) {
     .default(false)
     .refine((value) => !value, why);
 }
+
+/** Schema of a key of upstream dstack that cannot be honoured. `advice` names what replaces it. */
+export function replaced(advice: string) {
+  return z.never({ error: advice }).optional();
+}

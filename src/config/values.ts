@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { readEnum } from '../encoding/enum.js';
-import { readHex } from '../encoding/hex.js';
+import { hex, readHex } from '../encoding/hex.js';
 import { readHost } from '../encoding/host.js';
 import { FormatError, tryRead } from '../errors/format-error.js';
 import { readPath } from '../files/path.js';
@@ -16,9 +16,20 @@ export function textValue<T>(read: (text: string) => T): z.ZodType<T, string> {
 }
 
 export const pathValue = textValue(readPath);
+export const pathOrBlank = textValue((text) => (text === '' ? '' : readPath(text)));
 
 export function hexValue(minBytes?: number, maxBytes?: number): z.ZodType<Uint8Array, string> {
   return textValue((text) => readHex(text, minBytes, maxBytes));
+}
+
+/** As lower-case digits without `0x`. */
+export function hexText(bytes: number): z.ZodType<string, string> {
+  return textValue((text) => hex(readHex(text, bytes)));
+}
+
+/** The same, or "" for none. */
+export function hexTextOrBlank(bytes?: number): z.ZodType<string, string> {
+  return textValue((text) => (text === '' ? '' : hex(readHex(text, bytes))));
 }
 
 export function hostValue(portSetting?: string): z.ZodType<string, string> {

@@ -1,4 +1,4 @@
-import { isTable } from './merge.js';
+import { valueAt } from './merge.js';
 
 /** Keys in files of the existing KMS that have no effect here, each with what holds instead. */
 const NOTICES: Readonly<Record<string, string>> = {
@@ -9,17 +9,13 @@ const NOTICES: Readonly<Record<string, string>> = {
   'rpc.keep_alive': 'connections are closed when they are not used',
   'core.subject_postfix': 'names in certificates are those that were asked for',
   'core.pccs_url': 'core.attestation.urls.pccs is asked for collateral',
-  'core.admin_token_hash': 'no call of this listener takes a token',
+  'core.admin_token_hash': 'core.admin.auth_token_hash protects the admin port',
   'core.onboard.quote_enabled': 'Bootstrap always makes evidence',
 };
 
 /** One text for each key of a configuration that has no effect. */
 export function keysWithoutEffect(config: unknown): readonly string[] {
-  return Object.entries(NOTICES).flatMap(([key, notice]) => (isSet(config, key) ? [`${key}; ${notice}`] : []));
-}
-
-function isSet(config: unknown, key: string): boolean {
-  let at = config;
-  for (const name of key.split('.')) at = isTable(at) && Object.hasOwn(at, name) ? at[name] : undefined;
-  return at !== undefined;
+  return Object.entries(NOTICES).flatMap(([key, notice]) =>
+    valueAt(config, key) !== undefined ? [`${key}; ${notice}`] : [],
+  );
 }

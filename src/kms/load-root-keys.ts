@@ -31,7 +31,7 @@ export function loadEarlierRoots({ earlierRoots }: StoredKeySet): readonly RootE
   return earlierRoots.map((root, epoch) => loadRoot(root, `epochs/${epoch}/`));
 }
 
-function loadRoot({ rootCaKey, rootCaCert, rootK256Key }: StoredRoot, folder: string): RootEpoch {
+export function loadRoot({ rootCaKey, rootCaCert, rootK256Key }: StoredRoot, folder: string): RootEpoch {
   const key = readable(`${folder}root-ca.key`, () => p256KeyFromPem(rootCaKey));
   return {
     rootCaKey: key,

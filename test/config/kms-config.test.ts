@@ -16,6 +16,7 @@ describe('KMS configuration', () => {
       handover: 'policy',
       onboard: { enabled: true, autoBootstrapDomain: '', address: '0.0.0.0', port: 8000, allowedHosts: [] },
       certDir: '/etc/kms/certs',
+      keyringDir: null,
       persist: true,
       expectedRoots: null,
       join: [],
@@ -40,7 +41,7 @@ describe('KMS configuration', () => {
       nitroTpmKeyRelease: false,
       metricsEnabled: true,
       audit: { directory: null, segmentBytes: 4_194_304, peers: [] },
-      authApi: { type: 'webhook', url: 'http://auth-api:8000', calls: 'auto' },
+      authApi: { type: 'webhook', url: 'http://auth-api:8000', calls: 'auto', timeoutMs: 10_000 },
       attestation: {
         insecureAllowExternalTrustAnchors: false,
         pccsUrls: [],
@@ -232,7 +233,15 @@ describe('KMS configuration', () => {
     const admin = (core: object, environment = {}) => parseKmsConfig({ core }, 'x', environment).admin;
     expect(admin({ cert_dir: '/k' })).toEqual({ socket: '/k/admin.sock', tcp: null });
     expect(admin({ admin: { socket: '' } }).socket).toBeNull();
-    const tcp = { address: '127.0.0.1', port: 8001, token: 'first', htpasswdFile: null };
+    const tcp = {
+      address: '127.0.0.1',
+      port: 8001,
+      token: 'first',
+      tokenHash: null,
+      tls: null,
+      openBeforeKeys: true,
+      htpasswdFile: null,
+    };
     const environment = { DSTACK_KMS_ADMIN_TOKEN: ' first\n', ADMIN_API_TOKEN: 'second' };
     expect(admin({ admin: { enabled: true } }, environment).tcp).toEqual(tcp);
     expect(admin({ admin: { enabled: true, auth_token: 'own' } }, environment).tcp?.token).toBe('own');

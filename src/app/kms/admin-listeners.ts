@@ -1,6 +1,7 @@
 import { isAdministrator } from '../../caller/admin-credentials.js';
 import { peerText } from '../../caller/caller.js';
 import { type AdminConfig, type AdminTcpConfig, isOpenToAll } from '../../config/admin-config.js';
+import { readAdminTls } from '../../config/admin-tls.js';
 import { messageChain } from '../../errors/base.js';
 import { type AdminDependencies, adminService } from '../../handlers/admin.js';
 import { together, urls } from '../../handlers/rpcs.js';
@@ -8,6 +9,7 @@ import { administratorsOnly } from '../../http/administrators-only.js';
 import type { RequestHandler } from '../../http/connection.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
+import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
 import { listenUnix } from '../../http/listen/unix.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { htpasswdCheck } from '../../outbound/htpasswd.js';
@@ -20,6 +22,11 @@ import { peerCredentials } from '../peer-credentials.js';
 /** Every client that can connect is an administrator. */
 const SOCKET_MODE = 0o600;
 
+export interface AdminListeners extends Pick<Listener, 'stop'> {
+  /** Opens the port that waits for the root keys. Returns it if it shares the certificate of the main listener. */
+  openWithKeys(identity: TlsIdentity): Promise<TlsListener | null>;
+}
+
 /**
  * Opens the listeners of administrators. A socket that cannot be made is a warning: no KMS may fail to start for it.
  * @throws the system's error when the TCP port cannot be had
@@ -28,7 +35,7 @@ export async function openAdminListeners(
   { socket, tcp }: AdminConfig,
   dependencies: AdminDependencies,
   log: Log,
-): Promise<readonly Listener[]> {
+): Promise<AdminListeners> {
   const handler = createRequestHandler({
     ...together(adminService(dependencies), urls(openapiUrl('admin'))),
     prpc: ADMIN_MOUNTS,
@@ -36,14 +43,23 @@ export async function openAdminListeners(
     browsers: { hosts: [], openPaths: [], hostAdvice: 'open the admin API by an IP address, or as localhost' },
     audit: auditTo(log),
   });
+  // Files are read now, so that a mistake in them does not wait for the end of onboarding.
+  const options = { handler: tcp === null ? handler : guarded(tcp, handler, log) };
+  const own = tcp?.tls && tcp.tls !== 'rpc' ? { ...readAdminTls(tcp.tls), askForCertificate: false } : null;
+  const openPort = ({ address: host, port }: AdminTcpConfig): Promise<Listener> =>
+    own === null ? listenTcp({ host, port }, options) : listenTls({ host, port }, own, options);
+  let onTcp = tcp?.openBeforeKeys ? await openPort(tcp) : null;
   const onSocket = socket === null ? null : await openSocket(socket, handler, log);
-  try {
-    const onTcp = tcp === null ? null : await openTcp(tcp, handler, log);
-    return [onSocket, onTcp].filter((listener) => listener !== null);
-  } catch (error) {
-    await onSocket?.stop(0);
-    throw error;
-  }
+  return {
+    async openWithKeys(identity) {
+      if (tcp === null || onTcp !== null) return null;
+      const shared =
+        tcp.tls === 'rpc' ? await listenTls({ host: tcp.address, port: tcp.port }, identity, options) : null;
+      onTcp = shared ?? (await openPort(tcp));
+      return shared;
+    },
+    stop: async (graceMs) => void (await Promise.all([onSocket?.stop(graceMs), onTcp?.stop(graceMs)])),
+  };
 }
 
 async function openSocket(path: string, handler: RequestHandler, log: Log): Promise<Listener | null> {
@@ -58,17 +74,15 @@ async function openSocket(path: string, handler: RequestHandler, log: Log): Prom
   }
 }
 
-async function openTcp(config: AdminTcpConfig, handler: RequestHandler, log: Log): Promise<Listener> {
-  const { address, port, token, htpasswdFile } = config;
-  const place = { host: address, port };
+function guarded(config: AdminTcpConfig, handler: RequestHandler, log: Log): RequestHandler {
+  const { token, tokenHash, htpasswdFile } = config;
   if (isOpenToAll(config)) {
     log.warn({}, 'core.admin.insecure_no_auth = true: whoever reaches the admin port is an administrator');
-    return listenTcp(place, { handler });
+    return handler;
   }
-  const credentials = { token, checkPassword: htpasswdFile === null ? null : htpasswdCheck(htpasswdFile) };
-  const guarded = administratorsOnly(handler, {
+  const credentials = { token, tokenHash, checkPassword: htpasswdFile === null ? null : htpasswdCheck(htpasswdFile) };
+  return administratorsOnly(handler, {
     isAdministrator: (headers) => isAdministrator(headers, credentials),
     refused: ({ peer }) => log.warn({ peer: peerText(peer) }, 'a call to the admin API without valid credentials'),
   });
-  return listenTcp(place, { handler: guarded });
 }

@@ -70,13 +70,13 @@ export async function startAudit(
  * The directory of the log; null to record in the log of the process. Configurations from before the audit log name
  * none, and their key directory may be read-only, which must not stop such a KMS.
  */
-async function directoryOf({ certDir, audit: { directory } }: KmsConfig, log: Log): Promise<string | null> {
+async function directoryOf({ certDir, keyringDir, audit: { directory } }: KmsConfig, log: Log): Promise<string | null> {
   if (directory === '') {
     log.warn({}, 'core.audit.directory = "": what is released is recorded in this log only');
     return null;
   }
   if (directory !== null) return directory;
-  const usual = join(certDir, 'audit');
+  const usual = join(keyringDir ?? certDir, 'audit');
   try {
     await mkdir(usual, { recursive: true, mode: 0o700 });
     // It may be there from a time when the key directory could be written.

@@ -5,6 +5,7 @@ import { pinnedKeyStore } from '../../kms/pinned-key-store.js';
 import { loadNative } from '../../native/loader.js';
 import { createDiskKeyStore } from '../../outbound/store/disk-key-store.js';
 import type { LockFile } from '../../outbound/store/directory-lock.js';
+import { createKeyringStore } from '../../outbound/store/keyring-store.js';
 import { createMemoryKeyStore } from '../../outbound/store/memory-key-store.js';
 import type { Log } from '../../log/log.js';
 
@@ -16,23 +17,26 @@ export interface KeyStoreInputs {
   readonly keyStore: KeyStore | undefined;
   /** Milliseconds to wait for another process to release the key directory. */
   readonly waitMs: number | undefined;
+  readonly clock?: () => number;
   readonly log: Log;
 }
 
 /** Where the keys are, for the log. */
-export function placeOfKeys({ certDir, persist }: Pick<KmsConfig, 'certDir' | 'persist'>): string {
-  return persist ? certDir : 'memory';
+export function placeOfKeys({ certDir, keyringDir, persist }: KmsConfig): string {
+  return persist ? (keyringDir ?? certDir) : 'memory';
 }
 
 /** Opens the configured key directory, or a store in memory, restricted to the configured roots. */
 export function openKeyStore(
-  { certDir, persist, expectedRoots, evidence }: KmsConfig,
-  { keyStore, waitMs = WAIT_MS, log }: KeyStoreInputs,
+  { certDir, keyringDir, onboard, persist, expectedRoots, evidence }: KmsConfig,
+  { keyStore, waitMs = WAIT_MS, clock = () => Date.now() / 1000, log }: KeyStoreInputs,
 ): KeyStore {
-  const warn = (text: string): void => log.warn({ directory: certDir }, text);
+  const warn = (text: string): void => log.warn({ directory: keyringDir ?? certDir }, text);
   const lockFile = evidence.source === 'development' ? lockIfPossible : lock;
-  const store =
-    keyStore ?? (persist ? createDiskKeyStore(certDir, { lockFile, waitMs, warn }) : createMemoryKeyStore());
+  const options = { lockFile, waitMs, warn, clock, domain: onboard.autoBootstrapDomain };
+  const onDisk = (): KeyStore =>
+    keyringDir === null ? createDiskKeyStore(certDir, options) : createKeyringStore({ keyringDir, certDir }, options);
+  const store = keyStore ?? (persist ? onDisk() : createMemoryKeyStore());
   return expectedRoots === null ? store : pinnedKeyStore(store, expectedRoots);
 }
 

@@ -4,7 +4,7 @@ import type { TcpPlace } from '../../http/listen/tcp.js';
 import type { ReloadReport } from '../../handlers/admin.js';
 import type { Onboarding } from '../../kms/onboard/onboarding.js';
 import { joinInTurn } from '../../outbound/kms/join-in-turn.js';
-import { openAdminListeners } from './admin-listeners.js';
+import { type AdminListeners, openAdminListeners } from './admin-listeners.js';
 import { PolicyError } from '../../errors/policy-error.js';
 import { appVersionHeader } from '../../files/build-version.js';
 import type { ServingListener } from '../../ra-tls/certificate-renewal.js';
@@ -55,7 +55,7 @@ class KmsProcess implements KmsApp {
   #listener: Listener | null = null;
   /** The same listener in the second life; null before. */
   #served: ServingListener | null = null;
-  #adminListeners: readonly Listener[] = [];
+  #adminListeners: AdminListeners | null = null;
   #rootPublicKey: Uint8Array | null = null;
   #isInService = true;
   #services: KmsServices | null = null;
@@ -95,7 +95,7 @@ class KmsProcess implements KmsApp {
 
   /** Closes what both lives use. */
   async #closeShared({ sources }: KmsServices): Promise<void> {
-    await Promise.all(this.#adminListeners.map((listener) => listener.stop(ADMIN_GRACE_MS)));
+    await this.#adminListeners?.stop(ADMIN_GRACE_MS);
     await sources.close();
   }
 
@@ -232,7 +232,7 @@ class KmsProcess implements KmsApp {
   }
 
   async #open(life: ServingLife, place: TcpPlace, { log }: KmsServices): Promise<void> {
-    this.#served = await life.open(place);
+    this.#served = await life.open(place, this.#adminListeners);
     this.#listener = this.#served;
     this.#rootPublicKey = life.rootPublicKey;
     if (!this.#isInService) this.#served.sendClientsAway(true);

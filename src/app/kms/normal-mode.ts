@@ -28,6 +28,7 @@ import { type Metric, metricsText } from '../../metrics/metric.js';
 import { appVersionHeader } from '../../files/build-version.js';
 import { certificateEnds, CertificateRenewal, type ServingListener } from '../../ra-tls/certificate-renewal.js';
 import { callerIdentification } from '../../caller/identify-caller.js';
+import type { AdminListeners } from './admin-listeners.js';
 import { type KmsAudit, startAudit } from './audit.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
@@ -50,7 +51,7 @@ const BODY_PAUSE = 31;
 export interface ServingLife {
   /** secp256k1, 33 bytes. */
   readonly rootPublicKey: Uint8Array;
-  open(place: TcpPlace): Promise<ServingListener>;
+  open(place: TcpPlace, admin: AdminListeners | null): Promise<ServingListener>;
 }
 
 /**
@@ -101,16 +102,21 @@ export async function prepareServingLife(
   const age = { clock: services.clock, maxAgeSeconds: services.config.callerEvidenceMaxAgeSeconds };
   return {
     rootPublicKey: keys.k256.publicKey,
-    open: async (place) => {
+    open: async (place, admin) => {
       services.verifier.start();
       await loadConnectLibrary();
+      const adminPort = await admin?.openWithKeys({ ...identity, askForCertificate: false });
       const listener = await listenTls(place, identity, {
         handler,
         limits: { peerShare },
         inTurn: senderTurns(0),
         ...callerIdentification(services.verifier, age),
       });
-      return services.config.attestRpcCert ? renewed(listener, shown, services, keySet) : listener;
+      const replaceIdentity = (next: TlsIdentity): void =>
+        [listener, adminPort].forEach((port) => port?.replaceIdentity(next));
+      return services.config.attestRpcCert
+        ? renewed({ ...listener, replaceIdentity }, shown, services, keySet)
+        : listener;
     },
   };
 }

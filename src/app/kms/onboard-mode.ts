@@ -66,10 +66,10 @@ export function createOnboarding({
 }
 
 /** The reason not to create new root keys, or null. A new root could never match a configured `core.expected_root`. */
-export function noNewRoot({ expectedRoots, certDir, join }: KmsConfig): string | null {
+export function noNewRoot({ expectedRoots, certDir, keyringDir, join }: KmsConfig): string | null {
   if (expectedRoots === null) return null;
   if (join.length > 0) return 'this KMS makes no root keys: it gets them from a KMS of core.join';
-  return `core.expected_root names ${expectedRoots.join(' or ')}, so this KMS makes no root keys: mount the volume that has them at ${certDir}, or restore them there, and start again; or join a KMS that has them`;
+  return `core.expected_root names ${expectedRoots.join(' or ')}, so this KMS makes no root keys: mount the volume that has them at ${keyringDir ?? certDir}, or restore them there, and start again; or join a KMS that has them`;
 }
 
 /** Serves Onboard over plain HTTP. `requestSwitch` is called when the operator has finished. */

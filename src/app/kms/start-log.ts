@@ -8,8 +8,10 @@ import { placeOfKeys } from './key-store.js';
 import type { Log } from '../../log/log.js';
 
 /** Logs the kind of policy, and settings that have no effect. */
-export function logSettings({ authApi, image, withoutEffect }: KmsConfig, log: Log): void {
+export function logSettings({ authApi, handover, image, withoutEffect }: KmsConfig, log: Log): void {
   log.info({ policy: authApi.type }, `policy: ${placeOf(authApi)}`);
+  if (handover === 'off')
+    log.info({}, 'no other KMS can join this one: see core.handover and core.onboard.public_key_handover');
   for (const text of withoutEffect) log.warn({}, `without effect: ${text}`);
   if (image.verify && image.knownMeasurements === null && image.downloadUrl === null) {
     log.warn(

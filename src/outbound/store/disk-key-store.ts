@@ -5,7 +5,7 @@ import type { KeyStore, StoredKeySet } from '../../kms/key-store.js';
 import { DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
 import { DurableFiles, isTemporary, type StepObserver } from './durable-files.js';
 import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.js';
-import { readK256Key, readPublicFile, readSecretFile, warnOfOpenDirectory } from './key-files.js';
+import { readK256Key, readOptionalText, readPublicFile, readSecretFile, warnOfOpenDirectory } from './key-files.js';
 
 interface KeyFile {
   readonly name: string;
@@ -36,9 +36,9 @@ const FILES: readonly KeyFile[] = [
 ];
 
 /** The set being written; worthless until it is renamed. */
-const STAGING = '.bootstrap-staging';
+export const STAGING = '.bootstrap-staging';
 /** Complete and durable; the rename that gives it this name is the commit. */
-const COMMITTED = '.bootstrap-committed';
+export const COMMITTED = '.bootstrap-committed';
 
 export interface DiskKeyStoreOptions extends DirectoryLockOptions {
   readonly observe?: StepObserver;
@@ -177,8 +177,6 @@ async function load(directory: string, warn: (text: string) => void): Promise<St
   await warnOfOpenDirectory(directory, warn);
   const secret = (name: string): Promise<Buffer> => readSecretFile(join(directory, name), warn);
   const text = async (name: string): Promise<string> => (await readPublicFile(join(directory, name))).toString('utf8');
-  const optional = async (name: string): Promise<string | null> =>
-    (await exists(join(directory, name))) ? text(name) : null;
   return {
     tmpCaKey: (await secret('tmp-ca.key')).toString('utf8'),
     tmpCaCert: await text('tmp-ca.crt'),
@@ -188,8 +186,8 @@ async function load(directory: string, warn: (text: string) => void): Promise<St
     rpcCert: await text('rpc.crt'),
     rootK256Key: await readK256Key(join(directory, 'root-k256.key'), warn),
     earlierRoots: await readEarlierRoots(directory, await newestEpoch(directory), warn),
-    rpcDomain: (await optional('rpc-domain'))?.trim() ?? null,
-    bootstrapInfo: await optional('bootstrap-info.json'),
+    rpcDomain: (await readOptionalText(directory, 'rpc-domain'))?.trim() ?? null,
+    bootstrapInfo: await readOptionalText(directory, 'bootstrap-info.json'),
   };
 }
 async function exists(path: string): Promise<boolean> {

@@ -4,7 +4,7 @@ import { printable } from '../../encoding/printable.js';
 import { KeyStoreError } from '../../errors/key-store-error.js';
 import type { StoredRoot } from '../../kms/key-store.js';
 import type { DurableFiles } from './durable-files.js';
-import { readK256Key, readPublicFile, readSecretFile } from './key-files.js';
+import { readK256Key, readOptionalText, readPublicFile, readSecretFile } from './key-files.js';
 
 /** Folder of a key directory with the roots before the last rotation, a folder for each epoch (spec/epochs.md section 11.1). */
 export const EARLIER = 'epochs';
@@ -17,14 +17,20 @@ export const NEWEST = 'root-epoch';
  */
 export async function newestEpoch(directory: string): Promise<number> {
   const entries = await readdir(directory);
-  const text = entries.includes(NEWEST) ? (await readPublicFile(join(directory, NEWEST))).toString('utf8').trim() : '0';
-  if (!/^(0|[1-9]\d{0,2})$/.test(text))
-    throw new KeyStoreError('STORE_MALFORMED', `${NEWEST} in ${directory} is "${printable(text.slice(0, 20))}"`);
-  if (text === '0' && entries.includes(EARLIER) && (await readdir(join(directory, EARLIER))).length > 0)
+  const epoch = await readEpochMarker(directory);
+  if (epoch === 0 && entries.includes(EARLIER) && (await readdir(join(directory, EARLIER))).length > 0)
     throw new KeyStoreError(
       'STORE_INCOMPLETE',
       `${directory} has root keys from before a rotation in ${EARLIER}, but ${NEWEST} does not say of which epoch the others are; restore it from a backup`,
     );
+  return epoch;
+}
+
+/** The number in `root-epoch`; 0 without that file. @throws KeyStoreError STORE_MALFORMED */
+export async function readEpochMarker(directory: string): Promise<number> {
+  const text = (await readOptionalText(directory, NEWEST))?.trim() ?? '0';
+  if (!/^(0|[1-9]\d{0,2})$/.test(text))
+    throw new KeyStoreError('STORE_MALFORMED', `${NEWEST} in ${directory} is "${printable(text.slice(0, 20))}"`);
   return Number(text);
 }
 
@@ -40,13 +46,13 @@ export async function readEarlierRoots(
   return roots;
 }
 
-async function readRoot(folder: string, warn: (text: string) => void): Promise<StoredRoot> {
+export async function readRoot(folder: string, warn: (text: string) => void): Promise<StoredRoot> {
   const present = new Set(await readdir(folder).catch(() => []));
   const missing = ['root-ca.crt', 'root-ca.key', 'root-k256.key'].filter((name) => !present.has(name));
   if (missing.length > 0)
     throw new KeyStoreError(
       'STORE_INCOMPLETE',
-      `keys from before a rotation are missing: ${missing.join(', ')} in ${folder}; restore them from a backup or another KMS`,
+      `root keys are missing: ${missing.join(', ')} in ${folder}; restore them from a backup or another KMS`,
     );
   return {
     rootCaKey: (await readSecretFile(join(folder, 'root-ca.key'), warn)).toString('utf8'),

@@ -1,5 +1,6 @@
 import { fchmodSync } from 'node:fs';
-import { stat } from 'node:fs/promises';
+import { readdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import { KeyStoreError } from '../../errors/key-store-error.js';
 import { type FileDemands, FileError, readWholeFile } from '../../files/read-file.js';
 
@@ -10,6 +11,11 @@ const OTHERS_WRITE = 0o022;
 /** Reads a public file of the key directory. Links are followed, since orchestrators mount files that way. */
 export function readPublicFile(path: string): Promise<Buffer> {
   return read(path, () => undefined);
+}
+
+/** A public file as text; null if the directory has none of that name. */
+export async function readOptionalText(directory: string, name: string): Promise<string | null> {
+  return (await readdir(directory)).includes(name) ? String(await readPublicFile(join(directory, name))) : null;
 }
 
 /**

@@ -2,18 +2,27 @@ import { constants } from 'node:fs';
 import { access } from 'node:fs/promises';
 import type { KmsConfig } from '../../../config/kms-config.js';
 import { inspectKeyDirectory } from '../../../outbound/store/disk-key-store.js';
+import { inspectKeyring } from '../../../outbound/store/keyring-store.js';
 import { type Trial, trial } from './trial.js';
 
 /** Whether there are root keys, or can be. No key is read. */
-export function tryKeyDirectory({ certDir, persist, expectedRoots, join, onboard }: KmsConfig): Promise<Trial> {
-  return trial('key directory', certDir, async () => {
+export function tryKeyDirectory({
+  certDir,
+  keyringDir,
+  persist,
+  expectedRoots,
+  join,
+  onboard,
+}: KmsConfig): Promise<Trial> {
+  return trial('key directory', keyringDir ?? certDir, async () => {
     if (!persist) return { says: 'holds no keys: they stay in memory, and will come from a KMS of core.join' };
-    const state = await inspectKeyDirectory(certDir).catch((error: NodeJS.ErrnoException) => {
+    const inspection = keyringDir === null ? inspectKeyDirectory(certDir) : inspectKeyring({ keyringDir, certDir });
+    const state = await inspection.catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return 'absent' as const;
       throw error;
     });
     if (state === 'complete') {
-      const isWritable = await access(certDir, constants.W_OK).then(
+      const isWritable = await access(keyringDir ?? certDir, constants.W_OK).then(
         () => true,
         () => false,
       );
