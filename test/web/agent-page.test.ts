@@ -27,7 +27,9 @@ test('the page of the agent says which application this is, and how to check it'
     await shows(page, 'Verify this yourself');
     const { json } = await call(null, `${pageOf(agent)}/status.json`);
     expect(json).toMatchObject({ development: true, shows_measurements: true });
-    await shows(page, `dstack verify ${pageOf(agent)} --app-id ${json['app_id']}`);
+    await shows(page, `dstack verify ${pageOf(agent)} --compose app-compose.json --os-image ${json['os_image_hash']}`);
+    await shows(page, 'Download app-compose.json');
+    expect(await page.evaluate("document.querySelector('#values').textContent")).not.toContain('e3b0c442');
     await shows(page, 'what it signs proves nothing');
     await shows(page, 'Exited (1) 5 minutes ago');
     await shows(page, 'Running for');

@@ -10,6 +10,9 @@ const NAMES = {
   cloud: 'Cloud',
 };
 
+/** The device id of a machine that cannot see its own. The KMS sees another, so this one must not be registered. */
+const HASH_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
+
 async function start() {
   const answer = await fetch('/status.json');
   const { key_provider, ...status } = await answer.json();
@@ -18,7 +21,7 @@ async function start() {
   show('headline', status.app_name);
   show('reason', sentences(status).join(' '));
   element('verdict').className = `verdict ${status.development ? 'unproven' : ''}`;
-  show('command', `dstack verify ${location.origin} --app-id ${status.app_id}`);
+  showCommand(status);
   showIdentity({ ...status, key_provider: readableProvider(key_provider) });
   showContainers(status);
   showSystem(status.system);
@@ -37,8 +40,17 @@ function sentences({ platform, development, unhealthy }) {
   ];
 }
 
+function showCommand({ platform, os_image_hash, app_compose }) {
+  // An enclave measures its image, and no compose file.
+  const compose = platform.includes('Enclave') ? '' : ' --compose app-compose.json';
+  show('command', `dstack verify ${location.origin}${compose} --os-image ${os_image_hash || 'IMAGE_HASH'}`);
+  element('download').hidden = compose === '' || app_compose === '';
+  // The exact text, since its hash is what was measured.
+  element('compose-file').href = URL.createObjectURL(new Blob([app_compose], { type: 'application/json' }));
+}
+
 function showIdentity(status) {
-  const known = Object.entries(NAMES).filter(([name]) => status[name] !== '');
+  const known = Object.entries(NAMES).filter(([name]) => !['', HASH_OF_NOTHING].includes(status[name]));
   const values = Object.fromEntries(known.map(([name, title]) => [title, status[name]]));
   const end = status.certificate_end;
   const date =
