@@ -7,7 +7,13 @@ export type KmsEvidenceConfig =
   /** The device of this machine; an enclave is told its application id, 40 hex digits or "" for none. */
   | { readonly source: 'device'; readonly appId: string }
   /** The development platform, from a file of 64 hex digits; `appId` as above, "" for a fixed one. */
-  | { readonly source: 'development'; readonly seedFile: string; readonly appId: string };
+  | {
+      readonly source: 'development';
+      readonly seedFile: string;
+      readonly appId: string;
+      /** Applications get certificates for the domain of the KMS too. */
+      readonly shareDomain?: true;
+    };
 
 /** `core.evidence` of the KMS. */
 export const kmsEvidenceTable = z
@@ -15,12 +21,19 @@ export const kmsEvidenceTable = z
     source: z.enum(['agent', 'device', 'development']).default('agent'),
     agent_address: z.string().default(''),
     seed_file: z.string().default(''),
+    insecure_share_domain: z.boolean().default(false),
     app_id: z
       .string()
       .regex(/^([0-9a-f]{40})?$/i, 'must be 20 bytes of hex')
       .default(''),
   })
-  .superRefine(({ source, seed_file: seedFile }, context) => {
+  .superRefine(({ source, seed_file: seedFile, insecure_share_domain: shareDomain }, context) => {
+    if (source !== 'development' && shareDomain)
+      context.addIssue({
+        code: 'custom',
+        path: ['insecure_share_domain'],
+        message: 'needs core.evidence.source = "development"',
+      });
     if (source === 'development' && seedFile === '')
       context.addIssue({
         code: 'custom',
@@ -39,6 +52,11 @@ export function kmsEvidenceOf(raw: z.infer<typeof kmsEvidenceTable>, agentAddres
     case 'device':
       return { source: 'device', appId: raw.app_id.toLowerCase() };
     case 'development':
-      return { source: 'development', seedFile: raw.seed_file, appId: raw.app_id.toLowerCase() };
+      return {
+        source: 'development',
+        seedFile: raw.seed_file,
+        ...(raw.insecure_share_domain ? { shareDomain: true } : {}),
+        appId: raw.app_id.toLowerCase(),
+      };
   }
 }

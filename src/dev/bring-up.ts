@@ -4,6 +4,7 @@ import { answered, ok } from './answers.js';
 import { bootstrap, caPublicKey, hasRootKeys } from './bootstrap.js';
 import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
+import { updateSettings } from './generated-files.js';
 import { tlsClient, unixClient } from './http.js';
 import { computeKmsMeasurement, type KmsMeasurement } from './kms-measurement.js';
 import { MACHINE_KINDS } from './platforms.js';
@@ -50,7 +51,7 @@ export async function bringUp(
   const processes: DstackProcess[] = [];
   const start = (name: string, command: string, config: string): DstackProcess => {
     say(`starting the ${name} …`);
-    const process = startDstack(name, [command, '--config', config], log);
+    const process = startDstack(name, [command, '--config', config], log, workspace.directory);
     processes.push(process);
     return process;
   };
@@ -59,15 +60,19 @@ export async function bringUp(
   };
   try {
     const computed = await computeKmsMeasurement(workspace);
-    writePolicy(workspace, computed, null);
+    const register = (): Application => {
+      const own = writeApplication(workspace, caPublicKey(workspace));
+      writePolicy(workspace, computed, own);
+      return own;
+    };
+    let app = hasRootKeys(workspace) ? register() : null;
+    if (app === null) writePolicy(workspace, computed, null);
     const kms = start('KMS', 'kms', paths.kmsConfig);
-    if (!hasRootKeys(workspace)) {
+    if (app === null) {
       say('making its root keys …');
       await bootstrap(workspace, kms, computed);
+      app = register();
     }
-    copyFileSync(join(paths.keys, 'root-ca.crt'), kmsCaOf(workspace));
-    const app = writeApplication(workspace, caPublicKey(workspace));
-    writePolicy(workspace, computed, app);
     await kmsUp(workspace, kms);
     const agent = start('guest agent', 'agent', paths.agentConfig);
     const [system] = await Promise.all([describeSystem(workspace, app), agentUp(workspace, agent)]);
@@ -85,9 +90,12 @@ function kmsCaOf({ paths }: Workspace): string {
 }
 
 async function kmsUp(workspace: Workspace, kms: DstackProcess): Promise<void> {
-  const client = tlsClient(`https://localhost:${workspace.kmsPort}`, kmsCaOf(workspace), null);
-  await answered(kms, () => client.get('/prpc/GetMeta'));
-  await client.close();
+  await answered(kms, () => {
+    // A starting KMS may renew its root certificate.
+    copyFileSync(join(workspace.paths.keys, 'root-ca.crt'), kmsCaOf(workspace));
+    const client = tlsClient(`https://localhost:${workspace.kmsPort}`, kmsCaOf(workspace), null);
+    return client.get('/prpc/GetMeta').finally(() => client.close());
+  });
 }
 
 async function describeSystem(workspace: Workspace, app: Application): Promise<System> {
@@ -140,5 +148,5 @@ function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Application
     kms: { mrAggregated: [kms.mrAggregated], allowAnyDevice: true },
     apps,
   };
-  writeFileSync(workspace.paths.policy, JSON.stringify(registered, null, 2));
+  updateSettings(workspace.directory, workspace.paths.policy, registered);
 }

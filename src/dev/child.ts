@@ -21,10 +21,17 @@ export interface DstackProcess {
 /**
  * Starts `dstack <args>`. Its standard error goes to ours, or to the descriptor given. Signals of the terminal do
  * not reach it; it ends with this process at the latest.
+ * @param cwd a service also reads the configuration files of its working directory
  */
-export function startDstack(name: string, args: readonly string[], log: number | 'inherit' = 'inherit'): DstackProcess {
+export function startDstack(
+  name: string,
+  args: readonly string[],
+  log: number | 'inherit' = 'inherit',
+  cwd = process.cwd(),
+): DstackProcess {
   const child = spawn(process.execPath, ['--import', END_WITH_PARENT, DSTACK, ...args], {
     stdio: ['pipe', 'ignore', log],
+    cwd,
     detached: true,
   });
   let stopping = false;

@@ -156,10 +156,14 @@ async function halfPolicy(client: Client, { policyFile }: System): Promise<void>
 /** Runs `work` while the policy file contains `text`. */
 async function withPolicy(policyFile: string, text: string, work: () => Promise<unknown>): Promise<void> {
   const policy = readFileSync(policyFile);
+  const restore = (): void => writeFileSync(policyFile, policy);
+  // Ctrl-C must not cost the user an edited policy.
+  process.once('exit', restore);
   writeFileSync(policyFile, text);
   try {
     await work();
   } finally {
-    writeFileSync(policyFile, policy);
+    process.off('exit', restore);
+    restore();
   }
 }

@@ -29,6 +29,7 @@ export function newcomerLines(
     `  dstack verify ${agentUrl} ${expected}${withGpus} --collateral ${typed(paths.collateral)} ${roots}`,
     `  curl ${client} '${kmsUrl}/prpc/GetKey?json' -d '{"name":"my-api-key"}'`,
     '',
+    `Pages for a browser: the application at ${agentUrl}/, the KMS at ${kmsUrl}/ (CA: ${typed(kmsCa)}).`,
     `Logs are in ${typed(logFile)}. Ctrl-C stops the system; its keys stay in ${typed(directory)}.`,
   ];
 }

@@ -1,11 +1,13 @@
 import { once } from 'node:events';
-import { closeSync, openSync, writeFileSync } from 'node:fs';
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
 import { assertNoTeeDevice } from '../simulator/refuse-real-tee.js';
 import { bringUp } from './bring-up.js';
+import { checkFixedSettings } from './fixed-settings.js';
 import { freePort } from './free-port.js';
+import { editedFiles, updateFile } from './generated-files.js';
 import { lastWords } from './last-words.js';
 import { newcomerLines } from './next-steps.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
@@ -28,15 +30,13 @@ export interface DevelopmentRun {
  */
 export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Promise<void> {
   const { directory, say } = run;
-  if (await listens(join(directory, 'agent', 'dstack.sock')))
-    throw new Error(`a development system is already running in ${typed(directory)}`);
   const workspace = await prepare(run);
   const logFile = join(directory, 'services.log');
   const log = openSync(logFile, 'w', 0o600);
   try {
     const running = await Promise.race([bringUp(workspace, say, log), stopped]);
     if (running === undefined) return;
-    writeFileSync(environmentFile(directory), shellEnvironment(running.system));
+    updateFile(directory, environmentFile(directory), shellEnvironment(running.system));
     for (const line of newcomerLines(running.system, workspace, logFile)) say(line);
     say('ready');
     await Promise.race([stopped, ...running.processes.map(({ failed }) => failed)]).finally(running.stop);
@@ -47,27 +47,41 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   }
 }
 
-/** Brings the system up, exercises every documented call, and stops it. @throws Error with the first failure */
+/**
+ * Brings the system up, exercises every documented call, and stops it.
+ * @throws Error with the first failure, after copying the log of the services to standard error
+ */
 export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
   const started = performance.now();
   const workspace = await prepare(run);
-  const running = await bringUp(workspace, run.say);
+  const logFile = join(run.directory, 'services.log');
+  const log = openSync(logFile, 'w', 0o600);
   try {
+    const running = await bringUp(workspace, run.say, log);
     // Loaded only here: the checks need half as much again as the system itself.
     const { exercise } = await import('./exercise.js');
-    await exercise(running.system, workspace, run.say);
+    await exercise(running.system, workspace, run.say).finally(running.stop);
+  } catch (error) {
+    await new Promise((written) => process.stderr.write(readFileSync(logFile), written));
+    throw error;
   } finally {
-    await running.stop();
+    closeSync(log);
   }
   run.say(`all of it in ${((performance.now() - started) / 1000).toFixed(1)} s`);
 }
 
 async function prepare({ directory, platform, gpus, kmsPort, agentPort, say }: DevelopmentRun): Promise<Workspace> {
   assertNoTeeDevice();
+  if (await listens(join(directory, 'agent', 'dstack.sock')))
+    throw new Error(`a development system is already running in ${typed(directory)}`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
   say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
-  return createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus });
+  const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus });
+  checkFixedSettings(directory);
+  const edited = editedFiles(directory);
+  if (edited.length > 0) say(`Keeping your edits to ${edited.join(', ')}. Delete a file to reset it.`);
+  return workspace;
 }
 
 async function listens(socketPath: string): Promise<boolean> {

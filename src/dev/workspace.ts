@@ -1,9 +1,9 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { chmodSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { stringify } from 'smol-toml';
 import { DEVELOPMENT_KMS_IMAGE } from '../app/kms/development-evidence.js';
 import type { GpuRoots } from '../attestation/roots/nvidia-roots.js';
+import { parseAgentConfig } from '../config/agent-config.js';
 import { hex } from '../encoding/hex.js';
 import { developmentGcpPcr0 } from '../simulator/gcp-firmware.js';
 import { createDevelopmentGpus } from '../simulator/gpus.js';
@@ -11,6 +11,8 @@ import { DEVELOPMENT_ROOT_FILES, type DevelopmentRootKey, writeDevelopmentRoots 
 import { recordingJson } from '../attestation/recording.js';
 import { vendorAnswers } from '../simulator/vendor-answers.js';
 import { certificatePem } from '../x509/pem.js';
+import { openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
+import { readSettings, updateFile, updateSettings } from './generated-files.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
 
 /** Files and settings of one development system; every path is absolute. */
@@ -54,7 +56,8 @@ export interface Application {
 
 /**
  * Writes the files that an operator writes for a KMS and a guest agent, and those that replace the hardware vendor:
- * seed, roots and collateral of the development platform. A directory that was used before keeps its seed.
+ * seed, roots and collateral of the development platform. A directory that was used before keeps its seed and its
+ * user's edits.
  * @param now unix seconds, dates the collateral
  */
 export function createWorkspace(
@@ -63,21 +66,18 @@ export function createWorkspace(
   now: number,
   machine: Pick<Workspace, 'platform' | 'gpus'> = { platform: 'tdx', gpus: 0 },
 ): Workspace {
-  const workspace = describe(resolve(directory), machine, ports);
+  const root = resolve(directory);
+  openFolder(root);
+  const workspace = describe(root, machine, ports);
   const { paths, seed } = workspace;
-  for (const folder of [workspace.directory, paths.clients, join(workspace.directory, 'agent')])
-    mkdirSync(folder, { recursive: true, mode: 0o700 });
-  writeFileSync(join(workspace.directory, 'seed'), hex(seed), { mode: 0o600 });
-  writeDevelopmentRoots(workspace.directory, seed);
+  for (const folder of [paths.clients, join(root, 'agent')]) mkdirSync(folder, { recursive: true, mode: 0o700 });
+  if (!existsSync(join(root, 'seed'))) replaceFile(join(root, 'seed'), hex(seed), 0o600);
+  writeDevelopmentRoots(root, seed);
   writeCollateral(workspace, now);
-  writeFileSync(join(workspace.directory, 'images.json'), JSON.stringify(knownImages(workspace), null, 2));
-  writeFileSync(
-    join(workspace.directory, 'agent', 'sys-config.json'),
-    JSON.stringify(systemConfig(workspace), null, 2),
-  );
-  writeFileSync(paths.kmsConfig, stringify(kmsConfig(workspace)));
-  writeFileSync(paths.agentConfig, stringify(agentConfig(workspace)), { mode: 0o600 });
-  chmodSync(paths.agentConfig, 0o600);
+  updateSettings(root, join(root, 'images.json'), knownImages(workspace));
+  updateSettings(root, join(root, 'agent', 'sys-config.json'), systemConfig(workspace));
+  updateSettings(root, paths.kmsConfig, kmsConfig(workspace));
+  updateSettings(root, paths.agentConfig, agentConfig(workspace), 0o600);
   return workspace;
 }
 
@@ -86,28 +86,33 @@ export function createWorkspace(
  * exist first.
  * @param keyProviderId `ca_pubkey` of the answer to Bootstrap
  */
-export function writeApplication({ paths }: Workspace, keyProviderId: string): Application {
-  const compose = JSON.stringify(
-    {
-      manifest_version: 2,
-      name: 'development-app',
-      runner: 'docker-compose',
-      docker_compose_file: 'services: {}\n',
-      key_provider: 'kms',
-      key_provider_id: keyProviderId,
-      public_tcbinfo: true,
-    },
-    null,
-    2,
-  );
-  writeFileSync(paths.compose, compose);
-  const composeHash = createHash('sha256').update(compose).digest('hex');
-  return { composeHash, appId: composeHash.slice(0, 40) };
+export function writeApplication(workspace: Workspace, keyProviderId: string): Application {
+  const { directory, paths } = workspace;
+  updateSettings(directory, paths.compose, {
+    manifest_version: 2,
+    name: 'development-app',
+    runner: 'docker-compose',
+    docker_compose_file: 'services: {}\n',
+    key_provider: 'kms',
+    key_provider_id: keyProviderId,
+    public_tcbinfo: true,
+  });
+  const composeHash = createHash('sha256').update(readFileSync(paths.compose)).digest('hex');
+  const defaultId = composeHash.slice(0, 40);
+  const manifest = readManifest(directory);
+  if (manifest.appId === undefined) writeManifest(directory, { ...manifest, appId: defaultId });
+  updateSettings(directory, paths.agentConfig, agentConfig(workspace), 0o600);
+  const { appId } = parseAgentConfig(readSettings(paths.agentConfig), paths.agentConfig).core.provisioning;
+  return { composeHash, appId: appId || defaultId };
 }
 
-function writeCollateral({ seed, gpus: count, paths }: Workspace, now: number): void {
+function writeCollateral({ directory, seed, gpus: count, paths }: Workspace, now: number): void {
   const gpus = count === 0 ? null : createDevelopmentGpus({ seed, count, clock: () => now, statusDays: 30 });
-  writeFileSync(paths.collateral, recordingJson([...vendorAnswers(seed, { now }), ...(gpus?.recording() ?? [])]));
+  updateFile(
+    directory,
+    paths.collateral,
+    recordingJson([...vendorAnswers(seed, { now }), ...(gpus?.recording() ?? [])]),
+  );
   if (gpus === null) return;
   writeFileSync(paths.gpuRoots.device, certificatePem(gpus.roots.device));
   writeFileSync(paths.gpuRoots.reference, certificatePem(gpus.roots.reference));
@@ -185,7 +190,8 @@ function kmsConfig({ directory, platform, kmsPort, paths }: Workspace): Record<s
       ...(platform === 'nitro-tpm' ? { aws_nitro_tpm_key_release: true } : {}),
       auth_api: { type: 'file', file: { path: paths.policy } },
       onboard: { address: '127.0.0.1', port: kmsPort },
-      evidence: { source: 'development', seed_file: join(directory, 'seed') },
+      // Applications on this machine are `localhost` too.
+      evidence: { source: 'development', seed_file: join(directory, 'seed'), insecure_share_domain: true },
       attestation: {
         insecure_allow_external_trust_anchors: true,
         collateral_file: paths.collateral,
@@ -196,6 +202,7 @@ function kmsConfig({ directory, platform, kmsPort, paths }: Workspace): Record<s
 }
 
 function agentConfig({ directory, platform, gpus, seed, agentPort, paths }: Workspace): Record<string, unknown> {
+  const { appId } = readManifest(directory);
   return {
     default: {
       log_level: 'warn',
@@ -204,6 +211,7 @@ function agentConfig({ directory, platform, gpus, seed, agentPort, paths }: Work
         compose_file: paths.compose,
         sys_config_file: join(directory, 'agent', 'sys-config.json'),
         platform: 'development',
+        ...(appId === undefined ? {} : { provisioning: { app_id: appId } }),
         simulator: {
           mock_attestation_seed: hex(seed),
           machine: MACHINE_KINDS[platform].machine,

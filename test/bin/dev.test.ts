@@ -1,9 +1,10 @@
-import { mkdtempSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { agentClient } from '../support/bin/agent.js';
-import { paste, startDev } from '../support/bin/dev.js';
+import { DSTACK, paste, startDev } from '../support/bin/dev.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 
@@ -40,6 +41,44 @@ test('dstack dev prints a page of commands that work as pasted, and has the same
   const second = await startDev(home);
   expect(second.lines.length).toBeLessThan(first.lines.length);
   expect(jsonKey(paste(home, commandsOf(second.lines).slice(0, 1))[0])).toBe(key);
+
+  second.process.kill('SIGINT');
+  await second.ended;
+  const compose = join(home, '.dstack-dev/agent/app-compose.json');
+  writeFileSync(compose, readFileSync(compose, 'utf8').replace('development-app', 'edited-app'));
+  const third = await startDev(home);
+  expect(third.lines).toContainEqual(expect.stringContaining('Keeping your edits to agent/app-compose.json.'));
+  const [sameKey, , , editedInfo, editedVerdict] = paste(home, commandsOf(third.lines));
+  expect(jsonKey(sameKey)).toBe(key);
+  expect(editedInfo).toContain('edited-app');
+  expect(editedVerdict).toMatch(/^(GENUINE|ACCEPTED)/);
+});
+
+test('an application gets a certificate for localhost that OpenSSL accepts', async () => {
+  const home = homeFolder();
+  await startDev(home);
+  const request = JSON.stringify({
+    subject: 'localhost',
+    alt_names: ['localhost', '127.0.0.1'],
+    usage_server_auth: true,
+  });
+  const [answer = ''] = paste(home, [
+    `curl --unix-socket ~/.dstack-dev/agent/dstack.sock localhost/GetTlsKey -d '${request}'`,
+  ]);
+  const { certificate_chain: chain } = JSON.parse(answer) as { certificate_chain: string[] };
+  writeFileSync(join(home, 'chain.pem'), chain.join('\n'));
+  const verify = 'openssl verify -verify_hostname localhost -CAfile ~/.dstack-dev/clients/kms-ca.pem';
+  expect(paste(home, [`${verify} -untrusted ~/chain.pem ~/chain.pem`])[0]).toContain('OK');
+});
+
+test('--once prints its checks, and the logs of the services only when it fails', () => {
+  const cwd = homeFolder();
+  writeFileSync(join(cwd, 'kms.toml'), 'not the business of the development KMS');
+  const once = (): unknown =>
+    spawnSync(process.execPath, [DSTACK, 'dev', '--once', '--dir', 'dev'], { cwd, encoding: 'utf8' });
+  expect(once()).toMatchObject({ status: 0, stdout: expect.stringMatching(/^ok {2}/m), stderr: '' });
+  writeFileSync(join(cwd, 'dev/kms.toml'), '[misspelt]\n', { flag: 'a' });
+  expect(once()).toMatchObject({ status: 1, stderr: expect.stringContaining('misspelt') });
 });
 
 test('only its user can read the secrets of a development system', async () => {
@@ -47,7 +86,7 @@ test('only its user can read the secrets of a development system', async () => {
   await startDev(home);
   const folder = join(home, '.dstack-dev');
   const open = readdirSync(folder, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile() && /\.key$|^seed$|^dstack\.toml$|\.log$/.test(entry.name))
+    .filter((entry) => entry.isFile() && /\.key$|^seed$|^dstack-dev\.json$|^dstack\.toml$|\.log$/.test(entry.name))
     .filter((entry) => (statSync(join(entry.parentPath, entry.name)).mode & 0o077) !== 0);
   expect(open.map(({ name }) => name)).toEqual([]);
   expect(statSync(folder).mode & 0o077).toBe(0);

@@ -6,7 +6,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished } from 'vitest';
 
-const DSTACK = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', import.meta.url));
+export const DSTACK = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', import.meta.url));
 
 export interface DevSystem {
   readonly process: ChildProcess;
