@@ -16,6 +16,7 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { bundleServices } from './bundle-services.mjs';
 import { compileAddon, compileLauncher, root, SMALL_NURSERY } from './native-compile.mjs';
+import { requiredLibraries } from './required-libraries.ts';
 import { writeRevision } from './write-revision.mjs';
 
 const require = createRequire(import.meta.url);
@@ -70,6 +71,7 @@ export async function writeInstalledFolder(
     if (precompiled) precompile(home, program, options);
   }
   makeEqual(folder);
+  console.error(`${folder} ${requiredLibraries(folder)}`);
 }
 
 /** Compiles with the folder's own Node, under the options that the launcher gives it. */

@@ -17,7 +17,8 @@ services:
     configs:
       - source: kms.toml
         target: /etc/kms/kms.toml
-    read_only: true
+    # Not `read_only`: Compose copies the configuration into the container, and refuses that for a read-only service.
+    # The KMS runs as an unprivileged user, and root owns its program and its configuration.
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]
     logging:

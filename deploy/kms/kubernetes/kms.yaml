@@ -60,6 +60,8 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          # Otherwise a tainted node, such as a control plane, counts as empty, and the extra pod of an update waits for it.
+          nodeTaintsPolicy: Honor
           labelSelector:
             matchLabels: { app.kubernetes.io/name: dstack-kms }
       securityContext:

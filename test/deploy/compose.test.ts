@@ -1,0 +1,50 @@
+import { execFile, execFileSync, spawnSync } from 'node:child_process';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { parse as parseToml } from 'smol-toml';
+import { beforeEach, expect, test } from 'vitest';
+import { parseKmsConfig } from '../../src/config/kms-config.js';
+import { type EngineState, simulateDockerEngine } from '../support/deploy/docker-engine.js';
+import { scratch } from '../support/native/addon.js';
+
+// The Compose file of the KMS, given to Docker Compose itself. Only the engine is simulated.
+
+const COMPOSE = process.env['DOCKER_COMPOSE'] || 'docker-compose';
+const ROOT_KEY = `02${'ab'.repeat(32)}`;
+const file = readFileSync(new URL('../../deploy/kms/docker-compose.yaml', import.meta.url), 'utf8')
+  .replace('<digest>', 'd1'.repeat(32))
+  .replace('<root public key>', ROOT_KEY)
+  .replaceAll(/<[^>]+>/g, 'kms.example.com');
+
+beforeEach(({ task, skip }) => {
+  task.meta.exercises = 'the Compose file of the KMS, in Docker Compose';
+  // Compose 1, which Debian 12 has, knows no `ls` and no inline configs. Not every build knows its own version.
+  if (/--filter/.test(spawnSync(COMPOSE, ['ls', '--help'], { encoding: 'utf8' }).stdout)) return;
+  const reason = 'no current docker-compose is installed; DOCKER_COMPOSE can name its file';
+  if (process.env['REQUIRE_DEVICES'] === '1') throw new Error(reason);
+  skip(reason);
+});
+
+async function up(text: string): Promise<EngineState> {
+  const cwd = await scratch();
+  const engine = await simulateDockerEngine(join(cwd, 'engine'));
+  writeFileSync(join(cwd, 'docker-compose.yaml'), text);
+  const env = { PATH: process.env['PATH'], HOME: cwd, DOCKER_HOST: `unix://${join(cwd, 'engine')}` };
+  await promisify(execFile)(COMPOSE, ['--project-name', 'dstack', 'up', '--detach', '--remove-orphans'], { cwd, env });
+  return engine;
+}
+
+test('Compose starts the KMS without privileges, with a configuration that it can read and not change', async () => {
+  const { started, container, archives } = await up(file);
+  expect(started).toBe(true);
+  expect(container?.HostConfig).toMatchObject({ CapDrop: ['ALL'], SecurityOpt: ['no-new-privileges:true'] });
+  const tar = (flags: string): string =>
+    execFileSync('tar', [flags, '--numeric-owner'], { input: Buffer.concat(archives), encoding: 'utf8' });
+  expect(tar('-tvP')).toMatch(/^-r--r--r-- 0\/0 .* \/etc\/kms\/kms.toml\n$/);
+  expect(parseKmsConfig(parseToml(tar('-xOP')), 'kms.toml').expectedRoots).toEqual([ROOT_KEY]);
+});
+
+test('Compose would refuse the file with a read-only root', async () => {
+  await expect(up(file.replace('    cap_drop:', '    read_only: true\n$&'))).rejects.toThrow('read-only service');
+});
