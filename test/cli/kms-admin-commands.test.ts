@@ -27,8 +27,11 @@ describe('the commands for a running KMS', () => {
     expect(await at('status')).toEqual([0, expect.stringMatching(/KMS +serving, ready, v/)]);
 
     const appId = 'ab'.repeat(20);
-    writeFileSync(workspace.policyFile, JSON.stringify({ apps: { [appId]: { composeHashes: ['cd'] } } }));
-    expect(await at('reload')).toEqual([0, expect.stringContaining(`policy file: + apps.${appId}.composeHashes cd\n`)]);
+    writeFileSync(workspace.policyFile, JSON.stringify({ apps: { [appId]: { composeHashes: ['cd'.repeat(32)] } } }));
+    expect(await at('reload')).toEqual([
+      0,
+      expect.stringContaining(`policy file: + apps.${appId}.composeHashes ${'cd'.repeat(32)}\n`),
+    ]);
     expect(await at('reload')).toEqual([0, 'Nothing has changed.\n']);
     const configured = JSON.parse(readFileSync(configFile, 'utf8')) as { readonly core: object };
     writeFileSync(configFile, JSON.stringify({ ...configured, core: { ...configured.core, site_name: 'x' } }));
@@ -70,7 +73,13 @@ describe('dstack kms check', () => {
   it('names each thing that a new replica would not find, and changes nothing', async () => {
     const { core, keys, policyFile } = createWorkspace();
     const source = await startSource();
-    writeFileSync(policyFile, JSON.stringify({ kms: { mrAggregated: ['ab'] }, osImages: ['cd', 'ef'] }));
+    writeFileSync(
+      policyFile,
+      JSON.stringify({
+        kms: { mrAggregated: ['ab'.repeat(32)], allowAnyDevice: true },
+        osImages: ['cd'.repeat(32), 'ef'.repeat(32)],
+      }),
+    );
     const joining = {
       ...core,
       attestation: { urls: { pccs: 'http://127.0.0.1:1' } },
