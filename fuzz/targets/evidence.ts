@@ -1,3 +1,4 @@
+import { unboundGpusIn } from '../../src/attestation/forms/gpu-answer.js';
 import { readEvidence } from '../../src/attestation/forms/read-evidence.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { check, type Target } from '../engine/target.js';
@@ -9,6 +10,10 @@ export const target: Target = {
   dictionary: [
     '{"attestation":"',
     '{"quote":"',
+    '{"intel_quote":"',
+    '"info":{"tcb_info":',
+    '"nvidia_payload":{"evidence_list":[',
+    'HTTP/1.1 200 OK\r\n\r\n',
     '{"document":"',
     '{"certificate_chain":["',
     '"event_log":"[]"',
@@ -17,6 +22,7 @@ export const target: Target = {
   ].map((text) => Buffer.from(text)),
   mutators: [mutateJson],
   run: (input) => {
+    unboundGpusIn(input);
     const { bytes, binding } = readEvidence(input);
     check(bytes.length > 0 && bytes.length <= input.length, 'evidence is no longer than its text');
     check(binding === null || binding.reportData.length === 64, 'a binding is of 64 bytes');

@@ -17,7 +17,7 @@ export type {
 export { type ImageRules, knownImages } from './appraisal/known-images.js';
 export { ANY_TCB } from './appraisal/policy.js';
 export { type Fetch, publicServices, type PublicServices } from './public-services.js';
-export { gpusInAnswer, type GpusInAnswer } from './forms/gpu-answer.js';
+export { gpusInAnswer, type GpusInAnswer, type UnboundGpus, unboundGpusIn } from './forms/gpu-answer.js';
 export { gpuBindingReportData, gpuNonce } from './gpu/binding.js';
 export type { DeviceClaims, MeasurementClaims } from './gpu/claims.js';
 export { type DeviceEvidence, isGpuBundle, parseDeviceChain, parseGpuBundle } from './gpu/evidence.js';

@@ -38,7 +38,9 @@ export const NO_SOURCES: Sources = {
  * hosts that publish certificates.
  * @throws CollateralError COLLATERAL_ANSWER_INVALID for any other text
  */
-export function recordedSources(text: string): Sources & { readonly gpus: GpuAnswers } {
+export function recordedSources(file: string): Sources & { readonly gpus: GpuAnswers } {
+  // Node leaves a byte order mark in the text of a file.
+  const text = file.trimStart();
   if (isRecordingText(text))
     return {
       collateral: recordedAnswers(text),

@@ -7,12 +7,11 @@ import { messageChain } from '../../src/errors/base.ts';
 import { VerificationError } from '../../src/errors/verification-error.ts';
 
 /**
- * Adds the GPUs of a machine to what is demanded of it, if its answer has some or the reader expects some.
+ * Adds the GPUs of a machine to what is demanded of it.
  * @param count null for as many as it booted with
  */
 export function withGpus(answer, count, options) {
   const { bundles, challenge: repeated } = gpusInAnswer(answer);
-  if (count === null && bundles.length === 0) return { demands: options, freshBy: 'report data' };
   const { reportData, ...expected } = options.expected;
   const challenge = challengeOf(reportData);
   if (bundles.length > 0 && (challenge ?? repeated) === null)
@@ -29,14 +28,14 @@ function challengeOf(text) {
 }
 
 /** Judges evidence of GPUs without their machine. Returns what the page shows. */
-export async function judgeGpuFile(bytes, count, { at, sources, expected, roots }) {
+export async function judgeGpuFile({ bundle, nonce }, count, { at, sources, expected, roots }) {
   try {
-    const evidence = parseGpuBundle(bytes);
+    const evidence = parseGpuBundle(bundle);
     const wanted = challengeOf(expected.reportData);
     const verdict = await judgeGpus(evidence, {
       now: at.getTime() / 1000,
       // Without an expected nonce, the devices must at least agree on one.
-      nonce: wanted ?? parseReport(evidence[0].report).nonce,
+      nonce: wanted ?? nonce ?? parseReport(evidence[0].report).nonce,
       roots: nvidiaRoots(),
       extraRoots: roots.map((file) => readRoot(file, 'a root').raw),
       expectedGpus: count,

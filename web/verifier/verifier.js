@@ -1,15 +1,21 @@
 import {
   ANY_TCB,
-  isGpuBundle,
+  gpusInAnswer,
   judgeEvidence,
   knownImages,
   publicServices,
   recordedSources,
+  unboundGpusIn,
 } from '../../src/attestation/index.ts';
+import { composeHint } from '../../src/cli/verify/compose-hint.ts';
 import { gpuFacts } from '../../src/cli/verify/gpus.ts';
 import { isUndecided } from '../../src/cli/verify/headline.ts';
+import { judgeFile } from '../../src/cli/verify/judge-file.ts';
 import { hardwareOf, rowsOf } from '../../src/cli/verify/rows.ts';
+import { readJson } from '../../src/encoding/json.ts';
+import { decodeText } from '../../src/encoding/text.ts';
 import { messageChain } from '../../src/errors/base.ts';
+import { readOrThrow } from '../../src/errors/format-error.ts';
 import { judgeGpuFile, withGpus } from './gpus.js';
 
 const element = (id) => document.getElementById(id);
@@ -24,6 +30,14 @@ const RESULTS = {
   'not checked': '○ Not checked',
 };
 
+async function readWith(reader, file) {
+  const bytes = await bytesOf(file);
+  return readOrThrow(
+    () => reader(bytes),
+    (reason) => new Error(`${file.name} ${reason}`),
+  );
+}
+
 async function optionsFromForm() {
   const [compose] = element('compose').files;
   const [measurements] = element('measurements').files;
@@ -36,11 +50,12 @@ async function optionsFromForm() {
   const at = element('at').value;
   return {
     at: at === '' ? new Date() : new Date(`${at}Z`),
-    sources: collateral === undefined ? publicServices(secureFetch) : recordedSources(await collateral.text()),
+    sources:
+      collateral === undefined ? publicServices(secureFetch) : recordedSources(await readWith(decodeText, collateral)),
     roots: await Promise.all([...element('roots').files].map(bytesOf)),
     tcb: ANY_TCB,
     expected,
-    images: knownImages(measurements === undefined ? {} : JSON.parse(await measurements.text())),
+    images: knownImages(measurements === undefined ? {} : await readWith(readJson, measurements)),
   };
 }
 
@@ -64,14 +79,25 @@ async function judge(file) {
   const options = await optionsFromForm();
   const evidence = await bytesOf(file);
   const count = element('gpus').value === '' ? null : Number(element('gpus').value);
-  if (isGpuBundle(evidence)) return judgeGpuFile(evidence, count, options);
-  const { demands, freshBy } = withGpus(evidence, count, options);
-  const verdict = await judgeEvidence(evidence, demands);
-  const rows = rowsOf(verdict, freshBy);
+  const unbound = unboundGpusIn(evidence);
+  if (unbound?.isAlone) return judgeGpuFile(unbound, count, options);
+  const { verdict, rows } = await judgeMachine(evidence, count, options);
   const { accepted, claims } = verdict;
   if (accepted)
     return { ...answerOf(verdict, rows, options.roots.length > 0), rows, claims, gpus: gpuFacts(verdict.gpus) };
-  return { ...refusalOf(verdict), state: 'refused', rows, claims };
+  const [compose] = element('compose').files;
+  const hint = composeHint(verdict, compose === undefined ? null : await bytesOf(compose));
+  const { headline, reason } = refusalOf(verdict);
+  return { headline, reason: hint === null ? reason : `${reason} ${hint}`, state: 'refused', rows, claims };
+}
+
+/** Unlike the command, the page checks GPUs that the machine vouches for without being asked. */
+async function judgeMachine(evidence, count, options) {
+  if (gpusInAnswer(evidence).bundles.length === 0 && (count === null || unboundGpusIn(evidence) !== null))
+    return judgeFile(evidence, options, { count, challenge: null, tolerance: {}, allowUnbound: false });
+  const { demands, freshBy } = withGpus(evidence, count, options);
+  const verdict = await judgeEvidence(evidence, demands);
+  return { verdict, rows: rowsOf(verdict, freshBy) };
 }
 
 /** Says "this is" only if the operating system was checked too: another one can claim any application. */

@@ -15,7 +15,8 @@ const MAX_CERTIFICATES = 16;
  * @throws VerifyInputError INPUT_UNREADABLE
  */
 export function evidenceInPem(pem: string): Evidence {
-  return evidenceInDer(firstCertificate(pem));
+  const certificates = chainIn(pem);
+  return { ...evidenceInDer(certificates[0]), certificates };
 }
 
 /** The same for one DER certificate. @throws VerifyInputError INPUT_UNREADABLE */
@@ -29,18 +30,24 @@ export function evidenceInDer(der: Uint8Array): Evidence {
   const { evidence, reportData } = sent;
   const binding = { to: 'certificate key', reportData } as const;
   return evidence.kind === 'versioned'
-    ? { kind: 'attestation', bytes: evidence.attestation, log: null, binding }
-    : { kind: 'quote', bytes: evidence.quote, log: { eventLog: evidence.eventLog, vmConfig: '' }, binding };
+    ? { kind: 'attestation', bytes: evidence.attestation, log: null, binding, certificates: [der] }
+    : {
+        kind: 'quote',
+        bytes: evidence.quote,
+        log: { eventLog: evidence.eventLog, vmConfig: '' },
+        binding,
+        certificates: [der],
+      };
 }
 
 /** SubjectPublicKeyInfo (DER) of the first certificate. @throws VerifyInputError INPUT_UNREADABLE */
 export function publicKeyInPem(pem: string): Uint8Array {
-  return orUnreadable(() => parseCertificate(firstCertificate(pem)).spki);
+  return orUnreadable(() => parseCertificate(chainIn(pem)[0]).spki);
 }
 
-function firstCertificate(pem: string): Uint8Array {
-  const [first = new Uint8Array()] = orUnreadable(() => parsePemChain(pem, MAX_CERTIFICATES));
-  return first;
+function chainIn(pem: string): readonly [Uint8Array, ...Uint8Array[]] {
+  const [first = new Uint8Array(), ...others] = orUnreadable(() => parsePemChain(pem, MAX_CERTIFICATES));
+  return [first, ...others];
 }
 
 function orUnreadable<T>(read: () => T): T {

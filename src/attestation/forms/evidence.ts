@@ -1,4 +1,5 @@
 import { SNP_REPORT_LENGTH } from '../sev-snp/report.js';
+import { TEE_TYPE_TDX } from '../tdx/quote.js';
 import { looksLikeAttestation } from '../wire/decode.js';
 
 /** Evidence as it was handed out. Only its kind is known, from its first bytes; the rest is not checked. */
@@ -9,6 +10,8 @@ export interface Evidence {
   readonly log: QuoteLog | null;
   /** Report data the evidence must have, because it came with a key; null when it came without one. */
   readonly binding: Binding | null;
+  /** The certificate that carries it, then the rest of its chain; DER. */
+  readonly certificates?: readonly Uint8Array[];
 }
 
 export type EvidenceKind = 'quote' | 'snp-report' | 'nsm-document' | 'attestation';
@@ -43,9 +46,9 @@ function isSnpReport(bytes: Uint8Array): boolean {
   return bytes.length === SNP_REPORT_LENGTH && bytes[0] !== 0 && bytes.subarray(1, 4).every((byte) => byte === 0);
 }
 
-/** Version 3, 4 or 5, little endian. */
-function isQuote([low, high]: Uint8Array): boolean {
-  return high === 0 && (low === 3 || low === 4 || low === 5);
+/** Version 3, 4 or 5, little endian; or any later one with the TEE type of TDX, so that it is refused by its name. */
+function isQuote([low = 0, high, , , tee]: Uint8Array): boolean {
+  return high === 0 && low >= 3 && (low <= 5 || tee === TEE_TYPE_TDX);
 }
 
 /** Tag 18 in any length, or an array whose first element is a byte string: no MessagePack map begins like that. */

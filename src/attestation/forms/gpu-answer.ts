@@ -1,7 +1,9 @@
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
-import { MAX_DEVICES } from '../gpu/evidence.js';
+import { devicesInBundle, MAX_DEVICES } from '../gpu/evidence.js';
+import { badField, bytesIn, listIn, objectIn } from './answer-fields.js';
 import { bytesOfText } from './byte-text.js';
+import { jsonIn } from './unwrap.js';
 
 /** The parts of a machine's answer that concern its GPUs, unverified. */
 export interface GpusInAnswer {
@@ -22,27 +24,49 @@ const NONE: GpusInAnswer = { bundles: [], bootRecord: null, challenge: null };
 export function gpusInAnswer(input: Uint8Array): GpusInAnswer {
   const answer = jsonIn(input);
   if (!isJsonObject(answer)) return NONE;
-  const [bootRecord = null] = bundlesIn(answer['boottime_gpu_evidence'] ?? answer['boottimeGpuEvidence']);
+  const [bootRecord = null] = bundlesIn(listIn(answer, 'boottime_gpu_evidence'));
   const { challenge } = answer;
   const bytes = typeof challenge === 'string' ? bytesOfText(challenge) : null;
   return {
-    bundles: bundlesIn(answer['gpu_evidence'] ?? answer['gpuEvidence']),
+    bundles: bundlesIn(listIn(answer, 'gpu_evidence')),
     bootRecord,
     challenge: bytes?.length === 32 ? bytes : null,
   };
 }
 
-function jsonIn(input: Uint8Array): unknown {
-  try {
-    return input[0] === 0x7b ? JSON.parse(new TextDecoder().decode(input)) : null;
-  } catch {
-    // `readEvidence` reports malformed JSON.
-    return null;
-  }
+/** Evidence of GPUs that the report data of no machine vouch for. */
+export interface UnboundGpus {
+  /** For `parseGpuBundle`. */
+  readonly bundle: Uint8Array;
+  /** The nonce stated beside the reports; null without one. */
+  readonly nonce: Uint8Array | null;
+  /** True when the input has nothing else. */
+  readonly isAlone: boolean;
 }
 
-function bundlesIn(list: unknown): readonly Uint8Array[] {
-  if (!Array.isArray(list)) return [];
+/**
+ * Finds a bundle of GPUs alone, or one in the field `nvidia_payload` of an inference service.
+ * @throws VerifyInputError INPUT_UNREADABLE
+ */
+export function unboundGpusIn(input: Uint8Array): UnboundGpus | null {
+  const answer = jsonIn(input);
+  const isAlone = hasDevices(answer);
+  const payload = isAlone || !isJsonObject(answer) ? null : objectIn(answer, 'nvidia_payload');
+  if (!isAlone && payload === null) return null;
+  const bundle = payload ?? answer;
+  const devices = devicesInBundle(bundle);
+  if (devices === null) throw badField('nvidia_payload', 'has no array evidence_list');
+  if (devices.length === 0) return null;
+  const nonce = isJsonObject(bundle) ? bytesIn(bundle, 'nonce') : null;
+  return { bundle: new TextEncoder().encode(JSON.stringify(devices)), nonce, isAlone };
+}
+
+function hasDevices(value: unknown): boolean {
+  if (isJsonObject(value) && ['quote', 'intel_quote', 'attestation'].some((name) => name in value)) return false;
+  return devicesInBundle(value)?.some((entry) => isJsonObject(entry) && 'evidence' in entry) ?? false;
+}
+
+function bundlesIn(list: readonly unknown[]): readonly Uint8Array[] {
   if (list.length > MAX_DEVICES) throw unreadable(`${list.length} bundles, at most ${MAX_DEVICES}`);
   return list.map((bundle: unknown) => {
     const evidence = isJsonObject(bundle) ? bundle['evidence'] : null;

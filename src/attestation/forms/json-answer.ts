@@ -2,20 +2,38 @@ import { bootstrapReportData } from '../../crypto/report-data.js';
 import { hex } from '../../encoding/hex.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
-import { bytesOfText } from './byte-text.js';
+import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.js';
 import { evidenceInPem, publicKeyInPem } from './certificate.js';
 import { type Binding, type Evidence, evidenceKind } from './evidence.js';
-
-type Fields = Readonly<Record<string, unknown>>;
+import { nestedEvidence } from './nested-evidence.js';
+import { MAX_ERROR_TEXT, noEvidence } from './unwrap.js';
 
 /**
  * The evidence in a service's JSON answer, by the names its fields have in the prpc dialect or in proto3 JSON. A
  * versioned attestation says more than a quote beside it, so it comes first.
  * @throws VerifyInputError INPUT_UNREADABLE
  */
-export function evidenceInAnswer(answer: Fields): Evidence {
+export function evidenceInAnswer(answer: unknown): Evidence {
+  try {
+    return evidenceInFields(answer);
+  } catch (error) {
+    if (!(error instanceof VerifyInputError)) throw error;
+    const places = nestedEvidence(answer);
+    if (places.length === 0) throw error;
+    const advice = `Evidence is at ${places.join(', ')}: verify one at a time, cut out with jq '${places[0]}'`;
+    throw new VerifyInputError('INPUT_UNREADABLE', `${error.message}. ${advice}`, { cause: error.cause });
+  }
+}
+
+function evidenceInFields(answer: unknown): Evidence {
+  if (!isJsonObject(answer)) throw noEvidence('it is JSON, but no answer');
   const found =
-    attestationIn(answer) ?? certificateIn(answer) ?? documentIn(answer) ?? quoteIn(answer) ?? bootstrapIn(answer);
+    attestationIn(answer) ??
+    quoteIn(answer, 'intel_quote') ??
+    certificateIn(answer) ??
+    documentIn(answer) ??
+    quoteIn(answer, 'quote') ??
+    bootstrapIn(answer);
   if (found !== null) return found;
   throw new VerifyInputError('INPUT_UNREADABLE', whyNone(answer));
 }
@@ -28,9 +46,10 @@ function attestationIn(answer: Fields): Evidence | null {
 
 /** GetTlsKey, Tappd.DeriveKey; Info. */
 function certificateIn(answer: Fields): Evidence | null {
-  const chain = answer['certificate_chain'] ?? answer['certificateChain'];
-  if (Array.isArray(chain)) return evidenceInPem(chain.filter((pem) => typeof pem === 'string').join('\n'));
-  const own = textIn(answer, 'app_cert') || textIn(answer, 'appCert');
+  const chain = listIn(answer, 'certificate_chain');
+  if (!chain.every((pem) => typeof pem === 'string')) throw badField('certificate_chain', 'is not an array of strings');
+  if (chain.length > 0) return evidenceInPem(chain.join('\n'));
+  const own = textIn(answer, 'app_cert');
   return own === '' ? null : evidenceInPem(own);
 }
 
@@ -40,21 +59,28 @@ function documentIn(answer: Fields): Evidence | null {
   return bytes === null ? null : recognised(bytes, 'document');
 }
 
-/** GetQuote, GET /attestation, Tappd.TdxQuote. Without the event log the application is not known. */
-function quoteIn(answer: Fields): Evidence | null {
-  const bytes = bytesIn(answer, 'quote');
+/**
+ * GetQuote, GET /attestation, Tappd.TdxQuote; inference services, which add the answer of Info as `info`. Without the event
+ * log the application is not known.
+ */
+function quoteIn(answer: Fields, field: 'quote' | 'intel_quote'): Evidence | null {
+  const bytes = bytesIn(answer, field);
   if (bytes === null) return null;
-  const eventLog = textIn(answer, 'event_log') || textIn(answer, 'eventLog');
-  const vmConfig = textIn(answer, 'vm_config') || textIn(answer, 'vmConfig');
-  return { ...recognised(bytes, 'quote'), log: eventLog === '' ? null : { eventLog, vmConfig } };
+  // Beside `quote`, an application may use the name for anything.
+  const hasInfo = field === 'intel_quote' || isJsonObject(answer['info']);
+  const info = (hasInfo ? objectIn(answer, 'info') : null) ?? {};
+  const eventLog =
+    jsonTextIn(answer, 'event_log', 'array') || jsonTextIn(objectIn(info, 'tcb_info') ?? {}, 'event_log', 'array');
+  const vmConfig = jsonTextIn(answer, 'vm_config', 'object') || jsonTextIn(info, 'vm_config', 'object');
+  return { ...recognised(bytes, field), log: eventLog === '' ? null : { eventLog, vmConfig } };
 }
 
 /** GetMeta repeats the answer of Bootstrap, whose evidence must be over the keys that the KMS names now. */
 function bootstrapIn(answer: Fields): Evidence | null {
-  const inner = answer['bootstrap_info'] ?? answer['bootstrapInfo'];
-  if (!isJsonObject(inner)) return null;
-  const root = textIn(answer, 'ca_cert') || textIn(answer, 'caCert');
-  const k256 = textIn(answer, 'k256_pubkey') || textIn(answer, 'k256Pubkey');
+  const inner = objectIn(answer, 'bootstrap_info');
+  if (inner === null) return null;
+  const root = textIn(answer, 'ca_cert');
+  const k256 = textIn(answer, 'k256_pubkey');
   return attestationIn({
     ...inner,
     ...(root === '' ? {} : { ca_pubkey: hex(publicKeyInPem(root)) }),
@@ -64,38 +90,23 @@ function bootstrapIn(answer: Fields): Evidence | null {
 
 /** The attestation in the answer of Bootstrap is over the two public keys beside it. */
 function rootKeysIn(answer: Fields): Binding | null {
-  const root = bytesIn(answer, 'ca_pubkey') ?? bytesIn(answer, 'caPubkey');
-  const k256 = bytesIn(answer, 'k256_pubkey') ?? bytesIn(answer, 'k256Pubkey');
+  const root = bytesIn(answer, 'ca_pubkey');
+  const k256 = bytesIn(answer, 'k256_pubkey');
   return root === null || k256 === null ? null : { to: 'KMS root keys', reportData: bootstrapReportData(root, k256) };
 }
 
 function recognised(bytes: Uint8Array, field: string): Evidence {
   const kind = evidenceKind(bytes);
-  if (kind === null) throw new VerifyInputError('INPUT_UNREADABLE', `the field ${field} of the answer is no evidence`);
+  if (kind === null) throw badField(field, 'is no evidence');
   return { kind, bytes, log: null, binding: null };
 }
 
-function bytesIn(answer: Fields, field: string): Uint8Array | null {
-  const text = textIn(answer, field);
-  if (text === '') return null;
-  const bytes = bytesOfText(text);
-  if (bytes === null)
-    throw new VerifyInputError('INPUT_UNREADABLE', `the field ${field} of the answer is neither hex nor base64`);
-  return bytes;
-}
-
-function textIn(answer: Fields, field: string): string {
-  const value = answer[field];
-  return typeof value === 'string' ? value : '';
-}
-
-/** Longest text of a refusal that is repeated. */
-const MAX_REFUSAL = 500;
-
 function whyNone(answer: Fields): string {
-  const refusal = textIn(answer, 'error');
-  if (refusal !== '') return `the answer is a refusal: ${refusal.slice(0, MAX_REFUSAL)}`;
+  const error = answer['error'] ?? '';
+  const refusal = typeof error === 'string' ? error : JSON.stringify(error);
+  if (refusal !== '') return `the answer is a refusal: ${refusal.slice(0, MAX_ERROR_TEXT)}`;
   if ('mr_aggregated' in answer || 'mrAggregated' in answer)
     return 'the answer only says what the machine claims to be and has no evidence; Bootstrap, Attest and GET /attestation give some';
+  if (nestedEvidence(answer).length > 0) return 'the answer is not that of one machine';
   return 'there is no evidence in this JSON: neither attestation, quote, document nor certificate_chain';
 }

@@ -1,12 +1,10 @@
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
-import { bytesOfText } from './byte-text.js';
+import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.js';
 import { evidenceInDer, evidenceInPem } from './certificate.js';
 import { type Evidence, evidenceKind } from './evidence.js';
 import { evidenceInAnswer } from './json-answer.js';
+import { isBinaryForm, NO_KNOWN_FORM, noEvidence, STARTS_AS_JSON, unwrap } from './unwrap.js';
 
-/** Bytes. The longest form is a JSON answer with the largest attestation in hex, its event log and configuration. */
-export const MAX_INPUT_BYTES = 8 * 1024 * 1024;
+export { MAX_INPUT_BYTES } from './unwrap.js';
 
 /**
  * Reads evidence in any form the services give it: a JSON answer, a certificate with its chain as PEM or DER, hex or
@@ -14,47 +12,36 @@ export const MAX_INPUT_BYTES = 8 * 1024 * 1024;
  * @throws VerifyInputError INPUT_UNREADABLE
  */
 export function readEvidence(input: Uint8Array): Evidence {
-  if (input.length === 0) throw unreadable('there is nothing in it');
-  if (input.length > MAX_INPUT_BYTES) throw unreadable(`it has ${input.length} bytes, at most ${MAX_INPUT_BYTES}`);
-  const kind = evidenceKind(input);
-  if (kind !== null) return { kind, bytes: input, log: null, binding: null };
-  if (isDer(input)) return evidenceInDer(input);
-  return evidenceInText(new TextDecoder().decode(input).trim());
+  const content = unwrap(input);
+  if (content.form === 'binary') return evidenceInBytes(content.bytes);
+  if (content.form === 'text') return evidenceInText(content.text);
+  // An answer, or one field of it, as tools cut it out.
+  const { value } = content;
+  if (typeof value === 'string' && !STARTS_AS_JSON.test(value)) return evidenceInText(value.trim());
+  const bytes = bytesOfNumbers(value);
+  return bytes !== null && isBinaryForm(bytes) ? evidenceInBytes(bytes) : evidenceInAnswer(value);
+}
+
+function evidenceInBytes(bytes: Uint8Array): Evidence {
+  const kind = evidenceKind(bytes);
+  return kind === null ? evidenceInDer(bytes) : { kind, bytes, log: null, binding: null };
 }
 
 function evidenceInText(text: string): Evidence {
-  if (/^[{["]/.test(text)) return evidenceInJson(text);
   if (text.includes('-----BEGIN CERTIFICATE-----')) return evidenceInPem(text);
   const bytes = bytesOfText(text);
-  const kind = bytes === null ? null : evidenceKind(bytes);
-  if (bytes !== null && kind !== null) return { kind, bytes, log: null, binding: null };
-  if (bytes !== null && isDer(bytes)) return evidenceInDer(bytes);
-  throw unreadable(
-    'it is neither a quote, an SEV-SNP report, an NSM document, a versioned attestation, a certificate nor an answer with one of these',
-  );
+  if (bytes !== null && isBinaryForm(bytes)) return evidenceInBytes(bytes);
+  throw noEvidence(describe(text));
 }
 
-/** An answer, or one string of it, as tools cut it out. */
-function evidenceInJson(text: string): Evidence {
-  const value = parseJson(text);
-  if (typeof value === 'string' && !/^\s*[{["]/.test(value)) return evidenceInText(value.trim());
-  if (!isJsonObject(value)) throw unreadable('it is JSON, but no answer');
-  return evidenceInAnswer(value);
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text);
-  } catch (cause) {
-    throw new VerifyInputError('INPUT_UNREADABLE', 'it begins like JSON and is none', { cause });
+function describe(text: string): string {
+  const start = text.slice(0, 4096);
+  if (start.startsWith('<') && /<(!doctype html|html|head|body|title|h1)\b/i.test(start)) {
+    const title = /<title>([^<]{1,200})</i.exec(start)?.[1]?.trim();
+    return `it is a web page (HTML)${title === undefined ? '' : ` with the title "${title}"`}`;
   }
-}
-
-/** A SEQUENCE with a length of two octets or more: no text begins like that. */
-function isDer([tag, length]: Uint8Array): boolean {
-  return tag === 0x30 && length !== undefined && length > 0x80 && length <= 0x84;
-}
-
-function unreadable(what: string): VerifyInputError {
-  return new VerifyInputError('INPUT_UNREADABLE', `no evidence to read: ${what}`);
+  const label = /^-----BEGIN ([A-Z0-9 ]{1,40})-----/.exec(start)?.[1];
+  if (label !== undefined) return `it is PEM of the kind ${label}, not a certificate`;
+  if (/^https?:\/\/\S+$/.test(start)) return 'it is a URL, not the answer from there';
+  return isOddHex(text) ? `it is ${ODD_HEX}` : NO_KNOWN_FORM;
 }

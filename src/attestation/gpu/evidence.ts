@@ -1,5 +1,6 @@
 import { parseBase64 } from '../../encoding/base64.js';
 import { JsonFields, isJsonObject } from '../../encoding/json-fields.js';
+import { parseBoundedJson } from '../../encoding/json-limits.js';
 import { decodePem, encodePem, PemError } from '../../encoding/pem.js';
 import { utf8 } from '../../encoding/utf8.js';
 import { VerificationError } from '../../errors/verification-error.js';
@@ -22,11 +23,16 @@ export const MAX_BUNDLE_LENGTH = MAX_DEVICES * 64 * 1024;
 /** True for evidence of GPUs, as `AttestGpu` returns it; nothing else about it is checked. */
 export function isGpuBundle(bytes: Uint8Array): boolean {
   try {
-    const value: unknown = JSON.parse(Buffer.from(bytes).toString('utf8'));
-    return Array.isArray(value) || (isJsonObject(value) && Object.hasOwn(value, 'evidences'));
+    return devicesInBundle(parseBoundedJson(Buffer.from(bytes).toString('utf8'))) !== null;
   } catch {
     return false;
   }
+}
+
+/** The entries of a bundle: a bare array, the output of nvattest, or a request to NVIDIA's attestation service. */
+export function devicesInBundle(value: unknown): readonly unknown[] | null {
+  const entries = isJsonObject(value) ? (value['evidences'] ?? value['evidence_list']) : value;
+  return Array.isArray(entries) ? entries : null;
 }
 
 /**
@@ -39,12 +45,12 @@ export function parseGpuBundle(bytes: Uint8Array): readonly DeviceEvidence[] {
   if (bytes.length > MAX_BUNDLE_LENGTH) throw malformed(`${bytes.length} bytes, at most ${MAX_BUNDLE_LENGTH}`);
   let value: unknown;
   try {
-    value = JSON.parse(utf8.decode(bytes));
+    value = parseBoundedJson(utf8.decode(bytes));
   } catch (cause) {
     throw malformed('not JSON', { cause });
   }
-  const entries = isJsonObject(value) ? value['evidences'] : value;
-  if (!Array.isArray(entries) || entries.length === 0 || entries.length > MAX_DEVICES)
+  const entries = devicesInBundle(value);
+  if (entries === null || entries.length === 0 || entries.length > MAX_DEVICES)
     throw malformed(`not a list of 1 to ${MAX_DEVICES} devices`);
   return entries.map((entry: unknown, i) => {
     const fields = new JsonFields(entry, `device ${i + 1}`, malformed);
@@ -64,7 +70,7 @@ function fromBase64(fields: JsonFields, key: string, maxLength: number): Uint8Ar
 
 /**
  * Reads the certificates of a device from PEM. Nothing may stand between them, so that no character can be changed
- * unnoticed.
+ * unnoticed. Zero bytes at the end are ignored: drivers hand out the padding of their buffer.
  * @returns DER, the device's own first
  * @throws VerificationError GPU_EVIDENCE_MALFORMED
  */
@@ -79,7 +85,9 @@ export function parseDeviceChain(pem: string): readonly Uint8Array[] {
     throw cause;
   }
   const again = certificates.map((der) => encodePem('CERTIFICATE', der)).join('');
-  if (withoutSpace(again) !== withoutSpace(pem)) throw malformed('more than certificates in the PEM');
+  let end = pem.length;
+  while (pem[end - 1] === '\0') end--;
+  if (withoutSpace(again) !== withoutSpace(pem.slice(0, end))) throw malformed('more than certificates in the PEM');
   return certificates;
 }
 

@@ -33,7 +33,7 @@ function checkTopology(gpus: readonly GenuineDevice[], switches: readonly Genuin
   if (gpus.length !== GPUS || switches.length !== SWITCHES)
     throw new VerificationError(
       'GPU_PROTECTED_PCIE_INCOMPLETE',
-      `${gpus.length} GPUs and ${switches.length} switches, where a machine in protected-PCIe mode has ${GPUS} and ${SWITCHES}`,
+      `the ${gpus.length} GPUs are genuine, but come with reports of ${switches.length} switches: in protected-PCIe mode, only ${GPUS} GPUs with their ${SWITCHES} switches prove that the links between them are protected`,
     );
   if (gpus.some(({ claims }) => claims.protectedPcie !== true))
     throw new VerificationError('GPU_PROTECTED_PCIE_INCOMPLETE', 'not every GPU is in protected-PCIe mode');

@@ -20,9 +20,10 @@ const NAMES: readonly CheckName[] = [
 
 /** The checks of evidence that did not verify: nothing it says was checked. */
 export function checksOfUnverified(refusal: Refusal): readonly Check[] {
-  return NAMES.map((name) =>
-    name === 'hardware'
-      ? { name, tier: 'contraindicated', value: null, refusal }
-      : { name, tier: 'none', value: null, refusal: null },
-  );
+  return checksWithOnly({ name: 'hardware', tier: 'contraindicated', value: null, refusal });
+}
+
+/** All checks, of which only this one was made. */
+export function checksWithOnly(check: Check): readonly Check[] {
+  return NAMES.map((name) => (name === check.name ? check : { name, tier: 'none', value: null, refusal: null }));
 }

@@ -45,6 +45,8 @@ export interface Confirmed {
   readonly measuredEvents: readonly RuntimeEvent[];
   /** VM configuration beside the evidence, JSON, or "". The host wrote it. */
   readonly vmConfig: string;
+  /** The container, of which only parts are signed; absent for bare evidence. */
+  readonly attestation?: Attestation;
   /** @throws VerificationError VM_CONFIG_MALFORMED */
   appraise(policy: AppraisalPolicy): Verdict;
 }
@@ -150,6 +152,7 @@ function examineAttestation(attestation: Attestation): Examination {
         launch: verified.platform,
         measuredEvents: measuredEvents(verified),
         vmConfig: attestation.stack.config,
+        attestation,
         appraise: (policy) => judge(verified, policy),
       };
     },

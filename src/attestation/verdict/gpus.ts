@@ -114,7 +114,7 @@ function isExpectedCode(checks: readonly Check[]): boolean {
   return passes('os-image-hash') && passes('compose-hash');
 }
 
-const NO_ANSWERS: GpuAnswers = {
+export const NO_ANSWERS: GpuAnswers = {
   lookUp: async () => {
     throw new CollateralError('COLLATERAL_UNAVAILABLE', 'no source of what NVIDIA publishes was given');
   },

@@ -11,6 +11,7 @@ import { CollateralError } from '../../errors/collateral-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { hex } from '../../encoding/hex.js';
+import { certificateCheck } from './certificate.js';
 import { checksOfUnverified } from './check.js';
 import { type Confirmed, examine, type Examination } from './examine.js';
 import { gpuBinding, judgeMachineGpus } from './gpus.js';
@@ -24,14 +25,25 @@ import type { Check, EvidenceVerdict, MeasuredApplication, Refusal } from './ver
  * @throws VerifyInputError INPUT_UNREADABLE for bytes that are no evidence or no root, USAGE for wrong options
  */
 export async function judgeEvidence(evidence: Uint8Array, options: JudgeOptions): Promise<EvidenceVerdict> {
+  return (await judgeInDetail(evidence, options)).verdict;
+}
+
+export interface DetailedVerdict {
+  readonly verdict: EvidenceVerdict;
+  /** null unless the evidence is genuine. */
+  readonly confirmed: Confirmed | null;
+}
+
+/** `judgeEvidence`, with what the verdict was made from. Not part of the library. */
+export async function judgeInDetail(evidence: Uint8Array, options: JudgeOptions): Promise<DetailedVerdict> {
   const request = readOptions(options);
   const found = readEvidence(evidence);
   try {
     const confirmed = await verifyUnderAny(examine(found), request);
-    return await verdictOn(confirmed, found, request);
+    return { verdict: await verdictOn(confirmed, found, request), confirmed };
   } catch (error) {
     if (!isRefusal(error)) throw error;
-    return {
+    const verdict = {
       accepted: false,
       refusal: error,
       checks: checksOfUnverified(error),
@@ -39,6 +51,7 @@ export async function judgeEvidence(evidence: Uint8Array, options: JudgeOptions)
       gpus: [],
       claims: {},
     };
+    return { verdict, confirmed: null };
   }
 }
 
@@ -88,13 +101,15 @@ function readOptions({
 
 async function verdictOn(
   confirmed: Confirmed,
-  { binding }: Evidence,
+  { binding, certificates = [] }: Evidence,
   { policy, expected, images, gpus: expectedGpus, now, sources, explicit }: Request,
 ): Promise<EvidenceVerdict> {
   const appraisal = confirmed.appraise(policy);
+  const bound = bindingCheck(binding, confirmed);
+  const certificate = certificateCheck(certificates, now);
   const ofMachine: readonly Check[] = [
     ...appraisal.claims,
-    bindingCheck(binding, confirmed),
+    bound.refusal === null && certificate?.tier === 'contraindicated' ? { ...bound, ...certificate } : bound,
     ...(await expectedChecks(expected, confirmed, {
       claims: appraisal.claims,
       images,
@@ -111,7 +126,15 @@ async function verdictOn(
   const checks = [...ofMachine, ofGpus];
   const refusal = checks.find((check) => check.refusal !== null)?.refusal ?? null;
   const application = applicationOf(confirmed, checks);
-  return { accepted: refusal === null, refusal, checks, application, gpus, claims: confirmed.claims };
+  return {
+    accepted: refusal === null,
+    refusal,
+    checks,
+    application,
+    ...(certificate === null ? {} : { certificate }),
+    gpus,
+    claims: confirmed.claims,
+  };
 }
 
 function applicationOf({ appInfo }: Confirmed, checks: readonly Check[]): MeasuredApplication | null {

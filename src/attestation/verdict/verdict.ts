@@ -20,6 +20,11 @@ export interface EvidenceVerdict {
   readonly checks: readonly Check[];
   /** null for evidence that is not genuine, or names no application under a hardware signature. */
   readonly application: MeasuredApplication | null;
+  /**
+   * For genuine evidence in a certificate: whether that is valid and signed by its chain (`warning`: it came without its
+   * issuer). The value is when it expires. A refusal also fails the check `binding`.
+   */
+  readonly certificate?: Omit<Check, 'name'>;
   /** GPUs and switches; empty unless they were asked for and accepted. */
   readonly gpus: readonly GpuStatement[];
   /** Everything the hardware signed; empty unless the evidence is genuine. */

@@ -3,8 +3,7 @@ import type { CollateralRequest } from '../../attestation/collateral.js';
 import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { collateralJson } from '../../attestation/dcap/collateral-format.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
-import { gpusInAnswer } from '../../attestation/forms/gpu-answer.js';
-import { isGpuBundle } from '../../attestation/gpu/evidence.js';
+import { gpusInAnswer, unboundGpusIn } from '../../attestation/forms/gpu-answer.js';
 import { recordingJson } from '../../attestation/recording.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
 import { messageChain } from '../../errors/base.js';
@@ -89,8 +88,9 @@ interface GpusWanted {
 /** Evidence of GPUs in the file, which may have that of their machine too. */
 function gpusWanted({ evidence, recording, cacheDir, out }: Wanted, io: CollateralCommandIo): GpusWanted {
   if (evidence === null) return { bundles: [], isAll: false };
-  const isAll = isGpuBundle(evidence);
-  const bundles = isAll ? [evidence] : gpusInAnswer(evidence).bundles;
+  const unbound = unboundGpusIn(evidence);
+  const isAll = unbound?.isAlone ?? false;
+  const bundles = [...gpusInAnswer(evidence).bundles, ...(unbound === null ? [] : [unbound.bundle])];
   const elsewhere = '--out is for DCAP collateral; answers about GPUs go to --recording or --cache-dir';
   if (isAll && out !== null) throw new VerifyInputError('USAGE', elsewhere);
   if (recording !== null || cacheDir !== null || bundles.length === 0) return { bundles, isAll };

@@ -20,6 +20,8 @@ export interface ServerEvidence {
   readonly reportData: Uint8Array | null;
   /** Certificate of the TLS server, DER; null over plain HTTP. */
   readonly certificate: Uint8Array | null;
+  /** The URL that answered 404, where the evidence is from the certificate instead. */
+  readonly notFound?: string;
   /** True for the machine on which the command runs. */
   readonly isLocal: boolean;
 }
@@ -45,7 +47,14 @@ export async function askUrl(text: string, withGpus = false): Promise<ServerEvid
   if (status === 200) return { evidence: body, challenge, reportData, certificate, isLocal: false };
   if (withGpus && NO_GPUS.includes(status)) return askUrl(text);
   if (status === 404 && certificate !== null)
-    return { evidence: certificate, challenge, reportData: null, certificate, isLocal: false };
+    return {
+      evidence: certificate,
+      challenge,
+      reportData: null,
+      certificate,
+      notFound: url.origin + url.pathname,
+      isLocal: false,
+    };
   throw new CommandError('UNAVAILABLE', `${url.origin}${url.pathname} gives no evidence: ${refusalOf(answer)}`);
 }
 
@@ -53,7 +62,7 @@ export async function askUrl(text: string, withGpus = false): Promise<ServerEvid
 function pageUrl(text: string): URL {
   if (!URL.canParse(text)) throw new CommandError('USAGE', `${text} is not a URL`);
   const url = new URL(text);
-  if (url.pathname === '/') url.pathname = '/attestation';
+  url.pathname = url.pathname.replace(/^\/+$|\/+attestation\/*$/, '/attestation');
   return url;
 }
 

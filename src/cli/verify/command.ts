@@ -1,8 +1,8 @@
+import { existsSync } from 'node:fs';
 import { ANY_TCB } from '../../attestation/appraisal/policy.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
-import { judgeEvidence } from '../../attestation/verdict/judge-evidence.js';
+import { judgeInDetail } from '../../attestation/verdict/judge-evidence.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
-import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
 import { printable, printableJson } from '../../encoding/printable.js';
 import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
@@ -10,13 +10,15 @@ import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { askSocket, isSocket } from './ask-socket.js';
 import { askUrl, isUrl, type ServerEvidence } from './ask-url.js';
+import { composeHint } from './compose-hint.js';
 import { connectionRow } from './connection.js';
-import { challengeOption, expectedGpus, gpuCount, type GpuTolerance, gpuTolerance } from './gpus.js';
+import { expectedGpus, gpuCount, gpuTolerance, type WantedGpus } from './gpus.js';
 import { isUndecided } from './headline.js';
-import { type ExpectedOptions, expectedOf, type ImageOptions, imagesOf, timeOption } from './options.js';
+import { judgeFile, type Judgement } from './judge-file.js';
+import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesOf, timeOption } from './options.js';
 import { verdictJson, verdictText } from './print.js';
 import { osImageOf } from './os-image.js';
-import { type Row, rowsOf } from './rows.js';
+import { rowsOf } from './rows.js';
 import { type SourceOptions, sourcesOf } from './sources.js';
 
 /** Options of `dstack verify`; null for one that was not given. */
@@ -42,10 +44,12 @@ export type VerifyExitCode = 0 | 1 | 2 | 3;
 /** Judges evidence and prints the verdict, as text or as one JSON object. */
 export async function runVerify(options: VerifyCommandOptions, io: CommandIo): Promise<VerifyExitCode> {
   try {
-    const judgeOptions = await readOptions(options, io);
+    const compose = typeof options.compose === 'string' ? await readInput(options.compose, io) : null;
+    const judgeOptions = await readOptions(options, compose, io);
     const gpus = wantedGpus(options);
-    const { verdict, rows } = await judge(options.file, judgeOptions, gpus, io);
-    for (const line of options.json ? [verdictJson(verdict)] : verdictText(verdict, rows)) io.out(line);
+    const judgement = await judge(options.file, judgeOptions, gpus, io);
+    const { verdict, hint = composeHint(verdict, compose) } = judgement;
+    for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint)) io.out(line);
     if (verdict.accepted) return 0;
     return isUndecided(verdict) ? 3 : 1;
   } catch (error) {
@@ -57,7 +61,11 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
   }
 }
 
-async function readOptions(options: VerifyCommandOptions, io: CommandIo): Promise<JudgeOptions> {
+async function readOptions(
+  options: VerifyCommandOptions,
+  compose: Uint8Array | null,
+  io: CommandIo,
+): Promise<JudgeOptions> {
   const roots = [];
   for (const path of options.roots) roots.push(readRoot(await readInput(path, io), path));
   const explicit = assignRoots(roots);
@@ -71,41 +79,35 @@ async function readOptions(options: VerifyCommandOptions, io: CommandIo): Promis
     // The command shows the state of the platform and leaves it to the reader.
     tcb: ANY_TCB,
     images: await imagesOf(options, osImage.files, io),
-    expected: await expectedOf({ ...options, osImage: osImage.hash }, io),
+    expected: expectedOf({ ...options, osImage: osImage.hash }, compose),
   };
-}
-
-interface Judgement {
-  readonly verdict: EvidenceVerdict;
-  readonly rows: readonly Row[];
-}
-
-/** Options about GPUs. */
-interface WantedGpus {
-  readonly count: number | null;
-  readonly challenge: Uint8Array | null;
-  readonly tolerance: GpuTolerance;
 }
 
 function wantedGpus({ gpus = null, challenge = null, gpuTolerate = [] }: VerifyCommandOptions): WantedGpus {
   if (gpus === null && (challenge !== null || gpuTolerate.length > 0))
     throw new CommandError('USAGE', '--challenge and --gpu-tolerate need --gpus');
-  return { count: gpuCount(gpus), challenge: challengeOption(challenge), tolerance: gpuTolerance(gpuTolerate) };
+  return {
+    count: gpuCount(gpus),
+    challenge: challenge === null ? null : hexOption('--challenge', challenge, 32),
+    tolerance: gpuTolerance(gpuTolerate),
+    allowUnbound: gpuTolerate.includes('unbound'),
+  };
 }
 
 async function judge(file: string, options: JudgeOptions, gpus: WantedGpus, io: CommandIo): Promise<Judgement> {
   const withGpus = gpus.count !== null;
   if (isUrl(file)) return judgeServer(() => askUrl(file, withGpus), options, gpus);
   if (await isSocket(file)) return judgeServer(() => askSocket(file, withGpus), options, gpus);
-  const evidence = await readInput(file, io);
-  if (gpus.count === null) {
-    const verdict = await judgeEvidence(evidence, options);
-    return { verdict, rows: rowsOf(verdict, 'report data') };
-  }
-  const expected = { ...expectedGpus(evidence, gpus.count, gpus.challenge), ...gpus.tolerance };
-  const verdict = await judgeEvidence(evidence, { ...options, gpus: expected });
-  return { verdict, rows: rowsOf(verdict, gpus.challenge === null ? 'nothing' : 'challenge') };
+  const evidence = await readInput(file, io).catch((error: unknown) => {
+    if (!ADDRESS.test(file) || FILE_EXTENSION.test(file) || existsSync(file)) throw error;
+    throw new VerifyInputError('INPUT_UNREADABLE', `there is no file ${file}; for a server, write https://${file}`);
+  });
+  return judgeFile(evidence, options, gpus);
 }
+
+/** A host with a dot or a port, and perhaps a path. */
+const ADDRESS = /^(localhost|\[[\da-f:]+\]|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?(\/|$)/i;
+const FILE_EXTENSION = /\.(json|bin|hex|pem|der|crt|txt|dat|b64|quote|report|sock)$/i;
 
 async function judgeServer(
   ask: () => Promise<ServerEvidence>,
@@ -118,15 +120,22 @@ async function judgeServer(
       'USAGE',
       'a machine is asked over a challenge of its own, not over --report-data or --challenge',
     );
-  const { evidence, challenge, reportData, certificate, isLocal } = await ask();
+  const { evidence, challenge, reportData, certificate, notFound, isLocal } = await ask();
   const demands =
     count === null
       ? { expected: reportData === null ? expected : { ...expected, reportData } }
       : { expected, gpus: { ...expectedGpus(evidence, count, challenge), ...tolerance } };
-  const verdict = await judgeEvidence(evidence, { ...others, ...demands });
-  const rows = rowsOf(verdict, reportData === null ? 'report data' : 'challenge');
-  if (!verdict.accepted || isLocal) return { verdict, rows };
+  const judged = await judgeInDetail(evidence, { ...others, ...demands }).catch((cause: unknown) => {
+    if (notFound === undefined || !(cause instanceof VerifyInputError)) throw cause;
+    throw new VerifyInputError(cause.code, `${notFound} answers 404, so the server's certificate was tried`, { cause });
+  });
+  const { verdict } = judged;
+  const fallback = `${notFound} answers 404: this is the evidence in the server's certificate, made earlier`;
+  const rows = rowsOf(verdict, reportData === null ? 'report data' : 'challenge').map((row) =>
+    row.name === 'challenge' && notFound !== undefined ? { ...row, detail: fallback } : row,
+  );
+  if (!verdict.accepted || isLocal) return { ...judged, rows };
   const connection = await connectionRow(verdict, certificate, others);
   const at = rows.findIndex(({ name }) => name === 'application');
-  return { verdict, rows: [...rows.slice(0, at), connection, ...rows.slice(at)] };
+  return { ...judged, rows: [...rows.slice(0, at), connection, ...rows.slice(at)] };
 }

@@ -38,7 +38,7 @@ export function verifyCommand(): Command {
     .argument('<evidence>', 'URL of an application, socket of a guest agent, file, or - for standard input')
     .optionsGroup('What you expect:')
     .option('--compose <file>', 'its app-compose.json, to the byte')
-    .option('--app-id <hex>', 'its application id')
+    .option('--app-id <hex>', 'its application id; that alone proves no code')
     .option(
       '--os-image <hash>',
       'the OS image it runs on, or the image of a Nitro Enclave; or the folder of an OS image',
@@ -48,7 +48,7 @@ export function verifyCommand(): Command {
     .option('--challenge <hex>', 'the 32 bytes that a file with evidence of GPUs was made for')
     .option(
       '--gpu-tolerate <what>',
-      'index of a measurement that may differ, signer-on-hold or trailing-zeros; may be repeated',
+      'index of a measurement that may differ, signer-on-hold, trailing-zeros or unbound; may be repeated',
       several,
       [],
     )
@@ -61,7 +61,7 @@ export function verifyCommand(): Command {
     .option('--image-url <url>', 'where the files of OS images are, as core.image.download_url of a KMS')
     .option('--gcp-pcr0 <hex>', "firmware on GCP other than Google's; may be repeated", several, [])
     .option('--root <file>', "trust anchor, PEM or DER, instead of the vendor's; may be repeated", several, [])
-    .option('--at <time>', 'judge at this time instead of now: ISO 8601 or unix seconds');
+    .option('--at <time>', 'judge at this time instead of now: ISO 8601 (UTC by default) or unix seconds');
   return addOnlineOptions(command)
     .optionsGroup('Other:')
     .option('--json', 'print the verdict as JSON', false)

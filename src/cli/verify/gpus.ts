@@ -1,7 +1,6 @@
 import { gpusInAnswer } from '../../attestation/forms/gpu-answer.js';
 import type { GpuStatement } from '../../attestation/verdict/gpu-statement.js';
 import type { ExpectedGpus } from '../../attestation/verdict/options.js';
-import { bytesOfHex } from '../../attestation/forms/byte-text.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 
 /** GPUs of one machine are at most 16; the limit only catches typing errors. */
@@ -16,23 +15,24 @@ export function gpuCount(text: string | null): number | null {
   return count;
 }
 
-/** @throws VerifyInputError USAGE */
-export function challengeOption(text: string | null): Uint8Array | null {
-  if (text === null) return null;
-  const bytes = bytesOfHex(text);
-  if (bytes?.length !== 32) throw new VerifyInputError('USAGE', '--challenge is not hex of 32 bytes');
-  return bytes;
+/** Options about GPUs. */
+export interface WantedGpus {
+  readonly count: number | null;
+  readonly challenge: Uint8Array | null;
+  readonly tolerance: GpuTolerance;
+  /** Accepts GPUs that the machine does not vouch for. */
+  readonly allowUnbound: boolean;
 }
 
 export type GpuTolerance = Pick<ExpectedGpus, 'allowSignersOnHold' | 'allowTrailingZeros' | 'toleratedMeasurements'>;
 
 /** @throws VerifyInputError USAGE */
 export function gpuTolerance(words: readonly string[]): GpuTolerance {
-  const indices = words.filter((word) => word !== 'signer-on-hold' && word !== 'trailing-zeros');
+  const indices = words.filter((word) => !['signer-on-hold', 'trailing-zeros', 'unbound'].includes(word));
   if (!indices.every((word) => /^\d{1,3}$/.test(word)))
     throw new VerifyInputError(
       'USAGE',
-      '--gpu-tolerate takes the index of a measurement, signer-on-hold or trailing-zeros',
+      '--gpu-tolerate takes the index of a measurement, signer-on-hold, trailing-zeros or unbound',
     );
   return {
     toleratedMeasurements: indices.map(Number),

@@ -13,12 +13,22 @@ export function headlineOf(verdict: EvidenceVerdict, rows: readonly Row[]): stri
   const { refusal } = verdict;
   if (refusal !== null)
     return `${isUndecided(verdict) ? 'UNDECIDED' : 'REFUSED'} ${refusal.code}: ${messageChain(refusal)}`;
+  if (verdict.claims['kind'] === 'gpu-bundle') return 'GENUINE GPUs, no machine or application checked';
   const identity: readonly RowName[] = ['application', 'operating system', 'GPUs'];
+  const idOnly = rows.find(({ name, result }) => name === 'application' && result === 'warning');
   const asExpected = rows.filter(({ name, result }) => identity.includes(name) && result === 'passed');
-  if (asExpected.length === 0) return 'GENUINE, application not checked';
-  const open = rows.filter(({ name, result }) => [...identity, 'connection'].includes(name) && result !== 'passed');
+  if (asExpected.length === 0 && idOnly === undefined) return 'GENUINE, application not checked';
+  const open = rows.filter(
+    (row) =>
+      [...identity, 'connection', 'other evidence'].includes(row.name) && row.result !== 'passed' && row !== idOnly,
+  );
   const names = (some: readonly Row[]): string => listed(some.map(({ name }) => name));
-  return `GENUINE, ${names(asExpected)} as expected${open.length === 0 ? '' : `, ${names(open)} not checked`}`;
+  return [
+    'GENUINE',
+    ...(idOnly === undefined ? [] : ['application id as expected (that alone proves no code)']),
+    ...(asExpected.length === 0 ? [] : [`${names(asExpected)} as expected`]),
+    ...(open.length === 0 ? [] : [`${names(open)} not checked`]),
+  ].join(', ');
 }
 
 /** `a, b and c` */

@@ -1,7 +1,10 @@
 import { type ImageRules, NO_KNOWN_IMAGES } from '../../attestation/appraisal/known-images.js';
-import { bytesOfHex } from '../../attestation/forms/byte-text.js';
 import type { Expected } from '../../attestation/verdict/options.js';
 import { sha256 } from '../../crypto/sha256.js';
+import { readHex } from '../../encoding/hex.js';
+import { readJson } from '../../encoding/json.js';
+import { readTime } from '../../encoding/time.js';
+import { readOrThrow } from '../../errors/format-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { IMAGES_FORMAT } from '../../outbound/policy/known-images-file.js';
 import { type CommandIo, readInput } from '../command-io.js';
@@ -17,14 +20,14 @@ export interface ExpectedOptions {
 }
 
 /** @throws VerifyInputError naming the option */
-export async function expectedOf(
-  { appId = null, compose = null, osImage = null, reportData }: ExpectedOptions,
-  io: CommandIo,
-): Promise<Expected> {
+export function expectedOf(
+  { appId = null, osImage = null, reportData }: ExpectedOptions,
+  compose: Uint8Array | null,
+): Expected {
   return {
-    ...(reportData === null ? {} : { reportData: hexOption('--report-data', reportData, 0, 64) }),
+    ...(reportData === null ? {} : { reportData: hexOption('--report-data', reportData, 1, 64) }),
     ...(appId === null ? {} : { appId: hexOption('--app-id', appId, 20) }),
-    ...(compose === null ? {} : { composeHash: sha256(await readInput(compose, io)) }),
+    ...(compose === null ? {} : { composeHash: sha256(compose) }),
     ...(osImage === null ? {} : { osImageHash: hexOption('--os-image', osImage, 32) }),
   };
 }
@@ -61,26 +64,25 @@ export async function imagesOf(
   };
 }
 
-/** ISO 8601, such as 2026-12-24T12:00:00Z, or unix seconds with fractions. @throws VerifyInputError USAGE */
+/** @throws VerifyInputError USAGE */
 export function timeOption(text: string): Date {
-  const isSeconds = /^\d{1,12}(\.\d{1,9})?$/.test(text);
-  const time = new Date(isSeconds ? Math.round(Number(text) * 1000) : /^\d{4}-\d\d-\d\d/.test(text) ? text : NaN);
-  if (Number.isNaN(time.getTime()))
-    throw new VerifyInputError('USAGE', '--at is neither a date in ISO 8601 nor unix seconds');
-  return time;
+  return readOrThrow(
+    () => readTime(text),
+    (reason) => new VerifyInputError('USAGE', `--at ${reason}`),
+  );
 }
 
-function hexOption(name: string, text: string, least: number, most = least): Uint8Array {
-  const bytes = bytesOfHex(text);
-  if (bytes === null || bytes.length < least || bytes.length > most)
-    throw new VerifyInputError('USAGE', `${name} is not hex of ${least === most ? most : `at most ${most}`} bytes`);
-  return bytes;
+/** White space is ignored, since `xxd -p` wraps its lines. @throws VerifyInputError USAGE */
+export function hexOption(name: string, text: string, least: number, most = least): Uint8Array {
+  return readOrThrow(
+    () => readHex(text.replaceAll(/\s/g, ''), least, most),
+    (reason) => new VerifyInputError('USAGE', `${name} ${reason}`),
+  );
 }
 
 function parseJson(file: Uint8Array, path: string): unknown {
-  try {
-    return JSON.parse(Buffer.from(file).toString('utf8'));
-  } catch (cause) {
-    throw new VerifyInputError('INPUT_UNREADABLE', `${path} is not JSON`, { cause });
-  }
+  return readOrThrow(
+    () => readJson(file),
+    (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`),
+  );
 }

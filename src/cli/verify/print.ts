@@ -4,17 +4,24 @@ import { messageChain } from '../../errors/base.js';
 import { table } from '../table.js';
 import { gpuFacts } from './gpus.js';
 import { headlineOf } from './headline.js';
-import type { Row } from './rows.js';
+import { jsonClaims } from './json-claims.js';
+import type { Judgement } from './judge-file.js';
 
 /** One object on one line. */
-export function verdictJson({ accepted, refusal, checks, gpus, claims }: EvidenceVerdict): string {
+export function verdictJson(judgement: Judgement, hint: string | null): string {
+  const { accepted, refusal, checks, gpus } = judgement.verdict;
+  const open = judgement.rows.filter(({ result }) => result === 'warning' || result === 'not checked');
   return printableJson({
     accepted,
     code: refusal?.code ?? null,
     reason: refusal === null ? null : messageChain(refusal),
     checks: checks.map(checkJson),
     ...(gpus.length === 0 ? {} : { gpus }),
-    claims,
+    ...jsonClaims(judgement),
+    notes: [
+      ...open.map(({ name, result, detail }) => `${name} (${result}): ${detail}`),
+      ...(hint === null ? [] : [hint]),
+    ],
   });
 }
 
@@ -24,11 +31,11 @@ function checkJson({ name, tier, value }: Check): object {
 }
 
 /** The answer, every check, and for accepted evidence what it is of. */
-export function verdictText(verdict: EvidenceVerdict, rows: readonly Row[]): readonly string[] {
+export function verdictText({ verdict, rows }: Judgement, hint: string | null): readonly string[] {
   const headline = headlineOf(verdict, rows);
   const reason = verdict.refusal === null ? null : messageChain(verdict.refusal);
   const facts = verdict.accepted ? factsOf(verdict) : [];
-  const advice = ADVICE[verdict.refusal?.code ?? ''];
+  const advice = hint ?? ADVICE[verdict.refusal?.code ?? ''];
   return [
     headline,
     '',
@@ -58,7 +65,7 @@ function factsOf({ application, claims }: EvidenceVerdict): readonly (readonly [
     ['application id', appId],
     ['compose hash', composeHash],
     ['instance id', instanceId],
-    ['valid until', String(claims['validUntil'])],
+    ['valid until', typeof claims['validUntil'] === 'string' ? claims['validUntil'] : ''],
   ];
   return facts.filter(([, value]) => value !== '');
 }

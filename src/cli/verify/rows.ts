@@ -14,7 +14,9 @@ export type RowName =
   | 'debug mode'
   | 'challenge'
   | 'report data'
+  | 'certificate'
   | 'connection'
+  | 'other evidence'
   | 'application'
   | 'operating system'
   | 'GPUs';
@@ -45,7 +47,7 @@ export function hardwareOf({ value }: Pick<Check, 'value'>): string {
 export type Asked = 'challenge' | 'report data' | 'nothing';
 
 /** The checks of a verdict in few rows. */
-export function rowsOf({ checks }: EvidenceVerdict, asked: Asked): readonly Row[] {
+export function rowsOf({ certificate, checks }: EvidenceVerdict, asked: Asked): readonly Row[] {
   const at = (name: CheckName): Check =>
     checks.find((check) => check.name === name) ?? { name, tier: 'none', value: null, refusal: null };
   const hardware = at('hardware');
@@ -54,7 +56,12 @@ export function rowsOf({ checks }: EvidenceVerdict, asked: Asked): readonly Row[
     passed('evidence', `signed by ${hardwareOf(hardware)}${caveatOf(hardware)}`),
     failed('firmware', at('tcb-status'), at('advisories')) ?? firmware(at('tcb-status'), at('advisories')),
     failed('debug mode', at('debug-disabled'), at('page-removal-hidden')) ?? debugMode(at('debug-disabled')),
-    ...reportData(at('report-data'), at('binding'), asked),
+    ...reportData(
+      at('report-data'),
+      certificate?.refusal && certificate.refusal === at('binding').refusal ? null : at('binding'),
+      asked,
+    ),
+    ...(certificate === undefined ? [] : [certificateRow(certificate)]),
     failed('application', at('app-id'), at('compose-hash')) ??
       application([at('app-id'), at('compose-hash')], at('os-image-hash'), at('image-measured')),
     failed('operating system', at('os-image-hash'), at('image-measured')) ?? operatingSystem(at('os-image-hash')),
@@ -93,7 +100,7 @@ function firmware({ tier, value: status }: Check, { value: advisories }: Check):
   return { name: 'firmware', result: 'warning', detail };
 }
 
-function reportData(expected: Check, binding: Check, asked: Asked): readonly Row[] {
+function reportData(expected: Check, binding: Check | null, asked: Asked): readonly Row[] {
   const answered =
     asked === 'challenge'
       ? passed('challenge', 'the evidence was made for this question')
@@ -101,17 +108,30 @@ function reportData(expected: Check, binding: Check, asked: Asked): readonly Row
   const unasked = notChecked('challenge', 'the evidence may have been recorded earlier');
   return [
     failed(answered.name, expected) ?? (expected.tier === 'none' || asked === 'nothing' ? unasked : answered),
-    ...(binding.tier === 'none'
+    ...(binding === null || binding.tier === 'none'
       ? []
       : [failed('report data', binding) ?? passed('report data', `of the ${String(binding.value)} they came with`)]),
   ];
+}
+
+function certificateRow({ tier, value, refusal }: Omit<Check, 'name'>): Row {
+  if (refusal !== null) return { name: 'certificate', result: 'failed', detail: messageChain(refusal) };
+  const valid = `valid until ${String(value)}`;
+  return tier === 'affirming'
+    ? passed('certificate', `${valid}, signed by its chain, whose root may be anyone's`)
+    : notChecked('certificate', `${valid}; its signature and names cannot be checked without its issuer`);
 }
 
 function application(asked: readonly Check[], image: Check, measured: Check): Row {
   const matching = asked
     .filter(({ tier }) => tier === 'affirming')
     .map(({ name, value }) => `${name === 'app-id' ? 'id' : 'compose file'} ${String(value)}`);
-  if (matching.length > 0) return passed('application', matching.join(', '));
+  if (asked.some(({ name, tier }) => name === 'compose-hash' && tier === 'affirming'))
+    return passed('application', matching.join(', '));
+  if (matching.length > 0) {
+    const detail = `${matching.join(', ')}; an id alone proves no code, a host can start anything under it: name the compose file`;
+    return { name: 'application', result: 'warning', detail };
+  }
   // Only enclaves measure their image themselves, and it has the application in it.
   if (image.tier === 'affirming' && measured.tier === 'affirming') return passed('application', 'part of the image');
   return notChecked('application', 'nobody said which one is expected');

@@ -1,6 +1,8 @@
 import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
 import { NO_SOURCES, recordedSources, type Sources } from '../../attestation/sources.js';
+import { decodeText } from '../../encoding/text.js';
 import { CollateralError } from '../../errors/collateral-error.js';
+import { FormatError } from '../../errors/format-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
@@ -44,8 +46,9 @@ const NOTHING: Sources = {
 
 function parseSources(file: Uint8Array, path: string): Sources {
   try {
-    return recordedSources(Buffer.from(file).toString('utf8'));
+    return recordedSources(decodeText(file));
   } catch (cause) {
+    if (cause instanceof FormatError) throw new VerifyInputError('INPUT_UNREADABLE', `${path} ${cause.message}`);
     if (cause instanceof CollateralError)
       throw new VerifyInputError('INPUT_UNREADABLE', `cannot use ${path}`, { cause });
     throw cause;

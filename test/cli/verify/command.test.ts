@@ -113,7 +113,9 @@ describe('recorded evidence (evidence/index.json)', () => {
         const { appInfo, appInfoBootTime } = verdict.claims as Record<string, object>;
         expect(camel(runtime)).toMatchObject(appInfo ?? {});
         expect(camel(boot)).toMatchObject(appInfoBootTime ?? {});
-        expect(Object.keys(appInfo ?? {}).toSorted()).toEqual(SIGNED[/^[a-z]+/.exec(file)?.[0] ?? '']);
+        const { unsignedClaims = [] } = verdict as { unsignedClaims?: string[] };
+        const signed = Object.keys(appInfo ?? {}).filter((name) => !unsignedClaims.includes(`appInfo.${name}`));
+        expect(signed.toSorted()).toEqual(SIGNED[/^[a-z]+/.exec(file)?.[0] ?? '']);
       }
       const code = expected === 'accepted' ? null : REFUSALS[file.replace('.stripped', '').replace('.bin', '')];
       expect({ exit, accepted: verdict.accepted, code: verdict.code }).toEqual({

@@ -35,7 +35,7 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
       const { status, lines } = await verify(machine, machine.url, { compose: other, json });
       const code = platform === 'nitro' ? 'APPLICATION_NOT_MEASURED' : 'COMPOSE_HASH_MISMATCH';
       expect({ status, says: lines.join('\n') }).toEqual({ status: 1, says: expect.stringContaining(code) });
-      expect(lines.join('\n')).not.toContain('true');
+      expect(lines.join('\n')).not.toContain(json ? '"accepted":true' : 'true');
     }
   });
 

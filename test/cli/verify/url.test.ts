@@ -38,6 +38,14 @@ it('a KMS shows its evidence in its certificate', async () => {
   expect(rowOf(lines, 'connection')).toContain('passed');
 });
 
+it('a final slash is ignored, and a 404 is named', async () => {
+  const machine = await startMachine('tdx');
+  const challengeAt = async (path: string): Promise<string> =>
+    rowOf((await verify(machine, machine.url + path)).lines, 'challenge');
+  expect(await challengeAt('/attestation/')).toContain('passed');
+  expect(await challengeAt('/no/such/page')).toMatch(/not checked.*\/no\/such\/page answers 404/);
+});
+
 it('a server that gives no evidence leads to no verdict', async () => {
   const machine = await startMachine('tdx');
   for (const [url, status] of [

@@ -45,7 +45,7 @@ describe('quotes of real hardware, under the vendor root', () => {
       at: '1774003274',
     });
     expect(outcome).toMatchObject(refused('TCB_LEVEL_NOT_FOUND'));
-    expect(outcome.verdict.claims).toEqual({});
+    expect(outcome.verdict.claims).toEqual({ verified: false });
   });
 
   it('tdx/v4-nocollateral: hex text; without collateral there is no verdict', async () => {
