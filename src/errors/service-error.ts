@@ -23,3 +23,10 @@ export class ServiceError extends DstackError<ServiceCode> {}
 export function invalidArgument(message: string, options?: { readonly cause?: unknown }): ServiceError {
   return new ServiceError('INVALID_ARGUMENT', message, options);
 }
+
+/** A message above the size limit. Connect and gRPC have a status of their own for it; repeating it does not help. */
+export class PayloadTooLargeError extends ServiceError {
+  constructor() {
+    super('INVALID_ARGUMENT', 'failed to read data: payload too large');
+  }
+}

@@ -81,16 +81,20 @@ export function guestAgentService(
 
       gpuInfo: anonymous(async () => ({ attestation: Buffer.from(await gpus.bootRecord()).toString('utf8') })),
 
-      emitEvent: anonymous(async ({ event, payload }) => {
-        await log.emit(event, payload);
-        return {};
-      }),
+      emitEvent: anonymous(
+        async ({ event, payload }) => {
+          await log.emit(event, payload);
+          return {};
+        },
+        { mainFields: ['payload'] },
+      ),
 
       sign: anonymous(
         inTurn(turns, 'small', ({ algorithm, data }) => {
           const { signature, signatureChain, publicKey } = signer.sign(algorithm, data);
           return { signature, signatureChain: [...signatureChain], publicKey };
         }),
+        { mainFields: ['data'] },
       ),
 
       verify: anonymous(

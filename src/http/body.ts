@@ -1,11 +1,11 @@
 import type { Http2ServerRequest } from 'node:http2';
 import type { Shares } from '../caller/shares.js';
-import { ServiceError } from '../errors/service-error.js';
+import { PayloadTooLargeError, ServiceError } from '../errors/service-error.js';
 import { BodyClaim } from './body-claim.js';
 import type { Call } from './call.js';
 import type { HttpRequest } from './connection.js';
 
-const EMPTY = new Uint8Array(0);
+export const NO_BODY = new Uint8Array(0);
 
 export interface BodyLimits {
   /**
@@ -37,7 +37,7 @@ export function readBody(
   fail: (error: ServiceError) => void,
 ): void {
   if (!hasBody(request)) {
-    done(EMPTY);
+    done(NO_BODY);
     return;
   }
   if (hasLeft(request)) {
@@ -46,7 +46,7 @@ export function readBody(
   }
   if (Number(request.headers['content-length'] ?? 0) > size) {
     request.resume();
-    fail(tooLarge());
+    fail(new PayloadTooLargeError());
     return;
   }
   const claim = new BodyClaim(limits.shares, call.connection.peerKey, call.attested);
@@ -124,7 +124,7 @@ class BodyReader {
 
   #add(chunk: Buffer): void {
     if (!this.#open) return;
-    if (this.#size + chunk.length > this.#limit) this.#stop(tooLarge());
+    if (this.#size + chunk.length > this.#limit) this.#stop(new PayloadTooLargeError());
     else if (!this.#claim.add(chunk.length)) this.#stop(noRoom());
     else {
       this.#size += chunk.length;
@@ -135,7 +135,7 @@ class BodyReader {
   #end(): void {
     if (!this.#open) return;
     const [first] = this.#chunks;
-    const body = this.#chunks.length > 1 ? Buffer.concat(this.#chunks, this.#size) : (first ?? EMPTY);
+    const body = this.#chunks.length > 1 ? Buffer.concat(this.#chunks, this.#size) : (first ?? NO_BODY);
     this.#release();
     this.#done(body);
   }
@@ -155,10 +155,6 @@ class BodyReader {
 
 function brokenOff(): ServiceError {
   return new ServiceError('INVALID_ARGUMENT', 'failed to read data: the request broke off');
-}
-
-function tooLarge(): ServiceError {
-  return new ServiceError('INVALID_ARGUMENT', 'failed to read data: payload too large');
 }
 
 export function noRoom(): ServiceError {

@@ -3,7 +3,7 @@ import { DstackError, joinMessages } from '../errors/base.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
 import type { EvidenceSourceCode } from '../errors/evidence-source-error.js';
 import { type PolicyCode, PolicyError } from '../errors/policy-error.js';
-import { ServiceError } from '../errors/service-error.js';
+import { PayloadTooLargeError, ServiceError } from '../errors/service-error.js';
 import type { ServiceCode } from '../errors/service-error.js';
 import { VerificationError } from '../errors/verification-error.js';
 
@@ -77,7 +77,9 @@ export function toWireError(error: unknown, showCauses = false): WireError {
   const code = serviceCode(error);
   const message = (code !== null || showCauses ? visibleText(error, showCauses) : '') || INTERNAL_ERROR_TEXT;
   const known = code ?? 'INTERNAL_ERROR';
-  return { code: known, message, ...WIRE[known] };
+  const status = WIRE[error instanceof PayloadTooLargeError ? 'RESOURCE_EXHAUSTED' : known];
+  // A text that quotes part of a request can hold half a surrogate pair, which no header can carry.
+  return { code: known, message: message.toWellFormed(), ...status };
 }
 
 /** null for an internal error: the caller learns only that the call failed. */

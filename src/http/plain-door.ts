@@ -1,22 +1,26 @@
 import { Readable } from 'node:stream';
+import { type BodyLimits, NO_BODY, readBody } from './body.js';
 import type { Exchange } from './exchange.js';
 import type { Pipeline } from './pipeline.js';
 import type { PlainAnswer, PlainRoute } from './plain-route.js';
 import { encodePrpcErrorJson } from './prpc/encode-error.js';
 import type { Responder } from './respond.js';
+import { checkGetBody } from './unread-data.js';
 
 /** The documented plain URLs: exact path, or one with a name at its end; GET and HEAD (spec/api.md sections 1.1 to 1.3, 3.2). */
 export class PlainDoor {
   readonly #pipeline: Pipeline;
   readonly #responder: Responder;
+  readonly #limits: BodyLimits;
   readonly #routes: ReadonlyMap<string, PlainRoute>;
   /** Routes that take a name at the end of the path. */
   readonly #named: readonly PlainRoute[];
 
   /** Throws TypeError when two routes have the same path. */
-  constructor(pipeline: Pipeline, responder: Responder, routes: readonly PlainRoute[]) {
+  constructor(pipeline: Pipeline, responder: Responder, limits: BodyLimits, routes: readonly PlainRoute[]) {
     this.#pipeline = pipeline;
     this.#responder = responder;
+    this.#limits = limits;
     this.#routes = new Map(routes.map((route) => [route.path, route]));
     this.#named = routes.filter(({ withName }) => withName === true);
     if (this.#routes.size < routes.length) throw new TypeError('two plain routes have one path');
@@ -55,9 +59,25 @@ export class PlainDoor {
         this.#responder.send(exchange, status, contentType, bytes, headers, afterSent);
       }
     };
-    const work = (): PlainAnswer | Promise<PlainAnswer> =>
-      route.handle({ method: request.method ?? 'GET', path: target.path, query, scopes: exchange.scopes, call });
-    this.#pipeline.admit(call, () => this.#pipeline.perform(call, work, null, done, fail), fail);
+    const { parameters } = route;
+    const arrived = (body: Uint8Array): void => {
+      const work = (): PlainAnswer | Promise<PlainAnswer> => {
+        if (parameters !== undefined) checkGetBody(body, parameters);
+        return route.handle({
+          method: request.method ?? 'GET',
+          path: target.path,
+          query,
+          scopes: exchange.scopes,
+          call,
+        });
+      };
+      this.#pipeline.perform(call, work, null, done, fail);
+    };
+    const read = (): void => {
+      if (parameters === undefined) arrived(NO_BODY);
+      else readBody(request, call, this.#limits.size, this.#limits, arrived, fail);
+    };
+    this.#pipeline.admit(call, read, fail);
   }
 }
 

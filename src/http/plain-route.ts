@@ -30,6 +30,8 @@ export interface PlainRoute {
   readonly path: string;
   /** `path` ends in a slash, and one more segment follows. */
   readonly withName?: true;
+  /** The parameters that it reads from the query. A request that has data in its body instead is refused. */
+  readonly parameters?: readonly string[];
   /** Leaves a request to the prpc door when it returns true, e.g. for `?encoding=hex`. */
   readonly declines?: (query: URLSearchParams) => boolean;
   readonly handle: (request: PlainRequest) => PlainAnswer | Promise<PlainAnswer>;

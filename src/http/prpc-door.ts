@@ -3,7 +3,7 @@ import { create, toBinary } from '@bufbuild/protobuf';
 import { invalidArgument, ServiceError } from '../errors/service-error.js';
 import type { ServiceCode } from '../errors/service-error.js';
 import type { BodyLimits } from './body.js';
-import { readBody } from './body.js';
+import { NO_BODY, readBody } from './body.js';
 import type { Call } from './call.js';
 import { headerValue } from './exchange.js';
 import type { Exchange } from './exchange.js';
@@ -19,6 +19,7 @@ import type { PrpcEntry, PrpcStatuses, PrpcTable } from './prpc/method-table.js'
 import { encodingOf, prpcMode } from './prpc/mode.js';
 import type { PrpcEncoding, PrpcMode } from './prpc/mode.js';
 import type { Responder } from './respond.js';
+import { checkGetBody } from './unread-data.js';
 
 const JSON_TYPE = 'application/json';
 const BINARY_TYPE = 'application/octet-stream';
@@ -85,21 +86,24 @@ export class PrpcDoor {
       );
       return;
     }
+    const { fields } = entry.method.input;
+    const arrived = (body: Uint8Array): void => {
+      const encoding = encodingOf(mode, body);
+      this.#dispatch(exchange, entry, call, encoding, () => {
+        if (verb !== 'POST') {
+          const parameters = fields.map(({ name }) => name);
+          if (body.length > 0) checkGetBody(body, parameters);
+          return decodeQuery(entry, target.query);
+        }
+        const message = decodeBody(entry, mode, encoding, body);
+        entry.unread.checkPostQuery(message, target.query);
+        return message;
+      });
+    };
+    const fail = (error: unknown): void => this.#fail(exchange, call, error, mode.beforeDispatch, entry.statuses);
     const read = (): void => {
-      if (verb !== 'POST') this.#dispatch(exchange, entry, call, 'json', () => decodeQuery(entry, target.query));
-      else {
-        readBody(
-          request,
-          call,
-          entry.maxBody,
-          this.#limits,
-          (body) => {
-            const encoding = encodingOf(mode, body);
-            this.#dispatch(exchange, entry, call, encoding, () => decodeBody(entry, encoding, body));
-          },
-          (error) => this.#fail(exchange, call, error, mode.beforeDispatch, entry.statuses),
-        );
-      }
+      if (verb !== 'POST' && fields.length === 0) arrived(NO_BODY);
+      else readBody(request, call, entry.maxBody, this.#limits, arrived, fail);
     };
     this.#pipeline.admit(call, read, (error, stage) => {
       this.#fail(exchange, call, error, stage === 'evidence' ? mode.beforeDispatch : mode.dispatch, entry.statuses);

@@ -5,6 +5,7 @@ import type { BodyLimits } from './body.js';
 import { BrowserDoor } from './browser-door.js';
 import { LibraryDoor } from './connect/library-door.js';
 import { OWN_PROCEDURES } from './connect/own-procedures.js';
+import { UnaryMethod } from './connect/unary-call.js';
 import { ConnectUnary } from './connect/unary.js';
 import type { RequestHandler } from './connection.js';
 import type { Exchange } from './exchange.js';
@@ -75,16 +76,17 @@ function createDoors(
 ): readonly RequestDoor[] {
   const { bindings } = options;
   const guard = options.browsers === undefined ? [] : [new BrowserDoor(pipeline, responder, options.browsers)];
-  const plain = new PlainDoor(pipeline, responder, options.plain);
+  const plain = new PlainDoor(pipeline, responder, bodies, options.plain);
   const prpc = new PrpcDoor(pipeline, responder, bodies, options.prpc, bindings);
   if (options.connect === false) return [...guard, plain, prpc];
   const { serving = () => true } = options;
+  const methods = bindings.map((binding) => new UnaryMethod(binding, pipeline, bodies));
   return [
     ...guard,
     plain,
     prpc,
-    new ConnectUnary(pipeline, responder, bodies, bindings),
-    new LibraryDoor({ pipeline, responder, bodies, callMs, bindings, access: options.access, serving }),
+    new ConnectUnary(responder, methods),
+    new LibraryDoor({ pipeline, responder, bodies, callMs, methods, access: options.access, serving }),
   ];
 }
 

@@ -14,6 +14,8 @@ const SECURITY_HEADERS: Readonly<Record<string, string>> = {
   'Permissions-Policy': 'interest-cohort=()',
 };
 
+const GRPC_OK = { 'grpc-status': '0' };
+
 /** ASCII text, whose length is its size in bytes, or bytes. */
 export type Body = string | Uint8Array;
 
@@ -23,6 +25,7 @@ const ONE_PIECE = 16 * 1024;
 /** Writes answers with the common headers, and with Content-Length: only streams are chunked. */
 export class Responder {
   readonly #common: Readonly<Record<string, string>>;
+  readonly #grpc: OutgoingHttpHeaders;
   readonly #bytes: Shares;
   /** Flat header lists by content type, without the length; built once per type. */
   readonly #flat = new Map<string, readonly string[]>();
@@ -31,6 +34,7 @@ export class Responder {
   constructor(headers: Readonly<Record<string, string>>, bytes: Shares) {
     this.#bytes = bytes;
     this.#common = { ...SECURITY_HEADERS, ...headers };
+    this.#grpc = { ...this.#common, 'content-type': 'application/grpc+proto' };
   }
 
   /**
@@ -88,6 +92,33 @@ export class Responder {
     pipeline(body, response, () => undefined);
   }
 
+  /** Answers a gRPC call over HTTP/2 with one message in its envelope. Never throws. */
+  sendGrpc(exchange: Exchange, message: Uint8Array): void {
+    const response = exchange.response as Http2ServerResponse;
+    const { stream } = response;
+    if (stream.destroyed || !this.#claim(exchange, stream, message.length)) return;
+    try {
+      response.addTrailers(GRPC_OK);
+      stream.respond(this.#grpc, { waitForTrailers: true });
+      stream.end(message);
+    } catch {
+      response.destroy();
+    }
+  }
+
+  /** Fails a gRPC call over HTTP/2 in the Trailers-Only form: clients retry no call that got headers (gRFC A6). */
+  failGrpc(exchange: Exchange, status: Readonly<Record<string, string>>): void {
+    const { request, response } = exchange;
+    const { stream } = response as Http2ServerResponse;
+    if (stream.destroyed || !this.#claim(exchange, stream, Object.values(status).join('').length)) return;
+    try {
+      stream.respond({ ...this.#grpc, ...status }, { endStream: true });
+      stopUpload(stream, request);
+    } catch {
+      response.destroy();
+    }
+  }
+
   /** Sets the common headers on a response that other code writes. */
   prepare(exchange: Exchange): void {
     const { response } = exchange;
@@ -133,13 +164,7 @@ export class Responder {
     };
     const { stream } = response;
     if (stream.destroyed) return;
-    // A client can request many answers on one connection and read none, so unread answers count against the budget.
-    const claim = new BodyClaim(this.#bytes, exchange.connection.peerKey, exchange.connection.attested);
-    if (!claim.add(body.length)) {
-      stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
-      return;
-    }
-    stream.once('close', () => claim.release());
+    if (!this.#claim(exchange, stream, body.length)) return;
     response.writeHead(status, headers);
     // The response itself emits 'finish' only after the client has closed its side too.
     stream.once('finish', () => {
@@ -148,6 +173,17 @@ export class Responder {
     });
     if (exchange.request.method === 'HEAD') response.end();
     else response.end(body);
+  }
+
+  /** A client can request many answers on one connection and read none, so unread answers count against the budget. */
+  #claim({ connection }: Exchange, stream: ServerHttp2Stream, bytes: number): boolean {
+    const claim = new BodyClaim(this.#bytes, connection.peerKey, connection.attested);
+    if (!claim.add(bytes)) {
+      stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
+      return false;
+    }
+    stream.on('close', () => claim.release());
+    return true;
   }
 
   #flatHeaders(contentType: string): readonly string[] {

@@ -1,5 +1,5 @@
 import { Code, createClient } from '@connectrpc/connect';
-import { createGrpcTransport } from '@connectrpc/connect-node';
+import { createGrpcWebTransport } from '@connectrpc/connect-node';
 import { expect, it, onTestFinished } from 'vitest';
 import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
 import type { Access } from '../../src/http/access.js';
@@ -23,7 +23,7 @@ it('a Connect library that could not be loaded for one request is loaded for the
   const handler = createRequestHandler({ ...options, access: new BrokenOnce(options.access) });
   const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler });
   onTestFinished(() => listener.stop(0));
-  const client = createClient(KMS, createGrpcTransport({ baseUrl: baseUrlOf(listener) }));
+  const client = createClient(KMS, createGrpcWebTransport({ httpVersion: '2', baseUrl: baseUrlOf(listener) }));
   await expect(client.getKey({ name: 'a' })).rejects.toMatchObject({ code: Code.Unavailable });
   expect(Buffer.from((await client.getKey({ name: 'a' })).key)).toEqual(KEY);
 });

@@ -105,14 +105,14 @@ describe('time', () => {
     expect(JSON.parse(answer.body)).toMatchObject({ code: 'DEADLINE_EXCEEDED' });
   });
 
-  it('a slow HTTP/2 gRPC request is reset', async () => {
+  it('a slow HTTP/2 gRPC request gets DEADLINE_EXCEEDED', async () => {
     const { listener } = await start({}, { limits: { bodyMs: 50, callMs: 50 } });
     const answer = await ask(
       session(listener),
       { ':method': 'POST', ':path': GET_KEY_PATH, 'content-type': 'application/grpc' },
       null,
     );
-    expect(answer.headers[':status']).toBeUndefined();
+    expect(answer.headers['grpc-status']).toBe('4');
   });
 
   it('a silent HTTP/2 connection is closed', async () => {

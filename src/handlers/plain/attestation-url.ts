@@ -6,7 +6,9 @@ import type { GetGpuPage } from '../../guest-agent/gpu-page.js';
 import type { PlainRoute } from '../../http/plain-route.js';
 import { evidenceOptions } from '../evidence-options.js';
 import { base64Text, jsonAnswer } from './json-answer.js';
-import { queryBytes, queryFlag } from './query.js';
+import { checkSpelling, queryBytes, queryFlag } from './query.js';
+
+const PARAMETERS = ['challenge', 'gpus'];
 
 /** `GET /attestation` (spec/api.md section 1.3). */
 export function attestationUrl(getPage: GetAttestationPage, getGpuPage: GetGpuPage): PlainRoute {
@@ -14,7 +16,10 @@ export function attestationUrl(getPage: GetAttestationPage, getGpuPage: GetGpuPa
     procedure: 'plain/attestation',
     verb: 'GET',
     path: '/attestation',
+    parameters: PARAMETERS,
     async handle({ query, call }) {
+      // Other parameters pass, since links gain them. The answer says whether it is fresh.
+      checkSpelling(query, PARAMETERS);
       const challenge = queryBytes(query, 'challenge');
       const peer = rateLimitKey(call.caller.peer);
       const options = evidenceOptions(call);

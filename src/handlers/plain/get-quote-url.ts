@@ -5,6 +5,8 @@ import { evidenceOptions } from '../evidence-options.js';
 import { base64Text, jsonAnswer } from './json-answer.js';
 import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
 
+const PARAMETERS = ['report_data', 'encoding'];
+
 /**
  * `GET /GetQuote` (spec/api.md section 1.1). Hex is the prpc door's.
  * @param encoding of the answer to a request that names none
@@ -14,9 +16,10 @@ export function getQuoteUrl(quoter: Quoter, encoding: 'base64' | 'hex'): PlainRo
     procedure: 'plain/GetQuote',
     verb: 'GET',
     path: '/GetQuote',
+    parameters: PARAMETERS,
     declines: (query) => wantsHex(query, encoding),
     async handle({ query, call }) {
-      checkParameters(query, ['report_data', 'encoding']);
+      checkParameters(query, PARAMETERS);
       checkEncoding(query);
       const reportData = queryBytes(query, 'report_data') ?? new Uint8Array();
       return jsonAnswer(documented(await quoter.getTdxQuote(reportData, evidenceOptions(call))));

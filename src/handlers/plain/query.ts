@@ -1,5 +1,6 @@
 import { parseHex } from '../../encoding/hex.js';
 import { invalidArgument } from '../../errors/service-error.js';
+import { normalizedName } from '../../http/unread-data.js';
 
 /** Longest hex text of any parameter of a documented URL: twice the largest field, and a prefix. */
 const MAX_HEX = 4096;
@@ -12,7 +13,7 @@ const MAX_HEX = 4096;
 export function queryBytes(query: URLSearchParams, name: string): Uint8Array | null {
   const text = querySingle(query, name);
   if (text === null) return null;
-  const digits = text.replace(/^(?:0x)+/, '');
+  const digits = text.replace(/^(?:0x)+/i, '');
   if (digits.length > MAX_HEX) throw invalidArgument(`${name} is too long`);
   if (digits.length % 2 !== 0) throw invalidArgument(`${name}: Odd number of digits`);
   const bytes = parseHex(digits);
@@ -26,10 +27,20 @@ export function queryBytes(query: URLSearchParams, name: string): Uint8Array | n
  * @throws ServiceError INVALID_ARGUMENT naming the first
  */
 export function checkParameters(query: URLSearchParams, known: readonly string[]): void {
-  const names = [...query.keys()].filter((name) => name !== 'json');
+  checkSpelling(query, known);
+  const names = [...query.keys()].filter((name) => name !== 'json' && name !== 'encoding');
   const [first] = names;
-  if (first === undefined || names.some((name) => known.includes(name))) return;
-  throw invalidArgument(`unknown parameter \`${first.slice(0, 64)}\`: this URL takes ${known.join(', ')}`);
+  if (first !== undefined && !names.some((name) => known.includes(name))) throw unknownParameter(first, known);
+}
+
+/** @throws ServiceError INVALID_ARGUMENT for another spelling of a known parameter, such as `userData` */
+export function checkSpelling(query: URLSearchParams, known: readonly string[]): void {
+  const absent = known.filter((name) => !query.has(name)).map(normalizedName);
+  for (const name of query.keys()) if (absent.includes(normalizedName(name))) throw unknownParameter(name, known);
+}
+
+function unknownParameter(name: string, known: readonly string[]): Error {
+  return invalidArgument(`unknown parameter \`${name.slice(0, 64)}\`: this URL takes ${known.join(', ')}`);
 }
 
 /** True if the request wants the prpc form of a documented URL: `?encoding=hex`, or no encoding where hex is the rule. */

@@ -31,8 +31,10 @@ export function settleAuthority(request: HttpRequest): boolean {
 
 const USUAL = /^(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?$/;
 
-/** Fast path of the same check: true for ordinary host names; false means "use the full check". */
+/** Fast path of the same check: true for ordinary hosts and socket paths; false means "use the full check". */
 export function hasUsualAuthority(request: HttpRequest): boolean {
   const authority = request.headers[':authority'] ?? request.headers.host;
-  return typeof authority === 'string' && USUAL.test(authority);
+  return (
+    typeof authority === 'string' && (USUAL.test(authority) || (isHttp2(request) && PERCENT_ENCODED.test(authority)))
+  );
 }

@@ -1,33 +1,31 @@
 import type { ContextKey, ConnectRouter, HandlerContext } from '@connectrpc/connect';
 import { createConnectRouter, createContextKey, createContextValues } from '@connectrpc/connect';
-import {
-  compressionBrotli,
-  compressionGzip,
-  universalRequestFromNodeRequest,
-  universalResponseToNodeResponse,
-} from '@connectrpc/connect-node';
+import { universalRequestFromNodeRequest, universalResponseToNodeResponse } from '@connectrpc/connect-node';
 import type { UniversalHandler } from '@connectrpc/connect/protocol';
-import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import { ServiceError } from '../../errors/service-error.js';
 import type { Caller } from '../../caller/caller.js';
 import { BodyClaim } from '../body-claim.js';
 import { hasLeft, noRoom } from '../body.js';
 import type { BodyLimits } from '../body.js';
 import type { Call } from '../call.js';
-import type { Connection } from '../connection.js';
 import { toWireError } from '../error-map.js';
 import { headerValue } from '../exchange.js';
 import type { Exchange } from '../exchange.js';
-import { procedureName } from '../method.js';
-import type { Door, MethodBinding } from '../method.js';
+import type { Door } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import type { Responder } from '../respond.js';
 import { settleAuthority } from './authority.js';
 import { toConnectError } from './library-error.js';
+import { callUnary, COMPRESSIONS, emptyMessage, protocolOf } from './library-unary.js';
+import { clientTimeout, timeoutHeader } from './timeout.js';
+import type { UnaryMethod } from './unary-call.js';
+
+/** A timer of Node that is set for longer fires at once. */
+const LONGEST_TIMER_MS = 2 ** 31 - 1;
 
 /** Context of a request that the Connect library passes through to the handlers here. */
 interface Origin {
-  readonly connection: Connection;
+  readonly exchange: Exchange;
   /** True once the request became a call of the pipeline, which then writes the audit record. */
   called: boolean;
 }
@@ -47,7 +45,7 @@ export type RunCall = <T extends object>(
 export type ExtraRoutes = (router: ConnectRouter, run: RunCall) => void;
 
 /**
- * Serves gRPC, gRPC-Web and the less common requests of Connect with the Connect library, over the same pipeline.
+ * Serves streams, gRPC-Web and less common unary requests with the Connect library, over the same pipeline.
  *
  * The library's own Node adapter is not used: it lets a request with a malformed Host end the process and logs to the
  * console. Its public parts, router and converters, are.
@@ -58,13 +56,15 @@ export class ConnectFallback {
   readonly #bodies: BodyLimits;
   readonly #callMs: number;
   readonly #handlers: ReadonlyMap<string, UniversalHandler>;
+  /** Paths of the methods that read their requests themselves. */
+  readonly #unary: ReadonlySet<string>;
 
   constructor(
     pipeline: Pipeline,
     responder: Responder,
     bodies: BodyLimits,
     callMs: number,
-    bindings: readonly MethodBinding[],
+    methods: readonly UnaryMethod[],
     extra: readonly ExtraRoutes[],
   ) {
     this.#pipeline = pipeline;
@@ -72,19 +72,12 @@ export class ConnectFallback {
     this.#bodies = bodies;
     this.#callMs = callMs;
     const router = createConnectRouter({
-      acceptCompression: [compressionGzip, compressionBrotli],
+      acceptCompression: [...COMPRESSIONS],
       readMaxBytes: bodies.size,
-      maxTimeoutMs: callMs,
     });
     const run: RunCall = (procedure, context, work) => this.#run(procedure, context, work);
-    for (const { method, handler, options } of bindings) {
-      const answer = (
-        message: MessageShape<DescMessage>,
-        context: HandlerContext,
-      ): Promise<MessageInitShape<DescMessage>> =>
-        run<MessageInitShape<DescMessage>>(procedureName(method), context, (call) => handler(message, call));
-      router.rpc(method, answer, { readMaxBytes: options.maxBody ?? bodies.size });
-    }
+    for (const unary of methods) router.rpc(unary.method, (_, context) => callUnary(unary, called(context)));
+    this.#unary = new Set(methods.map(({ procedure }) => `/${procedure}`));
     for (const add of extra) add(router, run);
     this.#handlers = new Map(router.handlers.map((handler) => [handler.requestPath, handler]));
   }
@@ -118,7 +111,7 @@ export class ConnectFallback {
       this.#refuseBusy(exchange);
       return;
     }
-    const origin: Origin = { connection, called: false };
+    const origin: Origin = { exchange, called: false };
     // Nothing else limits how long the body of an HTTP/2 request or the messages of a stream may take.
     const timer = setTimeout(() => response.destroy(), this.#callMs + this.#bodies.arrivalMs);
     response.once('close', () => {
@@ -129,8 +122,16 @@ export class ConnectFallback {
     // Routing is done; the library expects the origin form (RFC 9112 section 3.2.1).
     request.url = target.query === null ? target.path : `${target.path}?${target.query}`;
     const values = createContextValues().set(ORIGIN, origin);
-    const { body, ...head } = universalRequestFromNodeRequest(request, response, undefined, values);
-    handler({ ...head, body: this.#claimed(body as AsyncIterable<Uint8Array>, claim, isCompressed(exchange)) })
+    const head = universalRequestFromNodeRequest(request, response, undefined, values);
+    const protocol = protocolOf(exchange);
+    if ((clientTimeout(request, protocol) ?? 0) > LONGEST_TIMER_MS) head.header.delete(timeoutHeader(protocol));
+    const isUnary = this.#unary.has(target.path);
+    if (isUnary) head.header.delete('content-length');
+    const chunks = request.iterator({ destroyOnReturn: false });
+    // The rest of a refused body is discarded, or the next request on this connection would wait behind it.
+    const discard = (): void => void request.resume();
+    response.once('finish', () => void chunks.return?.().then(discard, discard));
+    handler({ ...head, body: isUnary ? emptyMessage(exchange) : this.#claimed(chunks, claim, isCompressed(exchange)) })
       .then((answer) => {
         this.#responder.prepare(exchange);
         return universalResponseToNodeResponse(answer, response);
@@ -152,7 +153,7 @@ export class ConnectFallback {
   #refuseBusy(exchange: Exchange): void {
     const call = this.#pipeline.open(
       exchange.target.path.slice(1),
-      doorOf(exchange),
+      protocolOf(exchange),
       exchange.connection,
       exchange.response,
     );
@@ -165,7 +166,7 @@ export class ConnectFallback {
   #recordUncalled(exchange: Exchange): void {
     const call = this.#pipeline.open(
       exchange.target.path.slice(1),
-      doorOf(exchange),
+      protocolOf(exchange),
       exchange.connection,
       exchange.response,
     );
@@ -173,10 +174,12 @@ export class ConnectFallback {
   }
 
   #run<T extends object>(procedure: string, context: HandlerContext, work: (call: Call) => T | Promise<T>): Promise<T> {
-    const origin = context.values.get(ORIGIN);
-    if (origin === null) return Promise.reject(new TypeError('a call without an origin'));
-    origin.called = true;
-    const call = this.#pipeline.open(procedure, context.protocolName as Door, origin.connection, context.signal);
+    const call = this.#pipeline.open(
+      procedure,
+      context.protocolName as Door,
+      called(context).connection,
+      context.signal,
+    );
     return new Promise((resolve, reject) => {
       const fail = (error: unknown): void => {
         const wire = this.#pipeline.settle(call, error);
@@ -202,8 +205,10 @@ function isCompressed(exchange: Exchange): boolean {
   );
 }
 
-function doorOf(exchange: Exchange): Door {
-  const type = headerValue(exchange.request, 'content-type') ?? '';
-  if (type.startsWith('application/grpc-web')) return 'grpc-web';
-  return type.startsWith('application/grpc') ? 'grpc' : 'connect';
+/** The request behind a handler's context, which from now on is a call of the pipeline. */
+function called(context: HandlerContext): Exchange {
+  const origin = context.values.get(ORIGIN);
+  if (origin === null) throw new TypeError('a call without an origin');
+  origin.called = true;
+  return origin.exchange;
 }

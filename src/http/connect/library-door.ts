@@ -1,5 +1,4 @@
 import type { Exchange } from '../exchange.js';
-import { procedureName } from '../method.js';
 import type { ConnectFallback } from './fallback.js';
 import type { LibraryOptions } from './library.js';
 import { OWN_PROCEDURES } from './own-procedures.js';
@@ -21,7 +20,7 @@ export class LibraryDoor {
   constructor(options: LibraryOptions) {
     this.#options = options;
     this.#paths = new Set(
-      [...options.bindings.map(({ method }) => procedureName(method)), ...OWN_PROCEDURES].map((name) => `/${name}`),
+      [...options.methods.map(({ procedure }) => procedure), ...OWN_PROCEDURES].map((name) => `/${name}`),
     );
   }
 

@@ -24,13 +24,19 @@ type ReadField = (reader: JsonReader, target: Target) => void;
  * An empty body is the default message; a message of type google.protobuf.Empty takes any body. The caller
  * bounds the size of the body; depth is at most 64 (MAX_JSON_DEPTH) and a list has at most MAX_LIST_ITEMS.
  * Throws ServiceError INVALID_ARGUMENT with the text the existing services give, and nothing else.
+ * @param onUnknown called if the text has fields that the message does not
  */
-export function decodePrpcJson<D extends DescMessage>(desc: D, body: Uint8Array | string): MessageShape<D> {
+export function decodePrpcJson<D extends DescMessage>(
+  desc: D,
+  body: Uint8Array | string,
+  onUnknown?: (message: MessageShape<D>) => void,
+): MessageShape<D> {
   if (body.length === 0 || desc.typeName === EMPTY) return create(desc);
   const reader = new JsonReader(typeof body === 'string' ? body : utf8Text(body));
-  const message = messageReader(desc)(reader);
+  const message = messageReader(desc)(reader) as MessageShape<D>;
   reader.finish();
-  return message as MessageShape<D>;
+  if (reader.hasUnknownKeys) onUnknown?.(message);
+  return message;
 }
 
 /** Compiled once per message type: one reader function for each field, found by JSON key. */
@@ -65,6 +71,7 @@ function readObject(
     if (index === undefined) {
       reader.colon();
       reader.skip();
+      reader.hasUnknownKeys = true;
       continue;
     }
     if (seen[index] === true) throw reader.error(`duplicate field \`${key}\``);

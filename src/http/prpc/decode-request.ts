@@ -1,25 +1,47 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
-import { jsonFieldNames } from '../misspelt.js';
+import { create } from '@bufbuild/protobuf';
+import { invalidArgument } from '../../errors/service-error.js';
+import { hasByteOrderMark, jsonFieldNames, jsonText } from '../json-request.js';
 import { decodePrpcBinary } from './decode-binary.js';
 import { decodePrpcJson } from './decode-json.js';
 import { decodePrpcQuery } from './decode-query.js';
 import type { PrpcEntry } from './method-table.js';
-import type { PrpcEncoding } from './mode.js';
+import type { PrpcEncoding, PrpcMode } from './mode.js';
 import { parseQuery } from './query-tree.js';
 
 type Request = MessageShape<DescMessage>;
 
 /** The message in the body of a POST. Throws ServiceError INVALID_ARGUMENT. */
-export function decodeBody({ method, checkFields }: PrpcEntry, encoding: PrpcEncoding, body: Uint8Array): Request {
-  if (encoding === 'protobuf') return decodePrpcBinary(method.input, body);
-  const message = decodePrpcJson(method.input, body);
-  checkFields?.(message, () => jsonFieldNames(body));
-  return message;
+export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncoding, body: Uint8Array): Request {
+  const { method, unread } = entry;
+  if (body.length === 0 || method.input.typeName === 'google.protobuf.Empty') return create(method.input);
+  if (encoding === 'protobuf') return decodePrpcBinary(method.input, body, unread);
+  if (mode.strict === true && hasByteOrderMark(body))
+    throw invalidArgument('the body begins with a byte order mark: remove it, or leave out `?json`');
+  if (mode.open === true && (body[0] ?? 0) <= 0x20 && isProtobuf(method.input, body))
+    throw invalidArgument('the body is valid as JSON and as protobuf: send a Content-Type');
+  const text = jsonText(body);
+  return decodePrpcJson(method.input, text, (message) => unread.checkNames(message, jsonFieldNames(text)));
 }
 
 /** The message in the query of a GET. Throws ServiceError INVALID_ARGUMENT. */
-export function decodeQuery({ method, checkFields }: PrpcEntry, query: string | null): Request {
+export function decodeQuery({ method, unread }: PrpcEntry, query: string | null): Request {
   const message = decodePrpcQuery(method.input, query);
-  checkFields?.(message, () => [...parseQuery(query ?? '').parts.keys()].filter((name) => name !== 'json'));
+  if (query !== null && method.input.fields.length > 0) {
+    const sent = new Set(parseQuery(query).parts.keys());
+    sent.delete('json');
+    sent.delete('encoding');
+    unread.checkNames(message, sent);
+  }
   return message;
+}
+
+/** A newline is also the tag of field 1, and `{` the length 123. */
+function isProtobuf(input: DescMessage, body: Uint8Array): boolean {
+  try {
+    decodePrpcBinary(input, body);
+    return true;
+  } catch {
+    return false;
+  }
 }

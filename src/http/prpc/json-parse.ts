@@ -34,6 +34,8 @@ export class JsonReader {
   readonly text: string;
   /** Offset of the next character, UTF-16 units. */
   at = 0;
+  /** Set by the decoder when it skips a field. */
+  hasUnknownKeys = false;
   #depth = 0;
 
   constructor(text: string) {

@@ -3,8 +3,8 @@ import { invalidArgument } from '../../errors/service-error.js';
 import type { PrpcMount } from '../handler-options.js';
 import type { MethodBinding } from '../method.js';
 import { procedureName } from '../method.js';
-import { type FieldCheck, misspeltCheck } from '../misspelt.js';
-import { assertPrpcShape, prpcFields } from './field-shape.js';
+import { UnreadData } from '../unread-data.js';
+import { assertPrpcShape } from './field-shape.js';
 
 export type PrpcStatuses = NonNullable<PrpcMount['statuses']>;
 
@@ -16,7 +16,7 @@ export interface PrpcEntry {
   readonly handler: MethodBinding['handler'];
   readonly postOnly: boolean;
   readonly rawBody: ((response: never) => Uint8Array) | null;
-  readonly checkFields: FieldCheck | null;
+  readonly unread: UnreadData;
   readonly statuses: PrpcStatuses;
 }
 
@@ -42,11 +42,7 @@ export function methodTable(mount: PrpcMount, bindings: readonly MethodBinding[]
       handler: refusing(removed[method.name]) ?? handler,
       postOnly: options.postOnly ?? false,
       rawBody: options.rawBody ?? null,
-      checkFields: misspeltCheck(
-        method,
-        options.mainFields ?? [],
-        prpcFields(method.input).map(({ name }) => name),
-      ),
+      unread: new UnreadData(method, options.mainFields),
       statuses,
     };
     for (const name of [method.name, ...(options.prpcAliases ?? [])]) {

@@ -1,3 +1,4 @@
+import { hasByteOrderMark, jsonFieldNames, jsonText } from '../json-request.js';
 import { percentDecode } from './percent-decode.js';
 
 export type PrpcEncoding = 'json' | 'protobuf';
@@ -10,9 +11,12 @@ export interface PrpcMode {
   readonly beforeDispatch: PrpcEncoding;
   /** The headers name no encoding: a body decides by its first byte, and `dispatch` holds without one. */
   readonly open?: true;
+  /** `?json`, the form of the SDKs: a byte order mark is refused, as by upstream dstack. */
+  readonly strict?: true;
 }
 
 const JSON_THROUGHOUT: PrpcMode = { dispatch: 'json', beforeDispatch: 'json' };
+const JSON_BY_QUERY: PrpcMode = { ...JSON_THROUGHOUT, strict: true };
 const JSON_BY_CONTENT_TYPE: PrpcMode = { dispatch: 'json', beforeDispatch: 'protobuf' };
 const PROTOBUF: PrpcMode = { dispatch: 'protobuf', beforeDispatch: 'protobuf' };
 const OPEN: PrpcMode = { ...PROTOBUF, open: true };
@@ -29,7 +33,8 @@ const TYPES_OF_TEXT = /^(?:application\/x-www-form-urlencoded|text\/plain)\s*(?:
  * received, or null.
  */
 export function prpcMode(verb: string, query: string | null, contentType: string | null): PrpcMode {
-  if (verb === 'GET' || verb === 'HEAD' || (query !== null && asksForJson(query))) return JSON_THROUGHOUT;
+  if (verb === 'GET' || verb === 'HEAD') return JSON_THROUGHOUT;
+  if (query !== null && asksForJson(query)) return JSON_BY_QUERY;
   if (contentType === null) return OPEN;
   if (isJsonContentType(contentType)) return JSON_BY_CONTENT_TYPE;
   return TYPES_OF_TEXT.test(contentType) ? OPEN_TO_TEXT : PROTOBUF;
@@ -42,7 +47,18 @@ export function prpcMode(verb: string, query: string | null, contentType: string
 export function encodingOf({ open, dispatch }: PrpcMode, body: Uint8Array): PrpcEncoding {
   const [first] = body;
   if (open !== true || first === undefined) return dispatch;
-  return first > 0x5a && first < 0x80 ? 'json' : 'protobuf';
+  return (first > 0x5a && first < 0x80) || hasByteOrderMark(body) || isIndentedObject(body) ? 'json' : 'protobuf';
+}
+
+/** White space is also a valid protobuf tag, so only the whole body can tell. */
+function isIndentedObject(body: Uint8Array): boolean {
+  if (body.find((byte) => byte > 0x20) !== 0x7b) return false;
+  try {
+    jsonFieldNames(jsonText(body));
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /**

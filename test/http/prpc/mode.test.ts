@@ -29,7 +29,7 @@ describe('the query field json', () => {
     'json#x',
     '&&json',
   ])('%s asks for JSON', (query) => {
-    expect(prpcMode('POST', query, null)).toEqual(JSON_THROUGHOUT);
+    expect(prpcMode('POST', query, null)).toEqual({ ...JSON_THROUGHOUT, strict: true });
   });
 
   it.each([
@@ -62,7 +62,7 @@ describe('the content type', () => {
   ])('%s is JSON once a method is looked for', (contentType) => {
     expect(prpcMode('POST', null, contentType)).toEqual(JSON_BY_CONTENT_TYPE);
     expect(prpcMode('POST', 'json=0', contentType)).toEqual(JSON_BY_CONTENT_TYPE);
-    expect(prpcMode('POST', 'json', contentType)).toEqual(JSON_THROUGHOUT);
+    expect(prpcMode('POST', 'json', contentType)).toEqual({ ...JSON_THROUGHOUT, strict: true });
   });
 
   it.each(['text/json', 'application/problem+json', 'application/octet-stream', 'application/jsonx', ''])(

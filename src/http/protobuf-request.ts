@@ -1,0 +1,60 @@
+import type { DescField, DescMessage, MessageShape } from '@bufbuild/protobuf';
+import { fromBinary, ScalarType } from '@bufbuild/protobuf';
+import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
+import { invalidArgument } from '../errors/service-error.js';
+import type { UnreadData } from './unread-data.js';
+
+/**
+ * Decodes a binary request of any protocol. Nesting is bounded at 100 by the library, the size by the caller. `bytes`
+ * fields are views into `body`.
+ * @throws ServiceError INVALID_ARGUMENT
+ */
+export function decodeProtobuf<D extends DescMessage>(desc: D, body: Uint8Array, unread?: UnreadData): MessageShape<D> {
+  let message: MessageShape<D>;
+  let unknown: number | null;
+  try {
+    message = fromBinary(desc, body, { readUnknownFields: false });
+    unknown = checkTags(desc, body);
+  } catch (error) {
+    const reason = error instanceof Error ? error.message : String(error);
+    throw invalidArgument(`failed to decode Protobuf message: ${reason}`);
+  }
+  if (unknown !== null) unread?.checkNames(message, new Set([String(unknown)]));
+  return message;
+}
+
+/**
+ * The library ignores the wire type of a known field, so the number 0 from a client with another schema would be the
+ * empty name. Returns the first unknown field number.
+ */
+function checkTags(desc: DescMessage, body: Uint8Array): number | null {
+  let unknown: number | null = null;
+  for (const reader = new BinaryReader(body); reader.pos < reader.len;) {
+    const [number, type] = reader.tag();
+    const field = desc.fields.find((candidate) => candidate.number === number);
+    if (field === undefined) unknown ??= number;
+    else if (type !== wireTypeOf(field) && !(field.fieldKind === 'list' && type === WireType.LengthDelimited))
+      throw new TypeError(`invalid wire type ${type} for ${field.name}`);
+    reader.skip(type, number);
+  }
+  return unknown;
+}
+
+function wireTypeOf(field: DescField): WireType {
+  if (field.fieldKind === 'map' || field.message !== undefined) return WireType.LengthDelimited;
+  switch (field.scalar) {
+    case ScalarType.STRING:
+    case ScalarType.BYTES:
+      return WireType.LengthDelimited;
+    case ScalarType.FLOAT:
+    case ScalarType.FIXED32:
+    case ScalarType.SFIXED32:
+      return WireType.Bit32;
+    case ScalarType.DOUBLE:
+    case ScalarType.FIXED64:
+    case ScalarType.SFIXED64:
+      return WireType.Bit64;
+    default:
+      return WireType.Varint;
+  }
+}

@@ -1,0 +1,82 @@
+import type { DescField, DescMethodUnary, Message } from '@bufbuild/protobuf';
+import { isFieldSet } from '@bufbuild/protobuf';
+import { hex } from '../encoding/hex.js';
+import { invalidArgument } from '../errors/service-error.js';
+
+/** Longest part of an unknown name that an error repeats, in characters. */
+const MAX_ECHO = 64;
+
+/** `altNames`, `Alt-Names` and `alt_names[0]` all mean `alt_names`. */
+export const normalizedName = (name: string): string => name.replaceAll(/[_-]|\[.*/gs, '').toLowerCase();
+
+/**
+ * Refuses requests whose arguments would be dropped: they would get the key of the empty name, a certificate without
+ * names, or evidence over nothing. Each check throws INVALID_ARGUMENT.
+ */
+export class UnreadData {
+  readonly #method: DescMethodUnary;
+  readonly #main: readonly DescField[];
+
+  /** @param mainFields see `MethodOptions` */
+  constructor(method: DescMethodUnary, mainFields: readonly string[] = []) {
+    const { input } = method;
+    this.#method = method;
+    this.#main = input.fields.filter(({ name }) => mainFields.includes(name));
+    if (this.#main.length < mainFields.length)
+      throw new TypeError(`${input.name} lacks one of ${mainFields.join(', ')}`);
+  }
+
+  /**
+   * Unknown fields may stand beside a main field, since clients can be newer than the server. Another spelling of a
+   * known field may not, unless the right one was sent too.
+   * @param sent names of all fields in the request
+   * @param camelCase the codec also reads the JSON names of fields
+   */
+  checkNames(message: Message, sent: ReadonlySet<string>, camelCase = false): void {
+    const lacksMain = this.#main.length > 0 && !hasAny(message, this.#main);
+    for (const name of sent) {
+      const field = this.#fieldMeant(name);
+      const refused =
+        field === undefined ? lacksMain : !sent.has(field.name) && !(camelCase && sent.has(field.jsonName));
+      if (refused) throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
+    }
+  }
+
+  /** The query of a POST is not read, as in upstream dstack. It may repeat what the body says. */
+  checkPostQuery(message: Message, query: string | null): void {
+    const { fields } = this.#method.input;
+    if (query === null || query === 'json' || fields.length === 0) return;
+    const lacksMain = !hasAny(message, this.#main.length > 0 ? this.#main : fields);
+    for (const [name, value] of new URLSearchParams(query)) {
+      if (name === 'json' || (name === 'encoding' && value === 'hex')) continue;
+      const field = this.#fieldMeant(name);
+      if (field === undefined ? !lacksMain : value === textOf(message, field)) continue;
+      const advice = field === undefined ? this.#takes() : `a POST takes ${field.name}`;
+      throw invalidArgument(`parameter \`${name.slice(0, MAX_ECHO)}\` is not read: ${advice} in the body`);
+    }
+  }
+
+  #fieldMeant(name: string): DescField | undefined {
+    const wanted = normalizedName(name);
+    return this.#method.input.fields.find(({ jsonName }) => jsonName.toLowerCase() === wanted);
+  }
+
+  #takes(): string {
+    return `${this.#method.name} takes ${this.#method.input.fields.map(({ name }) => name).join(', ')}`;
+  }
+}
+
+/** The body of a GET is not read. Some clients send an empty JSON value with every request. */
+export function checkGetBody(body: Uint8Array, parameters: readonly string[]): void {
+  if (!/^(?:\{\s*\}|null)?$/.test(Buffer.from(body).toString().trim()))
+    throw invalidArgument(`the body is not read: a GET takes ${parameters.join(', ')} in the URL`);
+}
+
+function hasAny(message: Message, fields: readonly DescField[]): boolean {
+  return fields.some((field) => isFieldSet(message, field) && textOf(message, field) !== '');
+}
+
+function textOf(message: Message, { localName }: DescField): string {
+  const value: unknown = Reflect.get(message, localName);
+  return value instanceof Uint8Array ? hex(value) : String(value);
+}
