@@ -38,6 +38,7 @@ export interface SourcePlaces {
   readonly collateralFile: string | null;
   /** Base URLs of PCCS servers; none for the default. */
   readonly pccsUrls: readonly string[];
+  readonly amdKdsUrls?: readonly string[];
   readonly collateralCache: CollateralCacheConfig;
   /** Hosts from which URLs inside certificates may be fetched. */
   readonly certificateHosts: readonly string[];
@@ -102,6 +103,7 @@ export function createCollateralSources(
   });
   const published = new CertificateCache({
     hosts: certificateHosts,
+    amdKdsUrls: places.amdKdsUrls,
     clock,
     signal: ending.signal,
     http,

@@ -1,5 +1,6 @@
+import { amdProductOfRoot } from '../attestation/roots/amd-roots.js';
 import { vendorRoots } from '../attestation/roots/vendor-roots.js';
-import type { TrustRoots } from '../attestation/trust-roots.js';
+import { NO_SNP_ROOTS, type TrustRoots } from '../attestation/trust-roots.js';
 import { readConfiguredFile } from '../config/load-file.js';
 import type { RootFiles } from '../config/root-ca-config.js';
 import type { Log } from '../log/log.js';
@@ -8,15 +9,21 @@ import { readRoot } from '../attestation/roots/given-roots.js';
 const MAX_ROOT_BYTES = 64 * 1024;
 
 /**
- * The vendors' trust anchors, except those the operator replaced.
+ * The vendors' trust anchors, except those the operator replaced. Naming any SEV-SNP root limits trust to the
+ * product lines that are named.
+ * @param builtInAmdRoots false to trust only the SEV-SNP roots that are named
  * @throws ConfigError, VerifyInputError for a file that holds no certificate
  */
-export function trustRoots(files: RootFiles, log: Log): TrustRoots {
+export function trustRoots(files: RootFiles, log: Log, builtInAmdRoots = true): TrustRoots {
   const vendor = vendorRoots();
+  const namesSnpRoot = (files.sevSnpGenoa ?? files.sevSnpMilan ?? files.sevSnpTurin) !== null;
+  const amd = builtInAmdRoots && !namesSnpRoot ? vendor.sevSnp : NO_SNP_ROOTS;
   const from = <T>(path: string | null, usual: T, name: string): Uint8Array | T => {
     if (path === null) return usual;
-    log.warn({ path }, `the ${name} trust anchor is not the vendor's: evidence need not come from hardware`);
-    return readRoot(readConfiguredFile(path, MAX_ROOT_BYTES), path).raw;
+    const root = readRoot(readConfiguredFile(path, MAX_ROOT_BYTES), path);
+    if (name !== `SEV-SNP ${amdProductOfRoot(root)}`)
+      log.warn({ path }, `the ${name} trust anchor is not the vendor's: evidence need not come from hardware`);
+    return root.raw;
   };
   return {
     tdx: from(files.tdx, vendor.tdx, 'TDX'),
@@ -24,9 +31,9 @@ export function trustRoots(files: RootFiles, log: Log): TrustRoots {
     nitroTpm: from(files.awsNitroTpm, vendor.nitroTpm, 'NitroTPM'),
     gcpTpm: from(files.gcpTpm, vendor.gcpTpm, 'GCP vTPM'),
     sevSnp: {
-      Genoa: from(files.sevSnpGenoa, vendor.sevSnp.Genoa, 'SEV-SNP Genoa'),
-      Milan: from(files.sevSnpMilan, vendor.sevSnp.Milan, 'SEV-SNP Milan'),
-      Turin: from(files.sevSnpTurin, vendor.sevSnp.Turin, 'SEV-SNP Turin'),
+      Genoa: from(files.sevSnpGenoa, amd.Genoa, 'SEV-SNP Genoa'),
+      Milan: from(files.sevSnpMilan, amd.Milan, 'SEV-SNP Milan'),
+      Turin: from(files.sevSnpTurin, amd.Turin, 'SEV-SNP Turin'),
     },
   };
 }

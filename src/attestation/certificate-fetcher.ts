@@ -3,9 +3,9 @@ import { CollateralError } from '../errors/collateral-error.js';
 /**
  * Kinds of answers. `certificate` and `crl` are DER, at URLs found inside certificates. The others are at URLs under
  * the base URL of AMD's Key Distribution Service: `amd-chain` is an intermediate certificate and its root in PEM,
- * `amd-vcek` the certificate of one chip in DER (AMD 57230, chapter 4).
+ * `amd-vcek` the certificate of one chip and `amd-crl` the root's revocation list, in DER (AMD 57230, chapter 4).
  */
-export type CertificateSourceKind = 'certificate' | 'crl' | 'amd-chain' | 'amd-vcek';
+export type CertificateSourceKind = 'certificate' | 'crl' | 'amd-chain' | 'amd-vcek' | 'amd-crl';
 
 /** Port: certificates and revocation lists that hardware vendors publish. */
 export interface CertificateFetcher {
@@ -34,7 +34,11 @@ export interface CertificateFetcher {
  * certificates.
  */
 export function isOfKeyService(kind: CertificateSourceKind): boolean {
-  return kind === 'amd-chain' || kind === 'amd-vcek';
+  return kind === 'amd-chain' || kind === 'amd-vcek' || kind === 'amd-crl';
+}
+
+export function isRevocationList(kind: CertificateSourceKind): kind is 'crl' | 'amd-crl' {
+  return kind === 'crl' || kind === 'amd-crl';
 }
 
 /** Size limits of the answers in bytes. */
@@ -43,6 +47,7 @@ export const MAX_PUBLISHED_BYTES: Readonly<Record<CertificateSourceKind, number>
   crl: 4 * 1024 * 1024,
   'amd-chain': 64 * 1024,
   'amd-vcek': 16 * 1024,
+  'amd-crl': 64 * 1024,
 };
 
 /** AMD's own service (spec/attestation.md section 5.6); `urls.amd_kds` of a configuration replaces it. */

@@ -3,7 +3,7 @@ import { VerificationError } from '../errors/verification-error.js';
 import type { Certificate } from '../x509/certificate.js';
 import type { RevocationList } from '../x509/crl.js';
 import { publicKeyOf } from '../x509/path.js';
-import { isSignedBy, verifySignature } from '../x509/signature.js';
+import { isSignedBy } from '../x509/signature.js';
 
 /**
  * The anchor, and all `candidates` that a chain of signatures connects to it. Used to decide which answers are worth
@@ -26,13 +26,8 @@ export function vouchedFor(anchor: Certificate, candidates: readonly Certificate
 }
 
 /** True when one of `issuers` signed the list. */
-export function isListOfAny(
-  issuers: ReadonlySet<Certificate>,
-  { issuerRaw, signatureAlgorithmOid, tbs, signature }: RevocationList,
-): boolean {
-  return someIssuer(issuers, issuerRaw, (issuer) =>
-    verifySignature(publicKeyOf(issuer, 'ec-or-rsa'), signatureAlgorithmOid, tbs, signature),
-  );
+export function isListOfAny(issuers: ReadonlySet<Certificate>, list: RevocationList): boolean {
+  return someIssuer(issuers, list.issuerRaw, (issuer) => isSignedBy(list, publicKeyOf(issuer, 'ec-or-rsa')));
 }
 
 function someIssuer(

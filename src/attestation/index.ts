@@ -26,6 +26,7 @@ export { type GpuServices, NVIDIA_SERVICES } from './gpu/published.js';
 export type { GpuAnswers, GpuOptions, GpuQuestion, GpuVerdict, LookedUpVerdict } from './gpu/options.js';
 export { judgeGpus, verifyGpus } from './gpu/verify.js';
 export { type GpuRoots, nvidiaRoots } from './roots/nvidia-roots.js';
+export type { SnpTcbRequirement } from './sev-snp/tcb-requirements.js';
 export { recordedSources, type Sources } from './sources.js';
 export { AppraisalError } from '../errors/appraisal-error.js';
 export { CollateralError } from '../errors/collateral-error.js';

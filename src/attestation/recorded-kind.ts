@@ -10,6 +10,7 @@ const DCAP = /\/(?:sgx|tdx)\/certification\/v4\//;
 const REFERENCE_MEASUREMENTS = /\/v1\/rim\/[\w.]+$/;
 /** AMD 57230, chapter 4. */
 const AMD_CHAIN = /\/(?:vcek|vlek)\/v1\/[A-Za-z]+\/cert_chain$/;
+const AMD_CRL = /\/(?:vcek|vlek)\/v1\/[A-Za-z]+\/crl$/;
 const AMD_VCEK = /\/vcek\/v1\/[A-Za-z]+\/[0-9a-f]+\?/i;
 
 /**
@@ -20,6 +21,7 @@ export function recordedKindOf({ target, body }: RecordedAnswer): CertificateSou
   if (DCAP.test(target)) return 'dcap';
   if (REFERENCE_MEASUREMENTS.test(target)) return 'gpu';
   if (AMD_CHAIN.test(target)) return 'amd-chain';
+  if (AMD_CRL.test(target)) return 'amd-crl';
   if (AMD_VCEK.test(target)) return 'amd-vcek';
   if (isReadBy(parseCrl, body)) return 'crl';
   if (isReadBy(parseCertificate, body)) return 'certificate';

@@ -1,7 +1,10 @@
 import { z } from 'zod';
+import { DEFAULT_AMD_KDS_URL } from '../attestation/certificate-fetcher.js';
+import type { SnpTcbRequirements } from '../attestation/sev-snp/tcb-requirements.js';
 import { certificateHosts } from './certificate-hosts.js';
 import { type CollateralCacheConfig, collateralCacheOf, collateralKeys } from './collateral-config.js';
-import { amdKdsUrl, replacesRoots, rootCaTable, type RootFiles, rootFilesOf } from './root-ca-config.js';
+import { amdKdsUrls, replacesRoots, rootCaTable, type RootFiles, rootFilesOf } from './root-ca-config.js';
+import { snpTcbRequirementsFile } from './sev-snp-config.js';
 
 /** Trust anchors, and sources of the collateral that evidence is verified with. */
 export interface TrustConfig {
@@ -13,6 +16,10 @@ export interface TrustConfig {
   /** Certificate files that replace vendor roots; null keeps the vendor's. */
   readonly rootCa: RootFiles;
   readonly amdKdsUrl: string;
+  /** The same, then those that are asked when it does not deliver. */
+  readonly amdKdsUrls: readonly string[];
+  /** For the CPUs that the policy has no minimum for. */
+  readonly sevSnpTcbRequirements: SnpTcbRequirements;
   /** Hosts that URLs inside certificates are fetched from: names, or `*.` and a suffix. */
   readonly certificateHosts: readonly string[];
 }
@@ -24,9 +31,10 @@ export const attestationTable = z
   .strictObject({
     insecure_allow_external_trust_anchors: z.boolean().default(false),
     urls: z
-      .strictObject({ pccs: z.union([z.string(), pccs.min(1).max(8)]).default(''), amd_kds: amdKdsUrl })
+      .strictObject({ pccs: z.union([z.string(), pccs.min(1).max(8)]).default(''), amd_kds: amdKdsUrls })
       .prefault({}),
     root_ca: rootCaTable.prefault({}),
+    sev_snp_tcb_requirements_file: snpTcbRequirementsFile.nullable().default(null),
     certificate_hosts: certificateHosts,
     ...collateralKeys,
   })
@@ -47,7 +55,9 @@ export function trustOf(raw: z.infer<typeof attestationTable>): TrustConfig {
     collateralFile: raw.collateral_file,
     collateralCache: collateralCacheOf(raw),
     rootCa: rootFilesOf(raw.root_ca),
-    amdKdsUrl: raw.urls.amd_kds,
+    amdKdsUrl: raw.urls.amd_kds[0] ?? DEFAULT_AMD_KDS_URL,
+    amdKdsUrls: raw.urls.amd_kds,
+    sevSnpTcbRequirements: raw.sev_snp_tcb_requirements_file,
     certificateHosts: raw.certificate_hosts,
   };
 }

@@ -1,7 +1,8 @@
 import { z } from 'zod';
 import { DEFAULT_AMD_KDS_URL } from '../attestation/certificate-fetcher.js';
+import { holdsAmdRoot } from './sev-snp-config.js';
 
-/** Certificate files of trust anchors. null keeps the vendor's; for SEV-SNP there is none. */
+/** Certificate files of trust anchors. null keeps the vendor's. */
 export interface RootFiles {
   readonly tdx: string | null;
   readonly awsNitroEnclave: string | null;
@@ -27,7 +28,9 @@ export const rootCaTable = z.strictObject({
 
 /** True when a vendor's root is replaced, which `insecure_allow_external_trust_anchors` must allow. */
 export function replacesRoots(raw: z.infer<typeof rootCaTable>): boolean {
-  return Object.values(raw).some((path) => path !== null);
+  return Object.entries(raw).some(
+    ([key, path]) => path !== null && !(key.startsWith('sev_snp_') && holdsAmdRoot(path)),
+  );
 }
 
 export function rootFilesOf(raw: z.infer<typeof rootCaTable>): RootFiles {
@@ -51,7 +54,8 @@ export const amdKdsUrlOrBlank = z
     'must be an http or https URL',
   );
 
-/** The same; blank for AMD's own. */
-export const amdKdsUrl = amdKdsUrlOrBlank
-  .transform((text) => (text === '' ? DEFAULT_AMD_KDS_URL : text))
-  .default(DEFAULT_AMD_KDS_URL);
+/** One such address, or several that are tried in order; blank for AMD's own. */
+export const amdKdsUrls = z
+  .union([amdKdsUrlOrBlank, z.array(amdKdsUrlOrBlank).max(8)])
+  .default('')
+  .transform((urls) => [urls].flat().map((url) => url || DEFAULT_AMD_KDS_URL));

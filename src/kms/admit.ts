@@ -21,6 +21,7 @@ import type { Unchecked } from '../attestation/launch/tdx-launch.js';
 import { withGpuBootRecord } from './gpu-boot-record.js';
 import { explainMissingTicket, withLaunchTicket } from './launch-ticket.js';
 import { assertGateOpen, type ReleaseGates } from './release-gate.js';
+import { againstSnpMinimum } from './snp-minimum.js';
 import { inImageContext, verifyImage } from './verify-image.js';
 
 /** The checks before every release. */
@@ -66,7 +67,10 @@ export interface Admission extends Authorization {
  * @throws AppraisalError, PolicyError; VerificationError APP_ID_INVALID or VM_CONFIG_MALFORMED (of the evidence);
  *   ServiceError INVALID_ARGUMENT (VM configuration, ticket, boot record or epochs of the request)
  */
-export async function admit(request: AdmissionRequest, rules: AdmissionRules): Promise<Admission> {
+export async function admit(given: AdmissionRequest, rules: AdmissionRules): Promise<Admission> {
+  const request = rules.sevSnpKeyRelease
+    ? { ...given, verified: await againstSnpMinimum(given.verified, rules.authorizer) }
+    : given;
   const { verified, vmConfig, view, operation, launchTicket = '', gpuBootRecord } = request;
   const measured = withGpuBootRecord(callerBootInfo(verified, vmConfig, view), verified, gpuBootRecord);
   const info = withLaunchTicket(measured, launchTicket, subjectOf(operation));
@@ -88,7 +92,9 @@ async function check(request: AdmissionRequest, info: BootInfo, rules: Admission
   const image = { hash: info.osImageHash, vmConfig: config };
   const unchecked = rules.images === null ? [] : await verifyImage(verified, image, rules.images);
   if (unchecked.length > 0) rules.acceptedUnchecked?.(info, unchecked);
-  return { ...authorization, keyEpochs, bootInfo: info, imageChecked: rules.images !== null, unchecked };
+  // The audit log gets the status that was found, not the one that stands in for it without an SEV-SNP minimum.
+  const bootInfo = { ...info, tcbStatus: verified.tcbStatus };
+  return { ...authorization, keyEpochs, bootInfo, imageChecked: rules.images !== null, unchecked };
 }
 
 function assertAcceptable(verified: VerifiedAttestation, policy: AppraisalPolicy, vmConfig: string): void {

@@ -91,6 +91,20 @@ export interface AppAuthorizer {
   advise(as: 'app' | 'kms', bootInfo: BootInfo, refusal: Error): PolicyAdvice;
 }
 
+/** The same policy as a plain object, for wrappers that replace some of its methods. */
+export function forwardingTo(authorizer: AppAuthorizer): Required<AppAuthorizer> {
+  return {
+    development: authorizer.development,
+    authorizeApp: (...question) => authorizer.authorizeApp(...question),
+    authorizeKms: (...question) => authorizer.authorizeKms(...question),
+    appEpoch: (...question) => authorizer.appEpoch(...question),
+    currentRoot: async () => authorizer.currentRoot?.(),
+    sevSnpTcbRequirements: async () => (await authorizer.sevSnpTcbRequirements?.()) ?? null,
+    info: () => authorizer.info(),
+    advise: (...refusal) => authorizer.advise(...refusal),
+  };
+}
+
 /** Port: tells which key names exist. By default every well-formed name does (spec/api.md section 2.1). */
 export interface KeyNames {
   /**

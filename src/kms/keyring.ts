@@ -1,7 +1,13 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { hex } from '../encoding/hex.js';
 import { PolicyError } from '../errors/policy-error.js';
-import type { AppAuthorizer, Authorization, CurrentEpochs, CurrentRoot } from './app-authorizer.js';
+import {
+  type AppAuthorizer,
+  type Authorization,
+  type CurrentEpochs,
+  type CurrentRoot,
+  forwardingTo,
+} from './app-authorizer.js';
 import { AppKeyDeriver } from './derive-app-keys.js';
 import type { RootEpoch } from './root-keys.js';
 
@@ -128,14 +134,10 @@ export function onlyCurrentKeys(authorizer: AppAuthorizer, keyring: Keyring, out
     return authorization;
   };
   return {
-    development: authorizer.development,
+    ...forwardingTo(authorizer),
     authorizeApp: (...question) => checked(authorizer.authorizeApp(...question)),
     authorizeKms: (...question) => checked(authorizer.authorizeKms(...question)),
-    appEpoch: (...question) => authorizer.appEpoch(...question),
     currentRoot: async () => check(await authorizer.currentRoot?.()),
-    sevSnpTcbRequirements: async () => (await authorizer.sevSnpTcbRequirements?.()) ?? null,
-    info: () => authorizer.info(),
-    advise: (...refusal) => authorizer.advise(...refusal),
   };
 }
 

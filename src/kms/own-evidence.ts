@@ -6,6 +6,8 @@ import type { AttestationVerifier } from '../attestation/evidence/attestation-ve
 import { type BootInfo, bootInfo } from '../attestation/evidence/boot-info.js';
 import type { AppInfoOptions } from '../attestation/evidence/measurements.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
+import type { AppAuthorizer } from './app-authorizer.js';
+import { againstSnpMinimum } from './snp-minimum.js';
 
 /** Port: evidence of the KMS's own machine. */
 export interface OwnEvidence {
@@ -27,13 +29,13 @@ export async function verifyOwnEvidence(
 /** How policies see the KMS itself: run-time view, embedded VM configuration (spec/kms.md section 12). */
 export const OWN_VIEW: AppInfoOptions = { view: 'runtime' };
 
-/** BootInfo of the KMS itself. @throws as `verifyOwnEvidence` */
+/** BootInfo of the KMS itself, if its evidence is acceptable. @throws AppraisalError, PolicyError BACKEND_… */
 export async function ownBootInfo(
-  evidence: OwnEvidence,
-  verifier: AttestationVerifier,
+  own: VerifiedAttestation,
   appraisal: AppraisalPolicy,
+  authorizer: AppAuthorizer,
 ): Promise<BootInfo> {
-  const verified = await verifyOwnEvidence(evidence, verifier);
+  const verified = await againstSnpMinimum(own, authorizer);
   appraise(verified, appraisal);
   return bootInfo(verified, OWN_VIEW);
 }

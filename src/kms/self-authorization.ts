@@ -5,7 +5,7 @@ import { Recent } from '../cache/recent.js';
 import { ServiceError } from '../errors/service-error.js';
 import type { AppAuthorizer, KmsOperation } from './app-authorizer.js';
 import { isDenial } from './denial.js';
-import { type OwnEvidence, ownBootInfo } from './own-evidence.js';
+import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from './own-evidence.js';
 import { assertGateOpen, type ReleaseGates } from './release-gate.js';
 
 /**
@@ -63,13 +63,19 @@ export function createSelfAuthorization({
   authorizer,
   ...gates
 }: SelfAuthorizationOptions): SelfAuthorization {
-  const own = new Recent(() =>
-    ownBootInfo(evidence, verifier, appraisal).catch((cause: unknown) => {
-      throw failed('KMS self authorization failed: Failed to load cached self boot info', cause);
-    }),
-  );
+  const own = new Recent(async () => {
+    const verified = await verifyOwnEvidence(evidence, verifier);
+    return { verified, info: await ownBootInfo(verified, appraisal, authorizer) };
+  });
+  const current = async (): Promise<BootInfo> => {
+    const { verified, info } = await own.get();
+    // On SEV-SNP the TCB status depends on the policy, which may have changed.
+    return verified.platform.kind === 'sev-snp' ? ownBootInfo(verified, appraisal, authorizer) : info;
+  };
   const authorized = async (operation: KmsOperation = 'kms_serve'): Promise<BootInfo> => {
-    const info = await own.get();
+    const info = await current().catch((cause: unknown) => {
+      throw failed('KMS self authorization failed: Failed to load cached self boot info', cause);
+    });
     try {
       await authorizer.authorizeKms(info, operation);
       return info;

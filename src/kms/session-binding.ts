@@ -12,6 +12,8 @@ import { AppraisalError } from '../errors/appraisal-error.js';
 import { ServiceError } from '../errors/service-error.js';
 import { parseCertificate } from '../x509/certificate.js';
 import type { OwnEvidence } from './own-evidence.js';
+import type { AppAuthorizer } from './app-authorizer.js';
+import { againstSnpMinimum } from './snp-minimum.js';
 
 const CHALLENGE_BYTES = 32;
 /** Seconds in which a challenge must be answered; a quote takes one, more when the device is busy. */
@@ -23,6 +25,7 @@ export interface SessionBindingOptions {
   readonly evidence: OwnEvidence;
   readonly verifier: AttestationVerifier;
   readonly appraisal: AppraisalPolicy;
+  readonly authorizer?: Pick<AppAuthorizer, 'sevSnpTcbRequirements'>;
   /** SubjectPublicKeyInfo of the certificate this KMS presents, DER. */
   readonly ownSpki: Uint8Array;
   /** True when keys are released on bound connections only. */
@@ -88,7 +91,7 @@ export class SessionBindings {
     caller: VerifiedAttestation,
     { attestation, sender }: { readonly attestation: Uint8Array; readonly sender: string },
   ): Promise<number> {
-    const { verifier, appraisal, clock, maxAgeSeconds } = this.#options;
+    const { verifier, appraisal, authorizer = {}, clock, maxAgeSeconds } = this.#options;
     const at = known(session);
     const state = this.#stateOf(at);
     const { challenge } = state;
@@ -104,7 +107,7 @@ export class SessionBindings {
         'SESSION_OTHER_MACHINE',
         'the evidence is of another machine than that in the certificate',
       );
-    appraise(verified, appraisal);
+    appraise(await againstSnpMinimum(verified, authorizer), appraisal);
     state.bound = { at: clock(), machine: caller };
     return maxAgeSeconds;
   }

@@ -22,6 +22,8 @@ export interface RevocationList {
   /** The signed bytes. */
   readonly tbs: Uint8Array;
   readonly signatureAlgorithmOid: string;
+  /** AlgorithmIdentifier, DER, with its parameters (RSASSA-PSS needs them). */
+  readonly signatureAlgorithmRaw: Uint8Array;
   /** Content of the signature BIT STRING. */
   readonly signature: Uint8Array;
   readonly issuerRaw: Uint8Array;
@@ -87,6 +89,7 @@ function parseCertificateList(der: Uint8Array): RevocationList {
     raw: der,
     tbs: expectTag(tbs, TAG.sequence).raw,
     signatureAlgorithmOid: signatureAlgorithm,
+    signatureAlgorithmRaw: expectTag(algorithm, TAG.sequence).raw,
     signature: bitStringBytes(expectTag(signature, TAG.bitString)),
     issuerRaw: expectTag(issuer, TAG.sequence).raw,
     thisUpdate: unixTime(thisUpdate),

@@ -45,11 +45,16 @@ export function verifySignature(key: VerifyingKey, algorithm: string, tbs: Uint8
 const PSS_SALT_LENGTH = 48;
 
 /**
- * True when `key` signed the certificate, in any of the algorithms of `verifySignature` or RSASSA-PSS with SHA-384.
+ * True when `key` signed the certificate or list, in any of the algorithms of `verifySignature` or RSASSA-PSS with SHA-384.
  * @throws VerificationError SIGNATURE_ALGORITHM_UNSUPPORTED
  */
 export function isSignedBy(
-  { signatureAlgorithmOid, signatureAlgorithmRaw, tbs, signature }: Certificate,
+  {
+    signatureAlgorithmOid,
+    signatureAlgorithmRaw,
+    tbs,
+    signature,
+  }: Pick<Certificate, 'signatureAlgorithmOid' | 'signatureAlgorithmRaw' | 'tbs' | 'signature'>,
   key: VerifyingKey,
 ): boolean {
   if (signatureAlgorithmOid !== RSASSA_PSS) return verifySignature(key, signatureAlgorithmOid, tbs, signature);

@@ -56,6 +56,8 @@ describe('KMS configuration', () => {
           sevSnpGenoa: null,
           sevSnpTurin: null,
         },
+        amdKdsUrls: ['https://kdsintf.amd.com/vcek/v1'],
+        sevSnpTcbRequirements: null,
         amdKdsUrl: 'https://kdsintf.amd.com/vcek/v1',
         certificateHosts: ['*.storage.googleapis.com'],
       },

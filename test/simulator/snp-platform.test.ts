@@ -64,7 +64,7 @@ describe('the development SEV-SNP guest in the production verifier', () => {
     expect(verified).toMatchObject({
       variant: 'dstack-amd-sev-snp',
       reportData,
-      tcbStatus: 'UpToDate',
+      tcbStatus: '',
       advisoryIds: [],
     });
     const info = bootInfo(verified, { view: 'runtime' });
@@ -106,7 +106,7 @@ describe('the development SEV-SNP guest in the production verifier', () => {
       for (const form of ['pair', 'table'] as const) {
         const other = createDevelopmentSnp({ ...options, product, endorsement, reportVersion, certificates: form });
         await expect(verify(await other.attest(reportData), { certificates: NO_CERTIFICATES })).resolves.toMatchObject({
-          tcbStatus: 'UpToDate',
+          tcbStatus: '',
         });
       }
       const answers = Array.from(kdsAnswers(pki), ([target, body]) => ({
@@ -120,7 +120,7 @@ describe('the development SEV-SNP guest in the production verifier', () => {
       const verdict = verify(await asked.attest(reportData), {
         certificates: recordedCertificates(recordingJson(answers)),
       });
-      if (endorsement === 'vcek') await expect(verdict).resolves.toMatchObject({ tcbStatus: 'UpToDate' });
+      if (endorsement === 'vcek') await expect(verdict).resolves.toMatchObject({ tcbStatus: '' });
       else await expect(verdict).rejects.toMatchObject({ name: 'CollateralError', code: 'COLLATERAL_UNAVAILABLE' });
     },
   );

@@ -8,6 +8,8 @@ import {
   unboundGpusIn,
 } from '../../src/attestation/index.ts';
 import { composeHint } from '../../src/cli/verify/compose-hint.ts';
+import { amdProductOfRoot } from '../../src/attestation/roots/amd-roots.ts';
+import { readRoot } from '../../src/attestation/roots/given-roots.ts';
 import { gpuFacts } from '../../src/cli/verify/gpus.ts';
 import { isUndecided } from '../../src/cli/verify/headline.ts';
 import { judgeFile } from '../../src/cli/verify/judge-file.ts';
@@ -38,10 +40,13 @@ async function readWith(reader, file) {
   );
 }
 
+const isOwnRoot = (file) => amdProductOfRoot(readRoot(file, 'a root')) === null;
+
 async function optionsFromForm() {
   const [compose] = element('compose').files;
   const [measurements] = element('measurements').files;
   const [collateral] = element('collateral').files;
+  const [minimum] = element('snp-minimum').files;
   const texts = { appId: 'app-id', reportData: 'report-data', osImageHash: 'os-image' };
   const given = Object.entries(texts).filter(([, id]) => element(id).value.trim() !== '');
   const expected = Object.fromEntries(given.map(([name, id]) => [name, element(id).value]));
@@ -53,6 +58,8 @@ async function optionsFromForm() {
     sources:
       collateral === undefined ? publicServices(secureFetch) : recordedSources(await readWith(decodeText, collateral)),
     roots: await Promise.all([...element('roots').files].map(bytesOf)),
+    amdCertificates: await Promise.all([...element('amd-certificates').files].map(bytesOf)),
+    sevSnpTcbRequirements: minimum === undefined ? undefined : await readWith(readJson, minimum),
     tcb: ANY_TCB,
     expected,
     images: knownImages(measurements === undefined ? {} : await readWith(readJson, measurements)),
@@ -84,7 +91,7 @@ async function judge(file) {
   const { verdict, rows } = await judgeMachine(evidence, count, options);
   const { accepted, claims } = verdict;
   if (accepted)
-    return { ...answerOf(verdict, rows, options.roots.length > 0), rows, claims, gpus: gpuFacts(verdict.gpus) };
+    return { ...answerOf(verdict, rows, options.roots.some(isOwnRoot)), rows, claims, gpus: gpuFacts(verdict.gpus) };
   const [compose] = element('compose').files;
   const hint = composeHint(verdict, compose === undefined ? null : await bytesOf(compose));
   const { headline, reason } = refusalOf(verdict);

@@ -194,6 +194,7 @@ function dependencies(
       evidence,
       verifier,
       appraisal: rules.appraisal,
+      authorizer,
       ownSpki: keys.rpcKey.spki,
       required: config.requireSessionBinding,
       maxAgeSeconds: config.callerEvidenceMaxAgeSeconds,

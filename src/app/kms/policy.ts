@@ -2,6 +2,7 @@ import type { AuthApiConfig } from '../../config/auth-api-config.js';
 import type { KmsConfig } from '../../config/kms-config.js';
 import { Recent } from '../../cache/recent.js';
 import { PUBLIC_ANSWER_MS } from '../../kms/self-authorization.js';
+import { withLocalSnpMinimum } from '../../kms/snp-minimum.js';
 import { ANY_KEY_NAME, type AppAuthorizer, type KeyNames } from '../../kms/app-authorizer.js';
 import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
@@ -48,7 +49,11 @@ const CALLS: Readonly<Record<WebhookGeneration, string>> = {
 type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Format<T>) => WatchedJsonFile<T>;
 
 /** @param version for the User-Agent of webhook requests */
-export function createKmsPolicy({ authApi, image, rpc }: KmsConfig, version: string, log: Log): KmsPolicy {
+export function createKmsPolicy(
+  { attestation, authApi, image, rpc, sevSnpKeyRelease }: KmsConfig,
+  version: string,
+  log: Log,
+): KmsPolicy {
   const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'news'>[] = [];
   const now = (): number => performance.now();
   const watch: Watch = (path, graceSeconds, format) => {
@@ -57,13 +62,20 @@ export function createKmsPolicy({ authApi, image, rpc }: KmsConfig, version: str
     return file;
   };
   const imageCache = image.verify ? imageCacheOf(image, { log, now }) : null;
+  const deciding = whoDecides(authApi, rpc.peerShare, { version, watch, log });
   const policy = {
-    ...whoDecides(authApi, rpc.peerShare, { version, watch, log }),
+    ...deciding,
+    authorizer: withLocalSnpMinimum(deciding.authorizer, attestation.sevSnpTcbRequirements, (text) =>
+      log.warn({}, text),
+    ),
     images: imageCache === null ? null : imageRules(image, imageCache, watch),
     imageCache,
   };
   const reload = (): readonly FileNews[] => files.map((file) => file.news());
   reload();
+  // Asking logs the warning about a missing minimum. A policy service is asked with the first such machine.
+  if (sevSnpKeyRelease && authApi.type !== 'webhook')
+    policy.authorizer.sevSnpTcbRequirements?.().catch(() => undefined);
   const timer = setInterval(() => files.forEach((file) => file.check()), LOOK_MS).unref();
   return {
     ...policy,

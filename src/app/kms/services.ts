@@ -87,7 +87,8 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   logSettings(config, log);
   logEnvironmentProxy(environment, log);
   warnOfRelaxations(config, log);
-  const roots = overrides.roots ?? trustRoots(config.attestation.rootCa, log);
+  const servesRealMachines = config.authApi.type !== 'dev' || config.authApi.insecureAllowVendorRoots;
+  const roots = overrides.roots ?? trustRoots(config.attestation.rootCa, log, servesRealMachines);
   const sources =
     overrides.collateral === undefined
       ? createCollateralSources(config.attestation, { roots, clock, log, peerShare: config.rpc.peerShare })
@@ -149,7 +150,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
 
 /**
  * Refuses a development policy together with vendor roots: it gives keys to every genuine machine, so real machines
- * must not verify. GCP machines also need the TDX root, and SEV-SNP has no root unless one is configured.
+ * must not verify. GCP machines also need the TDX root, and AMD's built-in roots are not trusted with it.
  * @throws ConfigError CONFIG_INVALID
  */
 function assertDevelopmentApart({ authApi, attestation: { rootCa }, nitroTpmKeyRelease }: KmsConfig): void {

@@ -72,9 +72,6 @@ function platformClaims(verified: VerifiedAttestation, policy: AppraisalPolicy, 
     case 'aws-nitro-tpm':
       return nitroTpmClaims();
     case 'sev-snp':
-      return snpGuestClaims(
-        platform.report,
-        tcbClaims({ status: tcbStatus, advisoryIds: null, facts: null, at }, policy),
-      );
+      return snpGuestClaims(platform.report, { tcbStatus, tcbProblem: platform.tcbProblem }, policy);
   }
 }

@@ -25,15 +25,8 @@ export function judgeQuote(
     : verdictOfBare('tdx', trustDomainClaims(report, found));
 }
 
-/** @param at when the report was verified, unix seconds */
-export function judgeReport(
-  report: SnpReport,
-  { tcbStatus }: SnpVerdict,
-  at: number,
-  policy: AppraisalPolicy,
-): Verdict {
-  const found = tcbClaims({ status: tcbStatus, advisoryIds: null, facts: null, at }, policy);
-  return verdictOfBare('sev-snp', snpGuestClaims(report, found));
+export function judgeReport(report: SnpReport, verdict: SnpVerdict, policy: AppraisalPolicy): Verdict {
+  return verdictOfBare('sev-snp', snpGuestClaims(report, verdict, policy));
 }
 
 export function judgeDocument(document: NsmDocument, policy: AppraisalPolicy): Verdict {

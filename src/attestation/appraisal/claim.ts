@@ -7,8 +7,7 @@ import type { AppraisalError } from '../../errors/appraisal-error.js';
  * - `debug-disabled`: nobody outside can read the workload's memory through a debug interface
  * - `page-removal-hidden`: the host cannot steer the workload by taking memory pages away (SEPT_VE_DISABLE)
  * - `tcb-status`: whether firmware and microcode are up to date, in the words of Intel's collateral. AMD publishes no
- *   such status: on SEV-SNP the claim says whether all TCB versions in the report equal the one its key is certified
- *   for
+ *   such status: on SEV-SNP the claim says whether the report reaches the minimum TCB, if one is set
  * - `advisories`: the vendor's advisories against that firmware and microcode
  * - `tcb-evaluation-number`: edition of the vendor's TCB data
  * - `image-measured`: the OS image named is the one the hardware measured

@@ -1,13 +1,22 @@
 import { AppraisalError } from '../../errors/appraisal-error.js';
+import type { SnpFirmware } from '../sev-snp/firmware.js';
 import { isDebugGuest } from '../sev-snp/guest-policy.js';
 import type { SnpReport } from '../sev-snp/report.js';
 import { type Claim, claimOf, contraindicated } from './claim.js';
+import type { AppraisalPolicy } from './policy.js';
+
+type SnpFirmwareFinding = Pick<SnpFirmware, 'tcbProblem'> & { readonly tcbStatus: string };
 
 /**
- * The claims of an SEV-SNP guest, including the given ones about its TCB. Verification already refuses a debuggable
- * guest; this second check holds even if that one changes. No policy relaxes it. Refusal: DEBUG_MODE.
+ * The claims of an SEV-SNP guest. Verification already refuses a debuggable
+ * guest; this second check holds even if that one changes. No policy relaxes it. Refusals: DEBUG_MODE,
+ * TCB_STATUS_NOT_ACCEPTED.
  */
-export function snpGuestClaims(report: SnpReport, tcb: readonly Claim[]): readonly Claim[] {
+export function snpGuestClaims(
+  report: SnpReport,
+  firmware: SnpFirmwareFinding,
+  policy: AppraisalPolicy,
+): readonly Claim[] {
   return [
     isDebugGuest(report)
       ? contraindicated(
@@ -17,9 +26,25 @@ export function snpGuestClaims(report: SnpReport, tcb: readonly Claim[]): readon
         )
       : claimOf('debug-disabled', 'affirming', true),
     claimOf('page-removal-hidden', 'none', null),
-    ...tcb,
+    statusClaim(firmware, policy),
+    claimOf('advisories', 'none', null),
+    claimOf('tcb-evaluation-number', 'none', null),
     // As on TDX, the launch measurement is compared with the image elsewhere, where images are known.
     claimOf('image-measured', 'none', null),
     claimOf('application-measured', 'affirming', true),
   ];
+}
+
+function statusClaim({ tcbStatus, tcbProblem }: SnpFirmwareFinding, { acceptedTcbStatuses }: AppraisalPolicy): Claim {
+  const refused = (reason: string): Claim =>
+    contraindicated('tcb-status', tcbStatus, new AppraisalError('TCB_STATUS_NOT_ACCEPTED', reason));
+  if (tcbStatus === '') {
+    if (tcbProblem !== null) return refused(tcbProblem);
+    return acceptedTcbStatuses.includes('UpToDate')
+      ? claimOf('tcb-status', 'none', '')
+      : refused('firmware that was not checked is not accepted');
+  }
+  if (acceptedTcbStatuses.includes(tcbStatus))
+    return claimOf('tcb-status', tcbStatus === 'UpToDate' ? 'affirming' : 'warning', tcbStatus);
+  return refused(`TCB status ${tcbStatus} is not accepted${tcbProblem === null ? '' : `: ${tcbProblem}`}`);
 }

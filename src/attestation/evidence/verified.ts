@@ -28,7 +28,14 @@ export type PlatformClaims =
     }
   | { readonly kind: 'nitro-enclave'; readonly document: NsmDocument }
   | { readonly kind: 'aws-nitro-tpm'; readonly document: NsmDocument; readonly bootPcr14: Uint8Array }
-  | { readonly kind: 'sev-snp'; readonly report: SnpReport; readonly mrConfig: MrConfig };
+  | {
+      readonly kind: 'sev-snp';
+      readonly report: SnpReport;
+      readonly mrConfig: MrConfig;
+      /** As in `SnpVerdict`. */
+      readonly tcbProblem: string | null;
+      readonly revocationChecked: boolean;
+    };
 
 /** Evidence that passed every authenticity check at `verifiedAt`. */
 export interface VerifiedAttestation {

@@ -21,12 +21,16 @@ export async function verifySevSnp(
     throw new VerificationError('REPORT_DATA_MISMATCH', 'amd sev-snp report_data mismatch');
   checkHostData(report, platform.mrConfig);
   const mrConfig = parseMrConfig(platform.mrConfig);
-  const { tcbStatus, validUntil } = await verifySnpReport(report, platform.certChain, options);
+  const { tcbStatus, tcbProblem, validUntil, revocationChecked } = await verifySnpReport(
+    report,
+    platform.certChain,
+    options,
+  );
   return {
     variant: 'dstack-amd-sev-snp',
     attestation,
     reportData: report.reportData,
-    platform: { kind: 'sev-snp', report, mrConfig },
+    platform: { kind: 'sev-snp', report, mrConfig, tcbProblem, revocationChecked },
     tcbStatus,
     advisoryIds: [],
     tcb: null,

@@ -14,6 +14,7 @@ import { parseQuote, type Quote, type TdReport } from '../tdx/quote.js';
 import { checkPcr14 } from '../tpm/event-pcr.js';
 import { type Pcrs, quotedPcr } from '../tpm/pcrs.js';
 import { verifyTpmQuote } from '../tpm/verify.js';
+import type { SnpInputs } from '../sev-snp/verify.js';
 import type { TrustRoots } from '../trust-roots.js';
 import type { Attestation, PlatformEvidence, StackEvidence } from './attestation.js';
 import { checkQuoteSignatures } from '../dcap/quote-signatures.js';
@@ -33,6 +34,7 @@ export interface VerifyOptions {
   readonly certificates?: CertificateFetcher;
   /** Base URL of AMD's Key Distribution Service, up to and including `/vcek/v1`; by default AMD's own. */
   readonly amdKdsUrl?: string;
+  readonly sevSnp?: SnpInputs;
   readonly cache: VerifierCache;
 }
 
@@ -60,7 +62,13 @@ export async function verifyAttestation(
       return verifyNitro(attestation, platform, options);
     case 'sev-snp': {
       const { now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL } = options;
-      return verifySevSnp(attestation, platform, { now, roots: roots.sevSnp, certificates, kdsUrl: amdKdsUrl });
+      return verifySevSnp(attestation, platform, {
+        ...options.sevSnp,
+        now,
+        roots: roots.sevSnp,
+        certificates,
+        kdsUrl: amdKdsUrl,
+      });
     }
   }
 }

@@ -1,10 +1,12 @@
 import { createHash } from 'node:crypto';
+import { equalBytes } from '../../encoding/bytes.js';
+import { amdProductOfRoot } from './amd-roots.js';
 import { vendorRoots } from './vendor-roots.js';
-import type { TrustRoots } from '../trust-roots.js';
+import { NO_SNP_ROOTS, type TrustRoots } from '../trust-roots.js';
 import { DstackError } from '../../errors/base.js';
 import { type Certificate, parseCertificate } from '../../x509/certificate.js';
 import { publicKeyOf } from '../../x509/path.js';
-import { parsePemChain } from '../../x509/pem.js';
+import { readCertificateFile } from '../../x509/certificate-file.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 
 /** Technologies with roots of their own. GPUs are evidence beside that of a machine. */
@@ -45,15 +47,18 @@ export interface ExplicitRoot {
 }
 
 /**
- * Reads one root certificate, PEM or DER.
+ * Reads one root certificate, PEM or DER, alone or with the one intermediate that AMD's `cert_chain` has beside it.
  * @throws VerifyInputError INPUT_UNREADABLE
  */
 export function readRoot(file: Uint8Array, path: string): Certificate {
   try {
-    const text = Buffer.from(file).toString('latin1');
-    const [der] = text.includes('-----BEGIN') ? parsePemChain(text, 1) : [file];
-    if (der === undefined) throw new VerifyInputError('INPUT_UNREADABLE', `${path} holds no certificate`);
-    return parseCertificate(der);
+    const { certificates } = readCertificateFile(file);
+    const issuedAll = ({ subjectRaw }: Certificate): boolean =>
+      certificates.every(({ issuerRaw }) => equalBytes(issuerRaw, subjectRaw));
+    const [root, ...others] = certificates.length === 2 ? certificates.filter(issuedAll) : certificates;
+    if (root === undefined || others.length > 0)
+      throw new VerifyInputError('INPUT_UNREADABLE', `it has ${certificates.length} certificates`);
+    return root;
   } catch (cause) {
     if (cause instanceof DstackError)
       throw new VerifyInputError('INPUT_UNREADABLE', `${path} is not one certificate in PEM or DER`, { cause });
@@ -67,6 +72,7 @@ export function readRoot(file: Uint8Array, path: string): Certificate {
  */
 export function assignRoots(roots: readonly Certificate[]): ExplicitRoot[] {
   return roots.map((root) => {
+    if (amdProductOfRoot(root) !== null) return { root, technologies: ['sevSnp'] };
     const technologies = TECHNOLOGIES[keyKind(root) ?? ''];
     if (technologies === undefined)
       throw new VerifyInputError('INPUT_UNREADABLE', 'a root certificate has neither a P-256, a P-384 nor an RSA key');
@@ -76,11 +82,13 @@ export function assignRoots(roots: readonly Certificate[]): ExplicitRoot[] {
 
 /** One warning per root that replaces a vendor's. */
 export function replacementWarnings(explicit: readonly ExplicitRoot[]): string[] {
-  return explicit.map(({ root, technologies }) => {
-    const fingerprint = createHash('sha256').update(root.raw).digest('hex');
-    const vendors = [...new Set(technologies.map((technology) => VENDORS[technology]))].join(' or ');
-    return `WARNING: ${vendors}'s root is replaced by --root ${fingerprint}: evidence need not come from ${vendors} hardware`;
-  });
+  return explicit
+    .filter(({ root }) => amdProductOfRoot(root) === null)
+    .map(({ root, technologies }) => {
+      const fingerprint = createHash('sha256').update(root.raw).digest('hex');
+      const vendors = [...new Set(technologies.map((technology) => VENDORS[technology]))].join(' or ');
+      return `WARNING: ${vendors}'s root is replaced by --root ${fingerprint}: evidence need not come from ${vendors} hardware`;
+    });
 }
 
 /**
@@ -92,17 +100,23 @@ export function candidateRoots(needed: readonly NeededAnchor[], explicit: readon
   let sets: TrustRoots[] = [vendorRoots()];
   for (const anchor of needed) {
     const roots = rootsFor(anchor, explicit);
-    if (roots.length > 0) sets = sets.flatMap((set) => roots.map(({ raw }) => withRoot(set, anchor.technology, raw)));
+    if (roots.length > 0) sets = sets.flatMap((set) => roots.map((root) => withRoot(set, anchor.technology, root)));
   }
   return sets.slice(0, MAX_CANDIDATES);
 }
 
 /**
- * An explicit AMD root is used for every product line: only its name tells which one it belongs to, and names prove
- * nothing.
+ * One of AMD's own roots serves its product line. Any other is used for every line: only its name tells which one it
+ * belongs to, and names prove nothing.
  */
-function withRoot(set: TrustRoots, technology: keyof TrustRoots, root: Uint8Array): TrustRoots {
-  return { ...set, [technology]: technology === 'sevSnp' ? { Genoa: root, Milan: root, Turin: root } : root };
+function withRoot(set: TrustRoots, technology: keyof TrustRoots, root: Certificate): TrustRoots {
+  const { raw } = root;
+  if (technology !== 'sevSnp') return { ...set, [technology]: raw };
+  const product = amdProductOfRoot(root);
+  return {
+    ...set,
+    sevSnp: product === null ? { Genoa: raw, Milan: raw, Turin: raw } : { ...NO_SNP_ROOTS, [product]: raw },
+  };
 }
 
 /** DER of the anchors for TDX and SGX evidence: the explicit ones, or Intel's. */

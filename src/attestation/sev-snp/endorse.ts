@@ -3,15 +3,18 @@ import { CollateralError } from '../../errors/collateral-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import type { Certificate } from '../../x509/certificate.js';
 import { verifyPath } from '../../x509/path.js';
-import type { TimeWindow } from '../../x509/time-window.js';
-import type { VerifyingKey } from '../../x509/verifying-key.js';
+import type { CertificateFile } from '../../x509/certificate-file.js';
+import { pathConstraintsOf } from '../../x509/path-constraints.js';
+import { earliestEnd } from '../../x509/time-window.js';
 import type { SnpRoots } from '../trust-roots.js';
 import type { CarriedCertificates, Endorsement } from './certificates.js';
 import { type EndorsedKey, endorsedKeyOf } from './endorsement-extensions.js';
 import type { KeyService } from './key-service.js';
 import { hardwareId, productOf, SNP_PRODUCTS, type SnpProduct, tcbOf } from './product.js';
 import type { SnpReport } from './report.js';
+import { checkRevocation } from './revocation.js';
 import { snpRoot } from './root.js';
+import { checkSignature } from './signature.js';
 
 export interface EndorseOptions {
   /** Unix seconds. */
@@ -19,12 +22,16 @@ export interface EndorseOptions {
   readonly roots: SnpRoots;
   readonly service: KeyService;
   readonly endorsement: Endorsement;
+  /** Used for what the report does not carry, before the service is asked. */
+  readonly files: CertificateFile;
 }
 
-/** A signing key that AMD certified, and the validity of its certificates. */
+/** What is known of the certified key that signed a report. */
 export interface EndorsedSigner {
-  readonly key: VerifyingKey;
-  readonly windows: readonly TimeWindow[];
+  /** Unix seconds; the first certificate or revocation list in use expires then. */
+  readonly validUntil: number;
+  /** False when no current revocation list of the root was available. */
+  readonly revocationChecked: boolean;
 }
 
 /** A product line that may have made the report, and its root. */
@@ -34,7 +41,7 @@ interface Candidate {
 }
 
 /**
- * Finds the key that signs this machine's reports and verifies its certificates up to a configured root. Certificates
+ * Finds the key that signed the report and verifies its certificates up to a configured root. Certificates
  * that were not sent are fetched. A report of version 2 does not name its product line, so each configured one is
  * tried.
  * @throws VerificationError SNP_ROOT_NOT_CONFIGURED, SNP_ROOT_INVALID, the SNP_CERTIFICATE_… and X.509 codes; after
@@ -48,9 +55,14 @@ export async function endorseSigner(
 ): Promise<EndorsedSigner> {
   let refusal: VerificationError | null = null;
   let unavailable: CollateralError | null = null;
-  for (const candidate of candidatesFor(report, carried, options.roots)) {
+  const given = options.files.certificates.filter((certificate) => !pathConstraintsOf(certificate).isCa);
+  const leaves = carried.leaf === null && given.length > 0 ? given : [carried.leaf];
+  const attempts = leaves.flatMap((leaf) =>
+    candidatesFor(report, { ...carried, leaf }, options.roots).map((candidate) => ({ candidate, leaf })),
+  );
+  for (const { candidate, leaf } of attempts) {
     try {
-      return await endorseUnder(candidate, report, carried, options);
+      return await endorseUnder(candidate, report, { ...carried, leaf }, options);
     } catch (error) {
       if (error instanceof VerificationError) refusal ??= error;
       else if (error instanceof CollateralError) unavailable ??= error;
@@ -64,7 +76,7 @@ export async function endorseSigner(
 
 function candidatesFor(
   { cpuId }: SnpReport,
-  { intermediate }: CarriedCertificates,
+  { intermediate, leaf }: CarriedCertificates,
   roots: SnpRoots,
 ): readonly Candidate[] {
   const products = cpuId === null ? SNP_PRODUCTS : [productOf(cpuId)];
@@ -75,7 +87,10 @@ function candidatesFor(
   if (configured.length === 0) throw rootNotConfigured();
   // The sent intermediate names its root. Trying only that root gives the error that explains a refusal.
   const named = configured.filter(({ root }) => intermediate !== null && isIssuer(root, intermediate));
-  return named.length > 0 ? named : configured;
+  const plausible = named.length > 0 ? named : configured;
+  // So does the product in the leaf.
+  const ofLeaf = plausible.filter(({ product }) => leaf !== null && endorsedKeyOf(leaf)?.product === product);
+  return ofLeaf.length > 0 ? ofLeaf : plausible;
 }
 
 async function endorseUnder(
@@ -84,14 +99,14 @@ async function endorseUnder(
   carried: CarriedCertificates,
   options: EndorseOptions,
 ): Promise<EndorsedSigner> {
-  const { now, service, endorsement } = options;
+  const { now, service, endorsement, files } = options;
   const leaf = carried.leaf ?? (await askedLeaf(product, report, options));
   const endorsed = endorsedKeyOf(leaf);
   if (endorsed !== null) checkEndorsed(endorsed, { product, report, endorsement });
   // A table may contain the intermediate of the other kind of key.
-  const above = carried.intermediate;
   const intermediate =
-    above !== null && isIssuer(above, leaf) ? above : await service.intermediate(product, endorsement);
+    [carried.intermediate, ...files.certificates].find((above) => above !== null && isIssuer(above, leaf)) ??
+    (await service.intermediate(product, endorsement));
   const { leafKey, windows } = verifyPath({
     leaf,
     intermediates: [intermediate],
@@ -101,7 +116,13 @@ async function endorseUnder(
     revocation: null,
     keys: 'ec-or-rsa',
   });
-  return { key: leafKey, windows };
+  checkSignature(report, leafKey);
+  const lists = { given: files.lists, lookUp: () => service.revocationList(product, endorsement) };
+  const clearedUntil = await checkRevocation(intermediate, root, lists, now);
+  return {
+    validUntil: Math.min(earliestEnd(windows), clearedUntil ?? Infinity),
+    revocationChecked: clearedUntil !== null,
+  };
 }
 
 async function askedLeaf(
@@ -112,7 +133,7 @@ async function askedLeaf(
   if (endorsement === 'vcek') return service.chipCertificate(product, report);
   throw new CollateralError(
     'COLLATERAL_UNAVAILABLE',
-    'a VLEK certificate comes with the report or not at all: only the cloud provider can ask for it',
+    'a VLEK certificate must come with the report or as a file: only the cloud provider can ask for it',
   );
 }
 

@@ -3,9 +3,10 @@ import { hex } from '../../encoding/hex.js';
 import { CollateralError } from '../../errors/collateral-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../x509/certificate.js';
+import { parseCrl, type RevocationList } from '../../x509/crl.js';
 import { parsePemChain } from '../../x509/pem.js';
 import type { CertificateFetcher, CertificateSourceKind } from '../certificate-fetcher.js';
-import { vouchedFor } from '../chained-certificates.js';
+import { isListOfAny, vouchedFor } from '../chained-certificates.js';
 import { type Endorsement, readCertificate } from './certificates.js';
 import { hardwareId, type SnpProduct, tcbOf } from './product.js';
 import type { SnpReport } from './report.js';
@@ -25,6 +26,7 @@ export class KeyService {
     readonly kind: CertificateSourceKind;
     readonly certificate: Certificate;
   }[] = [];
+  readonly #lists: { readonly url: string; readonly list: RevocationList }[] = [];
 
   /** @param base URL up to and including `/vcek/v1`, with or without a slash at its end */
   constructor(base: string, fetcher: CertificateFetcher) {
@@ -37,8 +39,7 @@ export class KeyService {
    * @throws CollateralError when it is unavailable or no certificate
    */
   async intermediate(product: SnpProduct, endorsement: Endorsement): Promise<Certificate> {
-    const base = endorsement === 'vlek' ? this.#base.replace(/\/vcek\/v1$/, '/vlek/v1') : this.#base;
-    return this.#fetch(`${base}/${product}/cert_chain`, 'amd-chain', (body) => {
+    return this.#fetch(`${this.#baseOf(endorsement)}/${product}/cert_chain`, 'amd-chain', (body) => {
       const [first = new Uint8Array()] = parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN);
       return parseCertificate(first);
     });
@@ -63,11 +64,26 @@ export class KeyService {
     return this.#fetch(`${this.#base}/${product}/${hex(chip)}?${levels}`, 'amd-vcek', readCertificate);
   }
 
+  /** The revocation list of a product line, not yet trusted; null when it is unavailable or unreadable. */
+  async revocationList(product: SnpProduct, endorsement: Endorsement): Promise<RevocationList | null> {
+    const url = `${this.#baseOf(endorsement)}/${product}/crl`;
+    try {
+      const list = parseCrl(await this.#fetcher.fetch(url, 'amd-crl'));
+      this.#lists.push({ url, list });
+      return list;
+    } catch (error) {
+      if (error instanceof CollateralError || error instanceof VerificationError) return null;
+      throw error;
+    }
+  }
+
   /**
    * Reports to the fetcher which answers since the last call are signed up to the root.
    * @param carried an intermediate that came with the report
    */
   judge(root: Certificate, carried: Certificate | null): void {
+    for (const { url, list } of this.#lists.splice(0))
+      this.#fetcher.judge?.(url, 'amd-crl', isListOfAny(new Set([root]), list));
     const answers = this.#fetched.splice(0);
     if (this.#fetcher.judge === undefined || answers.length === 0) return;
     const vouched = vouchedFor(root, [
@@ -75,6 +91,10 @@ export class KeyService {
       ...(carried === null ? [] : [carried]),
     ]);
     for (const { url, kind, certificate } of answers) this.#fetcher.judge(url, kind, vouched.has(certificate));
+  }
+
+  #baseOf(endorsement: Endorsement): string {
+    return endorsement === 'vlek' ? this.#base.replace(/\/vcek\/v1$/, '/vlek/v1') : this.#base;
   }
 
   async #fetch(

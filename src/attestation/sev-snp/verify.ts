@@ -1,18 +1,24 @@
-import { verify } from 'node:crypto';
-import { equalBytes } from '../../encoding/bytes.js';
 import { AppraisalError } from '../../errors/appraisal-error.js';
-import { P256PublicKey } from '../../crypto/p256-public-key.js';
 import { VerificationError } from '../../errors/verification-error.js';
-import { earliestEnd } from '../../x509/time-window.js';
+import type { CertificateFile } from '../../x509/certificate-file.js';
 import type { CertificateFetcher } from '../certificate-fetcher.js';
 import type { SnpRoots } from '../trust-roots.js';
 import { carriedCertificates, type Endorsement } from './certificates.js';
 import { type EndorsedSigner, endorseSigner } from './endorse.js';
+import { judgeFirmware, type SnpFirmware } from './firmware.js';
+import { NO_AMD_FILES } from './given-files.js';
 import { checkGuestPolicy, isDebugGuest } from './guest-policy.js';
 import { KeyService } from './key-service.js';
 import type { SnpReport } from './report.js';
+import type { SnpTcbRequirements } from './tcb-requirements.js';
 
-export interface SnpOptions {
+/** What the relying party may add to the evidence. */
+export interface SnpInputs {
+  readonly files?: CertificateFile;
+  readonly requirements?: SnpTcbRequirements;
+}
+
+export interface SnpOptions extends SnpInputs {
   /** Unix seconds. */
   readonly now: number;
   readonly roots: SnpRoots;
@@ -22,15 +28,7 @@ export interface SnpOptions {
 }
 
 /** Facts of a report found genuine. */
-export interface SnpVerdict {
-  /**
-   * `UpToDate` when the current, committed and launch TCB all equal the one the report is signed for, else `OutOfDate`
-   * (spec/attestation.md section 5.3).
-   */
-  readonly tcbStatus: 'UpToDate' | 'OutOfDate';
-  /** Unix seconds; the first certificate in use expires then. */
-  readonly validUntil: number;
-}
+export type SnpVerdict = SnpFirmware & EndorsedSigner;
 
 const MASK_CHIP_KEY = 1 << 1;
 /** Bits 4 to 2 of the key flags name the signing key. */
@@ -48,7 +46,7 @@ const SIGNING_KEYS: Readonly<Record<number, Endorsement>> = { 0: 'vcek', 1: 'vle
 export async function verifySnpReport(
   report: SnpReport,
   chain: readonly Uint8Array[],
-  { now, roots, certificates, kdsUrl }: SnpOptions,
+  { now, roots, certificates, kdsUrl, files = NO_AMD_FILES, requirements = null }: SnpOptions,
 ): Promise<SnpVerdict> {
   const endorsement = endorsementOf(report);
   checkGuestPolicy(report);
@@ -58,10 +56,10 @@ export async function verifySnpReport(
     roots,
     service,
     endorsement,
+    files,
   });
-  checkSignature(report, signer);
   if (isDebugGuest(report)) throw new AppraisalError('DEBUG_MODE', 'the amd sev-snp guest may be debugged by its host');
-  return { tcbStatus: tcbStatusOf(report), validUntil: earliestEnd(signer.windows) };
+  return { ...judgeFirmware(report, requirements), ...signer };
 }
 
 function endorsementOf({ keyFlags }: SnpReport): Endorsement {
@@ -75,19 +73,4 @@ function endorsementOf({ keyFlags }: SnpReport): Endorsement {
       `amd sev-snp signing key ${number} is neither VCEK nor VLEK`,
     );
   return endorsement;
-}
-
-function checkSignature({ signedRegion, signature }: SnpReport, { key }: EndorsedSigner): void {
-  if (key instanceof P256PublicKey || key.asymmetricKeyDetails?.namedCurve !== 'secp384r1')
-    throw new VerificationError('PUBLIC_KEY_UNSUPPORTED', 'the amd sev-snp signing key is not on P-384');
-  if (verify('sha384', signedRegion, { key, dsaEncoding: 'ieee-p1363' }, signature)) return;
-  throw new VerificationError(
-    'SNP_SIGNATURE_INVALID',
-    'the amd sev-snp report is not signed by the key its certificates are for',
-  );
-}
-
-function tcbStatusOf({ reportedTcb, currentTcb, committedTcb, launchTcb }: SnpReport): SnpVerdict['tcbStatus'] {
-  const isUpToDate = [currentTcb, committedTcb, launchTcb].every((tcb) => equalBytes(tcb, reportedTcb));
-  return isUpToDate ? 'UpToDate' : 'OutOfDate';
 }

@@ -7,6 +7,7 @@ import type { VerifiedAttestation } from '../evidence/verified.js';
 import type { NsmDocument } from '../nitro/document.js';
 import { BOOT_PCRS, bootPcrDigest } from '../nitro/tpm-pcrs.js';
 import type { VerifiedNsmDocument } from '../nitro/verify.js';
+import { cpuidText, levelsOf } from '../sev-snp/firmware.js';
 import type { SnpReport } from '../sev-snp/report.js';
 import type { SnpVerdict } from '../sev-snp/verify.js';
 import type { TdReport } from '../tdx/quote.js';
@@ -26,17 +27,34 @@ export function quoteClaims({ report, version, status, advisoryIds, fmspc, ppid,
   };
 }
 
-export function reportClaims(report: SnpReport, { tcbStatus, validUntil }: SnpVerdict): Claims {
-  return { kind: 'snp-report', tcbStatus, validUntil: isoTime(validUntil), ...snpClaims(report) };
+export function reportClaims(report: SnpReport, { tcbStatus, validUntil, revocationChecked }: SnpVerdict): Claims {
+  return {
+    kind: 'snp-report',
+    tcbStatus,
+    validUntil: isoTime(validUntil),
+    revocation: revocationOf(revocationChecked),
+    ...snpClaims(report),
+  };
 }
 
 export function documentClaims({ document, validUntil }: VerifiedNsmDocument): Claims {
   return { kind: 'nsm-document', validUntil: isoTime(validUntil), ...nsmClaims(document) };
 }
 
+function revocationOf(isChecked: boolean): string {
+  return isChecked ? 'not revoked' : 'not checked';
+}
+
 function snpClaims(report: SnpReport): Claims {
+  const { cpuId, mitigations } = report;
   return {
     reportVersion: report.version,
+    cpuid: cpuId && cpuidText(cpuId),
+    cpuFamily: cpuId && cpuId.family,
+    cpuModel: cpuId && cpuId.model,
+    reportedLevels: cpuId && levelsOf(cpuId, report.reportedTcb),
+    launchMitigations: mitigations && `0x${mitigations.launch.toString(16)}`,
+    currentMitigations: mitigations && `0x${mitigations.current.toString(16)}`,
     policy: `0x${report.policy.toString(16)}`,
     measurement: hex(report.measurement),
     hostData: hex(report.hostData),
@@ -79,6 +97,7 @@ export function attestationClaims(verified: VerifiedAttestation): Claims {
     appInfo: signedAppInfo(verified, 'runtime'),
     appInfoBootTime: signedAppInfo(verified, 'boot-time'),
     ...(measuresEvents(verified) ? { runtimeEvents: events } : {}),
+    ...(verified.platform.kind === 'sev-snp' ? { revocation: revocationOf(verified.platform.revocationChecked) } : {}),
     launch: launchClaims(verified),
   };
 }

@@ -100,13 +100,19 @@ function explainMissingCollateral(error: unknown, quote: Quote, { now, roots }: 
   throw error;
 }
 
-/** A bare report has no certificates with it: all come from the recorded answers. */
+/** A bare report has no certificates with it: all come from files or the key service. */
 function examineReport(bytes: Uint8Array): Examination {
   const report = parseSnpReport(bytes);
   return {
     anchors: [{ technology: 'sevSnp', certificates: () => [] }],
-    verify: async ({ now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL }) => {
-      const verdict = await verifySnpReport(report, [], { now, roots: roots.sevSnp, certificates, kdsUrl: amdKdsUrl });
+    verify: async ({ now, roots, certificates = NO_CERTIFICATES, amdKdsUrl = DEFAULT_AMD_KDS_URL, sevSnp }) => {
+      const verdict = await verifySnpReport(report, [], {
+        ...sevSnp,
+        now,
+        roots: roots.sevSnp,
+        certificates,
+        kdsUrl: amdKdsUrl,
+      });
       return {
         claims: reportClaims(report, verdict),
         reportData: report.reportData,
@@ -114,7 +120,7 @@ function examineReport(bytes: Uint8Array): Examination {
         launch: { kind: 'sev-snp', report },
         measuredEvents: [],
         vmConfig: '',
-        appraise: (policy) => judgeReport(report, verdict, now, policy),
+        appraise: (policy) => judgeReport(report, verdict, policy),
       };
     },
   };

@@ -5,9 +5,13 @@ import { VerifierCache } from '../evidence/verifier-cache.js';
 import type { Evidence } from '../forms/evidence.js';
 import { readEvidence } from '../forms/read-evidence.js';
 import { assignRoots, candidateRoots, type ExplicitRoot, explicitRootsOf, readRoot } from '../roots/given-roots.js';
+import { readAmdFiles } from '../sev-snp/given-files.js';
+import { readSnpTcbRequirements } from '../sev-snp/tcb-requirements.js';
+import type { SnpInputs } from '../sev-snp/verify.js';
 import { NO_SOURCES, type Sources } from '../sources.js';
 import { AppraisalError } from '../../errors/appraisal-error.js';
 import { CollateralError } from '../../errors/collateral-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { hex } from '../../encoding/hex.js';
@@ -71,6 +75,7 @@ interface Request {
   readonly now: number;
   readonly sources: Sources;
   readonly explicit: readonly ExplicitRoot[];
+  readonly sevSnp: Required<SnpInputs>;
   readonly policy: AppraisalPolicy;
   readonly expected: ReturnType<typeof readExpected>;
   readonly images: ImageRules;
@@ -81,6 +86,8 @@ function readOptions({
   at,
   sources = NO_SOURCES,
   roots = [],
+  amdCertificates = [],
+  sevSnpTcbRequirements: requirements,
   tcb = {},
   expected = {},
   images = NO_KNOWN_IMAGES,
@@ -92,6 +99,16 @@ function readOptions({
     now,
     sources,
     explicit: assignRoots(roots.map((root, i) => readRoot(root, `root ${i + 1}`))),
+    sevSnp: {
+      files: readAmdFiles(amdCertificates, roots),
+      requirements:
+        requirements === undefined
+          ? null
+          : readOrThrow(
+              () => readSnpTcbRequirements(requirements),
+              (reason) => new VerifyInputError('USAGE', `sevSnpTcbRequirements ${reason}`),
+            ),
+    },
     policy: { ...STRICT_POLICY, ...tcb, measurements: ANY_MEASUREMENT, insecureAllowDebug: false },
     expected: readExpected(gpus === undefined ? expected : { ...expected, ...gpuBinding(gpus, expected) }),
     images,
@@ -102,9 +119,10 @@ function readOptions({
 async function verdictOn(
   confirmed: Confirmed,
   { binding, certificates = [] }: Evidence,
-  { policy, expected, images, gpus: expectedGpus, now, sources, explicit }: Request,
+  { policy, sevSnp, expected, images, gpus: expectedGpus, now, sources, explicit }: Request,
 ): Promise<EvidenceVerdict> {
-  const appraisal = confirmed.appraise(policy);
+  const hasMinimum = confirmed.launch?.kind === 'sev-snp' && sevSnp.requirements !== null;
+  const appraisal = confirmed.appraise(hasMinimum ? { ...policy, acceptedTcbStatuses: ['UpToDate'] } : policy);
   const bound = bindingCheck(binding, confirmed);
   const certificate = certificateCheck(certificates, now);
   const ofMachine: readonly Check[] = [
@@ -148,9 +166,12 @@ function applicationOf({ appInfo }: Confirmed, checks: readonly Check[]): Measur
  * Verifies under the first anchor that accepts the evidence. When none does, throws the error of the most promising
  * one.
  */
-async function verifyUnderAny(examination: Examination, { explicit, now, sources }: Request): Promise<Confirmed> {
+async function verifyUnderAny(
+  examination: Examination,
+  { explicit, now, sources, sevSnp }: Request,
+): Promise<Confirmed> {
   const { collateral, certificates, amdKdsUrl = DEFAULT_AMD_KDS_URL } = sources;
-  const options = { now, collateral, certificates, amdKdsUrl, cache: new VerifierCache() };
+  const options = { now, collateral, certificates, amdKdsUrl, sevSnp, cache: new VerifierCache() };
   let reason: unknown = null;
   for (const roots of candidateRoots(examination.anchors, explicit)) {
     try {

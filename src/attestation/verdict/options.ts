@@ -1,6 +1,7 @@
 import type { ImageRules } from '../appraisal/known-images.js';
 import type { AppraisalPolicy } from '../appraisal/policy.js';
 import type { GpuOptions } from '../gpu/options.js';
+import type { SnpTcbRequirement } from '../sev-snp/tcb-requirements.js';
 import type { Sources } from '../sources.js';
 
 /** Accepted states of firmware and microcode; what is left out is strict: up to date, no open advisory. */
@@ -17,11 +18,18 @@ export interface JudgeOptions {
   /** Source of the vendors' collateral. Without one, only Nitro Enclaves can be verified. */
   readonly sources?: Sources;
   /**
-   * Root certificates, PEM or DER, that replace the vendors'. AMD's must be given: none is built in. Evidence accepted
-   * under any other root need not come from hardware.
+   * Root certificates, PEM or DER, that replace the vendors'. Evidence accepted under a root that is not a vendor's
+   * need not come from hardware.
    */
   readonly roots?: readonly Uint8Array[];
+  /** Files for SEV-SNP, PEM or DER: a VCEK or VLEK, AMD's chain, its revocation list. They must lead to a root. */
+  readonly amdCertificates?: readonly Uint8Array[];
   readonly tcb?: TcbPolicy;
+  /**
+   * Minimum firmware of SEV-SNP machines. One below it, or with a CPU that is not listed, is refused whatever `tcb`
+   * accepts. Without a list the firmware is not checked.
+   */
+  readonly sevSnpTcbRequirements?: readonly SnpTcbRequirement[] | undefined;
   /** Launch measurements of OS images, to compare `expected.osImageHash` with; by default none are known. */
   readonly images?: ImageRules;
   readonly expected?: Expected;

@@ -1,5 +1,5 @@
 import { X509Certificate } from 'node:crypto';
-import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
+import { type CertificateSourceKind, isRevocationList } from '../../attestation/certificate-fetcher.js';
 import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
 import { parseQeIdentity } from '../../attestation/dcap/qe-identity.js';
 import { parseTcbInfo } from '../../attestation/dcap/tcb-info.js';
@@ -44,7 +44,7 @@ export function describeCollateral(
  */
 export function describePublished({ url, kind, body }: StoredAnswer, now: number): readonly string[] {
   const from = `${NAMES[kind]} ${printable(url)}`;
-  if (kind === 'crl') return [from, `  ${describeList(parseCrl(body), now)}`];
+  if (isRevocationList(kind)) return [from, `  ${describeList(parseCrl(body), now)}`];
   const { raw, notBefore, notAfter } = certificateIn(body, kind);
   const { subject, issuer } = new X509Certificate(raw);
   return [
@@ -60,6 +60,7 @@ const NAMES: Readonly<Record<CertificateSourceKind, string>> = {
   crl: 'Revocation list',
   'amd-chain': 'AMD intermediate certificate',
   'amd-vcek': 'AMD chip certificate',
+  'amd-crl': 'AMD revocation list',
 };
 
 /** Unix seconds as a readable date. */

@@ -1,4 +1,4 @@
-import { isOfKeyService } from '../../attestation/certificate-fetcher.js';
+import { isOfKeyService, isRevocationList } from '../../attestation/certificate-fetcher.js';
 import { messageChain } from '../../errors/base.js';
 import { CollateralError } from '../../errors/collateral-error.js';
 import { isListed } from '../../attestation/host-list.js';
@@ -75,7 +75,7 @@ function refuseOlder(
   cacheDir: string,
 ): void {
   for (const { answer, validity } of verdicts) {
-    const isOlder = answer.kind === 'crl' && (validity?.issuedAt ?? 0) < (latest.get(questionOf(answer)) ?? 0);
+    const isOlder = isRevocationList(answer.kind) && (validity?.issuedAt ?? 0) < (latest.get(questionOf(answer)) ?? 0);
     if (isOlder)
       throw new CollateralError(
         'COLLATERAL_REJECTED',
@@ -122,7 +122,7 @@ async function presentIn(
 function latestLists(verdicts: readonly PublishedVerdict[]): ReadonlyMap<string, number> {
   const latest = new Map<string, number>();
   for (const { answer, validity } of verdicts) {
-    if (validity === null || answer.kind !== 'crl') continue;
+    if (validity === null || !isRevocationList(answer.kind)) continue;
     const question = questionOf(answer);
     latest.set(question, Math.max(validity.issuedAt, latest.get(question) ?? 0));
   }

@@ -1,10 +1,13 @@
 import {
   isOfKeyService,
+  isRevocationList,
   MAX_PUBLISHED_BYTES,
   type CertificateSourceKind,
 } from '../../attestation/certificate-fetcher.js';
 import { recordedKindOf } from '../../attestation/recorded-kind.js';
 import { parseRecording } from '../../attestation/recording.js';
+import { amdRoot } from '../../attestation/roots/amd-roots.js';
+import { SNP_PRODUCTS } from '../../attestation/sev-snp/product.js';
 import { vendorRoots } from '../../attestation/roots/vendor-roots.js';
 import { isListOfAny, vouchedFor } from '../../attestation/chained-certificates.js';
 import { equalBytes } from '../../encoding/bytes.js';
@@ -22,14 +25,14 @@ import { dateText } from './describe.js';
 export interface PublishedAnchors {
   /** For vTPM keys: Google's, and those given. */
   readonly vtpm: readonly Certificate[];
-  /** For SEV-SNP machines: those given. */
+  /** For SEV-SNP machines: AMD's, and those given. */
   readonly amd: readonly Certificate[];
 }
 
 export function publishedAnchors(explicit: readonly ExplicitRoot[]): PublishedAnchors {
   return {
     vtpm: [parseCertificate(vendorRoots().gcpTpm), ...explicitRootsOf('gcpTpm', explicit)],
-    amd: explicitRootsOf('sevSnp', explicit),
+    amd: [...SNP_PRODUCTS.map((product) => parseCertificate(amdRoot(product))), ...explicitRootsOf('sevSnp', explicit)],
   };
 }
 
@@ -84,6 +87,7 @@ export function judgePublished(
   };
   const isVouchedFor = (answer: StoredAnswer): boolean => {
     if (answer.kind === 'crl') return isListOfAny(vouched.vtpm, parseCrl(answer.body));
+    if (answer.kind === 'amd-crl') return isListOfAny(new Set(anchors.amd), parseCrl(answer.body));
     const side = isOfKeyService(answer.kind) ? 'amd' : 'vtpm';
     const certificate = certificates[side].get(answer);
     return certificate !== undefined && vouched[side].has(certificate);
@@ -112,10 +116,7 @@ function check(
       `${placeOf(url)}: a ${kind} has at most ${MAX_PUBLISHED_BYTES[kind]} bytes`,
     );
   if (!isVouchedFor(answer))
-    throw new CollateralError(
-      'COLLATERAL_REJECTED',
-      `${placeOf(url)}: the ${kind} does not lead to a trust anchor${isOfKeyService(kind) ? "; AMD's are given with --root" : ''}`,
-    );
+    throw new CollateralError('COLLATERAL_REJECTED', `${placeOf(url)}: the ${kind} does not lead to a trust anchor`);
   if (now < issuedAt || now > endsAt)
     throw new CollateralError(
       'COLLATERAL_REJECTED',
@@ -130,7 +131,7 @@ function certificatesOf(
 ): ReadonlyMap<StoredAnswer, Certificate> {
   const found = new Map<StoredAnswer, Certificate>();
   for (const answer of answers) {
-    if (answer.kind === 'crl' || !kinds.includes(answer.kind)) continue;
+    if (isRevocationList(answer.kind) || !kinds.includes(answer.kind)) continue;
     try {
       found.set(answer, certificateIn(answer.body, answer.kind));
     } catch (error) {

@@ -5,6 +5,7 @@ import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
 import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
 import { parseRecording, recordingJson, type RecordedAnswer } from '../../attestation/recording.js';
 import { KeyService } from '../../attestation/sev-snp/key-service.js';
+import { pathConstraintsOf } from '../../x509/path-constraints.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
 import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { examine } from '../../attestation/verdict/examine.js';
@@ -68,7 +69,8 @@ export async function recordChip(
   const { answers, certificates } = recordingSources({ explicit, places }, io);
   const service = new KeyService(places.amdKdsUrl, certificates);
   await service.chipCertificate(product, { chipId, reportedTcb });
-  await service.intermediate(product, 'vcek');
+  const intermediate = await service.intermediate(product, 'vcek');
+  if (pathConstraintsOf(intermediate).crlDistributionPoints !== null) await service.revocationList(product, 'vcek');
   const recorded = [...answers.values()];
   for (const { refusal } of judgePublished(
     publishedInRecording(recordingJson(recorded), []),
@@ -101,7 +103,11 @@ function recordingSources(
   const certificates: CertificateFetcher = {
     allows: (url) => online.certificates.allows(url),
     async fetch(url, kind) {
-      const body = await online.certificates.fetch(url, kind);
+      const body = await online.certificates.fetch(url, kind).catch((error: unknown) => {
+        // Verification goes on without this one.
+        if (kind === 'amd-crl') io.err("WARNING: AMD's revocation list is unavailable and is not recorded");
+        throw error;
+      });
       answers.set(url, { url, status: 200, headers: {}, body });
       return body;
     },

@@ -19,10 +19,11 @@ import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesO
 import { verdictJson, verdictText } from './print.js';
 import { osImageOf } from './os-image.js';
 import { rowsOf } from './rows.js';
+import { type SnpCommandOptions, snpOptionsOf } from './sev-snp.js';
 import { type SourceOptions, sourcesOf } from './sources.js';
 
 /** Options of `dstack verify`; null for one that was not given. */
-export interface VerifyCommandOptions extends ExpectedOptions, ImageOptions, SourceOptions {
+export interface VerifyCommandOptions extends ExpectedOptions, ImageOptions, SnpCommandOptions, SourceOptions {
   /** File with evidence in any form, `-` for standard input, the URL of an application, or the socket of an agent. */
   readonly file: string;
   /** Number of GPUs that the machine must have. */
@@ -67,15 +68,16 @@ async function readOptions(
   io: CommandIo,
 ): Promise<JudgeOptions> {
   const roots = [];
-  for (const path of options.roots) roots.push(readRoot(await readInput(path, io), path));
-  const explicit = assignRoots(roots);
+  for (const path of options.roots) roots.push({ path, file: await readInput(path, io) });
+  const explicit = assignRoots(roots.map(({ file, path }) => readRoot(file, path)));
   for (const warning of replacementWarnings(explicit)) io.err(warning);
   const osImage = await osImageOf(options.osImage ?? null, options.imageUrl ?? null);
   const at = options.at === null ? new Date(io.now() * 1000) : timeOption(options.at);
   return {
     at,
     sources: await sourcesOf(options, { explicit, at }, io),
-    roots: roots.map(({ raw }) => raw),
+    roots: roots.map(({ file }) => file),
+    ...(await snpOptionsOf(options, io)),
     // The command shows the state of the platform and leaves it to the reader.
     tcb: ANY_TCB,
     images: await imagesOf(options, osImage.files, io),

@@ -13,6 +13,8 @@ interface VerifyOptions extends OnlineOptions {
   readonly knownMeasurements?: string;
   readonly imageUrl?: string;
   readonly gcpPcr0: readonly string[];
+  readonly amdCert: readonly string[];
+  readonly sevSnpTcbRequirements?: string;
   readonly collateral?: string;
   readonly online: boolean;
   readonly root: readonly string[];
@@ -60,6 +62,8 @@ export function verifyCommand(): Command {
     )
     .option('--image-url <url>', 'where the files of OS images are, as core.image.download_url of a KMS')
     .option('--gcp-pcr0 <hex>', "firmware on GCP other than Google's; may be repeated", several, [])
+    .option('--amd-cert <file>', "a VCEK or VLEK, AMD's chain or its revocation list; may be repeated", several, [])
+    .option('--sev-snp-tcb-requirements <file>', 'minimum firmware of SEV-SNP machines, a JSON list by CPUID')
     .option('--root <file>', "trust anchor, PEM or DER, instead of the vendor's; may be repeated", several, [])
     .option('--at <time>', 'judge at this time instead of now: ISO 8601 (UTC by default) or unix seconds');
   return addOnlineOptions(command)

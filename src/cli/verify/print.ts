@@ -49,8 +49,8 @@ export function verdictText({ verdict, rows }: Judgement, hint: string | null): 
 /** Advice for refusals that an option of this command resolves. */
 const ADVICE: Readonly<Record<string, string>> = {
   COLLATERAL_UNAVAILABLE:
-    'The vendor publishes what is missing. Look it up with --online, or name a file with --collateral.',
-  SNP_ROOT_NOT_CONFIGURED: "Name AMD's root certificate for this line of processors with --root.",
+    'The vendor publishes what is missing. Look it up with --online, or name a file with --collateral (SEV-SNP: or --amd-cert).',
+  SNP_ROOT_NOT_CONFIGURED: "--root names another line of processors. Leave it out: AMD's roots are built in.",
   IMAGE_NOT_VERIFIABLE:
     'The evidence does not describe its image. Name a file with its measurements with --known-measurements.',
   ACPI_TABLES_NOT_COMPUTABLE:

@@ -10,6 +10,7 @@ export interface Row {
 }
 export type RowName =
   | 'evidence'
+  | 'revocation'
   | 'firmware'
   | 'debug mode'
   | 'challenge'
@@ -47,13 +48,14 @@ export function hardwareOf({ value }: Pick<Check, 'value'>): string {
 export type Asked = 'challenge' | 'report data' | 'nothing';
 
 /** The checks of a verdict in few rows. */
-export function rowsOf({ certificate, checks }: EvidenceVerdict, asked: Asked): readonly Row[] {
+export function rowsOf({ certificate, checks, claims }: EvidenceVerdict, asked: Asked): readonly Row[] {
   const at = (name: CheckName): Check =>
     checks.find((check) => check.name === name) ?? { name, tier: 'none', value: null, refusal: null };
   const hardware = at('hardware');
   if (hardware.refusal !== null) return notGenuine(messageChain(hardware.refusal));
   return [
     passed('evidence', `signed by ${hardwareOf(hardware)}${caveatOf(hardware)}`),
+    ...amdRevocation(claims['revocation']),
     failed('firmware', at('tcb-status'), at('advisories')) ?? firmware(at('tcb-status'), at('advisories')),
     failed('debug mode', at('debug-disabled'), at('page-removal-hidden')) ?? debugMode(at('debug-disabled')),
     ...reportData(
@@ -93,7 +95,19 @@ function failed(name: RowName, ...checks: readonly Check[]): Row | null {
   return reasons.length === 0 ? null : { name, result: 'failed', detail: reasons.join('; ') };
 }
 
+/** Only SEV-SNP evidence has this claim: it is verified even when the list is unavailable. */
+function amdRevocation(claim: unknown): readonly Row[] {
+  if (claim === undefined) return [];
+  return [
+    claim === 'not revoked'
+      ? passed('revocation', 'AMD has not revoked its signing key')
+      : notChecked('revocation', 'no current revocation list of AMD was available'),
+  ];
+}
+
 function firmware({ tier, value: status }: Check, { value: advisories }: Check): Row {
+  if (tier === 'none' && status === '')
+    return notChecked('firmware', 'AMD publishes no status, and no minimum TCB was given');
   if (tier === 'none') return notChecked('firmware', 'its vendor publishes no status');
   if (tier === 'affirming') return passed('firmware', 'up to date');
   const detail = [status, ...(Array.isArray(advisories) ? advisories : [])].join(', ');

@@ -5,10 +5,11 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.js
 import { withContext } from '../../errors/with-context.js';
 import type { AppAuthorizer, AuthorizerInfo } from '../app-authorizer.js';
 import { type OwnEvidence, OWN_VIEW, verifyOwnEvidence } from '../own-evidence.js';
+import { againstSnpMinimum } from '../snp-minimum.js';
 
 /** Measurements of this machine, for an operator to compare with expected values before it may hold root keys. */
 export interface AttestationInfo {
-  /** The exact BootInfo sent to the policy. */
+  /** The BootInfo sent to the policy, except that SEV-SNP firmware that was not checked has no status here. */
   readonly bootInfo: BootInfo;
   /** The value whose hash is the device id. */
   readonly rawDeviceId: Uint8Array;
@@ -43,7 +44,7 @@ export async function describeMachine(
 ): Promise<AttestationInfo> {
   const policy = await policyInfo(authorizer);
   return {
-    bootInfo: shownBootInfo(verified, OWN_VIEW),
+    bootInfo: shownBootInfo(await againstSnpMinimum(verified, authorizer).catch(() => verified), OWN_VIEW),
     rawDeviceId: rawDeviceId(verified.platform),
     siteName,
     ethRpcUrl: policy?.ethRpcUrl ?? '',

@@ -5,7 +5,7 @@ import { ServiceError } from '../../errors/service-error.js';
 import { withContext } from '../../errors/with-context.js';
 import type { AppAuthorizer } from '../app-authorizer.js';
 import { isDenial } from '../denial.js';
-import { type OwnEvidence, ownBootInfo } from '../own-evidence.js';
+import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
 
 /**
  * Onboard is plain HTTP: an attacker on the path may have shown the operator another machine's values. Once registered,
@@ -34,9 +34,11 @@ export async function authorizeBootstrap(
     readonly authorizer: AppAuthorizer;
   },
 ): Promise<void> {
-  const info = await ownBootInfo(evidence, verifier, appraisal).catch((cause: unknown) => {
-    throw undecided(`${refusal}: failed to build local KMS boot info`, cause);
-  });
+  const info = await verifyOwnEvidence(evidence, verifier)
+    .then((own) => ownBootInfo(own, appraisal, authorizer))
+    .catch((cause: unknown) => {
+      throw undecided(`${refusal}: failed to build local KMS boot info`, cause);
+    });
   try {
     await authorizer.authorizeKms(info, 'kms_bootstrap');
   } catch (cause) {

@@ -1,11 +1,9 @@
-import { appraise } from '../../attestation/appraisal/appraise.js';
 import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import { bootInfo } from '../../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { Recent } from '../../cache/recent.js';
 import { messageChain } from '../../errors/base.js';
 import { isDenial } from '../denial.js';
-import { OWN_VIEW, verifyOwnEvidence } from '../own-evidence.js';
+import { ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
 import { type AttestationInfo, type AttestationInfoDependencies, describeMachine } from './attestation-info.js';
 
 /** The policy's answer about this machine as a KMS. */
@@ -49,8 +47,7 @@ async function register(
 ): Promise<Registration> {
   if (!enforceSelfAuthorization) return { state: 'not asked', reason: '' };
   try {
-    appraise(verified, appraisal);
-    await authorizer.authorizeKms(bootInfo(verified, OWN_VIEW), 'kms_bootstrap');
+    await authorizer.authorizeKms(await ownBootInfo(verified, appraisal, authorizer), 'kms_bootstrap');
     return { state: 'allowed', reason: '' };
   } catch (error) {
     return { state: isDenial(error) ? 'denied' : 'undecided', reason: messageChain(error) };

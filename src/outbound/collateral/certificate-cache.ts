@@ -2,6 +2,7 @@ import {
   type CertificateFetcher,
   type CertificateSourceKind,
   isOfKeyService,
+  isRevocationList,
 } from '../../attestation/certificate-fetcher.js';
 import { isListed } from '../../attestation/host-list.js';
 import { type Renewable, RenewingCache } from '../../cache/renewing-cache.js';
@@ -9,6 +10,7 @@ import { CollateralError } from '../../errors/collateral-error.js';
 import { HttpClient } from '../http/client.js';
 import { placeOf } from '../http/failures.js';
 import { SYSTEM_TIMING, type Timing } from '../timing.js';
+import { fromAnyKeyService, OptionalLookups } from './amd-lookups.js';
 import { CertificateClient } from './certificate-client.js';
 import { CertificateMetrics } from './certificate-metrics.js';
 import { type CertificateStore, questionOf } from './certificate-store.js';
@@ -29,6 +31,7 @@ const RENEW_SECONDS: Readonly<Record<CertificateSourceKind, number>> = {
   crl: 3_600,
   'amd-chain': 86_400,
   'amd-vcek': 7 * 86_400,
+  'amd-crl': 3_600,
 };
 const DEFAULT_REQUEST_MS = 10_000;
 /** Less than the minute after which a verification and its client give up. */
@@ -42,6 +45,8 @@ export interface CertificateCacheOptions {
   readonly waitMs?: number;
   /** True in services: a lookup stays in the host's queue after its caller has given up, for the next caller. */
   readonly finishLookups?: boolean;
+  /** AMD's key service, and those that are asked in order when it does not deliver. */
+  readonly amdKdsUrls?: readonly string[] | undefined;
   /** As `isListed` takes them. */
   readonly hosts: readonly string[];
   /** Unix seconds. */
@@ -70,6 +75,9 @@ export interface CertificateCacheOptions {
  */
 export class CertificateCache implements CertificateFetcher {
   readonly #hosts: readonly string[];
+  readonly #amdKdsUrls: readonly string[];
+  /** null in commands, which wait for AMD's revocation list as for any answer. */
+  readonly #optional: OptionalLookups | null;
   readonly #clock: () => number;
   readonly #timing: Timing;
   readonly #waitMs: number;
@@ -82,6 +90,7 @@ export class CertificateCache implements CertificateFetcher {
 
   constructor({
     hosts,
+    amdKdsUrls = [],
     clock,
     requestMs = DEFAULT_REQUEST_MS,
     timing = SYSTEM_TIMING,
@@ -96,6 +105,8 @@ export class CertificateCache implements CertificateFetcher {
     finishLookups = false,
   }: CertificateCacheOptions) {
     this.#hosts = hosts;
+    this.#amdKdsUrls = amdKdsUrls;
+    this.#optional = finishLookups ? new OptionalLookups(clock) : null;
     this.#clock = clock;
     this.#timing = timing;
     this.#waitMs = waitMs;
@@ -137,15 +148,20 @@ export class CertificateCache implements CertificateFetcher {
     }
     try {
       // A renewal is not charged to the sender: other callers may depend on the answer.
-      const payer = usable === null ? sender : null;
+      // Nor is AMD's list, or a sender could avoid it by using up its share.
+      const payer = usable === null && kind !== 'amd-crl' ? sender : null;
       const read = (body: Uint8Array): Answer => this.#accept(key, { url, kind, body });
-      const lookup = this.#unverified.lookUp(key, async () => {
-        // Nobody waits out a rate limit while an earlier answer is still valid.
-        const earlier = usable?.value ?? (await this.#stored.find(key));
-        const canFallBack = earlier !== null && this.#clock() <= earlier.validity.endsAt;
-        return this.#client.get(url, kind, payer, canFallBack ? 0 : this.#lookupMs, read);
-      });
-      return (await this.#inTime(lookup, key, url)).body;
+      const lookUp = (): Promise<Answer> =>
+        this.#unverified.lookUp(key, async () => {
+          // Nobody waits out a rate limit while an earlier answer is still valid.
+          const earlier = usable?.value ?? (await this.#stored.find(key));
+          const canFallBack = earlier !== null && this.#clock() <= earlier.validity.endsAt;
+          const get = (from: string): Promise<Answer> =>
+            this.#client.get(from, kind, payer, canFallBack ? 0 : this.#lookupMs, read);
+          return isOfKeyService(kind) ? fromAnyKeyService(url, this.#amdKdsUrls, get) : get(url);
+        });
+      if (kind === 'amd-crl' && this.#optional !== null) return (await this.#optional.attempt(key, lookUp)).body;
+      return (await this.#inTime(lookUp(), key, url)).body;
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;
       const instead = await this.#insteadOfHost(key, usable);
@@ -205,9 +221,9 @@ export class CertificateCache implements CertificateFetcher {
     const validity = validityOf(body, kind, url);
     const refused = (what: string): CollateralError =>
       new CollateralError('COLLATERAL_REJECTED', `${placeOf(url)} answered with ${what}`);
-    if (kind === 'crl' && this.#clock() > validity.endsAt) throw refused('a revocation list that has expired');
+    if (isRevocationList(kind) && this.#clock() > validity.endsAt) throw refused('a revocation list that has expired');
     // An attacker on the network could otherwise undo a revocation.
-    if (kind === 'crl' && validity.issuedAt < (this.#verified.get(key)?.value.validity.issuedAt ?? 0))
+    if (isRevocationList(kind) && validity.issuedAt < (this.#verified.get(key)?.value.validity.issuedAt ?? 0))
       throw refused('an older revocation list than before');
     const answer = { url, kind, body, validity };
     this.#keepUnverified(key, answer);

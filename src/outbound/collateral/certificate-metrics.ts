@@ -10,6 +10,7 @@ const KINDS: readonly OfKind[] = [
   { kind: 'crl' },
   { kind: 'amd-chain' },
   { kind: 'amd-vcek' },
+  { kind: 'amd-crl' },
 ];
 
 /**

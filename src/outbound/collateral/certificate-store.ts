@@ -30,7 +30,13 @@ export const IMPORTED_FILE = 'imported.json';
 /** Bytes of all bodies. In base64 they stay well below the largest recording. */
 export const MAX_STORED_BYTES = 8 << 20;
 const KIND_HEADER = 'Published-Kind';
-const KINDS: ReadonlySet<string> = new Set<CertificateSourceKind>(['certificate', 'crl', 'amd-chain', 'amd-vcek']);
+const KINDS: ReadonlySet<string> = new Set<CertificateSourceKind>([
+  'certificate',
+  'crl',
+  'amd-chain',
+  'amd-vcek',
+  'amd-crl',
+]);
 
 /**
  * Cache key, equal for answers to the same question. The host does not count for AMD's answers: only the service that

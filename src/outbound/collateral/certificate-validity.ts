@@ -1,4 +1,4 @@
-import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
+import { type CertificateSourceKind, isRevocationList } from '../../attestation/certificate-fetcher.js';
 import { CollateralError } from '../../errors/collateral-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../x509/certificate.js';
@@ -22,7 +22,7 @@ export interface Validity {
  */
 export function validityOf(body: Uint8Array, kind: CertificateSourceKind, url: string): Validity {
   try {
-    if (kind === 'crl') {
+    if (isRevocationList(kind)) {
       const { thisUpdate, nextUpdate } = parseCrl(body);
       return { issuedAt: thisUpdate, endsAt: nextUpdate - 1 };
     }
@@ -41,7 +41,7 @@ export function validityOf(body: Uint8Array, kind: CertificateSourceKind, url: s
  * The certificate in an answer: of a chain the first one. Those above it must be well-formed too.
  * @throws VerificationError
  */
-export function certificateIn(body: Uint8Array, kind: Exclude<CertificateSourceKind, 'crl'>): Certificate {
+export function certificateIn(body: Uint8Array, kind: Exclude<CertificateSourceKind, 'crl' | 'amd-crl'>): Certificate {
   const [first = new Uint8Array(), ...rest] =
     kind === 'amd-chain' ? parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN) : [body];
   rest.forEach((der) => parseCertificate(der));

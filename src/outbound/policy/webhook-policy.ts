@@ -15,6 +15,7 @@ import { SharedQuestions } from './shared-questions.js';
 import { appEpochAnswer, authorizeCall, bootAuthCall, currentRootAnswer } from './webhook-calls.js';
 import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
 import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
+import { publishedSnpMinimum } from './webhook-snp-minimum.js';
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 
@@ -99,6 +100,7 @@ export function createWebhookPolicy({
     appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
     currentRoot: async () =>
       (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootAnswer),
+    sevSnpTcbRequirements: publishedSnpMinimum(exchange, now),
     advise: (as, info, refusal) =>
       contractAdvice(as, info, refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
     async info() {

@@ -146,7 +146,7 @@ describe('the verdict', () => {
   it.each<[string, string]>([
     ['tdx.bin', 'affirming affirming affirming affirming affirming affirming none affirming none'],
     ['gcp-tdx.bin', 'affirming affirming affirming affirming affirming affirming none affirming none'],
-    ['sev-snp.bin', 'affirming affirming none affirming none none none affirming none'],
+    ['sev-snp.bin', 'affirming affirming none none none none none affirming none'],
     ['nitro.bin', 'affirming affirming none none none none affirming none none'],
   ])('of %s says what the platform has, and "none" of what it has not', async (file, tiers) => {
     const { accepted, claims } = judge(await verified(file), STRICT_POLICY);

@@ -208,12 +208,12 @@ describe('every code of SEV-SNP has evidence that leads to it', () => {
   it('and evidence that differs in nothing else leads to none', async () => {
     await expect(attested(DOCUMENT)()).resolves.toMatchObject({
       variant: 'dstack-amd-sev-snp',
-      tcbStatus: 'UpToDate',
+      tcbStatus: '',
       advisoryIds: [],
     });
-    await expect(policy(0x183_0000n, 0b11001n)()).resolves.toMatchObject({ tcbStatus: 'UpToDate' });
+    await expect(policy(0x183_0000n, 0b11001n)()).resolves.toMatchObject({ tcbStatus: '' });
     await expect(
       certified({ extensions: { hardwareId: Uint8Array.from({ length: 64 }, (_, i) => i + 1), wrapped: true } })(),
-    ).resolves.toMatchObject({ tcbStatus: 'UpToDate' });
+    ).resolves.toMatchObject({ tcbStatus: '' });
   });
 });

@@ -26,7 +26,9 @@ describe('machines of every line, with every key AMD signs with', () => {
   ])('%s, %s, certified with %s keys', async (product, kind, keys) => {
     const made = machine({ product, kind, keys });
     await expect(verify(made.report(), chainOf(made), { roots: made.roots })).resolves.toEqual({
-      tcbStatus: 'UpToDate',
+      tcbStatus: '',
+      tcbProblem: null,
+      revocationChecked: false,
       validUntil: LEAF_ENDS,
     });
   });
@@ -38,16 +40,16 @@ describe('machines of every line, with every key AMD signs with', () => {
       Genoa: machine({ product: 'Genoa' }).root.der,
       Turin: machine({ product: 'Turin' }).root.der,
     };
-    await expect(verify(report, chainOf(milan), { roots: all })).resolves.toMatchObject({ tcbStatus: 'UpToDate' });
+    await expect(verify(report, chainOf(milan), { roots: all })).resolves.toMatchObject({ tcbStatus: '' });
     // With the same root for all product lines, the certificate of the key decides.
     const same = { Genoa: milan.root.der, Milan: milan.root.der, Turin: milan.root.der };
-    await expect(verify(report, chainOf(milan), { roots: same })).resolves.toMatchObject({ tcbStatus: 'UpToDate' });
+    await expect(verify(report, chainOf(milan), { roots: same })).resolves.toMatchObject({ tcbStatus: '' });
   });
 
   it("certificates of a development PKI need not have AMD's extensions", async () => {
     const made = machine({ extensions: null });
     await expect(verify(made.report(), chainOf(made), { roots: made.roots })).resolves.toMatchObject({
-      tcbStatus: 'UpToDate',
+      tcbStatus: '',
     });
   });
 });
@@ -69,7 +71,7 @@ describe('the forms certificates travel in', () => {
   ])('%s: nothing is asked for', async (_, chain) => {
     const service = keyService();
     await expect(verify(milan.report(), chain, { roots, certificates: service.fetcher })).resolves.toMatchObject({
-      tcbStatus: 'UpToDate',
+      tcbStatus: '',
     });
     expect(service.asked).toEqual([]);
   });
@@ -83,7 +85,7 @@ describe('the forms certificates travel in', () => {
     const service = keyService({ [`${KDS}/${path}`]: made.leaf.der, [`${KDS}/${product}/cert_chain`]: chain });
     await expect(
       verify(made.report(), [], { roots: made.roots, certificates: service.fetcher, kdsUrl: `${KDS}/` }),
-    ).resolves.toMatchObject({ tcbStatus: 'UpToDate' });
+    ).resolves.toMatchObject({ tcbStatus: '' });
     expect(service.asked).toEqual([`amd-vcek ${KDS}/${path}`, `amd-chain ${KDS}/${product}/cert_chain`]);
     expect(service.judged).toEqual(['amd-vcek true', 'amd-chain true']);
   });
@@ -95,7 +97,7 @@ describe('the forms certificates travel in', () => {
     const chain = [table({ [GUID.ask]: milan.intermediate.der, [GUID.vlek]: made.leaf.der })];
     await expect(
       verify(made.report(), chain, { roots: made.roots, certificates: service.fetcher }),
-    ).resolves.toMatchObject({ tcbStatus: 'UpToDate' });
+    ).resolves.toMatchObject({ tcbStatus: '' });
     expect(service.asked).toEqual([`amd-chain ${url}`]);
   });
 
@@ -111,7 +113,7 @@ describe('the forms certificates travel in', () => {
         roots: { ...roots, Genoa: genoa.root.der },
         certificates: service.fetcher,
       }),
-    ).resolves.toMatchObject({ tcbStatus: 'UpToDate' });
+    ).resolves.toMatchObject({ tcbStatus: '' });
     expect(service.asked.map((line) => line.split('/')[5])).toEqual(['Genoa', 'Milan', 'Milan']);
   });
 });

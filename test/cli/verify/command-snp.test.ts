@@ -66,7 +66,7 @@ describe('bare SEV-SNP reports', () => {
     expect(verdict.claims).toMatchObject({
       kind: 'snp-report',
       reportVersion: version,
-      tcbStatus: 'UpToDate',
+      tcbStatus: '',
       measurement: '5a'.repeat(48),
     });
     expect(err.filter((line) => line.includes('AMD'))).toHaveLength(1);
@@ -94,7 +94,7 @@ describe('bare SEV-SNP reports', () => {
   });
 
   it.each<[string, Partial<VerifyCommandOptions>, Readonly<Record<string, Uint8Array>>, string]>([
-    ['without a root', { roots: [] }, files, 'SNP_ROOT_NOT_CONFIGURED'],
+    ["under AMD's roots", { roots: [] }, files, 'ISSUER_UNKNOWN'],
     ['with a forged signature', {}, { ...files, report: milan.report({ signedBy: p384() }) }, 'SNP_SIGNATURE_INVALID'],
     [
       'of a guest that may be debugged',

@@ -9,6 +9,7 @@ import { tryEvidence } from './evidence.js';
 import { trySources } from './join.js';
 import { tryKeyDirectory } from './key-directory.js';
 import { tryKnownImages, tryPolicy } from './policy.js';
+import { trySnpMinimum } from './sev-snp.js';
 import type { Trial } from './trial.js';
 
 /**
@@ -27,6 +28,7 @@ export async function checkKms(
       tryKeyDirectory(config),
       tryPolicy(config),
       ...[tryKnownImages(config)].filter((known) => known !== null),
+      ...trySnpMinimum(config),
       ...tryCollateral(config),
       tryEvidence(config),
       ...trySources(config),

@@ -1,0 +1,42 @@
+import { NO_SNP_MINIMUM, type SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
+import type { KmsConfig } from '../../../config/kms-config.js';
+import { PolicyError } from '../../../errors/policy-error.js';
+import { readJsonFile } from '../../../outbound/policy/json-file.js';
+import { POLICY_FORMAT } from '../../../outbound/policy/policy-format.js';
+import { createWebhookPolicy } from '../../../outbound/policy/webhook-policy.js';
+import { PATIENCE_MS, type Trial, trial } from './trial.js';
+
+/** Which CPUs have a minimum TCB; nothing for a KMS that serves no SEV-SNP machines. */
+export function trySnpMinimum({ sevSnpKeyRelease, authApi, attestation }: KmsConfig): readonly Promise<Trial>[] {
+  if (!sevSnpKeyRelease) return [];
+  return [
+    trial('SEV-SNP', 'minimum TCB', async () => {
+      const lists = [await published(authApi), attestation.sevSnpTcbRequirements].filter((list) => list !== null);
+      if (lists.length === 0) return { status: 'warning', says: NO_SNP_MINIMUM };
+      const cpus = [...new Set(lists.flat().map(({ cpuid }) => cpuid))];
+      if (cpus.length === 0) return { status: 'warning', says: 'the list is empty, so every CPU is refused' };
+      return { says: `set for CPUID ${cpus.join(', ')}; other CPUs are refused` };
+    }),
+  ];
+}
+
+async function published(authApi: KmsConfig['authApi']): Promise<SnpTcbRequirements> {
+  switch (authApi.type) {
+    case 'dev':
+      return null;
+    case 'webhook':
+      return (
+        (await createWebhookPolicy({
+          url: authApi.url,
+          version: 'check',
+          timeoutMs: PATIENCE_MS,
+        }).sevSnpTcbRequirements?.()) ?? null
+      );
+    case 'file': {
+      const { json, conflicts } = readJsonFile(authApi.path);
+      const { general } = POLICY_FORMAT.understand(json, conflicts).parts;
+      if (general === null) throw new PolicyError('BACKEND_ANSWER_INVALID', 'not known: the policy file has a mistake');
+      return general.sevSnpTcbRequirements;
+    }
+  }
+}

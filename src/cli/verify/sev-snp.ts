@@ -1,0 +1,35 @@
+import { readAmdFile } from '../../attestation/sev-snp/given-files.js';
+import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
+import type { JudgeOptions } from '../../attestation/verdict/options.js';
+import { readJson } from '../../encoding/json.js';
+import { readOrThrow } from '../../errors/format-error.js';
+import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { type CommandIo, readInput } from '../command-io.js';
+
+export interface SnpCommandOptions {
+  /** Files of a VCEK or VLEK, AMD's chain and its revocation list. */
+  readonly amdCert?: readonly string[];
+  /** File as `core.attestation.sev_snp_tcb_requirements_file`. */
+  readonly sevSnpTcbRequirements?: string;
+}
+
+/** @throws VerifyInputError naming the file */
+export async function snpOptionsOf(
+  { amdCert = [], sevSnpTcbRequirements: path }: SnpCommandOptions,
+  io: CommandIo,
+): Promise<Pick<JudgeOptions, 'amdCertificates' | 'sevSnpTcbRequirements'>> {
+  const amdCertificates: Uint8Array[] = [];
+  for (const name of amdCert) {
+    const file = await readInput(name, io);
+    // The library would refuse it too, but without its name.
+    readAmdFile(file, name);
+    amdCertificates.push(file);
+  }
+  if (path === undefined) return { amdCertificates };
+  const file = await readInput(path, io);
+  const sevSnpTcbRequirements = readOrThrow(
+    () => readSnpTcbRequirements(readJson(file)),
+    (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`),
+  );
+  return { amdCertificates, sevSnpTcbRequirements };
+}
