@@ -39,7 +39,8 @@ export const target: Target = {
     check(length + leftover <= bytes.length, 'records and what follows them are within the file');
     const log = new LogCheck({ root: null, checkpoints: [], isPartial: false });
     log.file('audit-000000000000001.jsonl', bytes, true);
-    log.report();
+    const { problems, signedThrough } = log.report();
+    check(problems.length > 0 || signedThrough !== null, 'a whole log is signed');
     if (segment === null) return;
     const next = recordLine(segment.end, '"event":"start"');
     check(follow(segment.end, next.line)?.head === next.end.head, 'the log can be continued');

@@ -1,8 +1,11 @@
+import { readJson } from '../../encoding/json.js';
 import { JsonFields } from '../../encoding/json-fields.js';
+import { unwrapResponse } from '../../encoding/saved-response.js';
 import { CommandError } from '../../errors/command-error.js';
 import { readWholeFile } from '../../files/read-file.js';
 import { MAX_PEER_CHECKPOINTS, readCheckpoint } from '../../outbound/audit/read-checkpoint.js';
 import { callUrl } from '../call-url.js';
+import { option } from './option.js';
 
 const MAX_BYTES = 2 * 1024 * 1024;
 const CALL_MS = 10_000;
@@ -16,7 +19,9 @@ export type Checkpoint = ReturnType<typeof readCheckpoint>;
  */
 export async function checkpointsFrom(source: string): Promise<readonly Checkpoint[]> {
   const refuse = (detail: string): CommandError => new CommandError('USAGE', detail);
-  const fields = JsonFields.parse(Buffer.from(await answerOf(source)).toString('utf8'), source, null, refuse);
+  const { text } = unwrapResponse(await answerOf(source));
+  if (typeof text !== 'string') throw refuse(`${source} ${text.message}`);
+  const fields = new JsonFields(option(source, () => readJson(text)), source, refuse);
   const own = fields.optionalObject('audit_checkpoint');
   const peers = fields.objects('peer_audit_checkpoints', MAX_PEER_CHECKPOINTS, 'optional');
   const found = [...(own === null ? [] : [own]), ...peers].map(readCheckpoint);
@@ -25,9 +30,9 @@ export async function checkpointsFrom(source: string): Promise<readonly Checkpoi
 }
 
 async function answerOf(source: string): Promise<Uint8Array> {
-  if (!/^https:\/\//i.test(source))
+  if (!/^https:\/\//i.test(source) || !URL.canParse(source))
     return readWholeFile(source, MAX_BYTES).catch((cause: unknown) => {
-      throw new CommandError('USAGE', `cannot read ${source}`, { cause });
+      throw new CommandError('USAGE', `cannot read ${source}: --checkpoint takes a file or an https:// URL`, { cause });
     });
   const url = new URL('/prpc/GetMeta?json', source);
   return (await callUrl(url, { message: {}, timeoutMs: CALL_MS, maxAnswer: MAX_BYTES })).body;

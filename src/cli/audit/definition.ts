@@ -4,13 +4,14 @@ import type { VerifyAuditOptions } from './verify.js';
 import { terminalIo } from '../terminal-io.js';
 
 const DIRECTORY = 'folder of the log: core.audit.directory of the KMS, or `audit` in its key directory';
-const EXIT_STATUS = '\nExit status: 0 done, 2 unreadable or used wrongly.';
+const EXIT_STATUS = '\nExit status: 0 done, 1 records are damaged or missing (named on standard error), 2 unreadable or used wrongly.';
 
 const VERIFY_HELP = `
-The log alone shows whether records were changed, reordered or taken out. Whether its end is missing shows only a checkpoint
-that somebody else has kept: the answer of a KMS to GetMeta contains those of its own log and of the KMSs that it watches.
+The verdict names the record and time up to which the log is signed; changes after that cannot be detected. Whether its end
+is missing shows only a checkpoint that somebody else has kept: the answer of a KMS to GetMeta contains those of its own log
+and of the KMSs that it watches.
 
-Exit status: 0 the log is whole, 1 it is not, 2 unreadable or used wrongly, 3 the KMS does not answer.
+Exit status: 0 the log is whole that far, 1 it is not, 2 unreadable or used wrongly, 3 the KMS does not answer.
 
 Example:
   dstack audit verify /etc/kms/certs/audit --checkpoint https://other-kms.example.com:8000`;
@@ -68,9 +69,10 @@ function exportCommand(): Command {
   return new Command('export')
     .description('releases as lines of JSON')
     .argument('<folder>', DIRECTORY)
-    .option('--app-id <hex>', 'of this application only')
-    .option('--since <time>', 'not before this time: ISO 8601')
+    .option('--app-id <hex>', 'of this application only: its id, or the first 4 or more bytes')
+    .option('--since <time>', 'not before this time: ISO 8601, UTC unless it has a zone, or unix seconds')
     .option('--until <time>', 'before this time')
+    .option('--partial', 'the oldest files have been moved away', false)
     .addHelpText('after', EXIT_STATUS)
     .action(async (directory: string, options: ExportOptions) => {
       const { exportAudit } = await import('./releases.js');

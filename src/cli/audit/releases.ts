@@ -1,10 +1,17 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { hex, readHex } from '../../encoding/hex.js';
+import { isJsonObject } from '../../encoding/json-fields.js';
 import { printable, printableJson } from '../../encoding/printable.js';
+import { readTime } from '../../encoding/time.js';
 import { CommandError } from '../../errors/command-error.js';
 import { logDirectories } from '../../outbound/audit/epoch-logs.js';
-import { lastReleases, releasesAfter } from '../../outbound/audit/read-log.js';
+import { LogReader } from '../../outbound/audit/log-reader.js';
+import { lastReleases, releasesIn } from '../../outbound/audit/read-log.js';
+import { segmentNames } from '../../outbound/audit/segment-files.js';
+import { verifyLog } from '../../outbound/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { onLog } from './log-directory.js';
+import { option } from './option.js';
 
 export interface TailOptions {
   readonly lines: string;
@@ -16,9 +23,19 @@ export interface ExportOptions {
   readonly appId?: string;
   readonly since?: string;
   readonly until?: string;
+  readonly partial?: boolean;
 }
 
 type Release = Readonly<Record<string, unknown>>;
+
+/** Tells the user what was skipped in the log in `folder`. */
+type Warn = (folder: string, found: Pick<LogReader, 'problems' | 'incompleteBytes' | 'isCutShort'>, last: number) => void;
+
+/** Where `--follow` goes on in one log. */
+interface Position {
+  readonly file: string;
+  readonly record: number;
+}
 
 /** Milliseconds between two looks with `--follow`. */
 const FOLLOW_MS = 500;
@@ -32,76 +49,101 @@ export async function tailAudit(
   const print = (releases: readonly Release[]): void => {
     for (const release of releases) output.out(json ? printableJson(release) : printable(sentence(release)));
   };
-  return printing(output, async () => {
+  return printing(output, async (warn) => {
     if (!/^\d{1,9}$/.test(lines)) throw new CommandError('USAGE', '--lines is no number');
-    const seen = new Map<string, number>();
+    const seen = new Map<string, Position>();
     let found: readonly Release[] = [];
     await onLog(directory, async (logs) => {
-      for (const log of logs) {
-        const last = await lastReleases(log, Math.max(1, Number(lines)));
-        seen.set(log, Number(last.at(-1)?.['n'] ?? 0));
-        found = [...found, ...last];
+      for (const log of logs.toReversed()) {
+        const [reader, wanted] = [new LogReader(), Number(lines) - found.length];
+        const file = (await segmentNames(log)).at(-1) ?? '';
+        found = [...(await lastReleases(log, wanted, reader)), ...found];
+        if (reader.first === null && reader.problems.length === 0) reader.report('there is no record');
+        seen.set(log, { file, record: reader.end.count });
+        if (wanted > 0) warn(log, reader, reader.end.count);
       }
+      print(found);
+      if (follow) await printNew(directory, seen, print, warn);
     });
-    print(found.slice(Math.max(0, found.length - Number(lines))));
-    if (follow) await printNew(directory, seen, print);
   });
 }
 
-/** Prints releases as they come, for ever. @param seen number of the last one so far, by folder of its log */
+/** Prints releases as they come, for ever. @param seen by folder of the log */
 async function printNew(
   directory: string,
-  seen: Map<string, number>,
+  seen: Map<string, Position>,
   print: (releases: readonly Release[]) => void,
+  warn: Warn,
 ): Promise<never> {
   for (; ; await delay(FOLLOW_MS))
-    for (const log of await logDirectories(directory))
-      for await (const releases of releasesAfter(log, seen.get(log) ?? 0)) {
-        print(releases);
-        if (releases.length > 0) seen.set(log, Number(releases.at(-1)?.['n']));
-      }
+    for (const log of await logDirectories(directory)) {
+      const { file, record } = seen.get(log) ?? { file: '', record: 0 };
+      const names = (await segmentNames(log)).filter((name) => name >= file);
+      const reader = new LogReader();
+      print((await releasesIn(log, names, reader)).filter(({ n }) => Number(n) > record));
+      const { count } = reader.end;
+      if (count > 0 && count < record) reader.report(`the log went back from record ${record} to ${count}`);
+      // An incomplete line is being written.
+      warn(log, { problems: reader.problems, incompleteBytes: 0, isCutShort: false }, count);
+      if (count > 0) seen.set(log, { file: names.at(-1) ?? file, record: count });
+    }
 }
 
-/** `dstack audit export`: releases as lines of JSON. */
+/** `dstack audit export`: releases as lines of JSON. The log is verified on the way. */
 export async function exportAudit(
   directory: string,
-  { appId, since, until }: ExportOptions,
+  { appId, since, until, partial = false }: ExportOptions,
   output: CommandOutput,
 ): Promise<ExitStatus> {
-  return printing(output, async () => {
+  return printing(output, async (warn) => {
     const [from, to] = [timeOf('--since', since), timeOf('--until', until)];
-    const app = appId?.toLowerCase().replace(/^0x/, '');
-    const isWanted = ({ time, appId: id }: Release): boolean =>
-      (app === undefined || id === app) &&
-      (from === null || String(time) >= from) &&
-      (to === null || String(time) < to);
+    if (from !== null && to !== null && from > to) throw new CommandError('USAGE', '--since is after --until');
+    const app = appId === undefined ? '' : hex(option('--app-id', () => readHex(appId, 4, 20)));
+    const onRelease = (release: Release): void => {
+      const time = textOf(release['time']);
+      if (textOf(release['appId']).startsWith(app) && (from === null || time >= from) && (to === null || time < to))
+        output.out(printableJson(release));
+    };
     await onLog(directory, async (logs) => {
-      for (const log of logs)
-        for await (const releases of releasesAfter(log, 0))
-          for (const release of releases.filter(isWanted)) output.out(printableJson(release));
+      for (const log of logs) {
+        const report = await verifyLog({ directory: log, root: null, checkpoints: [], isPartial: partial, since: from, onRelease });
+        warn(log, report, report.last);
+      }
     });
   });
 }
 
-/** For commands that print while they run; only errors are left to print. */
-function printing(output: CommandOutput, run: () => Promise<void>): Promise<ExitStatus> {
+/** For commands that print while they run. Each problem is printed once, and makes the exit status 1. */
+function printing(output: CommandOutput, run: (warn: Warn) => Promise<void>): Promise<ExitStatus> {
+  const said = new Set<string>();
+  let status: ExitStatus = 0;
+  const warn: Warn = (folder, { problems, incompleteBytes, isCutShort }, last) => {
+    // An interrupted write hides no release: nothing leaves before its record is complete.
+    if (problems.length > 0 || isCutShort) status = 1;
+    const ending = `${isCutShort ? 'the file was cut short' : 'a write is incomplete'} after record ${last}`;
+    for (const problem of incompleteBytes > 0 ? [...problems, ending] : problems) {
+      const line = printable(`dstack: ${folder}: ${problem}`);
+      if (!said.has(line)) output.err(line);
+      said.add(line);
+    }
+  };
   return printResult(output, false, async () => {
-    await run();
-    return { text: [], json: null };
+    await run(warn);
+    return { text: [], json: null, status };
   });
 }
 
 /** In the form of the log, whose times can be compared as text. */
-function timeOf(option: string, text: string | undefined): string | null {
-  if (text === undefined) return null;
-  const time = Date.parse(text);
-  if (Number.isNaN(time))
-    throw new CommandError('USAGE', `${option} is no time, such as 2026-01-31 or 2026-01-31T08:00Z`);
-  return new Date(time).toISOString();
+function timeOf(name: string, text: string | undefined): string | null {
+  return text === undefined ? null : option(name, () => readTime(text)).toISOString();
+}
+
+/** Whoever can write the files chooses the types of a record's members. */
+function textOf(member: unknown): string {
+  return typeof member === 'string' ? member : '';
 }
 
 function sentence({ time, release, appId, instanceId, peer, certificate }: Release): string {
-  const subject =
-    certificate === undefined ? '' : `  certificate ${JSON.stringify((certificate as Release)['subject'])}`;
-  return `${String(time)}  ${String(release).padEnd(9)}  app ${String(appId)}  instance ${String(instanceId) || '-'}  ${String(peer)}${subject}`;
+  const subject = isJsonObject(certificate) ? `  certificate ${JSON.stringify(certificate['subject'])}` : '';
+  return `${textOf(time)}  ${textOf(release).padEnd(9)}  app ${textOf(appId)}  instance ${textOf(instanceId) || '-'}  ${textOf(peer)}${subject}`;
 }

@@ -1,9 +1,12 @@
+import { hex, readHex } from '../../encoding/hex.js';
 import { CommandError } from '../../errors/command-error.js';
+import { recordRange } from '../../outbound/audit/log-reader.js';
 import { type LogReport, verifyLog } from '../../outbound/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { table } from '../table.js';
-import { checkpointsFrom } from './checkpoints.js';
+import { type Checkpoint, checkpointsFrom } from './checkpoints.js';
 import { onLog } from './log-directory.js';
+import { option } from './option.js';
 
 export interface VerifyAuditOptions {
   /** One for each log, oldest first; empty for any. */
@@ -21,9 +24,9 @@ export async function verifyAudit(
 ): Promise<ExitStatus> {
   let isWhole = true;
   const status = await printResult(output, json, async () => {
-    const roots = root.map((key) => key.toLowerCase().replace(/^0x/, ''));
-    if (!roots.every((key) => /^0[23][0-9a-f]{64}$/.test(key)))
-      throw new CommandError('USAGE', '--root is no secp256k1 public key: 33 bytes of hex');
+    const roots = root.map((key) => hex(option('--root', () => readHex(key, 33))));
+    if (!roots.every((key) => /^0[23]/.test(key)))
+      throw new CommandError('USAGE', '--root must be a compressed secp256k1 public key, which begins with 02 or 03');
     const checkpoints = (await Promise.all(checkpoint.map(checkpointsFrom))).flat();
     const reports = await onLog(directory, (logs) => {
       if (roots.length > 0 && roots.length !== logs.length)
@@ -41,21 +44,39 @@ export async function verifyAudit(
       );
     });
     isWhole = reports.every(({ problems }) => problems.length === 0);
-    const isCompared = (report: LogReport): boolean => checkpoints.some(({ log }) => log === report.log);
     return {
-      text: reports.flatMap((report) => ['', ...textOf(report, isCompared(report))]).slice(1),
+      text: reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
       json: { whole: isWhole, ...reports.at(-1), ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}) },
     };
   });
   return isWhole ? status : 1;
 }
 
-function textOf(report: LogReport, isCompared: boolean): readonly string[] {
-  const { log, root, first, last, head, releases, signatures, problems } = report;
-  const whole = isCompared ? 'whole' : 'whole, as far as can be told without --checkpoint: its end may be missing';
+/** What was verified, and then each thing that was not. */
+function* verdict(report: LogReport, hasRoot: boolean, checkpoints: readonly Checkpoint[]): Generator<string> {
+  const { log, first, last, signedThrough, unsigned, signedAfterRestart, incompleteBytes, problems } = report;
+  if (problems.length > 0 || signedThrough === null) {
+    yield 'The log is NOT whole:';
+    for (const problem of problems) yield `  - ${problem}`;
+    return;
+  }
+  yield `The log is whole ${first > 1 ? `from record ${first} ` : ''}up to record ${signedThrough.record}, signed at ${signedThrough.time}.`;
+  if (unsigned !== null)
+    yield `  - no signature covers ${recordRange(unsigned.first, unsigned.last)}: changes there cannot be detected`;
+  for (const range of signedAfterRestart)
+    yield `  - the KMS signed ${recordRange(range.first, range.last)} only after a restart: changes while it was down cannot be detected`;
+  if (incompleteBytes > 0) yield `  - an incomplete line of ${incompleteBytes} bytes follows record ${last}`;
+  const [newest] = checkpoints.filter((checkpoint) => checkpoint.log === log).toSorted((a, b) => b.count - a.count);
+  yield newest === undefined
+    ? '  - its end may be missing: only --checkpoint can tell'
+    : `  - the checkpoint confirms it up to record ${newest.count}, at ${new Date(newest.time * 1000).toJSON()}: later records may be missing`;
+  if (!hasRoot) yield '  - the root is the one that the log itself names: check it with --root';
+}
+
+function textOf(report: LogReport, hasRoot: boolean, checkpoints: readonly Checkpoint[]): readonly string[] {
+  const { log, root, first, last, head, releases, signatures } = report;
   return [
-    problems.length === 0 ? `The log is ${whole}.` : 'The log is NOT whole:',
-    ...problems.map((problem) => `  - ${problem}`),
+    ...verdict(report, hasRoot, checkpoints),
     '',
     ...table([
       ['log', log],

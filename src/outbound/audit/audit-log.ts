@@ -4,7 +4,7 @@ import { messageChain } from '../../errors/base.js';
 import { ServiceError } from '../../errors/service-error.js';
 import type { AuditKeys, LogCheckpoint } from '../../kms/log-checkpoint.js';
 import type { Release, ReleaseLog } from '../../kms/release-log.js';
-import { type Batch, batchAfter, timeMember } from './batch.js';
+import { type Batch, batchAfter, CHECKPOINT_RECORDS, timeMember } from './batch.js';
 import { type ChainEnd, NO_RECORDS } from './chain.js';
 import { LastRoom } from './last-room.js';
 import type { RecordStore } from './record-store.js';
@@ -12,8 +12,6 @@ import { releaseMembers } from './release-members.js';
 
 /** Bytes written at once, unless a single record is longer. */
 const MAX_WRITE = 256 * 1024;
-/** Records after which a checkpoint follows. */
-const CHECKPOINT_RECORDS = 1_000;
 /** Milliseconds after which a checkpoint follows when there are new records. */
 const CHECKPOINT_MS = 60_000;
 /** Milliseconds between two looks at what is not in order. */
@@ -200,7 +198,7 @@ export class AuditLog implements ReleaseLog {
       root,
       isFirst: store.isFresh,
       records: this.#start === null ? records : [this.#start, ...records],
-      signFrom: this.#mustSign ? 0 : (this.#checkpoint?.count ?? 0) + CHECKPOINT_RECORDS + 1,
+      signFrom: this.#mustSign || this.#checkpoint === null ? 0 : this.#checkpoint.count + CHECKPOINT_RECORDS + 1,
     };
     return batchAfter(this.#end, content, keys);
   }

@@ -1,7 +1,10 @@
 import type { AuditKeys, LogCheckpoint } from '../../kms/log-checkpoint.js';
 import { type ChainEnd, recordLine } from './chain.js';
 import { checkpointJson } from './read-checkpoint.js';
-import type { SegmentHeader } from './segment.js';
+import { FORMAT_VERSION, type SegmentHeader } from './segment.js';
+
+/** Records after which a checkpoint follows. */
+export const CHECKPOINT_RECORDS = 1_000;
 
 /** Lines for one write, and where the log stands after it. */
 export interface Batch {
@@ -37,7 +40,7 @@ export function batchAfter(
   };
   if (isFirst) {
     const header: SegmentHeader = { log, previous: end.head, root };
-    add(`${timeMember()},"segment":${JSON.stringify(header)}`);
+    add(`${timeMember()},"segment":${JSON.stringify({ version: FORMAT_VERSION, ...header })}`);
   }
   for (const record of records) add(record);
   let checkpoint: LogCheckpoint | null = null;

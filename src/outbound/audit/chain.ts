@@ -36,6 +36,11 @@ export function follow(end: ChainEnd, line: string): ChainEnd | null {
   return line.endsWith(`${BEFORE_HASH}${head}${AFTER_HASH}`) ? { count, head } : null;
 }
 
+/** The hash that a line claims to have. */
+export function statedHash(line: string): string {
+  return line.slice(-64 - AFTER_HASH.length, -AFTER_HASH.length);
+}
+
 function linked(previous: string, hashed: string): string {
   return createHash('sha256')
     .update(previous + hashed)

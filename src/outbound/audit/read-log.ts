@@ -1,32 +1,40 @@
 import { join } from 'node:path';
 import { readWholeFile } from '../../files/read-file.js';
-import { type LogRecord, readSegment } from './segment.js';
-import { firstNumber, MAX_SEGMENT, segmentNames } from './segment-files.js';
+import { LogReader } from './log-reader.js';
+import { type LogRecord, writtenAfter } from './segment.js';
+import { MAX_SEGMENT, segmentNames } from './segment-files.js';
 
-/** The releases after record `after`, file by file. Only `verifyLog` says whether files and records are missing. */
-export async function* releasesAfter(directory: string, after: number): AsyncGenerator<readonly LogRecord[]> {
-  const names = await segmentNames(directory);
-  for (const [i, name] of names.entries()) {
-    const next = names[i + 1];
-    if (next === undefined || firstNumber(next) > after + 1)
-      yield (await releasesIn(directory, name)).filter((record) => Number(record['n']) > after);
+const READS = 3;
+
+/** One file of a log that a KMS may be writing. */
+export async function readLogFile(directory: string, name: string): Promise<Buffer> {
+  for (let reads = 1; ; reads++) {
+    const bytes = await readWholeFile(join(directory, name), MAX_SEGMENT, { noLink: true });
+    // A write that overtakes the read leaves zeros before records, which would look like damage.
+    const zero = bytes.indexOf(0);
+    if (zero === -1 || writtenAfter(bytes, zero) === 0 || reads === READS) return bytes;
   }
 }
 
-/** The last `count` releases. */
-export async function lastReleases(directory: string, count: number): Promise<readonly LogRecord[]> {
-  let found: readonly LogRecord[] = [];
-  for (const name of (await segmentNames(directory)).toReversed()) {
-    if (found.length >= count) break;
-    found = [...(await releasesIn(directory, name)), ...found];
-  }
-  return found.slice(Math.max(0, found.length - count));
-}
-
-async function releasesIn(directory: string, name: string): Promise<readonly LogRecord[]> {
+/** The releases in the newest files of a log, `names`. `reader` collects what had to be skipped. */
+export async function releasesIn(directory: string, names: readonly string[], reader: LogReader): Promise<readonly LogRecord[]> {
   const found: LogRecord[] = [];
-  readSegment(await readWholeFile(join(directory, name), MAX_SEGMENT, { noLink: true }), (record) => {
-    if (record['release'] !== undefined) found.push(record);
-  });
+  for (const name of names)
+    for (const { record } of reader.file(name, await readLogFile(directory, name), name === names.at(-1)))
+      if (record['release'] !== undefined) found.push(record);
   return found;
+}
+
+/** The last `count` releases, from as few files as hold them. */
+export async function lastReleases(directory: string, count: number, reader = new LogReader()): Promise<readonly LogRecord[]> {
+  const names: string[] = [];
+  let lines = 0;
+  for (const name of (await segmentNames(directory)).toReversed()) {
+    names.unshift(name);
+    const bytes = await readLogFile(directory, name);
+    for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1; ) lines++;
+    if (lines >= count) break;
+  }
+  const found = await releasesIn(directory, names, reader);
+  return found.slice(Math.max(0, found.length - count));
 }

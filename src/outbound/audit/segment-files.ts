@@ -6,7 +6,7 @@ import type { LockFile } from '../store/directory-lock.js';
 import { DurableFiles } from '../store/durable-files.js';
 import { type ChainEnd, NO_RECORDS } from './chain.js';
 import type { FoundLog, RecordStore } from './record-store.js';
-import { readSegment } from './segment.js';
+import { readSegment, unknownVersion } from './segment.js';
 
 /** `audit-<number of the first record>.jsonl`, so that names sort like the records. */
 const SEGMENT = /^audit-(\d{15})\.jsonl$/;
@@ -30,11 +30,6 @@ export interface SegmentFilesOptions {
 /** Names of the files of a log, oldest first. */
 export async function segmentNames(directory: string): Promise<readonly string[]> {
   return (await readdir(directory)).filter((name) => SEGMENT.test(name)).toSorted();
-}
-
-/** Number of the first record in the file `name`. */
-export function firstNumber(name: string): number {
-  return Number(SEGMENT.exec(name)?.[1]);
 }
 
 /**
@@ -78,7 +73,10 @@ export class SegmentFiles implements RecordStore {
     let found: FoundLog = { log: null, end: NO_RECORDS, cut: 0, isDamaged: false };
     for (const name of names.toReversed()) {
       const bytes = await readWholeFile(this.#path(name), MAX_SEGMENT, { noLink: true });
-      const { segment, length, leftover, isDamaged } = readSegment(bytes);
+      const { segment, length, leftover, isDamaged } = readSegment(bytes, (record) => {
+        const unknown = unknownVersion(record);
+        if (unknown !== null) throw new Error(`${name} cannot be continued: ${unknown}`);
+      });
       if (this.#name === '') {
         found = { ...found, cut: leftover, isDamaged };
         [this.#name, this.#size, this.#at, this.#writtenTo] = [name, bytes.length, length, length + leftover];

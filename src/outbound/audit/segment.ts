@@ -1,5 +1,12 @@
 import { isJsonObject } from '../../encoding/json-fields.js';
+import { parseBoundedJson } from '../../encoding/json-limits.js';
 import { type ChainEnd, follow } from './chain.js';
+
+/**
+ * `segment.version` in the first record of each file; a file without it has version 1. Later versions must keep the
+ * form and hash of that record, by which a KMS tells a newer file from a damaged one.
+ */
+export const FORMAT_VERSION = 1;
 
 /** First record of every file, so that each can be checked without the one before it. */
 export interface SegmentHeader {
@@ -33,6 +40,8 @@ export interface SegmentContent {
 }
 
 const NEWLINE = 0x0a;
+/** Characters that take little memory to parse, however they are nested. */
+const SHORT_LINE = 2048;
 
 /**
  * Reads a file up to the first line that is not the next record. Zeros after the last one are room for more.
@@ -47,7 +56,7 @@ export function readSegment(
   for (;;) {
     const newline = bytes.indexOf(NEWLINE, at);
     const line = bytes.toString('utf8', at, newline === -1 ? at : newline);
-    const record = parsed(line);
+    const record = parseRecord(line);
     const before: Segment | null = segment ?? startOf(record);
     const end: ChainEnd | null = before === null ? null : follow(before.end, line);
     if (record === null || before === null || end === null)
@@ -76,9 +85,16 @@ function startOf(record: LogRecord | null): Segment | null {
   return { header, start, end: start };
 }
 
-function parsed(line: string): LogRecord | null {
+/** Why the file that begins with `record` cannot be read; null for a known version, or a record that is no header. */
+export function unknownVersion({ segment }: LogRecord): string | null {
+  const version = (isJsonObject(segment) ? segment['version'] : null) ?? 1;
+  if (version === FORMAT_VERSION) return null;
+  return `it has format version ${JSON.stringify(version).slice(0, 20)}, and this release reads only version ${FORMAT_VERSION}`;
+}
+
+export function parseRecord(line: string): LogRecord | null {
   try {
-    const value: unknown = JSON.parse(line);
+    const value: unknown = line.length > SHORT_LINE ? parseBoundedJson(line) : JSON.parse(line);
     return isJsonObject(value) ? value : null;
   } catch {
     return null;
@@ -86,7 +102,7 @@ function parsed(line: string): LogRecord | null {
 }
 
 /** Bytes from `at` to the last one that is not zero. */
-function writtenAfter(bytes: Buffer, at: number): number {
+export function writtenAfter(bytes: Buffer, at: number): number {
   let end = bytes.length;
   while (end > at && bytes[end - 1] === 0) end--;
   return end - at;

@@ -1,11 +1,16 @@
-import { join } from 'node:path';
 import { JsonFields } from '../../encoding/json-fields.js';
-import { readWholeFile } from '../../files/read-file.js';
+import { FormatError, tryRead } from '../../errors/format-error.js';
 import { isSignedBy, type LogCheckpoint } from '../../kms/log-checkpoint.js';
-import { type ChainEnd, NO_RECORDS } from './chain.js';
+import { CHECKPOINT_RECORDS } from './batch.js';
+import type { ChainEnd } from './chain.js';
+import { type LinkedRecord, LogReader, recordRange } from './log-reader.js';
 import { readCheckpoint } from './read-checkpoint.js';
-import { headerOf, type LogRecord, readSegment, type Segment, type SegmentHeader } from './segment.js';
-import { MAX_SEGMENT, segmentNames } from './segment-files.js';
+import { readLogFile } from './read-log.js';
+import type { LogRecord } from './segment.js';
+import { segmentNames } from './segment-files.js';
+
+/** A KMS signs at the end of the write that passes its interval, and one write has some hundred records at most. */
+const MAX_UNSIGNED = 2 * CHECKPOINT_RECORDS;
 
 export interface VerifyLogOptions {
   readonly directory: string;
@@ -17,6 +22,15 @@ export interface VerifyLogOptions {
   readonly isPartial: boolean;
   /** True for the log of a retired root. No KMS shows its position any more, so no checkpoint need be of it. */
   readonly isRetired?: boolean;
+  /** ISO 8601: files that end before this time may have been moved away. */
+  readonly since?: string | null;
+  /** Called with every release that can be read, before any signature covers it. */
+  readonly onRelease?: (record: LogRecord) => void;
+}
+
+export interface RecordRange {
+  readonly first: number;
+  readonly last: number;
 }
 
 export interface LogReport {
@@ -31,7 +45,16 @@ export interface LogReport {
   readonly releases: number;
   /** Signed checkpoints found in the log. */
   readonly signatures: number;
-  /** Empty when the log is whole. */
+  /** The last signed position before any problem, with the time of the signature (ISO 8601). */
+  readonly signedThrough: { readonly record: number; readonly time: string } | null;
+  /** The records after the last signature. Anybody who can write the files could have written them. */
+  readonly unsigned: RecordRange | null;
+  /** Records with releases that a starting KMS found unsigned, and then signed as it found them. */
+  readonly signedAfterRestart: readonly RecordRange[];
+  /** As `LogReader` has them. */
+  readonly incompleteBytes: number;
+  readonly isCutShort: boolean;
+  /** Empty when the log is whole as far as it is signed. */
   readonly problems: readonly string[];
 }
 
@@ -39,22 +62,20 @@ export interface LogReport {
 export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const check = new LogCheck(options);
   const names = await segmentNames(options.directory);
-  for (const name of names) {
-    const bytes = await readWholeFile(join(options.directory, name), MAX_SEGMENT, { noLink: true });
-    check.file(name, bytes, name === names.at(-1));
-  }
+  for (const name of names) check.file(name, await readLogFile(options.directory, name), name === names.at(-1));
   return check.report();
 }
-
-class MalformedCheckpoint extends Error {}
 
 /** Checks the files of a log, given one after the other. */
 export class LogCheck {
   readonly #options: Omit<VerifyLogOptions, 'directory'>;
-  readonly #problems: string[] = [];
+  readonly #reader = new LogReader();
   readonly #unseen: Set<LogCheckpoint>;
-  #first: Segment | null = null;
-  #end: ChainEnd = NO_RECORDS;
+  readonly #signedAfterRestart: RecordRange[] = [];
+  #signed: LogCheckpoint | null = null;
+  /** Number of the first record after the last signature. */
+  #unsignedFrom = 1;
+  #hasUnsignedRelease = false;
   #releases = 0;
   #signatures = 0;
 
@@ -64,90 +85,116 @@ export class LogCheck {
   }
 
   file(name: string, bytes: Buffer, isLast: boolean): void {
-    const { segment, leftover, isDamaged } = readSegment(bytes, (record, end) => this.#record(name, record, end));
-    if (segment === null) {
-      if (!isLast || isDamaged) this.#problems.push(`${name}: has no first record`);
-      return;
+    for (const linked of this.#reader.file(name, bytes, isLast)) {
+      if (linked === this.#reader.first) this.#begin(linked);
+      this.#record(name, linked);
+      this.#compare(linked.end);
     }
-    if (isDamaged || (leftover > 0 && !isLast))
-      this.#problems.push(`${name}: what follows record ${segment.end.count} was changed, or is damaged`);
   }
 
   report(): LogReport {
-    const { header, start } = this.#first ?? { header: { log: '', root: '' }, start: NO_RECORDS };
-    if (this.#first === null) this.#problems.push('there is no record');
-    if (this.#options.root !== null && header.root !== this.#options.root)
-      this.#problems.push(`the log is of a KMS with root ${header.root}`);
+    const reader = this.#reader;
+    const { header, first, end, incompleteBytes, isCutShort, problems } = reader;
+    const { log = '', root = '' } = header ?? {};
+    const signed = this.#signed;
+    if (first === null && problems.length === 0) reader.report('there is no record');
+    else if (first !== null && this.#signatures === 0 && signed === null) reader.report('no record is signed');
+    else this.#checkInterval(end.count);
     const { checkpoints, isRetired = false } = this.#options;
-    if (!isRetired && checkpoints.length > 0 && !checkpoints.some(({ log }) => log === header.log))
-      this.#problems.push(`none of the checkpoints is of this log, ${header.log}`);
-    for (const checkpoint of this.#unseen)
-      if (checkpoint.log === header.log) this.#problems.push(this.#missing(checkpoint, header.root));
+    if (!isRetired && checkpoints.length > 0 && !checkpoints.some((checkpoint) => checkpoint.log === log))
+      reader.report(`none of the checkpoints is of this log, ${log}`);
+    for (const checkpoint of this.#unseen) if (checkpoint.log === log) reader.report(this.#missing(checkpoint));
     return {
-      log: header.log,
-      root: header.root,
-      first: start.count + 1,
-      last: this.#end.count,
-      head: this.#end.head,
+      log,
+      root,
+      first: first?.end.count ?? 1,
+      last: end.count,
+      head: end.head,
       releases: this.#releases,
       signatures: this.#signatures,
-      problems: this.#problems,
+      signedThrough: signed === null ? null : { record: signed.count, time: new Date(signed.time * 1000).toJSON() },
+      unsigned: this.#unsignedFrom > end.count ? null : { first: this.#unsignedFrom, last: end.count },
+      signedAfterRestart: this.#signedAfterRestart.filter(({ last }) => last < this.#unsignedFrom),
+      incompleteBytes,
+      isCutShort,
+      problems,
     };
   }
 
-  #record(name: string, record: LogRecord, end: ChainEnd): void {
-    const before = this.#end;
-    const header = headerOf(record);
-    if (header !== null) this.#header(name, header, end);
-    if (record['release'] !== undefined) this.#releases++;
-    if (record['kept'] !== undefined)
-      this.#problems.push(
-        `${name}: the KMS found damage when it started at record ${end.count}; what it cut off is in ${String(record['kept'])}`,
-      );
-    if (record['checkpoint'] !== undefined) {
-      this.#signatures++;
-      if (!this.#isGenuine(record['checkpoint'], before))
-        this.#problems.push(`${name}: the signature in record ${end.count} is not of this log`);
-    }
-    this.#end = end;
-    for (const checkpoint of this.#unseen)
-      if (checkpoint.count === end.count && checkpoint.head === end.head && checkpoint.log === this.#first?.header.log)
-        this.#unseen.delete(checkpoint);
+  #begin({ record: { time }, before, end }: LinkedRecord): void {
+    const { root, isPartial, since = null } = this.#options;
+    const { header } = this.#reader;
+    this.#unsignedFrom = end.count;
+    // The reader has reported that.
+    if (header === null) return;
+    if (root !== null && header.root !== root) this.#reader.report(`the log is of a KMS with root ${header.root}`);
+    const isEarlyEnough = since !== null && typeof time === 'string' && time < since;
+    if (before.count > 0 && !isPartial && !isEarlyEnough)
+      this.#reader.report(`records 1 to ${before.count} are missing; if they were moved away, use --partial`);
   }
 
-  #isGenuine(checkpoint: unknown, { count, head }: ChainEnd): boolean {
-    try {
-      const signed = readCheckpoint(
-        new JsonFields(checkpoint, 'checkpoint', (detail) => new MalformedCheckpoint(detail)),
-      );
-      return signed.count === count && signed.head === head && isSignedBy(this.#first?.header.root ?? '', signed);
-    } catch (error) {
-      if (error instanceof MalformedCheckpoint) return false;
-      throw error;
+  #record(name: string, { record, before, end }: LinkedRecord): void {
+    if (record['release'] !== undefined) {
+      this.#releases++;
+      this.#hasUnsignedRelease = true;
+      this.#options.onRelease?.(record);
+    }
+    if (record['event'] === 'start' && this.#hasUnsignedRelease) {
+      this.#signedAfterRestart.push({ first: this.#unsignedFrom, last: before.count });
+      this.#hasUnsignedRelease = false;
+    }
+    if (record['checkpoint'] === undefined) return;
+    this.#signatures++;
+    const checkpoint = checkpointIn(record);
+    if (checkpoint !== null && this.#signs(checkpoint, before)) this.#cover(checkpoint, end);
+    else if (this.#reader.header !== null)
+      this.#reader.report(`${name}: the signature in record ${end.count} is not of this log`);
+  }
+
+  /** Looks for this position among those kept elsewhere. */
+  #compare(end: ChainEnd): void {
+    for (const checkpoint of this.#unseen) {
+      if (!this.#signs(checkpoint, end)) continue;
+      this.#unseen.delete(checkpoint);
+      this.#cover(checkpoint, end);
     }
   }
 
-  /** Compares the beginning of a file with the end of the one before. */
-  #header(name: string, header: SegmentHeader, { count }: ChainEnd): void {
-    const start: ChainEnd = { count: count - 1, head: header.previous };
-    const { count: last, head } = this.#end;
-    if (this.#first === null) {
-      this.#first = { header, start, end: start };
-      if (start.count > 0 && !this.#options.isPartial) this.#problems.push(`records 1 to ${start.count} are missing`);
-      return;
-    }
-    if (header.log !== this.#first.header.log || header.root !== this.#first.header.root)
-      this.#problems.push(`${name}: belongs to another log`);
-    else if (start.count > last) this.#problems.push(`records ${last + 1} to ${start.count} are missing`);
-    else if (start.count < last || start.head !== head)
-      this.#problems.push(`${name}: does not follow record ${last}, the last of the file before it`);
+  #signs(checkpoint: LogCheckpoint, { count, head }: ChainEnd): boolean {
+    const { header } = this.#reader;
+    return checkpoint.count === count && checkpoint.head === head && checkpoint.log === header?.log && isSignedBy(header.root, checkpoint);
   }
 
-  #missing(checkpoint: LogCheckpoint, root: string): string {
+  #cover(checkpoint: LogCheckpoint, end: ChainEnd): void {
+    this.#checkInterval(checkpoint.count);
+    // Beyond a break in the chain, a signature says nothing about the records before the break.
+    if (this.#reader.problems.length === 0) this.#signed = checkpoint;
+    this.#unsignedFrom = end.count + 1;
+    this.#hasUnsignedRelease = false;
+  }
+
+  /** Also before a signature: a KMS that starts signs whatever chain it finds. */
+  #checkInterval(last: number): void {
+    if (last - this.#unsignedFrom < MAX_UNSIGNED) return;
+    this.#reader.report(
+      `there is no signature among ${recordRange(this.#unsignedFrom, last)}, but a KMS signs every ${CHECKPOINT_RECORDS}`,
+    );
+  }
+
+  #missing(checkpoint: LogCheckpoint): string {
     const { count } = checkpoint;
-    if (!isSignedBy(root, checkpoint)) return 'a checkpoint is not signed by the root of the log';
-    return count > this.#end.count
-      ? `the log was cut: it once had ${count} records, and has ${this.#end.count}`
+    const { header, first, end } = this.#reader;
+    if (!isSignedBy(header?.root ?? '', checkpoint)) return 'a checkpoint is not signed by the root of the log';
+    if (count < (first?.end.count ?? 0)) return `a checkpoint cannot be compared: its record ${count} is in a file that is not here`;
+    return count > end.count
+      ? `the log was cut: it once had ${count} records, and has ${end.count}`
       : `the log was rewritten: its record ${count} is not the one that was signed`;
   }
+}
+
+/** null if it is malformed. A signature does not cover its own record, so that record may hold nothing else. */
+function checkpointIn(record: LogRecord): LogCheckpoint | null {
+  if (Object.keys(record).join() !== 'n,time,checkpoint,hash') return null;
+  const checkpoint = tryRead(() => readCheckpoint(new JsonFields(record['checkpoint'], 'checkpoint', (detail) => new FormatError(detail))));
+  return checkpoint instanceof FormatError ? null : checkpoint;
 }

@@ -1,0 +1,7 @@
+import { CommandError } from '../../errors/command-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
+
+/** The value of an option, as `read` finds it. @throws CommandError USAGE, naming the option */
+export function option<T>(name: string, read: () => T): T {
+  return readOrThrow(read, (reason) => new CommandError('USAGE', `${name} ${reason}`));
+}
