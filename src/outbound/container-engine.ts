@@ -1,5 +1,4 @@
 import type { Readable } from 'node:stream';
-import type { Agent, Dispatcher } from 'undici';
 import { z } from 'zod';
 import { ServiceError } from '../errors/service-error.js';
 import type { Containers, ContainerSummary, LogPiece, LogQuery } from '../guest-agent/containers.js';
@@ -7,11 +6,16 @@ import type { Container } from '../guest-agent/health.js';
 import { boundedText } from './bounded-body.js';
 import { type ComposeContainer, inspectedContainer, parseInspection, PROJECT_LABEL } from './container-inspect.js';
 import { type RenderedLog, renderedLog } from './container-log.js';
+import { HttpClient, type HttpResponse } from './http/client.js';
+import { networkError } from './http/failures.js';
+import { unixTransport } from './proxy/transport.js';
 
 /** Bytes: some thousand containers. */
 const MAX_ANSWER_BYTES = 4 * 1024 * 1024;
 /** Milliseconds. */
 const ANSWER_MS = 4_000;
+/** Milliseconds until a log must begin. After that it may be silent for any time. */
+const HEADERS_MS = 300_000;
 
 const OF_COMPOSE = { filters: JSON.stringify({ label: [PROJECT_LABEL] }) };
 
@@ -30,13 +34,12 @@ const listSchema = z.array(
 
 /** The Docker Engine API on a unix socket (https://docs.docker.com/reference/api/engine). */
 export class ContainerEngine implements Containers {
-  readonly #socketPath: string;
-  #dispatcher: Agent | null = null;
+  readonly #http: HttpClient;
   /** Logs that are being read. */
   readonly #logs = new Set<RenderedLog>();
 
   constructor(socketPath: string) {
-    this.#socketPath = socketPath;
+    this.#http = new HttpClient(unixTransport(socketPath));
   }
 
   readonly list = async (): Promise<readonly ContainerSummary[]> =>
@@ -73,15 +76,15 @@ export class ContainerEngine implements Containers {
     signal: AbortSignal,
   ): Promise<Readable | null> => {
     const query = { stdout: true, stderr: true, since, until, follow, timestamps, tail };
-    const { statusCode, body } = await this.#get(`/containers/${encodeURIComponent(name)}/logs`, query, signal);
-    if (statusCode === 200) {
+    const { status, body } = await this.#get(`/containers/${encodeURIComponent(name)}/logs`, query, signal);
+    if (status === 200) {
       const log = renderedLog(body, render);
       this.#logs.add(log);
       return log.text.once('close', () => this.#logs.delete(log));
     }
     const text = await boundedText(body, MAX_ANSWER_BYTES);
-    if (statusCode === 404) return null;
-    throw new ServiceError('NOT_READY', `the container engine answered ${statusCode}: ${text.slice(0, 512)}`);
+    if (status === 404) return null;
+    throw new ServiceError('NOT_READY', `the container engine answered ${status}: ${text.slice(0, 512)}`);
   };
 
   /** Ends the logs that are being read: those that are followed never end by themselves. */
@@ -90,15 +93,15 @@ export class ContainerEngine implements Containers {
   }
 
   async close(): Promise<void> {
-    await this.#dispatcher?.destroy();
+    await this.#http.close();
   }
 
   async #list(filters: Readonly<Record<string, string>>): Promise<z.infer<typeof listSchema>> {
     const signal = AbortSignal.timeout(ANSWER_MS);
-    const { statusCode, body } = await this.#get('/containers/json', { all: true, ...filters }, signal);
+    const { status, body } = await this.#get('/containers/json', { all: true, ...filters }, signal);
     try {
       const text = await boundedText(body, MAX_ANSWER_BYTES);
-      if (statusCode !== 200) throw new Error(`the container engine answered ${statusCode}`);
+      if (status !== 200) throw new Error(`the container engine answered ${status}`);
       return listSchema.parse(JSON.parse(text));
     } catch (cause) {
       throw new ServiceError('NOT_READY', 'Failed to list containers', { cause });
@@ -107,11 +110,11 @@ export class ContainerEngine implements Containers {
 
   async #inspectHealth(id: string): Promise<Container['health']> {
     const path = `/containers/${encodeURIComponent(id)}/json`;
-    const { statusCode, body } = await this.#get(path, {}, AbortSignal.timeout(ANSWER_MS));
+    const { status, body } = await this.#get(path, {}, AbortSignal.timeout(ANSWER_MS));
     const text = await boundedText(body, MAX_ANSWER_BYTES);
     // Removed since it was listed.
-    if (statusCode === 404) return 'none';
-    if (statusCode !== 200) throw new ServiceError('NOT_READY', `the container engine answered ${statusCode}`);
+    if (status === 404) return 'none';
+    if (status !== 200) throw new ServiceError('NOT_READY', `the container engine answered ${status}`);
     return inspectedContainer.parse(parseInspection(text)).health;
   }
 
@@ -119,18 +122,14 @@ export class ContainerEngine implements Containers {
     path: string,
     query: Readonly<Record<string, string | number | boolean>>,
     signal: AbortSignal,
-  ): Promise<Dispatcher.ResponseData> {
+  ): Promise<HttpResponse<Readable>> {
     const parameters = new URLSearchParams(
       Object.entries(query).map(([name, value]): [string, string] => [name, String(value)]),
     );
     try {
-      // Loaded for the first request: most agents are never asked about containers.
-      const { Agent, request } = await import('undici');
-      // The log of a container may be silent for a long time.
-      this.#dispatcher ??= new Agent({ connect: { socketPath: this.#socketPath }, bodyTimeout: 0 });
-      return await request(`http://localhost${path}?${parameters}`, { dispatcher: this.#dispatcher, signal });
+      return await this.#http.stream(`http://localhost${path}?${parameters}`, { timeoutMs: HEADERS_MS, signals: [signal] });
     } catch (cause) {
-      throw new ServiceError('NOT_READY', 'Failed to connect to Docker', { cause });
+      throw new ServiceError('NOT_READY', 'Failed to connect to Docker', { cause: networkError(cause) });
     }
   }
 }
