@@ -127,7 +127,10 @@ export class ContainerEngine implements Containers {
       Object.entries(query).map(([name, value]): [string, string] => [name, String(value)]),
     );
     try {
-      return await this.#http.stream(`http://localhost${path}?${parameters}`, { timeoutMs: HEADERS_MS, signals: [signal] });
+      return await this.#http.stream(`http://localhost${path}?${parameters}`, {
+        timeoutMs: HEADERS_MS,
+        signals: [signal],
+      });
     } catch (cause) {
       throw new ServiceError('NOT_READY', 'Failed to connect to Docker', { cause: networkError(cause) });
     }

@@ -131,9 +131,14 @@ it('applications get the current keys of rotated ones, earlier ones on request, 
     error: expect.stringContaining('requested app epoch is not active'),
   });
 
+  // Made first: afterwards the KMS gives out no temporary CA either.
+  const client = await attestedClient(portOf(kms), machine);
   // The governance makes the second root the current one.
   Object.assign(service, { rootEpoch: 1, rootEpochHash: HASHES[1], nextRootEpochHash: null });
-  expect(await getAppKey(kms)).toMatchObject({ error: expect.stringContaining('KMS self authorization failed') });
+  expect((await client.call('GetAppKey', { api_version: 1 })).json()).toMatchObject({
+    error: expect.stringContaining('KMS self authorization failed'),
+  });
+  client.close();
   await expect(kms.ended).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
   const again = await start();
   const later = await getAppKey(again);

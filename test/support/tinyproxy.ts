@@ -25,7 +25,10 @@ export async function behindProxy({ task, skip }: TestContext): Promise<(url: st
     skip('tinyproxy is not installed');
   }
   const [cwd, port] = [temporaryFolder(), await freePort(0)];
-  writeFileSync(join(cwd, 'conf'), `Port ${port}\nListen 127.0.0.1\nBind ${PROXY_SOURCE}\nMaxClients 20\nBasicAuth kms ${PROXY_PASSWORD}\n`);
+  writeFileSync(
+    join(cwd, 'conf'),
+    `Port ${port}\nListen 127.0.0.1\nBind ${PROXY_SOURCE}\nMaxClients 20\nBasicAuth kms ${PROXY_PASSWORD}\n`,
+  );
   const proxy = spawn('tinyproxy', ['-d', '-c', 'conf'], { cwd, stdio: 'ignore' });
   onTestFinished(() => void proxy.kill('SIGKILL'));
   await vi.waitFor(async () => {
@@ -39,10 +42,13 @@ export async function behindProxy({ task, skip }: TestContext): Promise<(url: st
   vi.stubEnv('HTTPS_PROXY', `http://kms:${PROXY_PASSWORD}@127.0.0.1:${port}`);
   for (const name of ['https_proxy', 'no_proxy', 'NO_PROXY']) vi.stubEnv(name, '');
   return async (url) => {
-    const server = createServer({ key: readFileSync(join(cwd, 'key')), cert: readFileSync(join(cwd, 'cert')) }, (socket) => {
-      if (socket.remoteAddress !== PROXY_SOURCE || socket.servername !== 'localhost') socket.destroy();
-      else pipeline(socket, connect(Number(new URL(url).port), '127.0.0.1'), socket, () => undefined);
-    });
+    const server = createServer(
+      { key: readFileSync(join(cwd, 'key')), cert: readFileSync(join(cwd, 'cert')) },
+      (socket) => {
+        if (socket.remoteAddress !== PROXY_SOURCE || socket.servername !== 'localhost') socket.destroy();
+        else pipeline(socket, connect(Number(new URL(url).port), '127.0.0.1'), socket, () => undefined);
+      },
+    );
     await once(server.listen(0, '127.0.0.1'), 'listening');
     onTestFinished(() => void server.close());
     return `https://localhost:${(server.address() as AddressInfo).port}`;

@@ -21,7 +21,11 @@ export async function checkpointsFrom(source: string): Promise<readonly Checkpoi
   const refuse = (detail: string): CommandError => new CommandError('USAGE', detail);
   const { text } = unwrapResponse(await answerOf(source));
   if (typeof text !== 'string') throw refuse(`${source} ${text.message}`);
-  const fields = new JsonFields(option(source, () => readJson(text)), source, refuse);
+  const fields = new JsonFields(
+    option(source, () => readJson(text)),
+    source,
+    refuse,
+  );
   const own = fields.optionalObject('audit_checkpoint');
   const peers = fields.objects('peer_audit_checkpoints', MAX_PEER_CHECKPOINTS, 'optional');
   const found = [...(own === null ? [] : [own]), ...peers].map(readCheckpoint);

@@ -4,7 +4,8 @@ import type { VerifyAuditOptions } from './verify.js';
 import { terminalIo } from '../terminal-io.js';
 
 const DIRECTORY = 'folder of the log: core.audit.directory of the KMS, or `audit` in its key directory';
-const EXIT_STATUS = '\nExit status: 0 done, 1 records are damaged or missing (named on standard error), 2 unreadable or used wrongly.';
+const EXIT_STATUS =
+  '\nExit status: 0 done, 1 records are damaged or missing (named on standard error), 2 unreadable or used wrongly.';
 
 const VERIFY_HELP = `
 The verdict names the record and time up to which the log is signed; changes after that cannot be detected. Whether its end

@@ -8,7 +8,7 @@ import { logDirectories } from '../../outbound/audit/epoch-logs.js';
 import { LogReader } from '../../outbound/audit/log-reader.js';
 import { lastReleases, releasesIn } from '../../outbound/audit/read-log.js';
 import { segmentNames } from '../../outbound/audit/segment-files.js';
-import { verifyLog } from '../../outbound/audit/verify-log.js';
+import { type LogReport, verifyLog } from '../../outbound/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { onLog } from './log-directory.js';
 import { option } from './option.js';
@@ -29,7 +29,11 @@ export interface ExportOptions {
 type Release = Readonly<Record<string, unknown>>;
 
 /** Tells the user what was skipped in the log in `folder`. */
-type Warn = (folder: string, found: Pick<LogReader, 'problems' | 'incompleteBytes' | 'isCutShort'>, last: number) => void;
+type Warn = (
+  folder: string,
+  found: Pick<LogReport, 'problems' | 'incompleteBytes' | 'isCutShort'>,
+  last: number,
+) => void;
 
 /** Where `--follow` goes on in one log. */
 interface Position {
@@ -106,7 +110,14 @@ export async function exportAudit(
     };
     await onLog(directory, async (logs) => {
       for (const log of logs) {
-        const report = await verifyLog({ directory: log, root: null, checkpoints: [], isPartial: partial, since: from, onRelease });
+        const report = await verifyLog({
+          directory: log,
+          root: null,
+          checkpoints: [],
+          isPartial: partial,
+          since: from,
+          onRelease,
+        });
         warn(log, report, report.last);
       }
     });

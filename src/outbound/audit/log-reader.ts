@@ -100,7 +100,8 @@ export class LogReader {
     const { count } = this.end;
     const where = this.first === null ? 'its beginning' : `what follows record ${count}`;
     let skipped = 'the rest of the file';
-    if (through !== null) skipped = through > count ? recordRange(count + 1, through) : 'lines that do not belong there';
+    if (through !== null)
+      skipped = through > count ? recordRange(count + 1, through) : 'lines that do not belong there';
     this.report(`${name}: ${where} was changed, or is damaged; skipped ${skipped}`);
   }
 }

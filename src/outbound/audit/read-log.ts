@@ -17,7 +17,11 @@ export async function readLogFile(directory: string, name: string): Promise<Buff
 }
 
 /** The releases in the newest files of a log, `names`. `reader` collects what had to be skipped. */
-export async function releasesIn(directory: string, names: readonly string[], reader: LogReader): Promise<readonly LogRecord[]> {
+export async function releasesIn(
+  directory: string,
+  names: readonly string[],
+  reader: LogReader,
+): Promise<readonly LogRecord[]> {
   const found: LogRecord[] = [];
   for (const name of names)
     for (const { record } of reader.file(name, await readLogFile(directory, name), name === names.at(-1)))
@@ -26,13 +30,17 @@ export async function releasesIn(directory: string, names: readonly string[], re
 }
 
 /** The last `count` releases, from as few files as hold them. */
-export async function lastReleases(directory: string, count: number, reader = new LogReader()): Promise<readonly LogRecord[]> {
+export async function lastReleases(
+  directory: string,
+  count: number,
+  reader = new LogReader(),
+): Promise<readonly LogRecord[]> {
   const names: string[] = [];
   let lines = 0;
   for (const name of (await segmentNames(directory)).toReversed()) {
     names.unshift(name);
     const bytes = await readLogFile(directory, name);
-    for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1; ) lines++;
+    for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) lines++;
     if (lines >= count) break;
   }
   const found = await releasesIn(directory, names, reader);

@@ -162,7 +162,12 @@ export class LogCheck {
 
   #signs(checkpoint: LogCheckpoint, { count, head }: ChainEnd): boolean {
     const { header } = this.#reader;
-    return checkpoint.count === count && checkpoint.head === head && checkpoint.log === header?.log && isSignedBy(header.root, checkpoint);
+    return (
+      checkpoint.count === count &&
+      checkpoint.head === head &&
+      checkpoint.log === header?.log &&
+      isSignedBy(header.root, checkpoint)
+    );
   }
 
   #cover(checkpoint: LogCheckpoint, end: ChainEnd): void {
@@ -185,7 +190,8 @@ export class LogCheck {
     const { count } = checkpoint;
     const { header, first, end } = this.#reader;
     if (!isSignedBy(header?.root ?? '', checkpoint)) return 'a checkpoint is not signed by the root of the log';
-    if (count < (first?.end.count ?? 0)) return `a checkpoint cannot be compared: its record ${count} is in a file that is not here`;
+    if (count < (first?.end.count ?? 0))
+      return `a checkpoint cannot be compared: its record ${count} is in a file that is not here`;
     return count > end.count
       ? `the log was cut: it once had ${count} records, and has ${end.count}`
       : `the log was rewritten: its record ${count} is not the one that was signed`;
@@ -195,6 +201,8 @@ export class LogCheck {
 /** null if it is malformed. A signature does not cover its own record, so that record may hold nothing else. */
 function checkpointIn(record: LogRecord): LogCheckpoint | null {
   if (Object.keys(record).join() !== 'n,time,checkpoint,hash') return null;
-  const checkpoint = tryRead(() => readCheckpoint(new JsonFields(record['checkpoint'], 'checkpoint', (detail) => new FormatError(detail))));
+  const checkpoint = tryRead(() =>
+    readCheckpoint(new JsonFields(record['checkpoint'], 'checkpoint', (detail) => new FormatError(detail))),
+  );
   return checkpoint instanceof FormatError ? null : checkpoint;
 }

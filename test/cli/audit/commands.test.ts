@@ -23,11 +23,15 @@ const text = textOf(lines);
 const withoutSignatures = lines.filter((line) => !line.includes('"checkpoint"'));
 
 async function verify(directory: string, ...checkpoint: string[]): Promise<[number, string]> {
-  const { status, out } = await printed((io) => verifyAudit(directory, { root: [root], checkpoint, partial: false, json: false }, io));
+  const { status, out } = await printed((io) =>
+    verifyAudit(directory, { root: [root], checkpoint, partial: false, json: false }, io),
+  );
   return [status, out.join('\n')];
 }
-const exported = (directory: string, options: ExportOptions = {}) => printed((io) => exportAudit(directory, options, io));
-const tail = (directory: string) => printed((io) => tailAudit(directory, { lines: '10', follow: false, json: true }, io));
+const exported = (directory: string, options: ExportOptions = {}) =>
+  printed((io) => exportAudit(directory, options, io));
+const tail = (directory: string) =>
+  printed((io) => tailAudit(directory, { lines: '10', follow: false, json: true }, io));
 
 describe('audit verify', () => {
   const many = textOf(rehashed([...lines, ...Array.from({ length: 2001 }, () => lines[3] ?? '')]));
@@ -45,12 +49,18 @@ describe('audit verify', () => {
   });
 
   it('accepts the longest unsigned runs that a KMS writes', async () => {
-    expect(await verify(await run(newDirectory(onTestFinished), 3000))).toEqual([0, expect.stringMatching(/releases +3000/)]);
+    expect(await verify(await run(newDirectory(onTestFinished), 3000))).toEqual([
+      0,
+      expect.stringMatching(/releases +3000/),
+    ]);
   });
 
   it('does not let a restart hide that signatures were removed', async () => {
     const few = logWith(textOf(rehashed(withoutSignatures)));
-    expect(await verify(await run(few, 0))).toEqual([0, expect.stringContaining('records 1 to 8 only after a restart')]);
+    expect(await verify(await run(few, 0))).toEqual([
+      0,
+      expect.stringContaining('records 1 to 8 only after a restart'),
+    ]);
     expect(await verify(await run(logWith(many), 0))).toEqual([1, expect.stringContaining('no signature among')]);
   });
 
@@ -58,13 +68,19 @@ describe('audit verify', () => {
     const { checkpoint } = JSON.parse(lines[2] ?? '') as { checkpoint: object };
     const file = join(newDirectory(onTestFinished), 'meta.json');
     writeFileSync(file, `\ufeffHTTP/1.1 200 OK\r\n\r\n${JSON.stringify({ audit_checkpoint: checkpoint })}`, 'utf16le');
-    expect(await verify(clean, file)).toEqual([0, expect.stringMatching(/confirms it up to record 2, .*may be missing/)]);
+    expect(await verify(clean, file)).toEqual([
+      0,
+      expect.stringMatching(/confirms it up to record 2, .*may be missing/),
+    ]);
     writeFileSync(file, JSON.stringify({ audit_checkpoint: { ...checkpoint, timestamp: 1 } }));
     expect(await verify(clean, file)).toEqual([1, expect.stringContaining('not signed by the root')]);
   });
 });
 
-describe.each([['export', exported], ['tail', tail]])('audit %s', (_name, read) => {
+describe.each([
+  ['export', exported],
+  ['tail', tail],
+])('audit %s', (_name, read) => {
   it.each<[string, number, number[], RegExp, string]>([
     ['a clean log', 0, [4, 5, 6, 7, 8], /^$/, text],
     ['a changed byte', 1, [4, 6, 7, 8], /skipped record 5$/, text.replace('call 1', 'call x')],
@@ -76,7 +92,11 @@ describe.each([['export', exported], ['tail', tail]])('audit %s', (_name, read) 
     ['an emptied file', 1, [], /no record/, ''],
   ])('%s: exit %i with records %j', async (_, expected, numbers, says, content) => {
     const { status, out, err } = await read(logWith(content));
-    expect([status, out.map((line) => (JSON.parse(line) as { n: number }).n), err]).toEqual([expected, numbers, expect.stringMatching(says)]);
+    expect([status, out.map((line) => (JSON.parse(line) as { n: number }).n), err]).toEqual([
+      expected,
+      numbers,
+      expect.stringMatching(says),
+    ]);
   });
 
   it('names the damaged end that a KMS has moved aside', async () => {

@@ -27,7 +27,10 @@ const change = fc.record({
   text: fc.constantFrom('', '0', 'f', '"', ' ', '\n', '\r', '\0'),
 });
 
-function apply(lines: string[], { kind, line, other, text }: typeof change extends fc.Arbitrary<infer T> ? T : never): string[] {
+function apply(
+  lines: string[],
+  { kind, line, other, text }: typeof change extends fc.Arbitrary<infer T> ? T : never,
+): string[] {
   const [mine, theirs] = [lines[line], lines[other % lines.length]];
   if (mine === undefined || theirs === undefined) return lines;
   switch (kind) {

@@ -16,14 +16,20 @@ async function keyService(seconds: number, options: Partial<CertificateCacheOpti
   const served: string[] = [];
   let nextAt = 0;
   server.respond = ({ url = '' }, response) => {
-    if (performance.now() < nextAt) return void response.writeHead(429, { 'retry-after': seconds }).end();
+    if (performance.now() < nextAt) return void response.writeHead(429, { 'retry-after': String(seconds) }).end();
     nextAt = performance.now() + seconds * 1000;
     served.push(url);
     response.end(vcek);
   };
   const cache = new CertificateCache({ hosts: [], clock: () => NOW, ...options });
   const urlOf = (chip: number): string => `${server.url}/vcek/v1/Genoa/0${chip}`;
-  return { server, served, cache, urlOf, fetch: (chip: number) => cache.fetch(urlOf(chip), 'amd-vcek', `host ${chip}`) };
+  return {
+    server,
+    served,
+    cache,
+    urlOf,
+    fetch: (chip: number) => cache.fetch(urlOf(chip), 'amd-vcek', `host ${chip}`),
+  };
 }
 
 it('hosts that boot together all get their VCEK, with few requests', async () => {
@@ -59,7 +65,7 @@ it('a PCCS is waited for as it asks, unless there is another', async () => {
     let until: number | undefined;
     server.respond = ({ url = '' }, response) => {
       until ??= performance.now() + seconds * 1000;
-      if (performance.now() < until) return void response.writeHead(429, { 'retry-after': seconds }).end();
+      if (performance.now() < until) return void response.writeHead(429, { 'retry-after': String(seconds) }).end();
       const { status, headers, body } = pccsAnswer(collateral, url);
       response.writeHead(status, headers).end(body);
     };

@@ -59,7 +59,13 @@ describe('limits', () => {
 
 describe('Retry-After', () => {
   const date = 'Fri, 25 Dec 2026 10:00:00 GMT';
-  it.each([['3', 3000], ['Fri, 25 Dec 2026 10:00:07 GMT', 7000], ['Fri, 25 Dec 2026 09:00:00 GMT', 0], ['-1', null], ['soon', null]])('%s is %s ms', (value, ms) => {
+  it.each([
+    ['3', 3000],
+    ['Fri, 25 Dec 2026 10:00:07 GMT', 7000],
+    ['Fri, 25 Dec 2026 09:00:00 GMT', 0],
+    ['-1', null],
+    ['soon', null],
+  ])('%s is %s ms', (value, ms) => {
     expect(retryAfterMs({ 'retry-after': value, date }, 0)).toBe(ms);
   });
 
@@ -103,12 +109,18 @@ describe("NVIDIA's services", () => {
   const request = Uint8Array.of(1, 2, 3);
   /** Whatever `ocspUrl` is, the request goes to the test's server. */
   function lookUp(ocspUrl: string, nvidiaServiceKey = ''): Promise<Uint8Array> {
-    const { gpus } = publicServices((_url, options) => asFetch(http)(server.url, options), { gpus: { rimUrl: '', ocspUrl }, nvidiaServiceKey });
+    const { gpus } = publicServices((_url, options) => asFetch(http)(server.url, options), {
+      gpus: { rimUrl: '', ocspUrl },
+      nvidiaServiceKey,
+    });
     return gpus.lookUp({ kind: 'status', request } as Parameters<typeof gpus.lookUp>[0]);
   }
 
   it('are asked again after a transient failure, five times at most', async () => {
-    const failures = [408, 429, 500, 502, 503, 504].map((status): [number, Record<string, string>] => [status, { 'retry-after': '0' }]);
+    const failures = [408, 429, 500, 502, 503, 504].map((status): [number, Record<string, string>] => [
+      status,
+      { 'retry-after': '0' },
+    ]);
     respond(...failures.slice(1));
     expect(await lookUp(server.url)).toEqual(request);
     respond(...failures);

@@ -44,13 +44,20 @@ it('kms check reaches a PCCS with a private CA through the proxy', async (contex
     checks: expect.arrayContaining([expect.objectContaining({ subject: 'collateral', status: 'ok' })]),
   });
   // This process was started without the CA.
-  expect(await new HttpClient().request(pccs, { timeoutMs: 10_000, maxBytes: 1024 }).catch(messageChain)).toContain('NODE_EXTRA_CA_CERTS');
+  expect(await new HttpClient().request(pccs, { timeoutMs: 10_000, maxBytes: 1024 }).catch(messageChain)).toContain(
+    'NODE_EXTRA_CA_CERTS',
+  );
 });
 
 it('the thread that measures an image downloads it through the proxy', async (context) => {
   const url = await (await behindProxy(context))((await serveArchive(archiveOf(SMALL_IMAGE))).url);
   const osImageHash = hashOf(SMALL_IMAGE);
-  const job = { osImageHash, memorySize: 2 ** 32, folder: join(temporaryFolder(), 'image'), url: `${url}/${osImageHash}.tar.gz` };
+  const job = {
+    osImageHash,
+    memorySize: 2 ** 32,
+    folder: join(temporaryFolder(), 'image'),
+    url: `${url}/${osImageHash}.tar.gz`,
+  };
   const script = `const { measureOnThread } = await import('${new URL('../../../dist/src/outbound/images/image-thread.js', import.meta.url)}');
     console.log((await measureOnThread(${JSON.stringify(job)}, 50_000, new AbortController().signal)).kernel.length);`;
   expect((await promisify(execFile)(process.execPath, ['--input-type=module', '-e', script])).stdout).toContain('48');
@@ -59,7 +66,13 @@ it('the thread that measures an image downloads it through the proxy', async (co
 it('RA-TLS calls and commands send SNI through the proxy, unless NO_PROXY lists the host', async (context) => {
   const url = await (await behindProxy(context))(await policyService());
   const evidence = { attest: () => Promise.reject(new Error('not needed')) };
-  const options = { url, evidence, verifier, appraisal: STRICT_POLICY, random: (length: number) => new Uint8Array(length) };
+  const options = {
+    url,
+    evidence,
+    verifier,
+    appraisal: STRICT_POLICY,
+    random: (length: number) => new Uint8Array(length),
+  };
   const session = { trust: { rootPem: null, check: async () => null }, client: null, bind: false };
   const outcomes = (): Promise<string[]> =>
     Promise.all(
@@ -82,7 +95,9 @@ it.each([
   ['[fd00::1]', 'fd00::1', true],
   ['lan', 'kms.lan.', true],
 ])('NO_PROXY=%s for %s at port 8000: %s', (NO_PROXY, host, isDirect) => {
-  expect(proxyOfEnvironment({ HTTPS_PROXY: 'proxy:3128', NO_PROXY })?.bypasses({ host, port: 8000, scheme: 'https' })).toBe(isDirect);
+  expect(
+    proxyOfEnvironment({ HTTPS_PROXY: 'proxy:3128', NO_PROXY })?.bypasses({ host, port: 8000, scheme: 'https' }),
+  ).toBe(isDirect);
 });
 
 it('a proxy on another machine is not asked for loopback addresses', async () => {

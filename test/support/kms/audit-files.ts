@@ -8,7 +8,10 @@ import { newDirectory } from './audit-log.js';
 export const FIRST_FILE = 'audit-000000000000001.jsonl';
 
 export const filesOf = (directory: string): string[] =>
-  readdirSync(directory).filter((name) => name.endsWith('.jsonl')).toSorted().map((name) => join(directory, name));
+  readdirSync(directory)
+    .filter((name) => name.endsWith('.jsonl'))
+    .toSorted()
+    .map((name) => join(directory, name));
 
 export const linesOf = (directory: string): string[] =>
   filesOf(directory).flatMap((path) => readFileSync(path, 'utf8').split('\n').slice(0, -1));
@@ -38,6 +41,11 @@ export async function printed(
   command: (output: CommandOutput) => Promise<ExitStatus>,
 ): Promise<{ readonly status: ExitStatus; readonly out: string[]; readonly err: string }> {
   const [out, err]: [string[], string[]] = [[], []];
-  const status = await command({ isTerminal: false, out: (line) => out.push(line), err: (line) => err.push(line), write: () => undefined });
+  const status = await command({
+    isTerminal: false,
+    out: (line) => out.push(line),
+    err: (line) => err.push(line),
+    write: () => undefined,
+  });
   return { status, out, err: err.join('\n') };
 }
