@@ -49,13 +49,15 @@ export function mrConfigHostData(document: string): Uint8Array {
 /**
  * Writes the document as hosts do: RFC 8785 JSON, keys sorted, nothing empty, hex in lower case. All its texts are ASCII,
  * so JSON.stringify writes the canonical form.
+ * @param gpuPolicyHash for a guest with GPUs
  */
-export function mrConfigText(config: MrConfig): string {
+export function mrConfigText(config: MrConfig, gpuPolicyHash: Uint8Array | null = null): string {
   const { appId, composeHash, instanceId, initScriptHashes: scripts, keyProvider, keyProviderId } = config;
   const [provider] = Object.entries(PROVIDERS).find(([, name]) => name === keyProvider) ?? [keyProvider];
   return JSON.stringify({
     app_id: hex(appId),
     compose_hash: hex(composeHash),
+    ...(gpuPolicyHash === null ? {} : { gpu_policy_hash: hex(gpuPolicyHash) }),
     ...(scripts === null ? {} : { init_script_hashes: scripts.map(hex) }),
     ...(instanceId.length === 0 ? {} : { instance_id: hex(instanceId) }),
     key_provider: provider,

@@ -19,7 +19,10 @@ export interface MeasuredCompose {
   readonly keyProviderId: Uint8Array;
   /** Each start of the machine then measures something random. */
   readonly hasInstanceId: boolean;
-  readonly hasGpuPolicy: boolean;
+  /** SHA-256 of `requirements.gpu_policy`, or of `{}`. */
+  readonly gpuPolicyHash: Uint8Array;
+  /** False if that policy turns the attestation of GPUs off. */
+  readonly attestsGpus: boolean;
   readonly storage: string;
   readonly manifestVersion: number;
   readonly eventVersion: 1 | 2;
@@ -31,17 +34,28 @@ export function readCompose(file: Uint8Array): MeasuredCompose {
   const fields = JsonFields.parse(text, 'compose file', MAX_CHARACTERS, (detail) => new CommandError('USAGE', detail));
   const version = fields.value('event_log_version') ?? 1;
   if (version !== 1 && version !== 2) throw fields.refusal('event_log_version', 'is neither 1 nor 2');
+  const requirements = fields.optionalObject('requirements');
   return {
     hash: sha256(file),
     initScripts: initScripts(fields).map((script) => sha256(script)),
     keyProvider: keyProvider(fields),
     keyProviderId: fields.has('key_provider_id') ? fields.hex('key_provider_id', null) : new Uint8Array(),
     hasInstanceId: !fields.boolean('no_instance_id', false),
-    hasGpuPolicy: (fields.optionalObject('requirements')?.value('gpu_policy') ?? null) !== null,
+    gpuPolicyHash: sha256(canonicalPolicy(requirements)),
+    attestsGpus: requirements?.optionalObject('gpu_policy')?.boolean('attest_gpu', true) ?? true,
     storage: fields.optionalString('storage_fs') ?? 'zfs',
     manifestVersion: Number(fields.value('manifest_version')),
     eventVersion: version,
   };
+}
+
+/** RFC 8785. A policy has only texts and booleans, so sorting its keys is enough. */
+function canonicalPolicy(requirements: JsonFields | null): string {
+  const policy = requirements?.optionalObject('gpu_policy') ?? null;
+  if (policy === null) return '{}';
+  const nested = policy.keys.find((key) => policy.value(key) instanceof Object);
+  if (nested !== undefined) throw policy.refusal(nested, 'is a list or an object');
+  return JSON.stringify(requirements?.value('gpu_policy'), policy.keys.toSorted());
 }
 
 function initScripts(fields: JsonFields): readonly string[] {

@@ -1,17 +1,19 @@
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import type { MeasureOptions } from './measure.js';
 import { terminalIo } from '../terminal-io.js';
 
 const MORE_HELP = `
 With --compose, it also prints the values of a policy: compose_hash, app_id, mr_system and
 mr_aggregated. Register those of a running machine for a KMS, those of a starting one for others.
+A value that the inputs do not decide is "unknown", followed by each candidate with its condition.
 
 In the result of --json, \`known_measurements\` is what the file core.image.known_measurements of a
 KMS contains, and the file for \`dstack verify --known-measurements\`.
 
 For the image of a Nitro Enclave there is \`dstack get-keys --show-mrs <eif>\`.
 
-Exit status: 0 done, 1 the image cannot be measured, 2 unreadable or used wrongly.
+Exit status: 0 done, 1 the image cannot be measured, or only for SEV-SNP, 2 unreadable or used
+wrongly.
 
 Example:
   dstack image measure dstack-0.5.5 --cpus 4 --memory 8G --qemu 9.2.1 --compose app-compose.json`;
@@ -20,20 +22,23 @@ export function imageCommand(): Command {
   const measure = new Command('measure')
     .description('what to register for an OS image and an application on it, computed from their files')
     .argument('<folder>', 'unpacked image, with metadata.json and sha256sum.txt')
-    .requiredOption('--cpus <number>', 'virtual processors')
-    .requiredOption('--memory <size>', 'memory, such as 4G or 2048M')
-    .option('--qemu <version>', 'version of QEMU on the host', '9.1.0')
-    .option('--cpu-type <model>', 'model of the processors on SEV-SNP', 'EPYC-v4')
-    .option('--vm-config <file>', 'more about the machine: JSON with fields of its VM configuration, such as num_gpus')
+    .option('--cpus <number>', 'virtual processors')
+    .option('--memory <size>', 'memory, such as 4G or 2048M')
+    .option('--qemu <version>', 'version of QEMU on the host; 9.1.0 unless --vm-config has one')
+    .option('--cpu-type <model>', 'model of the processors on SEV-SNP; EPYC-v4 unless --vm-config has one')
+    .option('--vm-config <file>', 'JSON with fields of its VM configuration, such as num_gpus; the options above override it')
+    .addOption(new Option('--platform <name>', 'measure for one platform only').choices(['tdx', 'sev-snp']))
     .optionsGroup('An application on it:')
     .option('--compose <file>', 'its app-compose.json, to the byte')
     .option('--app-id <hex>', 'its application id, unless it is the beginning of the compose hash')
     .option('--key-provider-id <hex>', 'public key of the root of its KMS, or measurement of its local key provider')
+    .option('--mr-kms <hex>', 'mr_aggregated of its KMS, which images of dstack 0.5 measure')
     .option(
       '--events <names>',
       'run-time events that the image measures, separated by commas; by default by its release',
     )
     .option('--no-config-id', 'the host does not set MRCONFIGID')
+    .addOption(new Option('--config-id-version <n>', 'the form of MRCONFIGID that the host sets').choices(['1', '2', '3']).conflicts('configId'))
     .optionsGroup('Other:')
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)

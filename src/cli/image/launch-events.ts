@@ -12,56 +12,57 @@ export interface Launch {
   readonly osImageHash: Uint8Array;
   /** Root key of the KMS or measurement of the local provider; empty when unknown, and for other providers. */
   readonly keyProviderId: Uint8Array;
+  /** `mr_aggregated` of the KMS that gives it its keys; null when unknown. */
+  readonly mrKms: Uint8Array | null;
+  readonly hasGpus: boolean;
 }
 
-/** SHA-256 of `{}`, the policy of an application that has none. */
-const NO_GPU_POLICY = Buffer.from('44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a', 'hex');
-
-/**
- * Names of the events that a guest of this release measures while it starts (spec/image-measurement.md section 7).
- * @param release `version` of the image
- */
-export function eventNames(release: string, { keyProvider }: MeasuredCompose): readonly string[] {
-  const [major = 0, minor = 0, patch = 0] = release.split('.').map((part) => Number.parseInt(part, 10) || 0);
-  const age = major * 10_000 + minor * 100 + patch;
-  return [
-    'system-preparing',
-    'app-id',
-    'compose-hash',
-    ...(age > 600 ? ['init-script-hash', 'gpu-policy-hash'] : []),
-    'instance-id',
-    'boot-mr-done',
-    ...(keyProvider === 'kms' ? ['os-image-hash'] : []),
-    'key-provider',
-    ...(age >= 600 ? ['storage-fs'] : []),
-    'system-ready',
-  ];
+export interface PredictedEvent extends RuntimeEvent {
+  /** Why the payload cannot be predicted, and is empty here; null if it can. */
+  readonly unknown: string | null;
 }
+
+export const RANDOM_INSTANCE =
+  'mr_aggregated is another one at each start; "no_instance_id": true in the compose file changes that';
+
+type Payloads = readonly (Uint8Array | string)[] | { readonly unknown: string };
 
 /**
  * The events with the values that this application gives them.
  * @throws CommandError USAGE for a name that is not known
  */
-export function launchEvents(names: readonly string[], launch: Launch): readonly RuntimeEvent[] {
-  const { compose, appId, osImageHash, keyProviderId } = launch;
-  const provider = JSON.stringify({ name: compose.keyProvider, id: hex(keyProviderId) });
-  const payloads: Readonly<Record<string, readonly (Uint8Array | string)[]>> = {
+export function launchEvents(names: readonly string[], launch: Launch): readonly PredictedEvent[] {
+  const payloads = payloadsOf(launch);
+  const version = launch.compose.eventVersion;
+  // A log names this event once for each script, and here one name stands for all of them.
+  const once = names.filter((name, i) => name !== 'init-script-hash' || names[i - 1] !== name);
+  return once.flatMap((event): readonly PredictedEvent[] => {
+    const values = Object.hasOwn(payloads, event) ? payloads[event] : undefined;
+    if (values === undefined)
+      throw new CommandError('USAGE', `--events: ${event} is none of ${Object.keys(payloads).join(', ')}`);
+    if ('unknown' in values) return [{ event, version, payload: new Uint8Array(), unknown: values.unknown }];
+    return values.map((value) => ({ event, version, payload: Buffer.from(value), unknown: null }));
+  });
+}
+
+function payloadsOf({ compose, appId, osImageHash, keyProviderId, mrKms }: Launch): Readonly<Record<string, Payloads>> {
+  const hasId = ['kms', 'local-sgx'].includes(compose.keyProvider);
+  return {
     'system-preparing': [''],
     'app-id': [appId],
     'compose-hash': [compose.hash],
     'init-script-hash': compose.initScripts,
-    'gpu-policy-hash': [NO_GPU_POLICY],
-    'instance-id': [''],
+    'gpu-policy-hash': [compose.gpuPolicyHash],
+    'gpu-attestation': { unknown: 'a TDX machine with GPUs measures their fresh evidence (gpu-attestation) at each start' },
+    'instance-id': compose.hasInstanceId ? { unknown: RANDOM_INSTANCE } : [''],
     'boot-mr-done': [''],
+    'mr-kms': mrKms === null ? { unknown: 'mr-kms is the mr_aggregated of the KMS: give it with --mr-kms' } : [mrKms],
     'os-image-hash': [osImageHash],
-    'key-provider': [provider],
+    'key-provider':
+      hasId && keyProviderId.length === 0
+        ? { unknown: 'running machines measure their key provider: give its id with --key-provider-id' }
+        : [JSON.stringify({ name: compose.keyProvider, id: hasId ? hex(keyProviderId) : '' })],
     'storage-fs': [compose.storage],
     'system-ready': [''],
   };
-  return names.flatMap((event) => {
-    const values = Object.hasOwn(payloads, event) ? payloads[event] : undefined;
-    if (values === undefined)
-      throw new CommandError('USAGE', `--events: ${event} is none of ${Object.keys(payloads).join(', ')}`);
-    return values.map((value) => ({ event, payload: Buffer.from(value as string), version: compose.eventVersion }));
-  });
 }

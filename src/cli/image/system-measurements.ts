@@ -1,14 +1,15 @@
+import { keccak_256 } from '@noble/hashes/sha3.js';
 import {
   type MeasurementView,
   snpMeasurements,
   tdxMeasurements,
   type TdxReportMeasurements,
 } from '../../attestation/evidence/measurements.js';
-import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import type { TdxRegisters } from '../../attestation/launch/tdx-registers.js';
 import { mrConfigHostData, mrConfigText } from '../../attestation/sev-snp/mr-config.js';
 import { hex } from '../../encoding/hex.js';
-import type { Launch } from './launch-events.js';
+import type { ConfigIdVersion } from './boot-variants.js';
+import type { Launch, PredictedEvent } from './launch-events.js';
 
 /** Values of a policy, 32 bytes each in hex; null for what cannot be known before the machine runs. */
 export interface SystemMeasurements {
@@ -16,13 +17,12 @@ export interface SystemMeasurements {
   readonly mr_aggregated: string | null;
 }
 
-const MR_CONFIG_V1 = 1;
-const MR_CONFIG_V3 = 3;
+/** In the order of their numbers in MRCONFIGID. */
+const KEY_PROVIDERS = ['none', 'local-sgx', 'kms', 'tpm'];
 
 /**
  * `mr_system` and `mr_aggregated` of a TDX machine (spec/image-measurement.md section 7).
  * @param view boot-time for an application that asks for keys, runtime for a KMS
- * @param hasConfigId false where the host leaves MRCONFIGID empty
  */
 export function tdxSystem(
   { mrtd, rtmr0, rtmr1, rtmr2 }: TdxRegisters,
@@ -30,39 +30,53 @@ export function tdxSystem(
   {
     events,
     view,
-    hasConfigId,
-  }: { readonly events: readonly RuntimeEvent[]; readonly view: MeasurementView; readonly hasConfigId: boolean },
+    configId,
+  }: { readonly events: readonly PredictedEvent[]; readonly view: MeasurementView; readonly configId: ConfigIdVersion },
 ): SystemMeasurements {
   const zeros = new Uint8Array(48);
   const report: TdxReportMeasurements = {
     mrTd: mrtd,
     rtmrs: [rtmr0, rtmr1, rtmr2, zeros],
-    mrConfigId: hasConfigId ? configId(launch) : zeros,
+    mrConfigId: Buffer.concat([Uint8Array.of(configId), configDigest(configId, launch)], 48),
     mrOwner: zeros,
     mrOwnerConfig: zeros,
   };
-  return inHex(tdxMeasurements(report, { runtimeEvents: events }, view));
+  const end = view === 'runtime' ? -1 : events.findIndex(({ event }) => event === 'boot-mr-done');
+  const unknown = (end < 0 ? events : events.slice(0, end)).filter((event) => event.unknown !== null);
+  const found = inHex(tdxMeasurements(report, { runtimeEvents: events }, view));
+  return {
+    mr_system: unknown.some(({ event }) => event === 'key-provider') ? null : found.mr_system,
+    mr_aggregated: unknown.length > 0 ? null : found.mr_aggregated,
+  };
 }
 
 /** The same on SEV-SNP, where nothing is measured after the launch. */
 export function snpSystem(measurement: Uint8Array, launch: Launch): SystemMeasurements {
-  return inHex(snpMeasurements(measurement, hostData(launch)));
+  const found = inHex(snpMeasurements(measurement, hostData(launch)));
+  return launch.compose.hasInstanceId ? { ...found, mr_aggregated: null } : found;
 }
 
-/** MRCONFIGID binds the key provider too, if the compose file insists on one. */
-function configId(launch: Launch): Uint8Array {
-  const { hash, keyProviderId } = launch.compose;
-  const id = new Uint8Array(48);
-  id.set(keyProviderId.length === 0 ? [MR_CONFIG_V1, ...hash] : [MR_CONFIG_V3, ...hostData(launch)]);
-  return id;
+/** What follows the version in MRCONFIGID (spec/attestation.md section 5.5). */
+function configDigest(version: ConfigIdVersion, launch: Launch): Uint8Array {
+  const { hash, keyProvider, keyProviderId } = launch.compose;
+  switch (version) {
+    case 0:
+      return new Uint8Array();
+    case 1:
+      return hash;
+    case 2:
+      return keccak_256(Buffer.concat([hash, launch.appId, Uint8Array.of(KEY_PROVIDERS.indexOf(keyProvider)), keyProviderId]));
+    case 3:
+      return hostData(launch);
+  }
 }
 
-function hostData({ compose, appId }: Launch): Uint8Array {
+function hostData({ compose, appId, hasGpus }: Launch): Uint8Array {
   const { hash: composeHash, manifestVersion, initScripts, keyProvider, keyProviderId } = compose;
   const initScriptHashes = manifestVersion >= 3 ? initScripts : null;
   const instanceId = new Uint8Array();
   return mrConfigHostData(
-    mrConfigText({ appId, composeHash, instanceId, initScriptHashes, keyProvider, keyProviderId }),
+    mrConfigText({ appId, composeHash, instanceId, initScriptHashes, keyProvider, keyProviderId }, hasGpus ? compose.gpuPolicyHash : null),
   );
 }
 

@@ -22,6 +22,13 @@ const MAX_BOOT_FILE_BYTES = 2 ** 28;
 /** The one order of boot events that is known. */
 const FIRMWARE_LAYOUT = 'pre202505';
 
+/** What `metadata.json` says about the age of an image. */
+export interface ImageRelease {
+  /** Release of dstack, such as 0.5.5; "" when the image does not say. */
+  readonly version: string;
+  readonly isKernelNormalized: boolean;
+}
+
 /**
  * An unpacked OS image. Each file is compared with the list of checksums whose hash is that of the image, so it does not
  * matter where the folder comes from.
@@ -83,9 +90,9 @@ export class ImageFolder implements ImageSource {
     return image;
   }
 
-  /** Release of dstack, such as 0.5.5; "" when the image does not say. */
-  async release(): Promise<string> {
-    return (await this.#metadata()).optionalString('version') ?? '';
+  async release(): Promise<ImageRelease> {
+    const metadata = await this.#metadata();
+    return { version: metadata.optionalString('version') ?? '', isKernelNormalized: metadata.boolean('kernel_header_normalized', false) };
   }
 
   /** Names of the files that measurements are computed from. */

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import type { TdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { applicationValues } from '../../../src/cli/image/application-values.js';
 import { readCompose } from '../../../src/cli/image/compose-file.js';
-import { eventNames } from '../../../src/cli/image/launch-events.js';
+import { bootVariants } from '../../../src/cli/image/boot-variants.js';
 import { IMAGES_FORMAT } from '../../../src/outbound/policy/known-images-file.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { changedAt, hashOf, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
@@ -47,7 +47,7 @@ it('prints what to register for an image, and for an application on it', async (
       app_id: offline.compose_hash.slice(0, 40),
       known_measurements: { [HASH]: [{ mrtd, rtmr1, rtmr2 }, { measurement: offline.snp.measurement }] },
       sev_snp: values(offline.snp),
-      notes: [],
+      notes: [expect.stringContaining('candidate') as string],
     },
   });
   expect(IMAGES_FORMAT.understand(result['known_measurements']).problems).toEqual([]);
@@ -59,8 +59,8 @@ describe('the values of a policy', () => {
   const tdx = Object.fromEntries(bytes) as TdxRegisters;
   const valuesOf = (compose: Uint8Array, keyProviderId = unhex(offline.key_provider[1])) => {
     const read = readCompose(compose);
-    const launch = { compose: read, appId: read.hash.subarray(0, 20), osImageHash: unhex(HASH), keyProviderId };
-    return applicationValues({ tdx, snp: null }, launch, { names: eventNames('0.6.1', read), hasConfigId: true });
+    const launch = { compose: read, appId: read.hash.subarray(0, 20), osImageHash: unhex(HASH), keyProviderId, mrKms: null, hasGpus: false };
+    return applicationValues({ tdx, snp: null }, launch, bootVariants({ version: '0.6.1', isKernelNormalized: true }, launch, { names: null, configId: null }));
   };
 
   it('are those of the existing verifier', () => {

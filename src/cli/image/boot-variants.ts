@@ -1,0 +1,90 @@
+// What a TDX guest measures beside its files depends on its release and its host (spec/image-measurement.md section 7).
+import type { ImageRelease } from '../../outbound/images/image-folder.js';
+import type { Launch } from './launch-events.js';
+
+/** 0 for an empty MRCONFIGID. */
+export type ConfigIdVersion = 0 | 1 | 2 | 3;
+
+/** One way in which the guest may boot. */
+export interface BootVariant {
+  /** What must hold for it; empty if it is the only one. */
+  readonly conditions: readonly string[];
+  /** Of the run-time events; null for a release whose events are not known. */
+  readonly names: readonly string[] | null;
+  readonly configId: ConfigIdVersion;
+}
+
+/** What the operator has said; null for nothing. */
+export interface StatedBoot {
+  readonly names: readonly string[] | null;
+  readonly configId: ConfigIdVersion | null;
+}
+
+/** Possible values, each with its conditions. */
+type Choices<T> = readonly (readonly [T, ...conditions: string[]])[];
+
+const release = (major: number, minor: number, patch: number): number => (major * 1000 + minor) * 1000 + patch;
+
+export function bootVariants(image: ImageRelease, launch: Launch, stated: StatedBoot): readonly BootVariant[] {
+  const parts = /^v?(\d{1,3})\.(\d{1,3})\.(\d{1,3})/.exec(image.version);
+  const version = parts === null ? null : release(Number(parts[1]), Number(parts[2]), Number(parts[3]));
+  const events: Choices<BootVariant['names']> = stated.names === null ? eventNames(version, image, launch) : [[stated.names]];
+  const ids: Choices<ConfigIdVersion> = stated.configId === null ? configIds(version, launch) : [[stated.configId]];
+  return events.flatMap(([names, ...first]) =>
+    ids.map(([configId, ...second]) => ({ names, configId, conditions: [...first, ...second] })),
+  );
+}
+
+function eventNames(version: number | null, image: ImageRelease, launch: Launch): Choices<BootVariant['names']> {
+  if (version === null || version < release(0, 5, 0) || version >= release(0, 7, 0)) return [[null]];
+  const is06 = version >= release(0, 6, 0);
+  // Builds of many months call themselves 0.6.0. Normalized kernels came after the last change of the events.
+  const isSettled = version > release(0, 6, 0) || (is06 && image.isKernelNormalized);
+  const usesKms = launch.compose.keyProvider === 'kms';
+  const policies: Choices<boolean> =
+    is06 && !isSettled
+      ? [
+          [true, 'the image measures gpu-policy-hash, as later builds of 0.6.0 do'],
+          [false, 'the image does not measure gpu-policy-hash, like early builds of 0.6.0'],
+        ]
+      : [[is06]];
+  const kms: Choices<boolean> = usesKms && !isSettled ? kmsChoices(is06, launch) : [[false]];
+  const when = (holds: boolean, ...names: readonly string[]): readonly string[] => (holds ? names : []);
+  return policies.flatMap(([measuresPolicy, ...first]) =>
+    kms.map(([measuresKms, ...second]) => {
+      const names = [
+        'system-preparing',
+        'app-id',
+        'compose-hash',
+        ...when(measuresPolicy, 'init-script-hash', 'gpu-policy-hash'),
+        ...when(is06 && launch.hasGpus && launch.compose.attestsGpus, 'gpu-attestation'),
+        'instance-id',
+        'boot-mr-done',
+        ...when(measuresKms, 'mr-kms'),
+        ...when(usesKms, 'os-image-hash'),
+        'key-provider',
+        ...when(version >= release(0, 5, 5), 'storage-fs'),
+        'system-ready',
+      ];
+      return [names, ...first, ...second] as const;
+    }),
+  );
+}
+
+/** Guests measured an attested KMS until some build of 0.6.0. */
+function kmsChoices(is06: boolean, { mrKms }: Launch): Choices<boolean> {
+  if (!is06 && mrKms !== null) return [[true]];
+  return [
+    [true, is06 ? 'it measures mr-kms' : 'its KMS is attested'],
+    [false, is06 ? 'it does not measure mr-kms' : 'its KMS is not attested'],
+  ];
+}
+
+function configIds(version: number | null, { compose }: Launch): Choices<ConfigIdVersion> {
+  if (version !== null && version < release(0, 5, 2)) return [[0]];
+  if (compose.keyProviderId.length === 0) return [[1]];
+  return [
+    [3, 'the host runs the VMM of dstack 0.6 (--config-id-version 3)'],
+    [2, 'the host runs the VMM of dstack 0.5 (--config-id-version 2)'],
+  ];
+}

@@ -1,0 +1,91 @@
+import { vmConfigFields } from '../../attestation/evidence/vm-config.js';
+import { parseBoundedJson } from '../../encoding/json-limits.js';
+import { isJsonObject, JsonFields } from '../../encoding/json-fields.js';
+import { readEnum } from '../../encoding/enum.js';
+import { readJson } from '../../encoding/json.js';
+import { CommandError } from '../../errors/command-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
+import { readWholeFile } from '../../files/read-file.js';
+
+/** The options that describe the machine. Each overrides its field in the file `vmConfig`. */
+export interface MachineOptions {
+  readonly cpus?: string;
+  /** Number of bytes, or with K, M, G or T. */
+  readonly memory?: string;
+  readonly qemu?: string;
+  /** Model of the processors on SEV-SNP. */
+  readonly cpuType?: string;
+  readonly vmConfig?: string;
+}
+
+export interface DescribedMachine {
+  readonly vmConfig: JsonFields;
+  readonly hasGpus: boolean;
+  /** Defaults that stand in for what the operator did not say. */
+  readonly assumed: { readonly tdx: readonly string[]; readonly snp: readonly string[] };
+}
+
+const MAX_FILE_BYTES = 2 ** 26;
+const UNITS = ['', 'K', 'M', 'G', 'T'];
+const DEFAULT_QEMU = '9.1.0';
+const DEFAULT_CPU_TYPE = 'EPYC-v4';
+const MEASURED = `cpu_count memory_size qemu_version qemu_single_pass_add_pages pic pci_hole64_size hugepages numa_nodes
+  num_gpus num_nvswitches num_nics num_verity_volumes extra_root_devices hotplug_off swtpm vcpus vcpu_type guest_features
+  sev_snp_measurement`;
+/** Hosts write these too. They do not change what the files of an image measure. */
+const UNMEASURED = `spec_version os_image_hash image host_share_mode ovmf_variant tdx_attestation_variant tdx_measurement
+  gcp_measurement aws_measurement mr_config`;
+const FIELDS = `${MEASURED} ${UNMEASURED}`.split(/\s+/);
+
+const usage = (detail: string): CommandError => new CommandError('USAGE', detail);
+
+/** The machine as a VM configuration describes it. @throws CommandError USAGE; FileError */
+export async function describeMachine(options: MachineOptions): Promise<DescribedMachine> {
+  const file = options.vmConfig === undefined ? {} : await readVmConfig(options.vmConfig);
+  const cpus = options.cpus === undefined ? (file['cpu_count'] ?? file['vcpus']) : Number(options.cpus);
+  const memory = options.memory === undefined ? file['memory_size'] : bytesOf(options.memory);
+  if (cpus === undefined) throw usage('--cpus is missing');
+  if (memory === undefined) throw usage('--memory is missing');
+  const qemu = options.qemu ?? file['qemu_version'] ?? null;
+  const cpuType = options.cpuType ?? file['vcpu_type'] ?? null;
+  const fields = {
+    guest_features: 1,
+    ...file,
+    cpu_count: cpus,
+    vcpus: cpus,
+    memory_size: memory,
+    qemu_version: qemu ?? DEFAULT_QEMU,
+    vcpu_type: cpuType ?? DEFAULT_CPU_TYPE,
+  };
+  const vmConfig = vmConfigFields(JSON.stringify(fields));
+  return {
+    vmConfig,
+    hasGpus: (file['num_gpus'] ?? null) !== null && vmConfig.integer('num_gpus', 0xffff) > 0,
+    assumed: {
+      tdx: qemu === null ? [`a TDX host runs QEMU ${DEFAULT_QEMU} (--qemu)`] : [],
+      snp: cpuType === null ? [`an SEV-SNP guest has processors of type ${DEFAULT_CPU_TYPE} (--cpu-type)`] : [],
+    },
+  };
+}
+
+/** An unknown field is an error: it may be a misspelt one, or a new one that is measured. */
+async function readVmConfig(path: string): Promise<Readonly<Record<string, unknown>>> {
+  const bytes = await readWholeFile(path, MAX_FILE_BYTES);
+  const file = readOrThrow(() => readJson(bytes), (reason) => usage(`${path} ${reason}`));
+  if (!isJsonObject(file)) throw usage(`${path} is not a JSON object`);
+  for (const key of Object.keys(file)) {
+    const unknown = (reason: string): Error => usage(`${path}: the field ${JSON.stringify(key)} ${reason}`);
+    const meant = readOrThrow(() => readEnum(key, FIELDS), unknown);
+    if (meant !== key) throw unknown(`must be spelt ${meant}`);
+  }
+  // On SEV-SNP hosts, this text has the type and the features of the processors.
+  const text = new JsonFields(file, path, usage).optionalString('sev_snp_measurement') ?? '{}';
+  const snp = readOrThrow(() => parseBoundedJson(text), (reason) => usage(`${path}: sev_snp_measurement ${reason}`));
+  return { ...(isJsonObject(snp) ? snp : {}), ...file };
+}
+
+function bytesOf(size: string): number {
+  const [, count = '', unit = ''] = /^(\d{1,15})([KMGT]?)$/i.exec(size) ?? [];
+  if (count === '') throw usage('--memory is not a size, such as 4G or 2048M');
+  return Number(count) * 1024 ** UNITS.indexOf(unit.toUpperCase());
+}
