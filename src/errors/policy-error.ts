@@ -15,3 +15,6 @@ export type PolicyCode =
  * EPOCH_NOT_HELD: the policy wants keys of a generation that this KMS does not have.
  */
 export class PolicyError extends DstackError<PolicyCode> {}
+
+/** The files of the caller's own OS image cannot be fetched. The message is for the caller, the cause for the log. */
+export class ImageUnavailable extends PolicyError {}

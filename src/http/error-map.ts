@@ -2,7 +2,7 @@ import { AppraisalError } from '../errors/appraisal-error.js';
 import { DstackError, joinMessages } from '../errors/base.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
 import type { EvidenceSourceCode } from '../errors/evidence-source-error.js';
-import { type PolicyCode, PolicyError } from '../errors/policy-error.js';
+import { ImageUnavailable, type PolicyCode, PolicyError } from '../errors/policy-error.js';
 import { PayloadTooLargeError, ServiceError } from '../errors/service-error.js';
 import type { ServiceCode } from '../errors/service-error.js';
 import { VerificationError } from '../errors/verification-error.js';
@@ -87,6 +87,7 @@ function serviceCode(error: unknown): ServiceCode | null {
   if (error instanceof ServiceError) return error.code;
   if (error instanceof AppraisalError && error.code === 'MEASUREMENT_NOT_LISTED') return 'MEASUREMENT_NOT_FOUND';
   if (error instanceof VerificationError || error instanceof AppraisalError) return 'UNAUTHORIZED';
+  if (error instanceof ImageUnavailable) return 'INTERNAL_ERROR';
   if (error instanceof PolicyError) return POLICY[error.code];
   if (error instanceof EvidenceSourceError) {
     const code = EVIDENCE_SOURCE[error.code];

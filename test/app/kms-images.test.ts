@@ -74,6 +74,19 @@ describe('a machine that brings no measurements of its image', () => {
     expect(await getKey(await startKms(image), await legacyMachine())).toHaveProperty('key');
   });
 
+  it('is told that its image cannot be fetched, but not the address of the server', async () => {
+    const server = await serveArchive(new Uint8Array());
+    server.respond = (_request, response) => void response.writeHead(404).end();
+    const image = { download_url: `${server.url}/{OS_IMAGE_HASH}`, cache_dir: temporaryFolder() };
+    const told = (reason: string): object => ({
+      code: 'INTERNAL_ERROR',
+      error: expect.stringMatching(`OS image ${vmConfig.os_image_hash}: the image server ${reason}$`) as string,
+    });
+    expect(await getKey(await startKms(image), await legacyMachine())).toMatchObject(told('answered 404'));
+    server.respond = (request) => void request.socket.destroy();
+    expect(await getKey(await startKms(image), await legacyMachine())).toMatchObject(told('does not answer'));
+  });
+
   it('gets none without the files of its image, and causes no download if the policy does not allow the image', async () => {
     const machine = await legacyMachine();
     const cacheDir = temporaryFolder();

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
 import type { TdxImage } from '../../attestation/launch/tdx-document.js';
 import { type AppraisalCode, AppraisalError } from '../../errors/appraisal-error.js';
-import { PolicyError } from '../../errors/policy-error.js';
+import { ImageUnavailable } from '../../errors/policy-error.js';
 import { proxyVariables } from '../proxy/environment.js';
 import type { ImageJob } from './fetch-image.js';
 
@@ -12,7 +12,8 @@ import type { ImageJob } from './fetch-image.js';
 export type JobResult =
   | { readonly kind: 'measured'; readonly image: TdxImage }
   | { readonly kind: 'refused'; readonly code: AppraisalCode; readonly reason: string }
-  | { readonly kind: 'failed'; readonly reason: string };
+  /** `reason` is for the caller. `detail` may have addresses and paths, and is for the log. */
+  | { readonly kind: 'failed'; readonly reason: string; readonly detail?: string };
 
 /** Buffers are not counted: a kernel and firmware of 256 MiB each at most. */
 const RESOURCE_LIMITS = { maxOldGenerationSizeMb: 128, maxYoungGenerationSizeMb: 32 };
@@ -35,7 +36,7 @@ export async function measureOnThread(job: ImageJob, timeoutMs: number, closing:
   try {
     const result = await new Promise<JobResult>((resolve) => {
       worker.on('message', resolve);
-      worker.on('error', (error) => resolve({ kind: 'failed', reason: error.message }));
+      worker.on('error', (error) => resolve({ kind: 'failed', reason: 'measuring it failed', detail: error.message }));
       worker.on('exit', () => {
         const late = `not done within ${timeoutMs / 1000} seconds`;
         resolve({ kind: 'failed', reason: closing.aborted ? STOPPING : late });
@@ -47,7 +48,7 @@ export async function measureOnThread(job: ImageJob, timeoutMs: number, closing:
       case 'refused':
         throw new AppraisalError(result.code, result.reason);
       case 'failed':
-        throw unavailable(job, result.reason);
+        throw unavailable(job, result.reason, result.detail);
     }
   } finally {
     clearTimeout(timer);
@@ -56,8 +57,9 @@ export async function measureOnThread(job: ImageJob, timeoutMs: number, closing:
   }
 }
 
-function unavailable({ osImageHash }: ImageJob, reason: string): PolicyError {
-  return new PolicyError('BACKEND_UNAVAILABLE', `image ${osImageHash} cannot be had: ${reason}`);
+function unavailable({ osImageHash }: ImageJob, reason: string, detail?: string): ImageUnavailable {
+  const cause = detail === undefined ? undefined : new Error(detail);
+  return new ImageUnavailable('BACKEND_UNAVAILABLE', `the KMS cannot get OS image ${osImageHash}: ${reason}`, { cause });
 }
 
 /** The compiled worker: beside this file in a build, else in the package's `dist`, for sources run directly. */

@@ -2,14 +2,17 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { AppraisalError } from '../../errors/appraisal-error.js';
 import { messageChain } from '../../errors/base.js';
+import { NoAnswer, UnwantedStatus } from '../http/failures.js';
 import { type ImageJob, measureImage } from './fetch-image.js';
 import type { JobResult } from './image-thread.js';
 
-const result = await measureImage(workerData as ImageJob).then(
-  (image): JobResult => ({ kind: 'measured', image }),
-  (error: unknown): JobResult =>
-    error instanceof AppraisalError
-      ? { kind: 'refused', code: error.code, reason: messageChain(error) }
-      : { kind: 'failed', reason: messageChain(error) },
-);
+function failure(error: unknown): JobResult {
+  const detail = messageChain(error);
+  if (error instanceof AppraisalError) return { kind: 'refused', code: error.code, reason: detail };
+  if (error instanceof UnwantedStatus) return { kind: 'failed', reason: `the image server answered ${error.status}` };
+  const reason = error instanceof NoAnswer ? 'the image server does not answer' : 'downloading or storing it failed';
+  return { kind: 'failed', reason, detail };
+}
+
+const result = await measureImage(workerData as ImageJob).then((image): JobResult => ({ kind: 'measured', image }), failure);
 parentPort?.postMessage(result);

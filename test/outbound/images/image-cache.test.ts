@@ -61,7 +61,7 @@ describe('an image that cannot be had', () => {
     server.respond = (_request, response) => void response.writeHead(503).end();
     const refused = expect.objectContaining({
       code: 'BACKEND_UNAVAILABLE',
-      message: `image ${HASH} cannot be had: answered 503`,
+      message: `the KMS cannot get OS image ${HASH}: the image server answered 503`,
     }) as Error;
     const answers = await Promise.allSettled([1, 2, 3].map(() => cache.tdxImage(HASH, MEMORY)));
     expect(answers).toEqual([1, 2, 3].map(() => ({ status: 'rejected', reason: refused })));
