@@ -1,20 +1,15 @@
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { decodeAttestation } from '../attestation/wire/decode.js';
-import { deviceEvidence, type DeviceEvidenceOptions } from '../attester/device-evidence.js';
+import { deviceEvidence } from '../attester/device-evidence.js';
 import { Recent } from '../cache/recent.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { type LaunchConfig, launchConfigOf, readLaunchConfig } from '../outbound/machine/launch-config.js';
 import type { DstackKmsOptions } from './options.js';
 
 /** Evidence of this machine: made by the given function, else by the TEE device. */
-export function ownEvidence({ attest, appId, vmConfig = '' }: DstackKmsOptions): Pick<EvidenceSource, 'attest'> {
-  if (attest === undefined) {
-    return fromDevice({
-      vmConfig,
-      mrConfig: '',
-      appId: appId === undefined ? null : Uint8Array.from(Buffer.from(appId, 'hex')),
-      environment: process.env,
-    });
-  }
+export function ownEvidence(options: DstackKmsOptions): Pick<EvidenceSource, 'attest'> {
+  const { attest } = options;
+  if (attest === undefined) return fromDevice(options);
   return {
     async attest(reportData, { signal } = {}) {
       const attestation = decodeAttestation(await attest(reportData, signal));
@@ -26,7 +21,20 @@ export function ownEvidence({ attest, appId, vmConfig = '' }: DstackKmsOptions):
 }
 
 /** Opens the device at the first call, so that a program without one can still be started. */
-function fromDevice(options: DeviceEvidenceOptions): Pick<EvidenceSource, 'attest'> {
-  const device = new Recent(() => deviceEvidence(options));
+function fromDevice(options: DstackKmsOptions): Pick<EvidenceSource, 'attest'> {
+  const appId = options.appId === undefined ? null : Uint8Array.from(Buffer.from(options.appId, 'hex'));
+  const device = new Recent(async () =>
+    deviceEvidence({ ...(await launchConfig(options)), appId, environment: process.env }),
+  );
   return { attest: async (reportData, call) => (await device.get()).attest(reportData, call) };
+}
+
+/** What the options say about the launch of this machine, else what its host says. @throws ConfigError */
+export async function launchConfig({
+  vmConfig,
+  mrConfig,
+  sysConfigFile,
+}: Omit<DstackKmsOptions, 'urls'>): Promise<LaunchConfig> {
+  const found = vmConfig === undefined ? await readLaunchConfig(process.env, sysConfigFile) : launchConfigOf(vmConfig);
+  return { ...found, mrConfig: mrConfig ?? found.mrConfig };
 }

@@ -29,8 +29,15 @@ export interface DstackKmsOptions {
   readonly proxy?: string;
   /** Nitro Enclaves only: the application this enclave states to be, 20 bytes in hex. */
   readonly appId?: string;
-  /** The configuration of this virtual machine, JSON, for a KMS that checks OS images. Enclaves need none. */
+  /**
+   * The host's system configuration, with `vm_config` and `mr_config` for the evidence of the TEE device. Default:
+   * `.sys-config.json` in $DSTACK_HOST_SHARED_DIR or /dstack/.host-shared, if it exists. Enclaves need none.
+   */
+  readonly sysConfigFile?: string;
+  /** The configuration of this virtual machine, JSON, in place of that file. */
   readonly vmConfig?: string;
+  /** SEV-SNP only: the document whose hash is HOST_DATA, in place of the one in that file or in `vmConfig`. */
+  readonly mrConfig?: string;
   /** For a KMS whose policy asks for one: the ticket that this deployment was given. */
   readonly launchTicket?: string;
   /**

@@ -7,7 +7,7 @@ import { type DstackProcess, startDstack } from './child.js';
 import { updateSettings } from './generated-files.js';
 import { tlsClient, unixClient } from './http.js';
 import { computeKmsMeasurement, type KmsMeasurement } from './kms-measurement.js';
-import { MACHINE_KINDS } from './platforms.js';
+import { imageOf } from './platforms.js';
 import { type Application, type Workspace, writeApplication } from './workspace.js';
 
 /**
@@ -133,7 +133,7 @@ async function agentUp(workspace: Workspace, agent: DstackProcess): Promise<void
 /** Writes the policy of an operator: the KMS by its computed measurement, the applications by id and compose hash. */
 function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Application | null): void {
   const { otherApp, declared } = OTHER_APPS;
-  const image = MACHINE_KINDS[workspace.platform].image(workspace.image);
+  const image = imageOf(workspace);
   const listed = ({ composeHash }: Application): object => ({
     composeHashes: [image.composeHash ?? composeHash],
     allowAnyDevice: true,

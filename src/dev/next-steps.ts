@@ -17,6 +17,7 @@ export function newcomerLines(
   const roots = rootFiles.map((file) => `--root ${typed(file)}`).join(' ');
   const withGpus = gpus > 0 ? ` --gpus ${gpus}` : '';
   const client = `--cacert ${typed(kmsCa)} --cert ${typed(clients.app.cert)} --key ${typed(clients.app.key)}`;
+  const simulated = `--agent ${typed(agentSocket)} --collateral ${typed(paths.collateral)} --insecure-tdx-root ${typed(paths.rootCa.tdx)}`;
   return [
     '',
     'Get a key of your application. The same name gives the same key, after a restart too:',
@@ -28,6 +29,7 @@ export function newcomerLines(
     '  dstack info',
     `  dstack verify ${agentUrl} ${expected}${withGpus} --collateral ${typed(paths.collateral)} ${roots}`,
     `  curl ${client} '${kmsUrl}/prpc/GetKey?json' -d '{"name":"my-api-key"}'`,
+    `  dstack get-key my-api-key --json -k ${kmsUrl} --root-ca ${typed(kmsCa)} ${simulated}`,
     '',
     `Pages for a browser: the application at ${agentUrl}/, the KMS at ${kmsUrl}/ (CA: ${typed(kmsCa)}).`,
     `Logs are in ${typed(logFile)}. Ctrl-C stops the system; its keys stay in ${typed(directory)}.`,

@@ -5,6 +5,7 @@ import { developmentGcpImage } from '../simulator/gcp-image.js';
 import type { MachineName } from '../simulator/machines.js';
 import { developmentPcrs } from '../simulator/nitro-platform.js';
 import { developmentAwsImage } from '../simulator/nitro-tpm-image.js';
+import { developmentOsImage, type TdxDocumentVersion } from '../simulator/os-image.js';
 import type { DevelopmentRootKey } from '../simulator/roots.js';
 import { snpLaunchDigest } from '../simulator/snp-machine.js';
 import { developmentBoot } from '../simulator/tdx-boot-log.js';
@@ -119,6 +120,21 @@ export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> =
     image: (image) => named(image, [{ measurement: hex(snpLaunchDigest(image)) }]),
   },
 };
+
+export interface ImageChoice {
+  readonly platform: DevelopmentPlatform;
+  readonly image: Uint8Array;
+  /** TDX and SEV-SNP: an image with measurement documents, in place of one whose measurements are registered. */
+  readonly imageDocument?: TdxDocumentVersion | undefined;
+}
+
+/** The OS image of the applications in a development system. */
+export function imageOf({ platform, image, imageDocument }: ImageChoice): ImageKind {
+  if (imageDocument === undefined) return MACHINE_KINDS[platform].image(image);
+  if (platform !== 'tdx' && platform !== 'sev-snp') throw new Error('--image-document is for tdx and sev-snp');
+  const { osImageHash, tdx, snp } = developmentOsImage(image, imageDocument);
+  return { ...named(osImageHash, []), vmConfig: platform === 'tdx' ? tdx : snp };
+}
 
 /** @throws TypeError naming the known platforms */
 export function developmentPlatform(name: string): DevelopmentPlatform {

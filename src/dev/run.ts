@@ -18,6 +18,7 @@ export interface DevelopmentRun {
   readonly directory: string;
   readonly platform: DevelopmentPlatform;
   readonly gpus: number;
+  readonly imageDocument?: Workspace['imageDocument'];
   /** 0 takes a free port. */
   readonly kmsPort: number;
   readonly agentPort: number;
@@ -70,14 +71,22 @@ export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
   run.say(`all of it in ${((performance.now() - started) / 1000).toFixed(1)} s`);
 }
 
-async function prepare({ directory, platform, gpus, kmsPort, agentPort, say }: DevelopmentRun): Promise<Workspace> {
+async function prepare({
+  directory,
+  platform,
+  gpus,
+  imageDocument,
+  kmsPort,
+  agentPort,
+  say,
+}: DevelopmentRun): Promise<Workspace> {
   assertNoTeeDevice();
   if (await listens(join(directory, 'agent', 'dstack.sock')))
     throw new Error(`a development system is already running in ${typed(directory)}`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
   say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
-  const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus });
+  const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus, imageDocument });
   checkFixedSettings(directory);
   const edited = editedFiles(directory);
   if (edited.length > 0) say(`Keeping your edits to ${edited.join(', ')}. Delete a file to reset it.`);

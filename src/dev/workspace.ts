@@ -13,10 +13,10 @@ import { vendorAnswers } from '../simulator/vendor-answers.js';
 import { certificatePem } from '../x509/pem.js';
 import { openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
 import { readSettings, updateFile, updateSettings } from './generated-files.js';
-import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
+import { type DevelopmentPlatform, type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
 
 /** Files and settings of one development system; every path is absolute. */
-export interface Workspace {
+export interface Workspace extends ImageChoice {
   readonly directory: string;
   /** The platform of the guest agent and the KMS's other clients. */
   readonly platform: DevelopmentPlatform;
@@ -64,7 +64,7 @@ export function createWorkspace(
   directory: string,
   ports: { readonly kms: number; readonly agent: number },
   now: number,
-  machine: Pick<Workspace, 'platform' | 'gpus'> = { platform: 'tdx', gpus: 0 },
+  machine: Pick<Workspace, 'platform' | 'gpus' | 'imageDocument'> = { platform: 'tdx', gpus: 0 },
 ): Workspace {
   const root = resolve(directory);
   openFolder(root);
@@ -120,7 +120,7 @@ function writeCollateral({ directory, seed, gpus: count, paths }: Workspace, now
 
 function describe(
   directory: string,
-  { platform, gpus }: Pick<Workspace, 'platform' | 'gpus'>,
+  { platform, gpus, imageDocument }: Pick<Workspace, 'platform' | 'gpus' | 'imageDocument'>,
   ports: { readonly kms: number; readonly agent: number },
 ): Workspace {
   const image = createHash('sha256').update('development image').digest();
@@ -131,8 +131,9 @@ function describe(
     gpus,
     seed: storedSeed(at('seed')) ?? randomBytes(32),
     image,
+    imageDocument,
     vmConfig: JSON.stringify({
-      ...MACHINE_KINDS[platform].image(image).vmConfig,
+      ...imageOf({ platform, image, imageDocument }).vmConfig,
       cpu_count: 1,
       memory_size: 2147483648,
     }),
@@ -165,8 +166,8 @@ function storedSeed(file: string): Uint8Array | null {
 }
 
 /** Launch measurements that an operator registers, so that applications and other KMSs are identified by them. */
-function knownImages({ platform, image }: Workspace): Record<string, unknown> {
-  const images = [MACHINE_KINDS[platform].image(image), MACHINE_KINDS.tdx.image(DEVELOPMENT_KMS_IMAGE)];
+function knownImages(workspace: Workspace): Record<string, unknown> {
+  const images = [imageOf(workspace), MACHINE_KINDS.tdx.image(DEVELOPMENT_KMS_IMAGE)];
   return Object.fromEntries(images.map(({ osImageHash, launches }) => [osImageHash, launches]));
 }
 

@@ -29,12 +29,13 @@ test('dstack dev prints a page of commands that work as pasted, and has the same
   expect(first.lines.filter((line) => line.startsWith('{'))).toEqual([]);
 
   const commands = commandsOf(first.lines);
-  const [byCurl, , , info, verdict, fromKms] = paste(home, commands);
+  const [byCurl, , , info, verdict, fromKms, byClient] = paste(home, commands);
   const key = jsonKey(byCurl);
   expect(key).toMatch(/^[0-9a-f]{64}$/);
   expect(info).toContain('development-app');
   expect(verdict).toMatch(/^(GENUINE|ACCEPTED)/);
   expect(jsonKey(fromKms)).toBe(key);
+  expect(jsonKey(byClient?.slice(byClient.indexOf('{')))).toBe(key);
 
   first.process.kill('SIGINT');
   expect(await first.ended).toEqual([0, null]);

@@ -2,9 +2,11 @@ import { explainedEvidence } from '../../attester/explained-evidence.js';
 import type { QuoteService } from '../../attester/quote-service.js';
 import type { KmsEvidenceConfig } from '../../config/kms-evidence-config.js';
 import { hex } from '../../encoding/hex.js';
+import { messageChain } from '../../errors/base.js';
 import type { OwnEvidence } from '../../kms/own-evidence.js';
 import { createAgentEvidence } from '../../outbound/agent-evidence.js';
 import { createAgentCall, defaultAgentAddress } from '../../outbound/agent-http.js';
+import { NO_LAUNCH_CONFIG, readLaunchConfig } from '../../outbound/machine/launch-config.js';
 import { vsockConnector } from '../../native/vsock-connector.js';
 import { deviceEvidence } from '../../attester/device-evidence.js';
 import type { Log } from '../../log/log.js';
@@ -27,7 +29,11 @@ export async function chooseKmsEvidence(config: KmsEvidenceConfig, inputs: KmsEv
       return createAgentEvidence(createAgentCall(config.address ?? defaultAgentAddress(), vsockConnector));
     case 'device': {
       const appId = config.appId === '' ? null : Buffer.from(config.appId, 'hex');
-      const device = await deviceEvidence({ vmConfig: '', mrConfig: '', appId, environment: inputs.environment });
+      const launch = await readLaunchConfig(inputs.environment).catch((error: unknown) => {
+        inputs.log.warn({ error: messageChain(error) }, 'the evidence of this KMS names no OS image');
+        return NO_LAUNCH_CONFIG;
+      });
+      const device = await deviceEvidence({ ...launch, appId, environment: inputs.environment });
       return explainedEvidence(device, unexplainedWarning(inputs.log));
     }
     case 'development':

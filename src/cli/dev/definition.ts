@@ -19,6 +19,11 @@ export function devCommand(): Command {
         .default('tdx'),
     )
     .option('--gpus <count>', 'give its machine 1 to 8 simulated NVIDIA GPUs', gpuCount)
+    .option(
+      '--image-document <n>',
+      'tdx, sev-snp: verify its OS image by measurement documents; that for TDX has version 3 or 4',
+      documentVersion,
+    )
     .addOption(directoryOption())
     .option('--kms-port <port>', 'port of the KMS; 0 takes a free one (default: 12001)', port)
     .option('--agent-port <port>', 'port of the external HTTPS listener of the guest agent (default: 8090)', port)
@@ -47,6 +52,11 @@ function directoryOption(): Option {
 
 function gpuCount(text: string): number {
   if (!/^[1-8]$/.test(text)) throw new InvalidArgumentError('not a number of 1 to 8');
+  return Number(text);
+}
+
+function documentVersion(text: string): number {
+  if (!/^[34]$/.test(text)) throw new InvalidArgumentError('neither 3 nor 4');
   return Number(text);
 }
 

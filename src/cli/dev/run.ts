@@ -10,6 +10,7 @@ export interface DevOptions {
   readonly once: boolean;
   readonly platform: string;
   readonly gpus?: number;
+  readonly imageDocument?: 3 | 4;
   readonly dir?: string;
   readonly kmsPort?: number;
   readonly agentPort?: number;
@@ -32,6 +33,7 @@ export async function runDev(options: DevOptions, usualDirectory: string): Promi
     directory: resolve(temporary ?? dir ?? usualDirectory),
     platform: developmentPlatform(options.platform),
     gpus: options.gpus ?? 0,
+    imageDocument: options.imageDocument,
     kmsPort: options.kmsPort ?? ports.kms,
     agentPort: options.agentPort ?? ports.agent,
     say,

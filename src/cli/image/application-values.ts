@@ -45,11 +45,18 @@ const UNKNOWN_EVENTS: PredictedEvent = {
   unknown: 'the run-time events of this release are not known: name them with --events',
 };
 
-export function applicationValues({ tdx, snp }: Launches, launch: Launch, variants: readonly BootVariant[]): ApplicationValues {
+export function applicationValues(
+  { tdx, snp }: Launches,
+  launch: Launch,
+  variants: readonly BootVariant[],
+): ApplicationValues {
   const notes = new Set(launch.compose.hasInstanceId ? [RANDOM_INSTANCE] : []);
   const candidates = variants.flatMap(({ conditions, names, configId }): Candidate[] => {
     // mr_system depends on the key provider alone, whatever else is measured.
-    const events = names === null ? [UNKNOWN_EVENTS, ...launchEvents(['boot-mr-done', 'key-provider'], launch)] : launchEvents(names, launch);
+    const events =
+      names === null
+        ? [UNKNOWN_EVENTS, ...launchEvents(['boot-mr-done', 'key-provider'], launch)]
+        : launchEvents(names, launch);
     if (tdx === null) return [];
     for (const { unknown } of events) if (unknown !== null) notes.add(unknown);
     return [

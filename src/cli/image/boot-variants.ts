@@ -28,7 +28,8 @@ const release = (major: number, minor: number, patch: number): number => (major 
 export function bootVariants(image: ImageRelease, launch: Launch, stated: StatedBoot): readonly BootVariant[] {
   const parts = /^v?(\d{1,3})\.(\d{1,3})\.(\d{1,3})/.exec(image.version);
   const version = parts === null ? null : release(Number(parts[1]), Number(parts[2]), Number(parts[3]));
-  const events: Choices<BootVariant['names']> = stated.names === null ? eventNames(version, image, launch) : [[stated.names]];
+  const events: Choices<BootVariant['names']> =
+    stated.names === null ? eventNames(version, image, launch) : [[stated.names]];
   const ids: Choices<ConfigIdVersion> = stated.configId === null ? configIds(version, launch) : [[stated.configId]];
   return events.flatMap(([names, ...first]) =>
     ids.map(([configId, ...second]) => ({ names, configId, conditions: [...first, ...second] })),

@@ -1,8 +1,9 @@
 import { sha256 } from '../../crypto/sha256.js';
 import { JsonFields } from '../../encoding/json-fields.js';
+import { readJson } from '../../encoding/json.js';
 import { CommandError } from '../../errors/command-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
 
-const MAX_CHARACTERS = 50 * 2 ** 20;
 const MAX_SCRIPTS = 5;
 /** Names of key providers in compose files → in measurements. */
 const PROVIDERS: Readonly<Record<string, string>> = { none: 'none', kms: 'kms', local: 'local-sgx', tpm: 'tpm' };
@@ -30,8 +31,12 @@ export interface MeasuredCompose {
 
 /** @throws CommandError USAGE naming the key */
 export function readCompose(file: Uint8Array): MeasuredCompose {
-  const text = Buffer.from(file).toString('utf8');
-  const fields = JsonFields.parse(text, 'compose file', MAX_CHARACTERS, (detail) => new CommandError('USAGE', detail));
+  const usage = (detail: string): Error => new CommandError('USAGE', detail);
+  const document = readOrThrow(
+    () => readJson(Buffer.from(file).toString('utf8')),
+    (reason) => usage(`compose file ${reason}`),
+  );
+  const fields = new JsonFields(document, 'compose file', usage);
   const version = fields.value('event_log_version') ?? 1;
   if (version !== 1 && version !== 2) throw fields.refusal('event_log_version', 'is neither 1 nor 2');
   const requirements = fields.optionalObject('requirements');

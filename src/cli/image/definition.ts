@@ -26,7 +26,10 @@ export function imageCommand(): Command {
     .option('--memory <size>', 'memory, such as 4G or 2048M')
     .option('--qemu <version>', 'version of QEMU on the host; 9.1.0 unless --vm-config has one')
     .option('--cpu-type <model>', 'model of the processors on SEV-SNP; EPYC-v4 unless --vm-config has one')
-    .option('--vm-config <file>', 'JSON with fields of its VM configuration, such as num_gpus; the options above override it')
+    .option(
+      '--vm-config <file>',
+      'JSON with fields of its VM configuration, such as num_gpus; the options above override it',
+    )
     .addOption(new Option('--platform <name>', 'measure for one platform only').choices(['tdx', 'sev-snp']))
     .optionsGroup('An application on it:')
     .option('--compose <file>', 'its app-compose.json, to the byte')
@@ -38,7 +41,11 @@ export function imageCommand(): Command {
       'run-time events that the image measures, separated by commas; by default by its release',
     )
     .option('--no-config-id', 'the host does not set MRCONFIGID')
-    .addOption(new Option('--config-id-version <n>', 'the form of MRCONFIGID that the host sets').choices(['1', '2', '3']).conflicts('configId'))
+    .addOption(
+      new Option('--config-id-version <n>', 'the form of MRCONFIGID that the host sets')
+        .choices(['1', '2', '3'])
+        .conflicts('configId'),
+    )
     .optionsGroup('Other:')
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', MORE_HELP)

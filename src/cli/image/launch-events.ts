@@ -53,7 +53,9 @@ function payloadsOf({ compose, appId, osImageHash, keyProviderId, mrKms }: Launc
     'compose-hash': [compose.hash],
     'init-script-hash': compose.initScripts,
     'gpu-policy-hash': [compose.gpuPolicyHash],
-    'gpu-attestation': { unknown: 'a TDX machine with GPUs measures their fresh evidence (gpu-attestation) at each start' },
+    'gpu-attestation': {
+      unknown: 'a TDX machine with GPUs measures their fresh evidence (gpu-attestation) at each start',
+    },
     'instance-id': compose.hasInstanceId ? { unknown: RANDOM_INSTANCE } : [''],
     'boot-mr-done': [''],
     'mr-kms': mrKms === null ? { unknown: 'mr-kms is the mr_aggregated of the KMS: give it with --mr-kms' } : [mrKms],

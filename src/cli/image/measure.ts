@@ -58,7 +58,9 @@ async function measure(image: ImageFolder, options: MeasureOptions): Promise<Com
   const { tdx, snp, unknown } = await launchesOf(image, vmConfig, options);
   const launches = [tdx, snp === null ? null : { measurement: snp }]
     .filter((launch) => launch !== null)
-    .map((launch) => Object.fromEntries(Object.entries(launch).map(([name, value]) => [name, hex(value as Uint8Array)])));
+    .map((launch) =>
+      Object.fromEntries(Object.entries(launch).map(([name, value]) => [name, hex(value as Uint8Array)])),
+    );
   const values = await valuesOf({ tdx, snp }, image, hasGpus, options);
   const assumptions = [
     ...(tdx === null ? [] : assumed.tdx),
@@ -72,8 +74,19 @@ async function measure(image: ImageFolder, options: MeasureOptions): Promise<Com
     ...(unknown.sev_snp === undefined ? [] : [['measurement', `none on SEV-SNP: ${unknown.sev_snp}`]]),
   ];
   return {
-    text: [...table(rows), '', ...(values === null ? [] : valueLines(values, tdx !== null)), ...assumptions.map((text) => `Assumed: ${text}`)],
-    json: { os_image_hash: image.hash, known_measurements: { [image.hash]: launches }, ...values, unknown, assumptions },
+    text: [
+      ...table(rows),
+      '',
+      ...(values === null ? [] : valueLines(values, tdx !== null)),
+      ...assumptions.map((text) => `Assumed: ${text}`),
+    ],
+    json: {
+      os_image_hash: image.hash,
+      known_measurements: { [image.hash]: launches },
+      ...values,
+      unknown,
+      assumptions,
+    },
     status: unknown.tdx === undefined ? 0 : 1,
   };
 }
@@ -90,7 +103,8 @@ async function launchesOf(
     if (error instanceof AppraisalError || error instanceof VerificationError) return messageChain(error);
     throw error;
   });
-  if (typeof digest === 'string') return { tdx: await tdxRegistersOf(image, vmConfig), snp: null, unknown: { sev_snp: digest } };
+  if (typeof digest === 'string')
+    return { tdx: await tdxRegistersOf(image, vmConfig), snp: null, unknown: { sev_snp: digest } };
   try {
     return { tdx: await tdxRegistersOf(image, vmConfig), snp: digest, unknown: {} };
   } catch (error) {
@@ -113,7 +127,12 @@ async function snpDigestOf(image: ImageFolder, vmConfig: JsonFields): Promise<Ui
 }
 
 /** null without a compose file. */
-async function valuesOf(launches: Launches, image: ImageFolder, hasGpus: boolean, options: MeasureOptions): Promise<ApplicationValues | null> {
+async function valuesOf(
+  launches: Launches,
+  image: ImageFolder,
+  hasGpus: boolean,
+  options: MeasureOptions,
+): Promise<ApplicationValues | null> {
   if (options.compose === undefined) return null;
   const compose = readCompose(await readWholeFile(options.compose, MAX_FILE_BYTES));
   const launch = {
@@ -126,7 +145,10 @@ async function valuesOf(launches: Launches, image: ImageFolder, hasGpus: boolean
   };
   if (compose.keyProviderId.length > 0 && hex(compose.keyProviderId) !== hex(launch.keyProviderId))
     throw new CommandError('USAGE', '--key-provider-id is not the key_provider_id that the compose file demands');
-  const stated = { names: options.events?.split(',').map((name) => name.trim()) ?? null, configId: statedConfigId(options) };
+  const stated = {
+    names: options.events?.split(',').map((name) => name.trim()) ?? null,
+    configId: statedConfigId(options),
+  };
   return applicationValues(launches, launch, bootVariants(await image.release(), launch, stated));
 }
 
@@ -137,5 +159,8 @@ function statedConfigId({ configId, configIdVersion }: MeasureOptions): ConfigId
 
 function hexOption(name: string, text: string | undefined, length?: number): Uint8Array | null {
   if (text === undefined) return null;
-  return readOrThrow(() => readHex(text, length), (reason) => new CommandError('USAGE', `${name} ${reason}`));
+  return readOrThrow(
+    () => readHex(text, length),
+    (reason) => new CommandError('USAGE', `${name} ${reason}`),
+  );
 }

@@ -5,7 +5,12 @@ import type { ApplicationValues, Candidate } from './application-values.js';
 export function valueLines(values: ApplicationValues, withTdx: boolean): readonly string[] {
   const { tdx, sev_snp: snp, events, candidates, notes } = values;
   const machines = [
-    ...(withTdx ? ([['TDX, starting', tdx.starting], ['TDX, running', tdx.running]] as const) : []),
+    ...(withTdx
+      ? ([
+          ['TDX, starting', tdx.starting],
+          ['TDX, running', tdx.running],
+        ] as const)
+      : []),
     ...(snp === null ? [] : [['SEV-SNP', snp] as const]),
   ];
   const rows = machines.flatMap(([name, { mr_system: system, mr_aggregated: aggregated }]) => [

@@ -65,7 +65,9 @@ function configDigest(version: ConfigIdVersion, launch: Launch): Uint8Array {
     case 1:
       return hash;
     case 2:
-      return keccak_256(Buffer.concat([hash, launch.appId, Uint8Array.of(KEY_PROVIDERS.indexOf(keyProvider)), keyProviderId]));
+      return keccak_256(
+        Buffer.concat([hash, launch.appId, Uint8Array.of(KEY_PROVIDERS.indexOf(keyProvider)), keyProviderId]),
+      );
     case 3:
       return hostData(launch);
   }
@@ -76,7 +78,10 @@ function hostData({ compose, appId, hasGpus }: Launch): Uint8Array {
   const initScriptHashes = manifestVersion >= 3 ? initScripts : null;
   const instanceId = new Uint8Array();
   return mrConfigHostData(
-    mrConfigText({ appId, composeHash, instanceId, initScriptHashes, keyProvider, keyProviderId }, hasGpus ? compose.gpuPolicyHash : null),
+    mrConfigText(
+      { appId, composeHash, instanceId, initScriptHashes, keyProvider, keyProviderId },
+      hasGpus ? compose.gpuPolicyHash : null,
+    ),
   );
 }
 

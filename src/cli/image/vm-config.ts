@@ -71,7 +71,10 @@ export async function describeMachine(options: MachineOptions): Promise<Describe
 /** An unknown field is an error: it may be a misspelt one, or a new one that is measured. */
 async function readVmConfig(path: string): Promise<Readonly<Record<string, unknown>>> {
   const bytes = await readWholeFile(path, MAX_FILE_BYTES);
-  const file = readOrThrow(() => readJson(bytes), (reason) => usage(`${path} ${reason}`));
+  const file = readOrThrow(
+    () => readJson(bytes),
+    (reason) => usage(`${path} ${reason}`),
+  );
   if (!isJsonObject(file)) throw usage(`${path} is not a JSON object`);
   for (const key of Object.keys(file)) {
     const unknown = (reason: string): Error => usage(`${path}: the field ${JSON.stringify(key)} ${reason}`);
@@ -80,7 +83,10 @@ async function readVmConfig(path: string): Promise<Readonly<Record<string, unkno
   }
   // On SEV-SNP hosts, this text has the type and the features of the processors.
   const text = new JsonFields(file, path, usage).optionalString('sev_snp_measurement') ?? '{}';
-  const snp = readOrThrow(() => parseBoundedJson(text), (reason) => usage(`${path}: sev_snp_measurement ${reason}`));
+  const snp = readOrThrow(
+    () => parseBoundedJson(text),
+    (reason) => usage(`${path}: sev_snp_measurement ${reason}`),
+  );
   return { ...(isJsonObject(snp) ? snp : {}), ...file };
 }
 

@@ -1,4 +1,4 @@
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import type { KmsOptions } from './kms-options.js';
 import { terminalIo } from '../terminal-io.js';
 
@@ -7,6 +7,9 @@ import { terminalIo } from '../terminal-io.js';
 const MORE_HELP = `
 The KMS must prove itself: its root is the one named, its certificate has evidence of its TEE.
 HTTPS_PROXY may name the way there, such as vsock://3:3128 in a Nitro Enclave.
+
+The evidence of this machine names the OS image that .sys-config.json names, in
+$DSTACK_HOST_SHARED_DIR or /dstack/.host-shared. Without a TEE, use the line that \`dstack dev\` prints.
 
 Exit status: 0 done, 1 refused, 2 used wrongly, 3 nobody answers.`;
 
@@ -50,6 +53,14 @@ function clientCommand(name: string, description: string): Command {
     .option('--launch-ticket <file>', 'file with the ticket that the policy of the KMS asks for')
     .option('--root-epoch <number>', 'generation of the root keys, if not the current one')
     .option('--app-epoch <number>', "generation of the application's keys, if not the current one")
+    .option('--sys-config <file>', "the host's .sys-config.json, if it is not in the usual place")
+    .addOption(
+      new Option('--agent <socket>', 'get evidence from this guest agent, not from the TEE device').conflicts(
+        'sysConfig',
+      ),
+    )
+    .option('--collateral <file>', 'verify the KMS with this collateral, without asking the vendors')
+    .option('--insecure-tdx-root <file>', "trust this root in place of Intel's, for a simulated KMS")
     .option('--insecure-allow-unpinned-kms', 'take keys from any KMS, which then knows them', false)
     .option('--insecure-allow-unattested-kms', 'accept a KMS without evidence of its TEE', false)
     .addHelpText('after', MORE_HELP);

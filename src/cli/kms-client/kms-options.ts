@@ -2,9 +2,10 @@ import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../clien
 import { DstackError, messageChain } from '../../errors/base.js';
 import { CommandError, type CommandErrorCode } from '../../errors/command-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
+import { type EvidenceOptions, evidenceOptions } from './evidence-options.js';
 
 /** How a program in a TEE without a guest agent names its KMS and itself. */
-export interface KmsOptions {
+export interface KmsOptions extends EvidenceOptions {
   /** KMSs with the same root keys. */
   readonly kmsUrl: readonly string[];
   /** File with the CA certificate of the KMS, or its public key in hex. */
@@ -51,6 +52,7 @@ export async function askKms<T>(
       ...(rootCa === undefined ? {} : { root: await rootOf(rootCa, io) }),
       ...(appId === null ? {} : { appId }),
       ...(launchTicket === undefined ? {} : { launchTicket: await ticketOf(launchTicket, io) }),
+      ...(await evidenceOptions(options, io)),
       ...machine,
     });
     io.err(`Connecting to KMS: ${urls.join(', ')}`);

@@ -92,7 +92,10 @@ export class ImageFolder implements ImageSource {
 
   async release(): Promise<ImageRelease> {
     const metadata = await this.#metadata();
-    return { version: metadata.optionalString('version') ?? '', isKernelNormalized: metadata.boolean('kernel_header_normalized', false) };
+    return {
+      version: metadata.optionalString('version') ?? '',
+      isKernelNormalized: metadata.boolean('kernel_header_normalized', false),
+    };
   }
 
   /** Names of the files that measurements are computed from. */

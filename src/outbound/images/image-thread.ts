@@ -59,7 +59,9 @@ export async function measureOnThread(job: ImageJob, timeoutMs: number, closing:
 
 function unavailable({ osImageHash }: ImageJob, reason: string, detail?: string): ImageUnavailable {
   const cause = detail === undefined ? undefined : new Error(detail);
-  return new ImageUnavailable('BACKEND_UNAVAILABLE', `the KMS cannot get OS image ${osImageHash}: ${reason}`, { cause });
+  return new ImageUnavailable('BACKEND_UNAVAILABLE', `the KMS cannot get OS image ${osImageHash}: ${reason}`, {
+    cause,
+  });
 }
 
 /** The compiled worker: beside this file in a build, else in the package's `dist`, for sources run directly. */

@@ -14,5 +14,8 @@ function failure(error: unknown): JobResult {
   return { kind: 'failed', reason, detail };
 }
 
-const result = await measureImage(workerData as ImageJob).then((image): JobResult => ({ kind: 'measured', image }), failure);
+const result = await measureImage(workerData as ImageJob).then(
+  (image): JobResult => ({ kind: 'measured', image }),
+  failure,
+);
 parentPort?.postMessage(result);

@@ -11,10 +11,13 @@ const nodes = (...buses: readonly (number | null)[]): object[] => buses.map((bus
 // Read from fw_cfg of Debian's QEMU 10.0.2 after OVMF had run, with a virtio device behind each root port.
 const measured = vectorJson<readonly { readonly vm_config: object }[]>('acpi/topologies.json');
 
-it.each(measured)('NUMA nodes and extra root devices give the tables of QEMU: shape %#', ({ vm_config: config, ...expected }) => {
-  const { loader, rsdp, tables } = acpiDigests(shapeOf(config));
-  expect({ loader: hex(loader), rsdp: hex(rsdp), tables: hex(tables) }).toEqual(expected);
-});
+it.each(measured)(
+  'NUMA nodes and extra root devices give the tables of QEMU: shape %#',
+  ({ vm_config: config, ...expected }) => {
+    const { loader, rsdp, tables } = acpiDigests(shapeOf(config));
+    expect({ loader: hex(loader), rsdp: hex(rsdp), tables: hex(tables) }).toEqual(expected);
+  },
+);
 
 it('empty lists change nothing, and listed nodes replace the one that hugepages imply', () => {
   expect(shapeOf({ numa_nodes: [], extra_root_devices: [] })).toEqual(shapeOf({}));

@@ -59,8 +59,19 @@ describe('the values of a policy', () => {
   const tdx = Object.fromEntries(bytes) as TdxRegisters;
   const valuesOf = (compose: Uint8Array, keyProviderId = unhex(offline.key_provider[1])) => {
     const read = readCompose(compose);
-    const launch = { compose: read, appId: read.hash.subarray(0, 20), osImageHash: unhex(HASH), keyProviderId, mrKms: null, hasGpus: false };
-    return applicationValues({ tdx, snp: null }, launch, bootVariants({ version: '0.6.1', isKernelNormalized: true }, launch, { names: null, configId: null }));
+    const launch = {
+      compose: read,
+      appId: read.hash.subarray(0, 20),
+      osImageHash: unhex(HASH),
+      keyProviderId,
+      mrKms: null,
+      hasGpus: false,
+    };
+    return applicationValues(
+      { tdx, snp: null },
+      launch,
+      bootVariants({ version: '0.6.1', isKernelNormalized: true }, launch, { names: null, configId: null }),
+    );
   };
 
   it('are those of the existing verifier', () => {

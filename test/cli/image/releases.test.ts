@@ -11,7 +11,8 @@ import { hex, unhex } from '../../support/vectors.js';
 // The expected values are computed here from the formulas of the specification, without the code under test.
 
 type Part = Uint8Array | string;
-const digest = (name: string, ...parts: readonly Part[]): Buffer => parts.reduce((hash, part) => hash.update(part), createHash(name)).digest();
+const digest = (name: string, ...parts: readonly Part[]): Buffer =>
+  parts.reduce((hash, part) => hash.update(part), createHash(name)).digest();
 const PROVIDER = 'ab'.repeat(32);
 const KMS = 'cd'.repeat(32);
 const START = 'system-preparing app-id compose-hash';
@@ -27,10 +28,21 @@ interface Inputs extends Partial<MeasureOptions> {
 
 async function measure(version: string, { metadata, app = {}, vm = {}, ...options }: Inputs = {}) {
   const image = imageWith({ version, ...metadata });
-  const compose = JSON.stringify({ manifest_version: 2, key_provider: 'local', no_instance_id: true, init_script: 'true', ...app });
+  const compose = JSON.stringify({
+    manifest_version: 2,
+    key_provider: 'local',
+    no_instance_id: true,
+    init_script: 'true',
+    ...app,
+  });
   const vmConfig = JSON.stringify({ cpu_count: 2, memory_size: 2 ** 32, ...vm });
   const folder = temporaryFolder({ ...image, compose: Buffer.from(compose), vm: Buffer.from(vmConfig) });
-  const given = { compose: join(folder, 'compose'), vmConfig: join(folder, 'vm'), keyProviderId: PROVIDER, configId: true };
+  const given = {
+    compose: join(folder, 'compose'),
+    vmConfig: join(folder, 'vm'),
+    keyProviderId: PROVIDER,
+    configId: true,
+  };
   const { json, text, status } = await measureImage(folder, { ...given, ...options });
   const values = json as ApplicationValues & { known_measurements: Record<string, Record<string, string>[]> };
   const launch = Object.assign({}, ...(values.known_measurements[hashOf(image)] ?? [])) as Record<string, string>;
@@ -53,13 +65,32 @@ async function measure(version: string, { metadata, app = {}, vm = {}, ...option
     return hex(digest('sha256', ...registers, events.split(' ').reduce(extend, Buffer.alloc(48)), config));
   };
   const hostData = (rest: string): Buffer =>
-    digest('sha256', `dstack-mr-config-v3:\0{"app_id":"${hex(hash).slice(0, 40)}","compose_hash":"${hex(hash)}",${rest},"version":3}`);
+    digest(
+      'sha256',
+      `dstack-mr-config-v3:\0{"app_id":"${hex(hash).slice(0, 40)}","compose_hash":"${hex(hash)}",${rest},"version":3}`,
+    );
   const candidates = values.candidates.map(({ running }) => running.mr_aggregated);
-  return { values, running: values.tdx.running.mr_aggregated, candidates, text: text.join('\n'), status, launch, hash, expected, hostData };
+  return {
+    values,
+    running: values.tdx.running.mr_aggregated,
+    candidates,
+    text: text.join('\n'),
+    status,
+    launch,
+    hash,
+    expected,
+    hostData,
+  };
 }
 
 describe('mr_aggregated on TDX', () => {
-  it.each([['0.5.4', OF_054], ['0.5.4.1', OF_054], ['0.5.5', OF_055], ['0.5.11', OF_055], ['0.6.1', OF_06]])('has the events of release %s', async (version, events) => {
+  it.each([
+    ['0.5.4', OF_054],
+    ['0.5.4.1', OF_054],
+    ['0.5.5', OF_055],
+    ['0.5.11', OF_055],
+    ['0.6.1', OF_06],
+  ])('has the events of release %s', async (version, events) => {
     const { running, candidates, expected } = await measure(version);
     expect([running, candidates]).toEqual([expected(events), []]);
   });
@@ -83,7 +114,10 @@ describe('mr_aggregated on TDX', () => {
   it.each(['', '0.4.2', '0.7.0'])('is unknown for release "%s"', async (version) => {
     const { values, text } = await measure(version);
     const { starting, running } = (await measure('0.6.1')).values.tdx;
-    expect(values.tdx).toEqual({ starting: { ...starting, mr_aggregated: null }, running: { ...running, mr_aggregated: null } });
+    expect(values.tdx).toEqual({
+      starting: { ...starting, mr_aggregated: null },
+      running: { ...running, mr_aggregated: null },
+    });
     expect(text).toContain('name them with --events');
   });
 
@@ -95,13 +129,18 @@ describe('mr_aggregated on TDX', () => {
     expect(values.tdx.starting.mr_aggregated).toBe(expected(`${START} instance-id boot-mr-done`));
     expect(text).toContain('--mr-kms');
     expect((await measure('0.5.8', { app, mrKms: KMS })).running).toBe(expected(events));
-    expect((await measure('0.5.8', { app, mrKms: KMS, events: events.replaceAll(' ', ',') })).running).toBe(expected(events));
+    expect((await measure('0.5.8', { app, mrKms: KMS, events: events.replaceAll(' ', ',') })).running).toBe(
+      expected(events),
+    );
   });
 
   it('depends on the VMM if the compose file pins its key provider', async () => {
     const app = { key_provider_id: PROVIDER };
     const { running, candidates, expected, hash, hostData } = await measure('0.5.8', { app });
-    const v2 = expected(OF_055, [2, ...keccak_256(Buffer.concat([hash, hash.subarray(0, 20), unhex(`01${PROVIDER}`)]))]);
+    const v2 = expected(OF_055, [
+      2,
+      ...keccak_256(Buffer.concat([hash, hash.subarray(0, 20), unhex(`01${PROVIDER}`)])),
+    ]);
     const v3 = expected(OF_055, [3, ...hostData(`"key_provider":"local","key_provider_id":"${PROVIDER}"`)]);
     expect([running, candidates]).toEqual([null, [v3, v2]]);
     expect((await measure('0.5.8', { app, configIdVersion: '2' })).running).toBe(v2);
@@ -114,7 +153,10 @@ describe('mr_aggregated on TDX', () => {
     const { values, text } = await measure('0.6.1', { vm });
     expect(values.tdx).toMatchObject({ starting: { mr_aggregated: null }, running: { mr_aggregated: null } });
     expect(text).toContain('fresh evidence (gpu-attestation)');
-    const { running, expected } = await measure('0.6.1', { vm, app: { requirements: { gpu_policy: { attest_gpu: false, allow_debug: true } } } });
+    const { running, expected } = await measure('0.6.1', {
+      vm,
+      app: { requirements: { gpu_policy: { attest_gpu: false, allow_debug: true } } },
+    });
     expect(running).toBe(expected(OF_06));
   });
 });
@@ -130,7 +172,9 @@ describe('SEV-SNP', () => {
   });
 
   it('has a digest for firmware that only the document covers, and none with DebugSwap', async () => {
-    expect((await measure('0.6.1', { metadata: { 'bios-sev': 'ovmf-sev.fd' } })).launch).toEqual((await measure('0.6.1')).launch);
+    expect((await measure('0.6.1', { metadata: { 'bios-sev': 'ovmf-sev.fd' } })).launch).toEqual(
+      (await measure('0.6.1')).launch,
+    );
     expect((await measure('0.6.1', { vm: { guest_features: 0x21 } })).text).toMatch(/none on SEV-SNP: .*DebugSwap/);
   });
 });
@@ -147,10 +191,16 @@ describe('the machine', () => {
   });
 
   it.each(['num_gpu', 'NUM_GPUS'])('has no field %s', async (key) => {
-    await expect(measure('0.6.1', { vm: { [key]: 1 } })).rejects.toMatchObject({ code: 'USAGE', message: expect.stringContaining(`"${key}"`) as string });
+    await expect(measure('0.6.1', { vm: { [key]: 1 } })).rejects.toMatchObject({
+      code: 'USAGE',
+      message: expect.stringContaining(`"${key}"`) as string,
+    });
   });
 
-  it.each<Inputs>([{ memory: '1G', metadata: { kernel_header_normalized: true } }, { qemu: '10.2.1' }])('measures the kernel as shipped with %j', async (inputs) => {
-    expect((await measure('0.6.0', inputs)).launch['rtmr1']).toBe(UNPATCHED_RTMR1);
-  });
+  it.each<Inputs>([{ memory: '1G', metadata: { kernel_header_normalized: true } }, { qemu: '10.2.1' }])(
+    'measures the kernel as shipped with %j',
+    async (inputs) => {
+      expect((await measure('0.6.0', inputs)).launch['rtmr1']).toBe(UNPATCHED_RTMR1);
+    },
+  );
 });
