@@ -1,5 +1,5 @@
-use crate::json::{self, Value};
-use crate::{hex, Error};
+use crate::Error;
+use serde_json::Value;
 
 /// An answer of the guest agent, read field by field. Errors name the field, never its value.
 pub(crate) struct Answer {
@@ -15,7 +15,7 @@ impl Answer {
 
     pub(crate) fn text(&self, name: &str) -> Result<String, Error> {
         match self.field(name) {
-            Some(Value::Text(text)) => Ok(text.clone()),
+            Some(Value::String(text)) => Ok(text.clone()),
             _ => Err(self.invalid(name, "a string")),
         }
     }
@@ -31,7 +31,7 @@ impl Answer {
 
     /// Hex in the answer.
     pub(crate) fn bytes(&self, name: &str) -> Result<Vec<u8>, Error> {
-        hex::decode(&self.text(name)?).ok_or_else(|| self.invalid(name, "hex"))
+        hex::decode(self.text(name)?).map_err(|_| self.invalid(name, "hex"))
     }
 
     pub(crate) fn key(&self, name: &str) -> Result<[u8; 32], Error> {
@@ -40,14 +40,14 @@ impl Answer {
 
     pub(crate) fn texts(&self, name: &str) -> Result<Vec<String>, Error> {
         let text = |item: &Value| match item {
-            Value::Text(text) => Ok(text.clone()),
+            Value::String(text) => Ok(text.clone()),
             _ => Err(self.invalid(name, "a list of strings")),
         };
         self.list(name)?.iter().map(text).collect()
     }
 
     pub(crate) fn byte_strings(&self, name: &str) -> Result<Vec<Vec<u8>>, Error> {
-        self.texts(name)?.iter().map(|text| hex::decode(text).ok_or_else(|| self.invalid(name, "hex"))).collect()
+        self.texts(name)?.iter().map(|text| hex::decode(text).map_err(|_| self.invalid(name, "hex"))).collect()
     }
 
     pub(crate) fn flag(&self, name: &str) -> Result<bool, Error> {
@@ -61,10 +61,10 @@ impl Answer {
     pub(crate) fn count(&self, name: &str) -> Result<u32, Error> {
         match self.field(name) {
             None => Ok(0),
-            Some(Value::Number(number)) if number.fract() == 0.0 && (0.0..=f64::from(u32::MAX)).contains(number) => {
-                Ok(*number as u32)
-            }
-            _ => Err(self.invalid(name, "a number of 32 bits")),
+            Some(value) => value
+                .as_u64()
+                .and_then(|number| number.try_into().ok())
+                .ok_or_else(|| self.invalid(name, "a number of 32 bits")),
         }
     }
 
@@ -78,21 +78,20 @@ impl Answer {
 
     /// JSON inside the answer, as text.
     pub(crate) fn json(&self, name: &str) -> Result<Answer, Error> {
-        json::parse(&self.text(name)?)
+        serde_json::from_str(&self.text(name)?)
             .map(|value| Answer::new(self.call, value))
-            .ok_or_else(|| self.invalid(name, "JSON"))
+            .map_err(|_| self.invalid(name, "JSON"))
     }
 
     fn list(&self, name: &str) -> Result<&[Value], Error> {
         match self.field(name) {
-            Some(Value::List(items)) => Ok(items),
+            Some(Value::Array(items)) => Ok(items),
             _ => Err(self.invalid(name, "a list")),
         }
     }
 
     fn field(&self, name: &str) -> Option<&Value> {
-        let Value::Object(fields) = &self.value else { return None };
-        fields.iter().find_map(|(field, value)| (field == name).then_some(value))
+        self.value.get(name)
     }
 
     fn invalid(&self, name: &str, wanted: &str) -> Error {

@@ -1,5 +1,4 @@
 use crate::connection::Connection;
-use crate::hex;
 use crate::messages::{Attestation, Info, Quote, Signature, SignatureAlgorithm, Version};
 use crate::{DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
 use std::time::Duration;
@@ -50,7 +49,7 @@ impl DstackClient {
 
     /// A quote of Intel TDX over at most 64 bytes, padded with zeros.
     pub fn get_quote(&self, report_data: &[u8]) -> Result<Quote, Error> {
-        let answer = self.agent.call("/GetQuote", &[("report_data", hex::encode(report_data).as_str().into())])?;
+        let answer = self.agent.call("/GetQuote", &[("report_data", hex::encode(report_data).into())])?;
         Ok(Quote {
             quote: answer.bytes("quote")?,
             event_log: answer.text("event_log")?,
@@ -61,7 +60,7 @@ impl DstackClient {
 
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
     pub fn attest(&self, report_data: &[u8]) -> Result<Attestation, Error> {
-        let fields = [("report_data", hex::encode(report_data).as_str().into())];
+        let fields = [("report_data", hex::encode(report_data).into())];
         Attestation::read(&self.agent.call("/Attest", &fields)?)
     }
 
@@ -77,13 +76,13 @@ impl DstackClient {
 
     /// Measures an event into RTMR3, for the life of the instance. Agents of dstack 0.6 refuse this.
     pub fn emit_event(&self, event: &str, payload: &[u8]) -> Result<(), Error> {
-        let fields = [("event", event.into()), ("payload", hex::encode(payload).as_str().into())];
+        let fields = [("event", event.into()), ("payload", hex::encode(payload).into())];
         self.agent.call("/EmitEvent", &fields).map(|_| ())
     }
 
     /// Signs with a key of the application that stays in the agent.
     pub fn sign(&self, algorithm: SignatureAlgorithm, data: &[u8]) -> Result<Signature, Error> {
-        let fields = [("algorithm", algorithm.name().into()), ("data", hex::encode(data).as_str().into())];
+        let fields = [("algorithm", algorithm.name().into()), ("data", hex::encode(data).into())];
         let answer = self.agent.call("/Sign", &fields)?;
         Ok(Signature {
             signature: answer.bytes("signature")?,
@@ -102,9 +101,9 @@ impl DstackClient {
     ) -> Result<bool, Error> {
         let fields = [
             ("algorithm", algorithm.name().into()),
-            ("data", hex::encode(data).as_str().into()),
-            ("signature", hex::encode(signature).as_str().into()),
-            ("public_key", hex::encode(public_key).as_str().into()),
+            ("data", hex::encode(data).into()),
+            ("signature", hex::encode(signature).into()),
+            ("public_key", hex::encode(public_key).into()),
         ];
         self.agent.call("/Verify", &fields)?.flag("valid")
     }

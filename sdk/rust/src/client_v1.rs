@@ -1,5 +1,4 @@
 use crate::connection::Connection;
-use crate::hex;
 use crate::messages::{Attestation, GpuEvidence, InfoV1, Version};
 use crate::{DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
 use std::time::Duration;
@@ -46,8 +45,8 @@ impl DstackClientV1 {
         let key = self.read_key(&[
             ("domain", domain.into()),
             ("algorithm", algorithm.name().into()),
-            ("root_epoch", Some(u64::from(root_epoch)).into()),
-            ("app_epoch", Some(u64::from(app_epoch)).into()),
+            ("root_epoch", root_epoch.into()),
+            ("app_epoch", app_epoch.into()),
         ])?;
         // Agents without epochs ignore the fields and answer with a key of epoch 0.
         if (key.root_epoch, key.app_epoch) != (root_epoch, app_epoch) {
@@ -56,7 +55,7 @@ impl DstackClientV1 {
         Ok(key)
     }
 
-    fn read_key(&self, fields: &[(&str, crate::json::Value)]) -> Result<DerivedKeyV1, Error> {
+    fn read_key(&self, fields: &[(&str, serde_json::Value)]) -> Result<DerivedKeyV1, Error> {
         let answer = self.agent.call("/v1/GetKey", fields)?;
         Ok(DerivedKeyV1 {
             key: DerivedKey::read(&answer)?,
@@ -74,7 +73,7 @@ impl DstackClientV1 {
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
     pub fn attest(&self, report_data: &[u8], include_boottime_gpu_evidence: bool) -> Result<Attestation, Error> {
         let fields = [
-            ("report_data", hex::encode(report_data).as_str().into()),
+            ("report_data", hex::encode(report_data).into()),
             ("include_boottime_gpu_evidence", include_boottime_gpu_evidence.into()),
         ];
         Attestation::read(&self.agent.call("/v1/Attest", &fields)?)
@@ -82,7 +81,7 @@ impl DstackClientV1 {
 
     /// Fresh evidence of the GPUs.
     pub fn attest_gpu(&self, nonce: &[u8; 32]) -> Result<Vec<GpuEvidence>, Error> {
-        let answer = self.agent.call("/v1/AttestGpu", &[("nonce", hex::encode(nonce).as_str().into())])?;
+        let answer = self.agent.call("/v1/AttestGpu", &[("nonce", hex::encode(nonce).into())])?;
         GpuEvidence::read_all(&answer, "bundles")
     }
 

@@ -2,8 +2,8 @@
 
 use crate::address::Address;
 use crate::answer::Answer;
-use crate::json::{self, Value};
 use crate::Error;
+use serde_json::Value;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::os::unix::net::UnixStream;
@@ -31,7 +31,7 @@ impl Connection {
         let fields = fields.iter().map(|(name, value)| ((*name).to_owned(), value.clone())).collect();
         let address = Address::find(self.endpoint.as_deref())?;
         let (status, body) = exchange(&address, path, &Value::Object(fields).to_string(), self.timeout)?;
-        let body = if body.is_empty() { Some(Value::Null) } else { json::parse(&body) };
+        let body = if body.is_empty() { Some(Value::Null) } else { serde_json::from_str(&body).ok() };
         match body {
             Some(body) if status == 200 => Ok(Answer::new(path, body)),
             Some(body) => Err(refusal(path, status, &Answer::new(path, body))),

@@ -1,6 +1,6 @@
 use crate::answer::Answer;
-use crate::json::Value;
 use crate::Error;
+use serde_json::Value;
 use std::fmt;
 use std::ops::Deref;
 

@@ -6,8 +6,6 @@ mod client;
 mod client_v1;
 mod connection;
 mod error;
-mod hex;
-mod json;
 mod keys;
 mod messages;
 
