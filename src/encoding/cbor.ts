@@ -47,9 +47,8 @@ const BREAK = 0xff;
 
 /**
  * Decodes exactly one CBOR value that fills `bytes`. Definite and indefinite lengths are accepted, duplicate keys
- * refused; at most 8 levels and 65 536 values. Written here because the available libraries recurse as deep as the
- * input says and cannot limit the number of values, and because a reader of evidence should be short enough to review
- * in full.
+ * refused; at most 8 levels and 65 536 values. Not a library: cborg refuses strings in chunks, and cbor2 misses a
+ * repeated key in two encodings.
  * @throws CborError
  */
 export function decodeCbor(bytes: Uint8Array): CborValue {

@@ -1,4 +1,4 @@
-import { gunzipSync } from 'node:zlib';
+import { gunzipSync, gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { TarReader } from '../../src/encoding/tar.js';
 import { tarOf } from '../support/tar.js';
@@ -26,10 +26,10 @@ function contentOf(archive: Uint8Array, step = archive.length): Record<string, s
 describe.each(Object.entries(RECORDED))('an archive in format %s', (_, text) => {
   it.each([1, 511, 513, 10_240])('read %i bytes at a time', (step) => {
     const files = contentOf(gunzipSync(Buffer.from(text, 'base64')), step);
-    expect(Object.entries(files).map(([name, content]) => [name.replace(/n+$/, 'n'), content])).toEqual([
+    expect(Object.entries(files)).toEqual([
       ['./a.txt', 'one\n'],
       ['./d/b', 'two'],
-      ['n', 'long'],
+      ['n'.repeat(120), 'long'],
     ]);
   });
 });
@@ -48,6 +48,11 @@ describe('refuses', () => {
   it('one that ends within a member', () => {
     expect(refusal(plain.subarray(0, 100))).toThrow(/cut off/);
     expect(refusal(plain.subarray(0, 515))).toThrow(/cut off/);
+    expect(refusal(plain.subarray(0, 512))).toThrow(/cut off/);
+  });
+
+  it('a second layer of compression', () => {
+    expect(refusal(gzipSync(plain))).toThrow(/compressed twice/);
   });
 
   it('one changed byte of a header', () => {
@@ -58,12 +63,12 @@ describe('refuses', () => {
     }
   });
 
-  it('sizes that are not octal, and endless lists of members', () => {
+  it('sizes beyond 2^53, and endless lists of members', () => {
     const many = Object.fromEntries(Array.from({ length: 4097 }, (_, i) => [`file-${i}`, '']));
     expect(refusal(tarOf(many))).toThrow(/more than 4096 members/);
     const binary = Buffer.from(plain);
     binary[124] = 0x80;
     binary.write((Number.parseInt(plain.toString('latin1', 148, 154), 8) + 0x50).toString(8).padStart(6, '0'), 148);
-    expect(refusal(binary)).toThrow(/not octal/);
+    expect(refusal(binary)).toThrow(/invalid header/);
   });
 });

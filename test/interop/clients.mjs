@@ -77,6 +77,7 @@ async function go(root, source, work) {
   await run('go', ['build', '-o', bin, ...plugins], { cwd: work, env });
   const generate = ['generate', '--template', join(source, 'buf.gen.yaml'), '--output', work];
   await run(join(root, 'node_modules', '.bin', 'buf'), generate, { cwd: root, env });
+  await run('go', ['vet', './...'], { cwd: work, env });
   await run('go', ['test', '-c', '-o', join(bin, 'interop.test'), '.'], { cwd: work, env });
   return [join(bin, 'interop.test'), '-test.v', '-test.failfast'];
 }

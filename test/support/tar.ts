@@ -7,6 +7,7 @@ export function tarOf(files: Readonly<Record<string, Uint8Array | string>>, type
     header.write(bytes.length.toString(8).padStart(11, '0'), 124);
     header.write('        ', 148);
     header.write(`${type}`, 156);
+    if (type === '1' || type === '2') header.write('target', 157);
     header.write('ustar\0', 257);
     header.write(
       `${header
