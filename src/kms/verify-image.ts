@@ -26,5 +26,5 @@ export async function verifyImage(
 /** The phrase comes twice in the texts of the existing KMS (spec/kms.md section 21). */
 export function inImageContext(error: unknown): unknown {
   const phrase = 'Failed to verify os image hash';
-  return withContext(withContext(error, phrase), phrase);
+  return withContext(error, `${phrase}: ${phrase}`);
 }
