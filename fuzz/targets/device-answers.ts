@@ -1,5 +1,6 @@
 import {
   decodeAttestationAnswer,
+  decodeBufferedAttestationAnswer,
   decodeDescribeNsmAnswer,
   decodeDescribePcrAnswer,
   decodeExtendPcrAnswer,
@@ -31,6 +32,7 @@ export const target: Target = {
     anyOf(refusals, [
       () => checkBounded([decodeQuoteResponse(input)], input),
       () => checkBounded([decodeAttestationAnswer(input)], input),
+      () => checkBounded([decodeBufferedAttestationAnswer(input)], input),
       () => checkBounded([decodeGetRandomAnswer(input)], input),
       () => checkBounded([decodeExtendPcrAnswer(input)], input),
       () => checkBounded([decodeDescribePcrAnswer(input).value], input),

@@ -3,6 +3,7 @@ import { acpiTables } from '../../src/attestation/launch/acpi/tables.js';
 import { readTdxFirmware } from '../../src/attestation/launch/image-files/firmware.js';
 import { kernelDigest } from '../../src/attestation/launch/image-files/kernel.js';
 import { gcpUkiDigest } from '../../src/attestation/launch/gcp-kernel.js';
+import { parseAwsMeasurement } from '../../src/attestation/launch/nitro-tpm-launch.js';
 import { sha384 } from '../../src/attestation/launch/sha384.js';
 import { snpLaunchDigest } from '../../src/attestation/launch/snp-digest.js';
 import { parseSnpImage, parseSnpMeasurement } from '../../src/attestation/launch/snp-document.js';
@@ -47,6 +48,7 @@ export const target: Target = {
         check(mrtd.length === 48 && rtmr0.length === 48, 'an image has registers');
       },
       () => void parseSnpMeasurement(vmConfigFields(text).string('sev_snp_measurement'), hash()),
+      () => check(parseAwsMeasurement(input).length === 32, 'an image has a boot PCR digest'),
       () => void gcpUkiDigest(text, hash()),
       () => check(readTdxFirmware(input).mrtd.singlePass.length === 48, 'firmware has an MRTD'),
       () => void kernelDigest(input, { initrdSize: 4096, memorySize: 2 ** 32 }),

@@ -1,6 +1,7 @@
 import { decode, encode, Tagged } from 'cborg';
 import { splitCoseSign1 } from '../../src/attestation/nitro/cose-sign1.js';
 import { parseNsmDocument } from '../../src/attestation/nitro/document.js';
+import { decodeCbor, isCborMap } from '../../src/encoding/cbor.js';
 import { cborArray, cborBytes, cborMap } from '../../src/encoding/cbor-write.js';
 import { throughCodec } from '../engine/codec-mutator.js';
 import { checkBounded, sameBytes } from '../engine/properties.js';
@@ -56,7 +57,12 @@ export const target: Target = {
         sameBytes(again.signature, signature),
       'the parts stay the same',
     );
-    const { certificate, cabundle, pcrs, publicKey, userData, nonce } = parseNsmDocument(input);
+    const { platform, certificate, cabundle, pcrs, publicKey, userData, nonce } = parseNsmDocument(input);
+    const fields = decodeCbor(payload);
+    check(
+      isCborMap(fields) && fields.entries.has('nitrotpm_pcrs') === (platform === 'aws-nitro-tpm'),
+      'a document with the PCRs of a NitroTPM is never that of an enclave',
+    );
     checkBounded(
       [certificate, ...cabundle, ...pcrs.values(), ...[publicKey, userData, nonce].filter((field) => field !== null)],
       input,

@@ -36,7 +36,7 @@ export interface FixtureEvidence extends EvidenceSource {
 
 /**
  * Keeps the recording's wire version. With a seed, the evidence has the recorded measurements and development
- * signatures; NitroTPM evidence cannot be signed again.
+ * signatures.
  * @throws VerificationError ATTESTATION_MALFORMED, QUOTE_MALFORMED or NSM_DOCUMENT_MALFORMED for an unreadable
  *   recording
  * @throws EvidenceSourceError DEVICE_FAILED for one that is too short to patch or has PCRs that no quote can cover,

@@ -32,7 +32,7 @@ const MAX_PCRS = 24;
 
 /**
  * @param clock Unix seconds
- * @throws EvidenceSourceError NOT_THIS_PLATFORM for evidence of SGX, or of a NitroTPM, for which this PKI has no keys;
+ * @throws EvidenceSourceError NOT_THIS_PLATFORM for evidence of SGX;
  *   DEVICE_FAILED for PCR values that no quote can cover
  */
 export function createFixtureSigner(recorded: PlatformEvidence, seed: Uint8Array, clock: () => number): FixtureSigner {
@@ -46,10 +46,7 @@ export function createFixtureSigner(recorded: PlatformEvidence, seed: Uint8Array
     case 'sev-snp':
       return snpSigner(recorded, seed);
     case 'aws-nitro-tpm':
-      throw new EvidenceSourceError(
-        'NOT_THIS_PLATFORM',
-        `recorded ${recorded.kind} evidence cannot be signed anew; leave the seed out`,
-      );
+      return nitroSigner(recorded.attestationDoc, seed, clock);
   }
 }
 
@@ -104,17 +101,17 @@ function domainOf(quote: Uint8Array): TdReport {
   return report;
 }
 
-function nitroSigner(nsmQuote: Uint8Array, seed: Uint8Array, clock: () => number): FixtureSigner {
-  const { pcrs, moduleId } = parseNsmDocument(nsmQuote);
-  const nsm = createDevelopmentNsm({ seed, clock, pcrs, moduleId, indefiniteMaps: true });
+function nitroSigner(recorded: Uint8Array, seed: Uint8Array, clock: () => number): FixtureSigner {
+  const { platform: kind, pcrs, moduleId } = parseNsmDocument(recorded);
+  const nsm = createDevelopmentNsm({ platform: kind, seed, clock, pcrs, moduleId, indefiniteMaps: true });
   return {
     roots: [nsm.root],
     collateral: null,
-    nsmDocument: nsm.document,
-    resign: async (reportData) => ({
-      kind: 'nitro-enclave',
-      nsmQuote: await nsm.document({ userData: reportData, nonce: null, publicKey: null }),
-    }),
+    nsmDocument: kind === 'nitro-enclave' ? nsm.document : null,
+    async resign(reportData) {
+      const document = await nsm.document({ userData: reportData, nonce: null, publicKey: null });
+      return kind === 'nitro-enclave' ? { kind, nsmQuote: document } : { kind, attestationDoc: document };
+    },
   };
 }
 

@@ -149,6 +149,14 @@ describe('at start', () => {
     expect(said.length).toBe(lines);
   });
 
+  it('a development policy is refused where real EC2 instances would get keys', async () => {
+    const workspace = createWorkspace();
+    const usual = workspace.core['attestation'] as { root_ca: object };
+    const attestation = { ...usual, root_ca: { ...usual.root_ca, aws_nitro_tpm: undefined } };
+    const app = createKmsApp(configOf(workspace, { auth_api: { type: 'dev' }, aws_nitro_tpm_key_release: true, attestation }), { clock });
+    await expect(app.start()).rejects.toThrow('would give keys to every real machine');
+  });
+
   it.each<[string, string[], boolean, object?]>([
     ['all', [], true],
     ['that of enclaves', ['tdx'], true],

@@ -10,7 +10,8 @@ import { recordedCertificates } from '../../src/attestation/recorded-certificate
 import { parseQuote } from '../../src/attestation/tdx/quote.js';
 import type { TdReport } from '../../src/attestation/tdx/quote.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { EvidenceSourceError } from '../../src/errors/evidence-source-error.js';
+import { nitroTpm, verified as verifiedCaller } from '../support/kms/callers.js';
+import { clock as kmsClock, SEED } from '../support/development-kms.js';
 import { VerificationError } from '../../src/errors/verification-error.js';
 import { createFixtureEvidence } from '../../src/simulator/fixture-platform.js';
 import type { FixtureOptions } from '../../src/simulator/fixture-platform.js';
@@ -195,15 +196,13 @@ describe('recordings of other kinds', () => {
     }
   });
 
-  it('that of a NitroTPM cannot be signed anew', () => {
-    const { recorded } = createFixtureEvidence(plain);
-    const attestation = encodeAttestation({
-      ...recorded,
-      platform: { kind: 'aws-nitro-tpm', attestationDoc: unhex('84') },
+  it('that of a NitroTPM verifies with other report data', async () => {
+    const attestation = encodeAttestation(await nitroTpm().attest(new Uint8Array(64).fill(1)));
+    const evidence = createFixtureEvidence({ ...signed, seed: SEED, clock: kmsClock, attestation });
+    expect(await verifiedCaller({ ...nitroTpm(), attest: evidence.attest })).toMatchObject({
+      variant: 'dstack-aws-nitro-tpm',
+      reportData: new Uint8Array(64),
     });
-    const error = thrownBy(() => createFixtureEvidence({ ...signed, attestation }));
-    expect(error).toBeInstanceOf(EvidenceSourceError);
-    expect(error).toMatchObject({ code: 'NOT_THIS_PLATFORM' });
   });
 });
 

@@ -23,6 +23,7 @@ import { createDevelopmentSnp, type DevelopmentSnpOptions } from '../../../src/s
 import type { TcbVerdict } from '../../../src/simulator/tdx-collateral.js';
 import type { DevelopmentTdxOptions } from '../../../src/simulator/tdx-platform.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { machineNamed } from '../any-platform.js';
 import {
   clock,
   enclaveOf,
@@ -67,6 +68,7 @@ export function gcp(): Machine {
   return createDevelopmentGcpTdx({ seed: SEED, clock, app: bootOf(app), imageHash, ukiDigest, vmConfig });
 }
 
+export const nitroTpm = (): Machine => machineNamed('nitro-tpm', app);
 export const nitro = (): Machine => enclaveOf(app);
 export const debugNitro = (): Machine =>
   enclaveOf(
