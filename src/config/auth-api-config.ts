@@ -8,6 +8,8 @@ export type AuthApiConfig =
       readonly type: 'webhook';
       readonly url: string;
       readonly calls: 'auto' | 'authorize' | 'bootAuth';
+      /** Missing to follow the generation of the service. */
+      readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
       readonly timeoutMs: number;
     }
   | { readonly type: 'dev'; readonly gatewayAppId: string; readonly insecureAllowVendorRoots: boolean }
@@ -21,6 +23,7 @@ export const authApiTable = z
       .strictObject({
         url: z.url({ protocol: /^https?$/ }).default('http://auth-api:8000'),
         calls: z.enum(['auto', 'authorize', 'bootAuth']).default('auto'),
+        nitro_device_id: z.enum(['auto', 'pcr4', 'legacy']).default('auto'),
         timeout: duration.default(10),
       })
       .prefault({}),
@@ -46,6 +49,7 @@ export function authApiOf(raw: z.infer<typeof authApiTable>): AuthApiConfig {
         type: 'webhook',
         url: raw.webhook.url,
         calls: raw.webhook.calls,
+        nitroDeviceId: raw.webhook.nitro_device_id === 'auto' ? undefined : raw.webhook.nitro_device_id,
         timeoutMs: Math.round(raw.webhook.timeout * 1000),
       };
     case 'dev':

@@ -86,6 +86,8 @@ export interface AppAuthorizer {
   currentRoot?(): Promise<CurrentRoot | undefined>;
   /** The minimum firmware of SEV-SNP machines, which the KMS applies itself. Missing where the policy cannot have one. */
   sevSnpTcbRequirements?(): Promise<SnpTcbRequirements>;
+  /** True when the policy is asked with `BootInfo.legacyDeviceId` in place of the device id. Never throws. */
+  usesLegacyDeviceIds?(): Promise<boolean>;
   info(): Promise<AuthorizerInfo>;
   /** @param refusal why the machine was refused, by this policy or by an earlier check */
   advise(as: 'app' | 'kms', bootInfo: BootInfo, refusal: Error): PolicyAdvice;
@@ -100,6 +102,7 @@ export function forwardingTo(authorizer: AppAuthorizer): Required<AppAuthorizer>
     appEpoch: (...question) => authorizer.appEpoch(...question),
     currentRoot: async () => authorizer.currentRoot?.(),
     sevSnpTcbRequirements: async () => (await authorizer.sevSnpTcbRequirements?.()) ?? null,
+    usesLegacyDeviceIds: async () => (await authorizer.usesLegacyDeviceIds?.()) ?? false,
     info: () => authorizer.info(),
     advise: (...refusal) => authorizer.advise(...refusal),
   };

@@ -10,7 +10,10 @@ export interface DevelopmentNitroOptions {
   readonly seed: Uint8Array;
   /** Unix seconds, fractions count; stamps the documents. */
   readonly clock: () => number;
-  /** PCR0 and following, 48 bytes each, at most 16; the rest are zero. All-zero PCR0 to PCR2 make a debug enclave. */
+  /**
+   * PCR0 and following, 48 bytes each, at most 16. Of the rest, PCR4 measures the parent instance and the others are zero.
+   * All-zero PCR0 to PCR2 make a debug enclave.
+   */
   readonly pcrs: readonly Uint8Array[];
   /** 20 bytes; null for an enclave without application id. */
   readonly appId: Uint8Array | null;
@@ -41,12 +44,13 @@ export function developmentPcrs(imageHash: Uint8Array): [Uint8Array, Uint8Array,
 
 /** @throws TypeError for a seed, PCR or application id of the wrong length. */
 export function createDevelopmentNitro(options: DevelopmentNitroOptions): DevelopmentNitro {
-  const pcrs = allPcrs(options.pcrs);
+  const moduleId = developmentModuleId(options.seed);
+  const pcrs = allPcrs(options.pcrs, moduleId.replace(/-enc.*/, ''));
   const nsm = createDevelopmentNsm({
     seed: options.seed,
     clock: options.clock,
     pcrs: new Map(pcrs.entries()),
-    moduleId: developmentModuleId(options.seed),
+    moduleId,
     indefiniteMaps: options.indefiniteMaps ?? true,
   });
   const runtimeEvents = appIdEvent(options.appId);
@@ -81,10 +85,11 @@ function developmentModuleId(seed: Uint8Array): string {
   return `i-${id.slice(0, 17)}-enc${id.slice(17, 33)}`;
 }
 
-function allPcrs(given: readonly Uint8Array[]): readonly Uint8Array[] {
+function allPcrs(given: readonly Uint8Array[], instanceId: string): readonly Uint8Array[] {
   if (given.length > PCR_COUNT) throw new TypeError(`pcrs must be at most ${PCR_COUNT}`);
+  const parent = Uint8Array.from(createHash('sha384').update(new Uint8Array(PCR_LENGTH)).update(instanceId).digest());
   return Array.from({ length: PCR_COUNT }, (_, index) => {
-    const pcr = given[index] ?? new Uint8Array(PCR_LENGTH);
+    const pcr = given[index] ?? (index === 4 ? parent : new Uint8Array(PCR_LENGTH));
     if (pcr.length !== PCR_LENGTH) throw new TypeError(`pcrs[${index}] must be ${PCR_LENGTH} bytes`);
     return pcr;
   });

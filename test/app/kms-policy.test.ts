@@ -153,7 +153,10 @@ describe('at start', () => {
     const workspace = createWorkspace();
     const usual = workspace.core['attestation'] as { root_ca: object };
     const attestation = { ...usual, root_ca: { ...usual.root_ca, aws_nitro_tpm: undefined } };
-    const app = createKmsApp(configOf(workspace, { auth_api: { type: 'dev' }, aws_nitro_tpm_key_release: true, attestation }), { clock });
+    const app = createKmsApp(
+      configOf(workspace, { auth_api: { type: 'dev' }, aws_nitro_tpm_key_release: true, attestation }),
+      { clock },
+    );
     await expect(app.start()).rejects.toThrow('would give keys to every real machine');
   });
 

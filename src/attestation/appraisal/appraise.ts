@@ -1,5 +1,6 @@
 import type { AppraisalError } from '../../errors/appraisal-error.js';
 import type { TcbFacts } from '../dcap/verify-quote.js';
+import { legacyDeviceIdOf } from '../evidence/legacy-device-id.js';
 import { appInfo } from '../evidence/measurements.js';
 import type { VerifiedAttestation } from '../evidence/verified.js';
 import { type Claim, claimOf } from './claim.js';
@@ -30,7 +31,11 @@ export function judge(verified: VerifiedAttestation, policy: AppraisalPolicy, co
   const claims = [
     claimOf('hardware', 'affirming', verified.variant),
     ...platformClaims(verified, policy, config),
-    listedClaim(policy.measurements, () => appInfo(verified, { view: 'runtime', config })),
+    listedClaim(
+      policy.measurements,
+      () => appInfo(verified, { view: 'runtime', config }),
+      legacyDeviceIdOf(verified.platform),
+    ),
   ];
   return verdictOf(claims);
 }

@@ -10,14 +10,16 @@ const FIELDS: readonly (keyof MeasurementLists)[] = ['osImageHash', 'mrSystem', 
  * The claim `measurements-listed`: every configured list contains the evidence's value. Refusal:
  * MEASUREMENT_NOT_LISTED, naming the field.
  * @param info called only when there is a list to compare with
+ * @param legacyDeviceId matches in place of the device id, hex
  */
-export function listedClaim(lists: MeasurementLists, info: () => AppInfo): Claim {
+export function listedClaim(lists: MeasurementLists, info: () => AppInfo, legacyDeviceId?: string): Claim {
   const asked = FIELDS.filter((field) => lists[field] !== null);
   if (asked.length === 0) return claimOf('measurements-listed', 'none', null);
   const found = info();
   for (const field of asked) {
     const value = hex(found[field]);
-    if (lists[field]?.includes(value) === true) continue;
+    const alias = field === 'deviceId' ? legacyDeviceId : undefined;
+    if (lists[field]?.some((listed) => listed === value || listed === alias) === true) continue;
     return contraindicated(
       'measurements-listed',
       value,

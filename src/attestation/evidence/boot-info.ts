@@ -1,6 +1,7 @@
 import { hex } from '../../encoding/hex.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import type { TeeVariant } from '../tee-variant.js';
+import { legacyDeviceIdOf } from './legacy-device-id.js';
 import { type GpusAtBoot, gpusAtBoot, measuredEvents } from './measured-events.js';
 import { type AppInfoOptions, appInfo } from './measurements.js';
 import type { VerifiedAttestation } from './verified.js';
@@ -21,6 +22,8 @@ export interface BootInfo {
   readonly keyProviderInfo: string;
   readonly tcbStatus: string;
   readonly advisoryIds: readonly string[];
+  /** Nitro Enclaves only: the device id before dstack 0.6. No policy service gets it under this name. */
+  readonly legacyDeviceId?: string;
   /** Missing where the hardware measured no event about GPUs. No policy service is told. */
   readonly gpus?: GpusAtBoot;
   /** Not from the evidence: the hash of the launch ticket that the machine presented; missing when it has none. */
@@ -48,6 +51,7 @@ export function bootInfo(verified: VerifiedAttestation, options: AppInfoOptions)
  */
 export function shownBootInfo(verified: VerifiedAttestation, options: AppInfoOptions): BootInfo {
   const info = appInfo(verified, options);
+  const legacyDeviceId = legacyDeviceIdOf(verified.platform);
   const gpus = gpusAtBoot(measuredEvents(verified));
   return {
     teeVariant: verified.variant,
@@ -61,14 +65,21 @@ export function shownBootInfo(verified: VerifiedAttestation, options: AppInfoOpt
     keyProviderInfo: hex(info.keyProviderInfo),
     tcbStatus: verified.tcbStatus,
     advisoryIds: verified.advisoryIds,
+    ...(legacyDeviceId === undefined ? {} : { legacyDeviceId }),
     ...(gpus === null ? {} : { gpus }),
   };
+}
+
+/** BootInfo as it was before dstack 0.6, for policies that list the device ids of then. */
+export function withLegacyDeviceId({ legacyDeviceId, ...info }: BootInfo): BootInfo {
+  return { ...info, deviceId: legacyDeviceId ?? info.deviceId };
 }
 
 /** The webhook's JSON object: BootInfo, then the variant once more under the name that older webhooks use. */
 export function bootInfoJson({
   gpus: _gpus,
+  legacyDeviceId: _legacyDeviceId,
   ...info
-}: BootInfo): Omit<BootInfo, 'gpus'> & { readonly attestationMode: TeeVariant } {
+}: BootInfo): Omit<BootInfo, 'gpus' | 'legacyDeviceId'> & { readonly attestationMode: TeeVariant } {
   return { ...info, attestationMode: info.teeVariant };
 }

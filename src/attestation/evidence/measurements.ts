@@ -233,19 +233,17 @@ export function snpMeasurements(
 }
 
 /**
- * The device id before hashing with SHA-256: the provisioning id of an Intel platform, the chip id of an AMD one, and
- * the module id of an enclave up to its first dash. For a real module id `i-0123…-enc…` that is the letter i, so all
- * enclaves share one device id. Allow-lists in use contain that value, so it stays (spec/kms.md section 11.2).
+ * The device id before hashing with SHA-256: the provisioning id of an Intel platform, the chip id of an AMD one, the
+ * module id of a NitroTPM, and PCR4 of an enclave, which measures the id of its parent instance (spec/kms.md section
+ * 11.2). AWS always reports PCR4; development tools that do not, name no device.
  */
 export function rawDeviceId(platform: PlatformClaims): Uint8Array {
   switch (platform.kind) {
     case 'tdx':
     case 'gcp-tdx':
       return platform.ppid;
-    case 'nitro-enclave': {
-      const { moduleId } = platform.document;
-      return Buffer.from(moduleId.slice(0, Math.max(moduleId.indexOf('-'), 0)), 'utf8');
-    }
+    case 'nitro-enclave':
+      return platform.document.pcrs.get(4) ?? EMPTY;
     case 'aws-nitro-tpm':
       return Buffer.from(platform.document.moduleId, 'utf8');
     case 'sev-snp':

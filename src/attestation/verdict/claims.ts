@@ -131,7 +131,7 @@ function signedAppInfo(verified: VerifiedAttestation, view: MeasurementView): Cl
   const mrSystem = hex(info.mrSystem);
   switch (verified.platform.kind) {
     case 'nitro-enclave':
-      return { composeHash: mrSystem, osImageHash: mrSystem, mrSystem, mrAggregated };
+      return { composeHash: mrSystem, osImageHash: mrSystem, deviceId: hex(info.deviceId), mrSystem, mrAggregated };
     case 'gcp-tdx':
       return { ...identityClaims(info), mrAggregated };
     case 'tdx':

@@ -1,5 +1,6 @@
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { type BootInfo, shownBootInfo } from '../../attestation/evidence/boot-info.js';
+import { type BootInfo, shownBootInfo, withLegacyDeviceId } from '../../attestation/evidence/boot-info.js';
+import { rawLegacyDeviceId } from '../../attestation/evidence/legacy-device-id.js';
 import { rawDeviceId } from '../../attestation/evidence/measurements.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { withContext } from '../../errors/with-context.js';
@@ -43,9 +44,13 @@ export async function describeMachine(
   { authorizer, siteName }: Pick<AttestationInfoDependencies, 'authorizer' | 'siteName'>,
 ): Promise<AttestationInfo> {
   const policy = await policyInfo(authorizer);
+  const info = shownBootInfo(await againstSnpMinimum(verified, authorizer).catch(() => verified), OWN_VIEW);
+  // The operator registers what is shown here, so it must be the id that the policy is asked with.
+  const legacy = rawLegacyDeviceId(verified.platform);
+  const isLegacy = legacy !== undefined && (await authorizer.usesLegacyDeviceIds?.()) === true;
   return {
-    bootInfo: shownBootInfo(await againstSnpMinimum(verified, authorizer).catch(() => verified), OWN_VIEW),
-    rawDeviceId: rawDeviceId(verified.platform),
+    bootInfo: isLegacy ? withLegacyDeviceId(info) : info,
+    rawDeviceId: isLegacy ? legacy : rawDeviceId(verified.platform),
     siteName,
     ethRpcUrl: policy?.ethRpcUrl ?? '',
     kmsContractAddress: policy?.kmsContractAddress ?? '',

@@ -83,8 +83,11 @@ function hasTicket({ launchTicketHash }: BootInfo, { launchTickets }: AppRules):
 }
 
 /** An empty list allows any device, unless `allowAnyDevice` is explicitly false (spec/kms.md section 16.3). */
-function allowsDevice({ deviceId }: BootInfo, list: DeviceRules): boolean {
-  return (list.allowAnyDevice ?? list.devices.length === 0) || list.devices.includes(deviceId);
+function allowsDevice({ deviceId, legacyDeviceId }: BootInfo, list: DeviceRules): boolean {
+  return (
+    (list.allowAnyDevice ?? list.devices.length === 0) ||
+    list.devices.some((id) => id === deviceId || id === legacyDeviceId)
+  );
 }
 
 function denied(reason: string, change: PolicyChange | undefined): Objection {

@@ -1,4 +1,8 @@
 import { TCB_STATUSES } from '../../attestation/dcap/tcb-status.js';
+import {
+  SHARED_ENCLAVE_DEVICE_ID,
+  SHARED_ENCLAVE_DEVICE_WARNING,
+} from '../../attestation/evidence/legacy-device-id.js';
 import { readEnum } from '../../encoding/enum.js';
 import { readHex } from '../../encoding/hex.js';
 import { FormatError, tryRead } from '../../errors/format-error.js';
@@ -28,6 +32,7 @@ export function statusProblems(statuses: readonly string[]): string[] {
 
 /** dstack 0.5 and 0.6 disagree about an entry without devices, so the operator is told which meaning it has. */
 export function deviceWarnings(place: string, { devices, allowAnyDevice }: DeviceRules): string[] {
+  if (devices.includes(SHARED_ENCLAVE_DEVICE_ID)) return [`${place}: ${SHARED_ENCLAVE_DEVICE_WARNING}`];
   if (allowAnyDevice === true || devices.length > 0) return [];
   return allowAnyDevice === false
     ? [`${place}: denies every device, since it lists none and allowAnyDevice is false`]

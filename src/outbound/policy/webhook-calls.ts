@@ -60,7 +60,7 @@ export function bootAuthCall(as: 'app' | 'kms', info: BootInfo): DecisionCall {
 /** The calls since then (spec/epochs.md section 8). No policy service is told about GPUs. */
 export function authorizeCall(
   as: 'app' | 'kms',
-  { gpus: _gpus, ...info }: BootInfo,
+  { gpus: _gpus, legacyDeviceId: _legacyDeviceId, ...info }: BootInfo,
   operation: AppOperation | KmsOperation,
   { rootEpoch, appEpoch }: WantedEpochs = {},
 ): DecisionCall {

@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import type { BootInfo } from '../../attestation/evidence/boot-info.js';
+import { type BootInfo, withLegacyDeviceId } from '../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../errors/policy-error.js';
 import type {
   AppAuthorizer,
@@ -36,6 +36,8 @@ export interface WebhookOptions {
   readonly version: string;
   /** By which calls it is asked (`core.auth_api.webhook.calls`); "auto", the default, to find out. */
   readonly calls?: 'auto' | WebhookGeneration;
+  /** The device id that it gets for Nitro Enclaves; by default the legacy one unless it has the newer calls. */
+  readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
   /** Told which calls decide, at the first decision and after a change. */
   readonly onGeneration?: (generation: WebhookGeneration) => void;
   /** Part of the questions about epochs of applications that one sender may cause (default a quarter). */
@@ -54,6 +56,7 @@ export function createWebhookPolicy({
   url,
   version,
   calls = 'auto',
+  nitroDeviceId,
   onGeneration = () => undefined,
   timeoutMs = DEFAULT_TIMEOUT_MS,
   peerShare = 0.25,
@@ -64,6 +67,8 @@ export function createWebhookPolicy({
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
   const generation = async (): Promise<WebhookGeneration> => (calls === 'auto' ? generations.current() : calls);
   const hasNewerCalls = (): boolean => calls === 'authorize' || generations.hasNewerCalls;
+  const isLegacy = (): boolean => (nitroDeviceId === undefined ? !hasNewerCalls() : nitroDeviceId === 'legacy');
+  const sent = (info: BootInfo): BootInfo => (isLegacy() ? withLegacyDeviceId(info) : info);
   const refused = new WeakMap<Error, RefusedEpochs>();
   const decide = async (
     as: 'app' | 'kms',
@@ -77,7 +82,7 @@ export function createWebhookPolicy({
       path,
       body,
       answer: schema,
-    } = isNewer ? authorizeCall(as, info, operation, wanted) : bootAuthCall(as, info);
+    } = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
     const answer = await questions.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
     const { isAllowed, gatewayAppId, reason, epochs } = answer;
     if (isAllowed) return { gatewayAppId, ...(epochs === undefined ? {} : { epochs }) };
@@ -101,8 +106,13 @@ export function createWebhookPolicy({
     currentRoot: async () =>
       (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootAnswer),
     sevSnpTcbRequirements: publishedSnpMinimum(exchange, now),
+    async usesLegacyDeviceIds() {
+      // A service that does not answer counts as what it was last found to be.
+      await generation().catch(() => undefined);
+      return isLegacy();
+    },
     advise: (as, info, refusal) =>
-      contractAdvice(as, info, refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
+      contractAdvice(as, sent(info), refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
     async info() {
       const answer = await questions.ask('', async () => (await exchange('', null)).read(about));
       return {

@@ -5,7 +5,8 @@ import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import type { CollateralGetter } from '../../../src/attestation/collateral.js';
 import type { Attestation, TdxEvent } from '../../../src/attestation/evidence/attestation.js';
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import { bootInfo, bootInfoJson } from '../../../src/attestation/evidence/boot-info.js';
+import { bootInfo, bootInfoJson, withLegacyDeviceId } from '../../../src/attestation/evidence/boot-info.js';
+import { legacyDeviceIdOf } from '../../../src/attestation/evidence/legacy-device-id.js';
 import { appInfo, unverifiedAppInfo } from '../../../src/attestation/evidence/measurements.js';
 import { verifyAttestation } from '../../../src/attestation/evidence/verify.js';
 import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
@@ -37,6 +38,12 @@ const read = (file: string): Attestation => decodeAttestation(vector(`evidence/$
 const refusal = (name: string, code: string) => expect.objectContaining({ name, code });
 const verification = (code: string) => refusal('VerificationError', code);
 
+/** The recordings are older than the current device id of enclaves. */
+function asRecorded(verified: Parameters<typeof appInfo>[0], view: 'runtime' | 'boot-time') {
+  const info = appInfo(verified, { view });
+  return { ...indexed(info), device_id: legacyDeviceIdOf(verified.platform) ?? hex(info.deviceId) };
+}
+
 /** Files of a case: the full form, and the stripped one if it exists. */
 function forms(file: string): string[] {
   return /^(tdx|gcp)/.test(file) ? [file, file.replace('.bin', '.stripped.bin')] : [file];
@@ -52,8 +59,8 @@ describe('recorded evidence (evidence/index.json)', () => {
       appraise(verified, STRICT_POLICY);
       expect(hex(verified.reportData)).toBe(evidenceIndex.report_data);
       expect(verified.validUntil).toBeGreaterThan(madeAt);
-      if (runtime !== undefined) expect(indexed(appInfo(verified, { view: 'runtime' }))).toEqual(runtime);
-      if (boot !== undefined) expect(indexed(appInfo(verified, { view: 'boot-time' }))).toEqual(boot);
+      if (runtime !== undefined) expect(asRecorded(verified, 'runtime')).toEqual(runtime);
+      if (boot !== undefined) expect(asRecorded(verified, 'boot-time')).toEqual(boot);
     },
   );
 
@@ -86,7 +93,7 @@ describe('recorded evidence (evidence/index.json)', () => {
   it.each(notAcceptable)('%s is genuine but not acceptable', async (file, code) => {
     const verified = await verifyAttestation(read(file), options);
     const entry = cases.find((candidate) => candidate.file === file);
-    expect(indexed(appInfo(verified, { view: 'runtime' }))).toEqual(entry?.app_info);
+    expect(asRecorded(verified, 'runtime')).toEqual(entry?.app_info);
     expect(() => appraise(verified, STRICT_POLICY)).toThrow(refusal('AppraisalError', code));
   });
 
@@ -131,7 +138,7 @@ describe('BootInfo (kms/boot-info.json)', () => {
         read(`${evidence}${form === 'stripped' ? '.stripped' : ''}.bin`),
         options,
       );
-      const info = bootInfo(verified, { view: 'runtime', config: request?.vm_config ?? '' });
+      const info = withLegacyDeviceId(bootInfo(verified, { view: 'runtime', config: request?.vm_config ?? '' }));
       expect(JSON.stringify(info)).toBe(JSON.stringify(webhook?.[0]?.body));
       expect(bootInfoJson(info)).toEqual({ ...info, attestationMode: info.teeVariant });
     },

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { generateKeyPairSync } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
@@ -24,6 +25,13 @@ const good: Partial<VerifyCommandOptions> = {
   at: String(NOW),
   roots: ['root.der'],
 };
+
+function enclaveDeviceId(claims: unknown): string {
+  const { launch } = claims as { launch: { pcrs: Record<number, string> } };
+  return createHash('sha256')
+    .update(launch.pcrs[4] ?? '', 'hex')
+    .digest('hex');
+}
 
 describe('bare evidence', () => {
   it('a TDX quote is accepted under its root only', async () => {
@@ -89,7 +97,7 @@ describe('recorded evidence (evidence/index.json)', () => {
     tdx: [...application, 'mrAggregated', 'mrSystem'],
     gcp: [...application, 'mrAggregated'],
     sev: [...application, 'mrAggregated', 'mrSystem'],
-    nitro: ['composeHash', 'mrAggregated', 'mrSystem', 'osImageHash'],
+    nitro: ['composeHash', 'deviceId', 'mrAggregated', 'mrSystem', 'osImageHash'],
   };
 
   const camel = (info: IndexedAppInfo): object =>
@@ -111,8 +119,10 @@ describe('recorded evidence (evidence/index.json)', () => {
       expect(err.filter((line) => line.startsWith('WARNING'))).toHaveLength(4);
       if (expected === 'accepted' && runtime !== undefined && boot !== undefined) {
         const { appInfo, appInfoBootTime } = verdict.claims as Record<string, object>;
-        expect(camel(runtime)).toMatchObject(appInfo ?? {});
-        expect(camel(boot)).toMatchObject(appInfoBootTime ?? {});
+        // The recordings are older than the current device id of enclaves.
+        const current = file === 'nitro.bin' ? { deviceId: enclaveDeviceId(verdict.claims) } : {};
+        expect({ ...camel(runtime), ...current }).toMatchObject(appInfo ?? {});
+        expect({ ...camel(boot), ...current }).toMatchObject(appInfoBootTime ?? {});
         const { unsignedClaims = [] } = verdict as { unsignedClaims?: string[] };
         const signed = Object.keys(appInfo ?? {}).filter((name) => !unsignedClaims.includes(`appInfo.${name}`));
         expect(signed.toSorted()).toEqual(SIGNED[/^[a-z]+/.exec(file)?.[0] ?? '']);

@@ -1,7 +1,8 @@
 import { describe, expect, it } from 'vitest';
 import { appraise } from '../../../../src/attestation/appraisal/appraise.js';
 import { STRICT_POLICY } from '../../../../src/attestation/appraisal/policy.js';
-import { appInfo, unverifiedAppInfo } from '../../../../src/attestation/evidence/measurements.js';
+import { unverifiedAppInfo } from '../../../../src/attestation/evidence/measurements.js';
+import { legacyDeviceIdOf } from '../../../../src/attestation/evidence/legacy-device-id.js';
 import { verifyAttestation } from '../../../../src/attestation/evidence/verify.js';
 import { VerifierCache } from '../../../../src/attestation/evidence/verifier-cache.js';
 import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
@@ -83,7 +84,7 @@ it('real Nitro documents of production verify at their time', async () => {
       now,
     });
     appraise(verified, STRICT_POLICY);
-    expect(hex(appInfo(verified, { view: 'runtime' }).deviceId)).toBe(
+    expect(legacyDeviceIdOf(verified.platform)).toBe(
       'de7d1b721a1e0632b7cf04edf5032c8ecffa9f9a08492152b926f1a5a7e765d7',
     );
     expect(verified.tcbStatus).toBe('');
