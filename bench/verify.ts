@@ -1,7 +1,6 @@
-// `npm run bench -- --verify`: verifies recorded evidence with this project, with @phala/dcap-qvl, and with the
+// `npm run bench -- --verify`: verifies evidence with this project, with @phala/dcap-qvl, and with the
 // signature checks alone.
 import { createPublicKey, KeyObject, verify } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import dcapQvl from '@phala/dcap-qvl';
 import { CertificateMemory } from '../src/attestation/certificate-memory.js';
 import type { CheckedCollateral } from '../src/attestation/dcap/checked-collateral.js';
@@ -13,23 +12,16 @@ import { VerifierCache } from '../src/attestation/evidence/verifier-cache.js';
 import { sigStructure, splitCoseSign1 } from '../src/attestation/nitro/cose-sign1.js';
 import { parseNsmDocument } from '../src/attestation/nitro/document.js';
 import { verifyNsmDocument } from '../src/attestation/nitro/verify.js';
-import { vendorRoots } from '../src/attestation/roots/vendor-roots.js';
 import { parseQuote } from '../src/attestation/tdx/quote.js';
-import { decodeAttestation } from '../src/attestation/wire/decode.js';
 import { useNativeP256 } from '../src/verifier-pool/native-p256.js';
 import { p256Jwk, P256PublicKey } from '../src/crypto/p256-public-key.js';
 import { publicKeyOf } from '../src/x509/path.js';
 import { medians } from './median.js';
+import { nsmSample, ORIGIN, type Sample, tdxSample } from './verify-evidence.js';
 import { gpus } from './verify-gpus.js';
 
-const file = (path: string): Uint8Array =>
-  Uint8Array.from(readFileSync(new URL(`../../test/vectors/${path}`, import.meta.url)));
-const roots = vendorRoots();
-
 function tdx(native: boolean): string[] {
-  const bytes = file('tdx/v4-uptodate.quote');
-  const json = Buffer.from(file('tdx/v4-uptodate.collateral.json')).toString('utf8');
-  const now = 1_752_919_000;
+  const { bytes, json, root, now } = tdxSample();
   const collateral = parseCollateralJson(json);
   const whole = (cache: VerifierCache): unknown => {
     const quote = parseQuote(bytes);
@@ -37,7 +29,7 @@ function tdx(native: boolean): string[] {
       cache.checked(
         collateralRequestOf(quote, (der) => cache.certificates.parse(der)),
         collateral,
-        { root: roots.tdx, now },
+        { root, now },
       ),
       quote,
       now,
@@ -45,7 +37,7 @@ function tdx(native: boolean): string[] {
   };
   const known = new VerifierCache();
   whole(known);
-  const checked = known.checked(collateralRequestOf(parseQuote(bytes)), collateral, { root: roots.tdx, now });
+  const checked = known.checked(collateralRequestOf(parseQuote(bytes)), collateral, { root, now });
   // The same collateral without some of its cached results.
   const newKey = () => {
     const copy = { ...checked };
@@ -55,7 +47,7 @@ function tdx(native: boolean): string[] {
   const newPlatform = () =>
     ({ ...checked, anchor: { ...checked.anchor, memory: new CertificateMemory() } }) as typeof checked;
   const quote = parseQuote(bytes);
-  const theirs = dcapQvl.QuoteVerifier.newProd();
+  const theirs = new dcapQvl.QuoteVerifier(Buffer.from(root));
   const theirCollateral: unknown = JSON.parse(json);
 
   const { pck } = checkAttestationKey(checked, quote.auth, now);
@@ -79,7 +71,7 @@ function tdx(native: boolean): string[] {
   const row = (name: string, value: number, note = ''): string =>
     `  ${name.padEnd(54)} ${value.toFixed(3)}${note === '' ? '' : `   (${note})`}`;
   return [
-    `TDX quote, version 4, recorded from a machine; median milliseconds of CPU; P-256 ${native ? 'by the addon' : 'by node:crypto'}`,
+    `TDX quote, version 4, ${ORIGIN}; median milliseconds of CPU; P-256 ${native ? 'by the addon' : 'by node:crypto'}`,
     row('one P-256 signature', ms.raw),
     row('warm: another quote of a known platform', ms.warm, 'bound 0.5 where dcap-qvl takes 13.5'),
     row('warm, with another attestation key', ms.newKey, '2 signatures, 1 key'),
@@ -92,24 +84,21 @@ function tdx(native: boolean): string[] {
   ];
 }
 
-function nsm(): string[] {
-  const { platform } = decodeAttestation(file('nitro/versioned-v0-app.bin'));
-  if (platform.kind !== 'nitro-enclave') throw new Error('not an enclave');
-  const bytes = platform.nsmQuote;
-  const options = { nowMs: 1_766_678_659_346, root: roots.nitroEnclave };
+function nsm({ bytes, root, now }: Sample): string[] {
+  const options = { nowMs: now * 1000, root };
   const document = parseNsmDocument(bytes);
   const parsed = new CertificateMemory();
   verifyNsmDocument(bytes, { ...options, memory: parsed });
   const [leaf, ...above] = [document.certificate, ...document.cabundle.slice(1).toReversed()].map((der) =>
     parsed.parse(der),
   );
-  const issuer = above[0];
-  if (leaf === undefined || issuer === undefined) throw new Error('no chain');
-  const anchor = parsed.anchor(roots.nitroEnclave);
+  const issuer = above[0] ?? parsed.anchor(root);
+  if (leaf === undefined) throw new Error('no chain');
+  const anchor = parsed.anchor(root);
   /** Has the certificates above the leaf cached, as after a document of another enclave on the same machine. */
   const prefix = (): CertificateMemory => {
     const memory = new CertificateMemory();
-    publicKeyOf(memory.anchor(roots.nitroEnclave));
+    publicKeyOf(memory.anchor(root));
     for (const [i, certificate] of above.entries()) memory.remember(certificate, publicKeyOf(above[i + 1] ?? anchor));
     return memory;
   };
@@ -131,7 +120,7 @@ function nsm(): string[] {
     cold: { prepare: () => new CertificateMemory(), work: check },
   });
   return [
-    'NSM document, recorded from an enclave; median milliseconds of CPU',
+    `NSM document, ${ORIGIN}; median milliseconds of CPU`,
     `  signature of the document                              ${ms.one.toFixed(3)}`,
     `  signatures of leaf and document                        ${ms.two.toFixed(3)}`,
     `  another document of a known enclave                    ${ms.warm.toFixed(3)}   ${ratio('warm', 'one').toFixed(2)} times its 1 signature (bound 1.5)`,
@@ -142,5 +131,7 @@ function nsm(): string[] {
 
 /** Prints the figures; only ratios are comparable across machines. */
 export async function benchVerification(): Promise<void> {
-  process.stdout.write(`${[...tdx(useNativeP256()), '', ...nsm(), '', ...(await gpus())].join('\n')}\n`);
+  process.stdout.write(
+    `${[...tdx(useNativeP256()), '', ...nsm(await nsmSample()), '', ...(await gpus())].join('\n')}\n`,
+  );
 }

@@ -1,22 +1,26 @@
 import { CertificateMemory } from '../../src/attestation/certificate-memory.js';
 import { verifyReference } from '../../src/attestation/gpu/reference.js';
-import { nvidiaRoots } from '../../src/attestation/roots/nvidia-roots.js';
 import { VerificationError } from '../../src/errors/verification-error.js';
+import { developmentGpuRoots } from '../../src/simulator/gpu-pki.js';
 import { check, type Target } from '../engine/target.js';
 
 /** Of the one signed document in the corpus (spec/gpu-evidence.md section 4.4). */
-const DIGEST = '80c269c216c880d6ef37633063810856db771c1f05c15cadf2a49c776b0600101ccfd9247196ecb5f71f27155ad7e2b0';
-const options = { root: nvidiaRoots().reference, now: Date.UTC(2025, 9, 24) / 1000, memory: new CertificateMemory() };
+const DIGEST = '949bc3b77b22c287fa0239f384c6c99a820542e4da5d29fd7f3e3ba48661ce3c4a093ccd7aacf68391f1a8ac6243342c';
+const options = {
+  root: developmentGpuRoots(new Uint8Array(32)).reference,
+  now: Date.UTC(2025, 9, 24) / 1000,
+  memory: new CertificateMemory(),
+};
 
 /** Reference measurements of GPUs with their XML signature and its certificates. */
 export const target: Target = {
   maxLength: 1 << 15,
   refusals: new Set(['GPU_REFERENCE_MALFORMED']),
-  dictionary: ['<ds:Signature>', '</ds:Signature>', '<ds:Object/>', ' URI="#a"'].map((text) => Buffer.from(text)),
+  dictionary: ['<Signature>', '</Signature>', '<Object/>', ' URI="#a"'].map((text) => Buffer.from(text)),
   mutators: [],
   run: (input) => {
     try {
-      check(verifyReference(input, options).digest === DIGEST, 'nothing is accepted but what NVIDIA signed');
+      check(verifyReference(input, options).digest === DIGEST, 'nothing is accepted but what was signed');
     } catch (cause) {
       // Any code of certificates and their paths can occur.
       if (cause instanceof VerificationError)

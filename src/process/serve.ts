@@ -28,7 +28,13 @@ export async function serve({ errors, manager }: ServiceProcess, service: Servic
   const endAtOnce = (): void => process.exit(130);
   for (const signal of ending) process.on(signal, endAtOnce);
   if (reload !== undefined) process.on('SIGHUP', reload);
-  await service.start();
+  try {
+    await service.start();
+  } catch (error) {
+    // Listeners that are already open would keep a half-started service alive.
+    setTimeout(() => process.exit(), LINGER_MS).unref();
+    throw error;
+  }
   errors.serving();
   manager.notify('READY=1');
   const signalled = new Promise<void>((resolve) => {

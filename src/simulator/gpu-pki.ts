@@ -18,7 +18,7 @@ export interface DevelopmentChain {
   readonly issued: readonly IssuedCertificate[];
 }
 
-interface Link {
+export interface Link {
   readonly commonName: string;
   readonly label: string;
   readonly serial: Uint8Array;
@@ -28,6 +28,13 @@ interface Link {
 const FWID_LENGTH = 48;
 const COMPOSITE_DEVICE_ID = '2.23.133.5.4.1';
 const SHA384 = '2.16.840.1.101.3.4.2.2';
+
+/** The authorities above every boot ROM. */
+export const GPU_ISSUERS: readonly Link[] = [
+  { commonName: 'Development GPU Provisioner', label: 'gpu-provisioner', serial: Uint8Array.of(3) },
+  { commonName: 'Development GPU Identity', label: 'gpu-identity', serial: Uint8Array.of(2) },
+  { commonName: 'Development GPU Device Identity CA', label: 'gpu-root', serial: Uint8Array.of(1) },
+];
 
 /** Digest of the firmware that holds the keys of all development GPUs. */
 export function developmentFwid(seed: Uint8Array): Uint8Array {
@@ -39,18 +46,16 @@ export function developmentGpuChain(seed: Uint8Array, index: number): Developmen
   // Real serial numbers of boot ROMs are 41 and the device's identifier on its links.
   const bootRom = Uint8Array.of(0x41, ...seededBytes(seed, `gpu-${index}-pdi`, 8));
   const device = Uint8Array.of(0x41, ...seededBytes(seed, `gpu-${index}-ueid`, 19));
-  return chainOf(seed, [
+  return developmentChain(seed, [
     { commonName: 'GH100 A01 GSP FMC LF', label: `gpu-${index}`, serial: device, fwid: developmentFwid(seed) },
     { commonName: 'GH100 A01 GSP BROM', label: `gpu-${index}-brom`, serial: bootRom },
-    { commonName: 'Development GPU Provisioner', label: 'gpu-provisioner', serial: Uint8Array.of(3) },
-    { commonName: 'Development GPU Identity', label: 'gpu-identity', serial: Uint8Array.of(2) },
-    { commonName: 'Development GPU Device Identity CA', label: 'gpu-root', serial: Uint8Array.of(1) },
+    ...GPU_ISSUERS,
   ]);
 }
 
 /** Certificates of the signer of reference measurements. */
 export function developmentReferenceChain(seed: Uint8Array): DevelopmentChain {
-  return chainOf(seed, [
+  return developmentChain(seed, [
     { commonName: 'Development RIM Signer', label: 'rim-signer', serial: Uint8Array.of(4) },
     { commonName: 'Development RIM L3', label: 'rim-l3', serial: Uint8Array.of(3) },
     { commonName: 'Development RIM CA', label: 'rim-ca', serial: Uint8Array.of(2) },
@@ -64,7 +69,7 @@ export function developmentGpuRoots(seed: Uint8Array): GpuRoots {
   return { device: rootOf(developmentGpuChain(seed, 0)), reference: rootOf(developmentReferenceChain(seed)) };
 }
 
-function chainOf(seed: Uint8Array, links: readonly Link[]): DevelopmentChain {
+export function developmentChain(seed: Uint8Array, links: readonly Link[]): DevelopmentChain {
   const authorities = links.map(({ commonName, label }) => ({ commonName, key: seededKey(seed, 'p384', label) }));
   const at = (i: number): (typeof authorities)[number] => {
     const authority = authorities[Math.min(i, authorities.length - 1)];

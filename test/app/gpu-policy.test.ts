@@ -12,7 +12,6 @@ import {
   testGpus,
 } from '../support/attestation/gpu-machine.js';
 import { everyPlatform } from '../support/any-platform.js';
-import { gpuVector } from '../support/attestation/gpu-vectors.js';
 import { attestedClient, clock, configOf, createWorkspace, IMAGE } from '../support/development-kms.js';
 import { portOf } from '../support/recorded-kms.js';
 
@@ -96,9 +95,9 @@ describe('with lowest versions', () => {
     expect((await ask(machineWith([]), RECORD))['error']).toContain('a GPU is needed');
   });
 
-  it('reads the record of a real machine, up to the largest size', async () => {
-    const real = Buffer.from(gpuVector('boot-record/gpu_attestation_h100.json')).toString();
-    const [largest, larger] = [0, 1].map((more) => Buffer.from(real.padEnd(256 * 1024 + more))) as [Buffer, Buffer];
+  it('reads a record up to the largest size', async () => {
+    const text = Buffer.from(bootRecordOf(testGpus(1))).toString();
+    const [largest, larger] = [0, 1].map((more) => Buffer.from(text.padEnd(256 * 1024 + more))) as [Buffer, Buffer];
     expect(await outcome(largest, largest, 1)).toBe('keys released');
     expect(await outcome(larger, larger, 1)).toContain('gpu_boot_record has 262145 bytes, at most 262144');
   });

@@ -11,6 +11,7 @@ import {
   type RunningKms,
   startKms,
   vectorText,
+  recordedClient,
 } from '../support/recorded-kms.js';
 import { TlsClient } from '../support/tls-client.js';
 
@@ -257,14 +258,11 @@ describe('the policy webhook', () => {
   });
 
   it('is what hands over the root keys: to whom it lists as a KMS, as the existing KMS does', async () => {
-    const [recorded] = (JSON.parse(vectorText('kms/recorded.json')) as { case: string; answer: unknown }[]).filter(
-      (call) => call.case === 'kms key',
-    );
-    const client = new TlsClient(kms.port, identityOf(vectorText('kms/client.pem')));
+    const client = new TlsClient(kms.port, recordedClient());
     const answer = await client.call('GetKmsKey', {});
     client.close();
     expect(answer.status).toBe(200);
-    expect(answer.json()).toEqual(recorded?.answer);
+    expect(answer.json()).toEqual(JSON.parse(vectorText('kms/get-kms-key.json')));
     expect(received.map(({ path }) => path)).toEqual(['/bootAuth/kms']);
   });
 

@@ -1,9 +1,11 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, spawn, execFile } from 'node:child_process';
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 import { FIXTURE_DIR } from '../support/agent-fixture.js';
 import { freePort } from '../../src/dev/free-port.js';
@@ -87,4 +89,31 @@ test('reads the file of the existing simulator, and serves on TCP too', async ()
   const answer = await call(null, `http://127.0.0.1:${port}/GetKey`, { path: 'test' });
   expect(answer.json['key']).toBe(KEY);
   expect(answer.headers['server']).toBe('dstack Simulator');
+});
+
+test('completes its start, and ends with status 0 on SIGTERM', async () => {
+  const cwd = folder();
+  const running = promisify(execFile)(process.execPath, [DSTACK, 'simulator'], { cwd });
+  onTestFinished(() => void running.child.kill('SIGKILL'));
+  await new Promise((resolve) => running.child.stdout?.once('data', resolve));
+  const { json } = await call(join(cwd, 'dstack.sock'), 'http://localhost/Info', {});
+  expect(json).toMatchObject({
+    app_id: '5bb4ff9a3837357f19dc176407a5709c62eb6c56',
+    instance_id: '1691ed1b47506cad7d08834668691d88246f5b1f',
+  });
+  running.child.kill('SIGTERM');
+  const { stdout, stderr } = await running;
+  expect(stdout.match(/\w+\.sock/g)).toEqual(['dstack.sock', 'tappd.sock', 'external.sock', 'guest.sock']);
+  expect(stderr).not.toMatch(/^dstack: /m);
+});
+
+test('ends with status 1 when its start fails halfway', async () => {
+  const port = await freePort(0);
+  const taken = createServer().listen(port, '127.0.0.1');
+  onTestFinished(() => void taken.close());
+  const running = promisify(execFile)(process.execPath, [DSTACK, 'simulator', '--tcp', String(port)], {
+    cwd: folder(),
+  });
+  onTestFinished(() => void running.child.kill('SIGKILL'));
+  await expect(running).rejects.toMatchObject({ code: 1, stderr: expect.stringContaining('EADDRINUSE') });
 });

@@ -11,10 +11,10 @@ import { CollateralError } from '../../src/errors/collateral-error.js';
 import { ServiceError } from '../../src/errors/service-error.js';
 import { VerificationError } from '../../src/errors/verification-error.js';
 import { parsePemChain } from '../../src/x509/pem.js';
-import { identityOf, RECORDED_AT, vectorText } from '../support/recorded-kms.js';
+import { RECORDED_AT, vectorText, recordedClient } from '../support/recorded-kms.js';
 
 const peer = { kind: 'tcp', address: '127.0.0.1', port: 1 } as const;
-const certificate = Uint8Array.from(new X509Certificate(identityOf(vectorText('kms/client.pem')).cert).raw);
+const certificate = Uint8Array.from(new X509Certificate(recordedClient().cert).raw);
 const [root = new Uint8Array()] = parsePemChain(vectorText('evidence/roots/tdx.pem'), 1);
 const collateral = recordedAnswers(vectorText('evidence/collateral.json'));
 

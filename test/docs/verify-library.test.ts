@@ -5,18 +5,19 @@ import { delimiter, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
-import { h100, h100Bundle } from '../support/attestation/gpu-vectors.js';
+import { NOW as QUOTED_AT, root as quoteRoot } from '../support/attestation/mini-platform.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
+import { sampleGpu } from '../support/attestation/sample-gpu.js';
+import { TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
 import { NOW } from '../support/development-kms.js';
 import { installPacked, root } from '../support/packed-package.js';
+import { hex } from '../support/vectors.js';
 
 // The library as another project installs it: from the packed package, in an otherwise empty folder.
 
 const run = promisify(execFile);
 const VECTORS = join(root, 'test/vectors');
 const FILES = {
-  'quote.bin': 'tdx/v4-uptodate.quote',
-  'collateral.json': 'tdx/v4-uptodate.collateral.json',
   'attestation.bin': 'evidence/tdx.bin',
   'recording.json': 'evidence/collateral.json',
   'development-root.pem': 'evidence/roots/tdx.pem',
@@ -29,6 +30,15 @@ for (const place of (process.env['PATH'] ?? '').split(delimiter).filter((entry) 
   if (status === 0 && Number.parseInt(stdout.slice(1), 10) >= 20) nodes.set(stdout.trim(), join(place, 'node'));
 }
 
+const QUOTE_ROOTS = `roots: [Uint8Array.of(${quoteRoot.der.join()})]`;
+
+/** Puts the roots and the nonce of generated evidence into the examples for real hardware. */
+const adapted = (code: string): string =>
+  code
+    .replace("readFile('quote.bin'), {", `$& ${QUOTE_ROOTS},`)
+    .replace('nvidiaRoots()', "{ device: await readFile('device.der'), reference: await readFile('reference.der') }")
+    .replace(/(?<=nonce: Buffer.from\(')\w+/, hex(sampleGpu.nonce));
+
 let folder = '';
 let examples: readonly string[] = [];
 
@@ -36,11 +46,13 @@ beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'library-'));
   await installPacked(folder);
   for (const [name, vector] of Object.entries(FILES)) await copyFile(join(VECTORS, vector), join(folder, name));
-  await writeFile(join(folder, 'gpus.json'), h100Bundle());
-  await writeFile(join(folder, 'nvidia.json'), nvidiaRecording());
+  await writeFile(join(folder, 'gpus.json'), sampleGpu.bundle);
+  await writeFile(join(folder, 'nvidia.json'), nvidiaRecording(sampleGpu));
+  await writeFile(join(folder, 'quote.bin'), TDX_SAMPLE.quote);
+  await writeFile(join(folder, 'collateral.json'), TDX_SAMPLE.collateral);
   await writeMachineWithGpus(folder);
   const page = await readFile(join(root, 'docs/verify-library.md'), 'utf8');
-  examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code ?? '');
+  examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => adapted(code ?? ''));
 }, 60_000);
 
 afterAll(() => rm(folder, { recursive: true, force: true }));
@@ -54,12 +66,12 @@ describe.each([...nodes])('on Node %s', (_, node) => {
   }
 
   test('the first example of the page accepts a quote', async () => {
-    expect(await example(0, 1_752_919_234)).toBe('tdx-quote UpToDate\n');
+    expect(await example(0, QUOTED_AT)).toBe('tdx-quote UpToDate\n');
   });
 
   test('and throws when collateral has expired', async () => {
-    await expect(example(0, 1_752_919_235)).rejects.toMatchObject({
-      stderr: expect.stringMatching(/VerificationError.*CRL_EXPIRED/s) as string,
+    await expect(example(0, QUOTED_AT + 60 * 86_400)).rejects.toMatchObject({
+      stderr: expect.stringMatching(/VerificationError.*_EXPIRED/s) as string,
     });
   });
 
@@ -71,7 +83,7 @@ describe.each([...nodes])('on Node %s', (_, node) => {
   });
 
   test('the third one judges a GPU, and says how much is missing', async () => {
-    expect(await example(2, h100.at)).toBe('false GH100 A01 GSP BROM 550.90.07 4\n');
+    expect(await example(2, sampleGpu.at)).toBe('false GH100 A01 GSP BROM 550.90.07 3\n');
   });
 
   test('the fourth one judges a machine with its GPUs', async () => {
@@ -93,7 +105,7 @@ describe.each([...nodes])('on Node %s', (_, node) => {
       const { recordedSources, verifyEvidence } = await import('dstack-node/verify');
       const evidence = Buffer.from(${text(quote)}, 'base64');
       const sources = recordedSources(${text(collateral)});
-      const { accepted } = await verifyEvidence(evidence, { at: new Date(1752919234000), sources });
+      const { accepted } = await verifyEvidence(evidence, { at: new Date(${QUOTED_AT * 1000}), sources, ${QUOTE_ROOTS} });
       hook.disable();
       console.log(accepted, [...kinds].filter((kind) => /TCP|UDP|PIPE|ADDRINFO|TLS|HTTP/.test(kind)));`,
     );

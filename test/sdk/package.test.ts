@@ -10,6 +10,8 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { fixtureKeys } from '../support/agent-fixture.js';
 import { documentedSnippet } from '../interop/documented-snippet.mjs';
+import { NOW, root as quoteRoot } from '../support/attestation/mini-platform.js';
+import { TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
 import { startAgent } from '../support/running-agent.js';
 
 const run = promisify(execFile);
@@ -56,14 +58,15 @@ describe('@dstack/sdk, packed and installed', () => {
   });
 
   it('verifies evidence as the services do, without Node', async () => {
-    const vector = (file: string): string =>
-      JSON.stringify(fileURLToPath(new URL(`../vectors/tdx/${file}`, import.meta.url)));
+    writeFileSync(join(folder, 'quote.bin'), TDX_SAMPLE.quote);
+    writeFileSync(join(folder, 'collateral.json'), TDX_SAMPLE.collateral);
     const program = `import { readFileSync } from 'node:fs';
       import { recordedSources, verifyEvidence } from '@dstack/sdk/verify';
-      const sources = recordedSources(readFileSync(${vector('v4-uptodate.collateral.json')}, 'utf8'));
-      const quote = readFileSync(${vector('v4-uptodate.quote')});
+      const sources = recordedSources(readFileSync('collateral.json', 'utf8'));
+      const quote = readFileSync('quote.bin');
+      const roots = [Uint8Array.of(${quoteRoot.der.join()})];
       delete globalThis.Buffer;
-      const { claims } = await verifyEvidence(new Uint8Array(quote), { at: new Date(1752919234000), sources });
+      const { claims } = await verifyEvidence(new Uint8Array(quote), { at: new Date(${NOW * 1000}), sources, roots });
       process.stdout.write(claims.tcbStatus);`;
     writeFileSync(join(folder, 'verify.mjs'), program);
     expect((await run(process.execPath, ['verify.mjs'], { cwd: folder })).stdout).toBe('UpToDate');

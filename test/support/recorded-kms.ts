@@ -25,10 +25,16 @@ export function identityOf(pem: string): NonNullable<ClientIdentity> {
   };
 }
 
+/** The RA-TLS certificate and key of a TDX client that an existing KMS accepted. */
+export function recordedClient(): NonNullable<ClientIdentity> {
+  const [tdx] = JSON.parse(vectorText('kms/boot-info.json')) as [{ client_pem: string }];
+  return identityOf(tdx.client_pem);
+}
+
 /** A writable copy of the key directory of an existing KMS. */
-export function recordedKeyDirectory(): string {
+export function recordedKeyDirectory(source = join(VECTORS, 'kms/dir')): string {
   const directory = join(mkdtempSync(join(tmpdir(), 'kms-')), 'keys');
-  cpSync(join(VECTORS, 'kms/dir'), directory, { recursive: true });
+  cpSync(source, directory, { recursive: true });
   return directory;
 }
 

@@ -7,8 +7,8 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import { hex } from '../../src/encoding/hex.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
-import { h100, h100Bundle } from '../support/attestation/gpu-vectors.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
+import { sampleGpu } from '../support/attestation/sample-gpu.js';
 import { needChromium, type Page, serve, withPage } from '../support/chromium.js';
 import { clock } from '../support/development-kms.js';
 import { expectAccessible } from '../support/looking.js';
@@ -33,8 +33,8 @@ beforeAll(async () => {
   for (const name of await readdir(join(folder, 'site')))
     files[`/${name}`] = [TYPES[extname(name)] ?? 'text/plain', await readFile(join(folder, 'site', name))];
   site = await serve(files);
-  await writeFile(join(folder, 'gpus.json'), h100Bundle());
-  await writeFile(join(folder, 'nvidia.json'), nvidiaRecording());
+  await writeFile(join(folder, 'gpus.json'), sampleGpu.bundle);
+  await writeFile(join(folder, 'nvidia.json'), nvidiaRecording(sampleGpu));
 });
 
 afterAll(async () => {
@@ -89,19 +89,19 @@ test('the page says first which application it is, or the one reason why not', a
     expect((await verdictOn(page, 'tdx.bin')).headline).toMatch(/^Refused: another application/);
 
     await page.evaluate(
-      `document.getElementById('at').value = '${new Date(h100.at * 1000).toISOString().slice(0, 19)}'`,
+      `document.getElementById('at').value = '${new Date(sampleGpu.at * 1000).toISOString().slice(0, 19)}'`,
     );
     await choose(page, 'collateral', [join(folder, 'nvidia.json')]);
-    await page.evaluate("document.getElementById('roots').value = ''");
+    await writeMachineWithGpus(folder);
+    await choose(page, 'roots', [join(folder, 'device.der'), join(folder, 'reference.der')]);
     const gpu = await verdictOn(page, join(folder, 'gpus.json'));
-    expect(gpu.headline).toBe('1 genuine NVIDIA GPU, not everything was checked');
+    expect(gpu.headline).toBe('1 GPU that NVIDIA or your root certificates vouch for, not everything was checked');
     expect(gpu.checks.find((row) => /firmware/i.test(row))).toContain('Passed');
     expect(gpu.checks.find((row) => /in one machine/i.test(row))).toContain('Not checked');
 
     const at = (name: string): string => join(folder, name);
     const enter = (id: string, text: string): Promise<unknown> =>
       page.evaluate(`document.getElementById('${id}').value = '${text}'`);
-    await writeMachineWithGpus(folder);
     await enter('at', new Date(clock() * 1000).toISOString().slice(0, 19));
     await enter('app-id', '');
     await choose(page, 'collateral', [at('both.json')]);

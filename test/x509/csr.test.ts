@@ -3,13 +3,11 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { P256Key } from '../../src/crypto/p256.js';
 import { ScaleWriter } from '../../src/encoding/scale-write.js';
-import { messageChain } from '../../src/errors/base.js';
 import { ServiceError } from '../../src/errors/service-error.js';
 import { decodeCsr, encodeCsrV2, signCsr } from '../../src/x509/csr.js';
 import type { CsrConfig } from '../../src/x509/csr.js';
 import { verifyCsr } from '../../src/x509/verify-csr.js';
 import { ascii, fill, hex, thrownBy, toHex } from '../support/bytes.js';
-import { recordedSignCerts } from '../support/x509/recorded-kms.js';
 
 const CONFIG: CsrConfig = {
   organization: null,
@@ -138,15 +136,6 @@ describe('version 1', () => {
         ),
       ),
     ).toMatchObject({ code: 'INVALID_ARGUMENT' });
-  });
-});
-
-describe('requests sent to an existing KMS', () => {
-  it.each(recordedSignCerts.filter(({ request }) => request.api_version === 2))('$case', ({ request, answer }) => {
-    const csr = hex(request.csr);
-    const run = (): void => verifyCsr(csr, decodeCsr(csr, 2), hex(request.signature));
-    if (answer.error === undefined) run();
-    else expect(messageChain(thrownBy(run))).toBe(answer.error);
   });
 });
 

@@ -19,7 +19,6 @@ import {
 import { extensionDer } from '../../src/x509/standard-extensions.js';
 import type { ExtensionToWrite } from '../../src/x509/standard-extensions.js';
 import { ascii, fill, hex, thrownBy, toHex } from '../support/bytes.js';
-import { certificateOf, recordedSignCerts } from '../support/x509/recorded-kms.js';
 
 const INFO: AppInfo = {
   appId: fill(20, 1),
@@ -132,20 +131,6 @@ describe('app info', () => {
         }
       }),
       { numRuns: 2000 },
-    );
-  });
-
-  it('in a certificate an existing KMS issued reads, and writes back to the same bytes', () => {
-    const leaf = certificateOf(
-      recordedSignCerts.find((call) => call.case === 'sign cert: all')?.answer.certificate_chain?.[0] ?? '',
-    );
-    const info = readAppInfo(leaf);
-    expect(info).not.toBeNull();
-    if (info === null) return;
-    expect(toHex(info.appId)).toBe('5bb4ff9a3837357f19dc176407a5709c62eb6c56');
-    expect(toHex(info.deviceId)).toBe('e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855');
-    expect(toHex(octetString(encodeAppInfo(info)))).toBe(
-      toHex(leaf.extensions.get('1.3.6.1.4.1.62397.1.9')?.value ?? hex('')),
     );
   });
 });

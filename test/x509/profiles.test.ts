@@ -4,19 +4,11 @@ import { P256Key } from '../../src/crypto/p256.js';
 import { issuerOf, loadCertificateAuthority } from '../../src/x509/certificate-authority.js';
 import { parseCertificate } from '../../src/x509/certificate.js';
 import type { Certificate } from '../../src/x509/certificate.js';
-import { decodeCsr } from '../../src/x509/csr.js';
-import { readAppId, readAppInfo, readEvidence, readSpecialUsage } from '../../src/x509/dstack-extensions.js';
+import { readAppId, readEvidence } from '../../src/x509/dstack-extensions.js';
 import { certificatePem } from '../../src/x509/pem.js';
-import {
-  issueAppCa,
-  issueAppLeaf,
-  issueKmsRpc,
-  issueRaClient,
-  issueRootCa,
-  issueTempCa,
-} from '../../src/x509/profiles.js';
+import { issueAppCa, issueAppLeaf, issueRaClient, issueRootCa, issueTempCa } from '../../src/x509/profiles.js';
 import { defaultValidity } from '../../src/x509/validity.js';
-import { ascii, fill, hex, thrownBy, toHex } from '../support/bytes.js';
+import { ascii, fill, thrownBy, toHex } from '../support/bytes.js';
 import { KMS } from '../support/kms-vectors.js';
 import { appCaKey } from '../support/x509/app-ca-key.js';
 import {
@@ -24,7 +16,6 @@ import {
   directoryCertificate,
   directoryKey,
   directoryText,
-  recordedSignCerts,
   validityOf,
 } from '../support/x509/recorded-kms.js';
 
@@ -60,60 +51,6 @@ describe('certificates on the keys of an existing KMS are the ones it wrote', ()
     const recorded = directoryCertificate('tmp-ca.crt');
     const key = directoryKey('tmp-ca.key');
     expectSame(issueTempCa(key, validityOf(recorded)), recorded, key);
-  });
-
-  it('RPC certificate, evidence included', () => {
-    const recorded = directoryCertificate('rpc.crt');
-    const root = loadCertificateAuthority(directoryText('root-ca.crt'), rootKey);
-    const attestation = evidenceOf(recorded);
-    expect(attestation).toHaveLength(5104);
-    const domain = directoryText('rpc-domain');
-    expectSame(
-      issueKmsRpc({ domain, spki: directoryKey('rpc.key').spki, attestation, validity: validityOf(recorded) }, root),
-      recorded,
-      rootKey,
-    );
-  });
-
-  const answered = recordedSignCerts.flatMap(({ case: name, request, answer }) =>
-    answer.certificate_chain === undefined ? [] : [{ name, request, chain: answer.certificate_chain }],
-  );
-  it('five chains were recorded', () => {
-    expect(answered).toHaveLength(5);
-  });
-
-  it.each(answered)('$name', ({ request, chain }) => {
-    const [leaf, appCa, root] = chain.map(certificateOf);
-    if (leaf === undefined || appCa === undefined || root === undefined) throw new Error('a chain of three');
-    expect(toHex(root.raw)).toBe(toHex(directoryCertificate('root-ca.crt').raw));
-
-    const appId = readAppId(leaf);
-    if (appId === null) throw new Error('an app id');
-    const rootCa = loadCertificateAuthority(directoryText('root-ca.crt'), rootKey);
-    const authority = issueAppCa(appCaKey(rootKey.scalar, appId), appId, validityOf(appCa), rootCa);
-    expectSame(certificateOf(authority.certificatePem).raw, appCa, rootKey);
-    expect(readSpecialUsage(appCa)).toBe('app:ca');
-
-    const { spki, config } = decodeCsr(hex(request.csr), 2);
-    const der = issueAppLeaf(
-      {
-        subject: { organization: config.organization, commonName: config.subject },
-        spki,
-        subjectAltNames: config.subjectAltNames,
-        serverAuth: config.serverAuth,
-        clientAuth: config.clientAuth,
-        appId,
-        appInfo: config.withAppInfo ? readAppInfo(leaf) : null,
-        attestation: config.withAttestation ? evidenceOf(leaf) : null,
-        validity: {
-          notBefore: Number(config.notBefore ?? leaf.notBefore),
-          notAfter: Number(config.notAfter ?? leaf.notAfter),
-        },
-      },
-      authority,
-    );
-    expectSame(der, leaf, authority.key);
-    expect(readSpecialUsage(leaf)).toBe('app:custom');
   });
 });
 

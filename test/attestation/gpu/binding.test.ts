@@ -2,17 +2,12 @@ import { createHash } from 'node:crypto';
 import { expect, test } from 'vitest';
 import { gpuBindingReportData, gpuNonce } from '../../../src/attestation/gpu/binding.js';
 import { hex } from '../../../src/encoding/hex.js';
-import { gpuVector } from '../../support/attestation/gpu-vectors.js';
-import { unhex } from '../../support/vectors.js';
 
-const vector = JSON.parse(Buffer.from(gpuVector('generated/binding.json')).toString()) as Record<string, string>;
-const challenge = unhex(vector['challenge'] ?? '');
-const keyHash = unhex(vector['keyHash'] ?? '');
-const bundle = gpuVector(vector['evidenceFile'] ?? '');
+const challenge = Uint8Array.from({ length: 32 }, (_, i) => i);
+const keyHash = challenge.map((byte) => byte + 32);
 
-test('nonce and report data are those of the specification', () => {
-  expect(hex(gpuNonce(challenge, keyHash))).toBe(vector['gpuNonce']);
-  expect(hex(gpuBindingReportData(challenge, keyHash, [bundle]))).toBe(vector['reportData']);
+test('the nonce is that of the specification', () => {
+  expect(hex(gpuNonce(challenge, keyHash))).toBe('e5f1b4ca2537f590d66049d5732a0e5a2100ceabe569c3ed5b313025fb9cef67');
 });
 
 test('without a session key its hash is zeros', () => {

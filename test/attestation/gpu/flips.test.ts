@@ -1,57 +1,34 @@
 import { expect, test } from 'vitest';
 import { CertificateMemory } from '../../../src/attestation/certificate-memory.js';
 import { verifyDevice } from '../../../src/attestation/gpu/device.js';
-import { verifyReference } from '../../../src/attestation/gpu/reference.js';
-import { verifyCertificateStatus } from '../../../src/x509/ocsp.js';
-import { flipEach, report } from '../../support/attestation/flips.js';
-import { gpuChain, gpuRoots, gpuVector, seconds } from '../../support/attestation/gpu-vectors.js';
-import { unhex } from '../../support/vectors.js';
+import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.js';
+import { certificatePem } from '../../../src/x509/pem.js';
+import { flipEach } from '../../support/attestation/flips.js';
+import { publishedAbout } from '../../support/attestation/nvidia-services.js';
+import { sampleGpu } from '../../support/attestation/sample-gpu.js';
 
-// No byte of anything that a verdict on a GPU rests on can be changed unnoticed. Reference measurements are long, so only
-// some of their bytes are tried, unless EVERY_BYTE=1.
+// No byte that a verdict on a GPU rests on can be changed unnoticed. Every 13th is tried, unless EVERY_BYTE=1.
 
-const [recordedReport, chain] = [gpuVector('h100-550/report.bin'), gpuVector('h100-550/chain.pem')];
-const options = {
-  root: gpuRoots.device,
-  now: seconds('2025-08-21T12:00:00Z'),
-  nonce: unhex('931d8dd0add203ac3d8b4fbde75e115278eefcdceac5b87671a748f32364dfcb'),
-  memory: new CertificateMemory(),
-};
-const signers = { root: gpuRoots.reference, now: seconds('2025-10-24T12:00:00Z'), memory: new CertificateMemory() };
-const device = (bytes: Uint8Array, pem: Uint8Array): unknown =>
-  verifyDevice({ report: bytes, certificates: gpuChain(pem) }, options).claims;
-const [, certificate, issuer] = verifyDevice(
-  { report: recordedReport, certificates: gpuChain(chain) },
-  options,
-).certificates;
+const { evidence, roots, at: now, nonce } = sampleGpu;
+const STEP = process.env['EVERY_BYTE'] === '1' ? 1 : 13;
+const options = { root: roots.device, now, nonce, memory: new CertificateMemory() };
+const chain = Uint8Array.from(Buffer.from(evidence.certificates.map(certificatePem).join('')));
+type Case = [string, Uint8Array, (bytes: Uint8Array) => unknown];
 
-const LONG = process.env['EVERY_BYTE'] === '1' ? 1 : 13;
-
-test.each<[string, Uint8Array, (bytes: Uint8Array) => unknown, number]>([
-  ['report', recordedReport, (bytes) => device(bytes, chain), 1],
-  ['certificates', chain, (bytes) => device(recordedReport, bytes), 1],
+test.each<Case>([
+  ['report', evidence.report, (bytes) => verifyDevice({ ...evidence, report: bytes }, options).claims],
   [
-    'reference measurements',
-    gpuVector('h100-550/driver-rim.xml'),
-    (bytes) => verifyReference(bytes, signers).digest,
-    LONG,
+    'certificates',
+    chain,
+    (bytes) =>
+      verifyDevice({ ...evidence, certificates: parseDeviceChain(Buffer.from(bytes).toString('latin1')) }, options)
+        .claims,
   ],
-  [
-    'OCSP answer',
-    gpuVector('h100-550/ocsp-device-1.der'),
-    (bytes) => {
-      if (certificate === undefined || issuer === undefined) throw new Error('no certificate to ask about');
-      return verifyCertificateStatus(bytes, { certificate, issuer }, options.now).state;
-    },
-    1,
-  ],
-])(
-  'a changed byte of the %s is refused',
-  (what, bytes, verify, step) => {
-    const outcome = flipEach(bytes, 0x01, verify, step);
-    report(`GPU ${what}`, 0x01, outcome);
-    expect(outcome.same).toEqual([]);
-    expect(outcome.refused).toHaveLength(Math.ceil(bytes.length / step));
-  },
-  120_000,
-);
+  ...publishedAbout(sampleGpu).map(([question, answer]): Case => [
+    question.kind,
+    answer,
+    (bytes) => question.verify(bytes, now),
+  ]),
+])('a changed byte of a generated %s is refused', (_, bytes, verify) => {
+  expect(flipEach(Uint8Array.from(bytes), 0x01, verify, STEP).refused).toHaveLength(Math.ceil(bytes.length / STEP));
+});

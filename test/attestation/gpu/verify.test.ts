@@ -6,16 +6,16 @@ import type { GpuAnswers, GpuQuestion } from '../../../src/attestation/gpu/optio
 import { judgeGpus, verifyGpus } from '../../../src/attestation/gpu/verify.js';
 import { CollateralError } from '../../../src/errors/collateral-error.js';
 import { publicServices } from '../../../src/attestation/public-services.js';
-import { gpuRoots, gpuVector, h100, h100Answer, seconds } from '../../support/attestation/gpu-vectors.js';
-import { nvidiaRecording, startNvidiaServices } from '../../support/attestation/nvidia-services.js';
-import { unhex } from '../../support/vectors.js';
+import { testGpus } from '../../support/attestation/gpu-machine.js';
+import { nvidiaRecording, startNvidiaServices, publishedAbout } from '../../support/attestation/nvidia-services.js';
+import { sampleGpu } from '../../support/attestation/sample-gpu.js';
 
-const options = { now: h100.at, nonce: h100.nonce, roots: gpuRoots };
+const options = { now: sampleGpu.at, nonce: sampleGpu.nonce, roots: sampleGpu.roots };
 const nothing = (): null => null;
 
 describe('a verdict from what is known', () => {
   test('names everything that is missing, and is not verified', () => {
-    const { verified, devices, missing } = verifyGpus([h100.evidence], { ...options, answer: nothing });
+    const { verified, devices, missing } = verifyGpus([sampleGpu.evidence], { ...options, answer: nothing });
     expect(verified).toBe(false);
     expect(devices).toMatchObject([{ measurements: { result: 'unchecked' }, revocation: 'unchecked' }]);
     expect(missing.map(({ kind }) => kind).toSorted()).toEqual([
@@ -28,26 +28,23 @@ describe('a verdict from what is known', () => {
   });
 
   test('asks about the signers of reference measurements next', () => {
-    const { devices, missing } = verifyGpus([h100.evidence], { ...options, answer: h100Answer });
-    expect(devices).toMatchObject([{ measurements: { result: 'match', matched: 32 }, revocation: 'unchecked' }]);
-    // Three for each file; two of them have the same issuers.
-    expect(missing.map(({ kind }) => kind)).toEqual(['status', 'status', 'status', 'status']);
+    const { devices, missing } = verifyGpus([sampleGpu.evidence], { ...options, answer: sampleGpu.answer });
+    expect(devices).toMatchObject([{ measurements: { result: 'match', matched: 63 }, revocation: 'unchecked' }]);
+    expect(missing.map(({ kind }) => kind)).toEqual(['status', 'status', 'status']);
   });
 
   test.each([
     [7, 'GPU_COUNT_MISMATCH'],
     [8, null],
   ])('expects %i GPUs', (expectedGpus, code) => {
-    const evidence = parseGpuBundle(gpuVector('b200x8-mpt/evidences.json'));
-    const nonce = unhex('cdb72201e569085d6de41863745f6f77db1f75962c29564ec6abe91f0221861f');
-    const judge = (): unknown =>
-      verifyGpus(evidence, { ...options, now: seconds('2026-10-01T00:00:00Z'), nonce, expectedGpus, answer: nothing });
+    const evidence = parseGpuBundle(testGpus(8).collect(options.nonce));
+    const judge = (): unknown => verifyGpus(evidence, { ...options, expectedGpus, answer: nothing });
     if (code === null) expect(judge()).toMatchObject({ devices: { length: 8 } });
     else expect(judge).toThrow(expect.objectContaining({ code }));
   });
 
   test('says which device is at fault', () => {
-    expect(() => verifyGpus([h100.evidence], { ...options, nonce: new Uint8Array(32), answer: nothing })).toThrow(
+    expect(() => verifyGpus([sampleGpu.evidence], { ...options, nonce: new Uint8Array(32), answer: nothing })).toThrow(
       expect.objectContaining({ code: 'GPU_NONCE_MISMATCH', message: 'device 1 of the GPU evidence' }),
     );
   });
@@ -55,33 +52,33 @@ describe('a verdict from what is known', () => {
 
 describe('answers looked up', () => {
   let nvidia: Awaited<ReturnType<typeof startNvidiaServices>>;
-  let now = h100.at;
+  let now = sampleGpu.at;
   let gpus: GpuAnswers;
   beforeEach(async () => {
-    now = h100.at;
-    nvidia = await startNvidiaServices();
+    now = sampleGpu.at;
+    nvidia = await startNvidiaServices(publishedAbout(sampleGpu));
     ({ gpus } = publicServices(fetch, { gpus: nvidia.services }));
   });
   afterEach(() => nvidia.server.close());
   const judge = (answers: GpuAnswers): ReturnType<typeof judgeGpus> =>
-    judgeGpus([h100.evidence], { ...options, now, answers });
+    judgeGpus([sampleGpu.evidence], { ...options, now, answers });
 
   test('come from the services, each asked once', async () => {
     const { devices, missing, failures } = await judge(gpus);
     expect(devices).toMatchObject([{ measurements: { result: 'match' } }]);
-    expect([missing.length, failures.length]).toEqual([4, 4]);
-    expect(nvidia.server.asked).toHaveLength(9);
+    expect([missing.length, failures.length]).toEqual([3, 3]);
+    expect(nvidia.server.asked).toHaveLength(8);
   });
 
   test('are the same from a recording', async () => {
-    const { devices } = await judge(recordedGpuAnswers(nvidiaRecording()));
+    const { devices } = await judge(recordedGpuAnswers(nvidiaRecording(sampleGpu)));
     expect(devices).toEqual((await judge(gpus)).devices);
   });
 
   test('are not asked for about a forged report', async () => {
-    const report = Uint8Array.from(h100.evidence.report);
+    const report = Uint8Array.from(sampleGpu.evidence.report);
     report[200] = (report[200] ?? 0) ^ 1;
-    await expect(judgeGpus([{ ...h100.evidence, report }], { ...options, answers: gpus })).rejects.toMatchObject({
+    await expect(judgeGpus([{ ...sampleGpu.evidence, report }], { ...options, answers: gpus })).rejects.toMatchObject({
       code: 'GPU_REPORT_SIGNATURE_INVALID',
     });
     expect(nvidia.server.asked).toEqual([]);
@@ -93,12 +90,12 @@ describe('answers looked up', () => {
     nvidia.server.asked.length = 0;
     await judge(kept);
     // Only what the services did not have is asked for again.
-    expect(nvidia.server.asked).toHaveLength(4);
+    expect(nvidia.server.asked).toHaveLength(3);
     now += 2 * 3600;
     nvidia.server.respond = (_request, response) => void response.writeHead(503).end();
     expect((await judge(kept)).devices).toEqual(first.devices);
     now += 86_400;
-    expect((await judge(kept)).missing.length).toBeGreaterThan(4);
+    expect((await judge(kept)).missing.length).toBeGreaterThan(3);
   });
 
   test('are not kept when they do not verify', async () => {

@@ -1,17 +1,17 @@
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { GpuEvidence, GpuSource } from '../../../src/attestation/evidence/gpu-source.js';
 import { parseGpuBundle } from '../../../src/attestation/gpu/evidence.js';
 import { parseReport } from '../../../src/attestation/gpu/report.js';
 import { judgeGpus, verifyGpus } from '../../../src/attestation/gpu/verify.js';
-import { nvidiaRoots } from '../../../src/attestation/roots/nvidia-roots.js';
 import { deviceGpus, type GpuDeviceOptions } from '../../../src/attester/gpu/device-gpus.js';
+import { encodeBundle } from '../../../src/attester/gpu/nvidia-bundle.js';
 import { hex } from '../../../src/encoding/hex.js';
 import { defaultAddonPath } from '../../../src/native/addon-path.js';
 import { certificatePem } from '../../../src/x509/pem.js';
 import { CHALLENGE as NONCE, testGpus } from '../../support/attestation/gpu-machine.js';
+import { protectedPcieMachine } from '../../support/attestation/mini-nvidia.js';
 import { clock } from '../../support/development-kms.js';
 import { scratch } from '../../support/native/addon.js';
 import { buildLibrary } from '../../support/native/with-shim.js';
@@ -70,14 +70,22 @@ describe('through nvattest', () => {
   });
 
   it('asks the switches too where the GPUs are in protected-PCIe mode', async () => {
-    const recorded = (name: string): Buffer =>
-      readFileSync(fileURLToPath(new URL(`../../vectors/gpu/h200-ppcie/${name}`, import.meta.url)));
-    answering({ gpu: recorded('gpus.json'), nvswitch: recorded('switches.json') });
+    const { gpus, switches } = protectedPcieMachine();
+    const bundleOf = (arch: 'HOPPER' | 'LS10', devices: typeof gpus): Uint8Array =>
+      encodeBundle(
+        NONCE,
+        devices.map(({ report, certificates }) => ({
+          arch,
+          report,
+          certificates: Buffer.from(certificates.map(certificatePem).join('')),
+        })),
+      );
+    answering({ gpu: bundleOf('HOPPER', gpus), nvswitch: bundleOf('LS10', switches) });
     const evidence = (await source().collect(NONCE)).flatMap((bundle) => parseGpuBundle(bundle.evidence));
     const { nonce } = parseReport(evidence[0]?.report ?? new Uint8Array());
-    expect(
-      verifyGpus(evidence, { now: clock(), nonce, roots: nvidiaRoots(), answer: () => null }).devices,
-    ).toHaveLength(12);
+    expect(verifyGpus(evidence, { now: clock(), nonce, roots: GPUS.roots, answer: () => null }).devices).toHaveLength(
+      12,
+    );
   });
 
   it('hands out reports that it cannot read', async () => {

@@ -5,8 +5,6 @@ import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
 import { wantedByEvidence } from '../../../src/cli/collateral/request.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
-import { recordedGpuAnswers } from '../../../src/attestation/gpu/recorded-answers.js';
-import { judgeGpus } from '../../../src/attestation/gpu/verify.js';
 import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
 import { recordedSources } from '../../../src/attestation/sources.js';
 import type { DevelopmentStatus } from '../../../src/simulator/gpu-status.js';
@@ -22,8 +20,8 @@ import {
   machineWith,
   testGpus,
 } from '../../support/attestation/gpu-machine.js';
-import { gpuRoots, h100, h100Bundle } from '../../support/attestation/gpu-vectors.js';
-import { startNvidiaServices } from '../../support/attestation/nvidia-services.js';
+import { startNvidiaServices, publishedAbout } from '../../support/attestation/nvidia-services.js';
+import { sampleGpu } from '../../support/attestation/sample-gpu.js';
 import {
   directory,
   fakes,
@@ -39,39 +37,19 @@ import { clock, SEED } from '../../support/development-kms.js';
 
 useFixture();
 
-test('what NVIDIA publishes about a GPU is fetched, shown, and enough for a verdict elsewhere', async () => {
-  const { server, services } = await startNvidiaServices();
-  fakes.push(server);
-  const recording = join(directory, 'nvidia.json');
-  const fetching = io(h100.at);
-  const options = { ...NO_OPTIONS, places: { ...places(), gpus: services }, evidence: file('gpus.json', h100Bundle()) };
-  expect(await runCollateralFetch({ ...options, recording }, fetching)).toBe(1);
-  expect(fetching.lines).toHaveLength(5);
-  // The services lack what was recorded at another time.
-  expect(fetching.errors).toHaveLength(4);
-
-  const showing = io(h100.at);
-  expect(await runCollateralShow({ file: recording, cacheDir: null, roots: [] }, showing)).toBe(0);
-  expect(showing.lines).toContain('Reference measurements NV_GPU_DRIVER_GH100_550.90.07');
-  expect(showing.lines).toContain('  verified: yes, until 2026-06-01T02:08:29Z');
-
-  const { devices } = await judgeGpus([h100.evidence], {
-    now: h100.at,
-    nonce: h100.nonce,
-    roots: gpuRoots,
-    answers: recordedGpuAnswers(readFileSync(recording, 'utf8')),
-  });
-  expect(devices).toMatchObject([{ measurements: { result: 'match', matched: 32 } }]);
-});
-
 test('expired answers are shown as such', async () => {
-  const { server, services } = await startNvidiaServices();
+  const { server, services } = await startNvidiaServices(publishedAbout(sampleGpu));
   fakes.push(server);
+  const roots = [file('device.der', sampleGpu.roots.device), file('reference.der', sampleGpu.roots.reference)];
   const recording = join(directory, 'nvidia.json');
-  const options = { ...NO_OPTIONS, places: { ...places(), gpus: services }, evidence: file('gpus.json', h100Bundle()) };
-  await runCollateralFetch({ ...options, recording }, io(h100.at));
-  const later = io(h100.at + 2 * 86_400);
-  expect(await runCollateralShow({ file: recording, cacheDir: null, roots: [] }, later)).toBe(1);
+  const options = {
+    ...NO_OPTIONS,
+    places: { ...places(), gpus: services },
+    evidence: file('gpus.json', sampleGpu.bundle),
+  };
+  await runCollateralFetch({ ...options, recording, roots }, io(sampleGpu.at));
+  const later = io(sampleGpu.at + 2 * 86_400);
+  expect(await runCollateralShow({ file: recording, cacheDir: null, roots }, later)).toBe(1);
   expect(later.lines).toContainEqual(expect.stringMatching(/^ {2}verified: no, OCSP_\w*EXPIRED/));
 });
 

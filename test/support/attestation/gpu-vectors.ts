@@ -2,9 +2,11 @@ import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.js';
 import type { GpuQuestion } from '../../../src/attestation/gpu/options.js';
 import { nvidiaRoots } from '../../../src/attestation/roots/nvidia-roots.js';
 import { parseOcspAnswer } from '../../../src/x509/ocsp.js';
-import { hex, unhex, vector, vectorJson } from '../vectors.js';
+import { capture, captureJson } from '../conformance.js';
+import { hex, unhex } from '../vectors.js';
+import type { SampleGpu } from './sample-gpu.js';
 
-/** A check of test/vectors/gpu/cases.json; its README explains the fields. */
+/** A check of the capture gpu/cases.json; its README explains the fields. */
 export interface GpuCase {
   readonly name: string;
   readonly check: 'device' | 'set' | 'rim' | 'compare' | 'chain' | 'signature' | 'parse';
@@ -25,7 +27,7 @@ export interface GpuCase {
   readonly expect: { readonly ok: unknown } | { readonly refused: string };
 }
 
-export const gpuCases = vectorJson<readonly GpuCase[]>('gpu/cases.json');
+export const gpuCases = captureJson<readonly GpuCase[]>('gpu/cases.json');
 export const gpuRoots = nvidiaRoots();
 
 /** DER of a device's certificates, its own first. */
@@ -33,25 +35,30 @@ export function gpuChain(pem: Uint8Array): readonly Uint8Array[] {
   return parseDeviceChain(Buffer.from(pem).toString('latin1'));
 }
 
-export const gpuVector = (file: string): Uint8Array => vector(`gpu/${file}`);
+export const gpuVector = (file: string): Uint8Array => capture(`gpu/${file}`);
 
 /** Unix seconds. */
 export const seconds = (time: string | undefined): number => Date.parse(time ?? '') / 1000;
 
+const H100_NONCE = unhex('931d8dd0add203ac3d8b4fbde75e115278eefcdceac5b87671a748f32364dfcb');
+
 /** A single H100 with nearly all that NVIDIA published about it. */
-export const h100 = {
+export const h100: SampleGpu = {
   evidence: { report: gpuVector('h100-550/report.bin'), certificates: gpuChain(gpuVector('h100-550/chain.pem')) },
-  nonce: unhex('931d8dd0add203ac3d8b4fbde75e115278eefcdceac5b87671a748f32364dfcb'),
+  nonce: H100_NONCE,
+  bundle: h100Bundle(),
+  roots: gpuRoots,
+  answer: h100Answer,
   /** When the OCSP answers about the GPU were valid. Those about reference measurements are two months younger. */
   at: seconds('2025-08-21T12:00:00Z'),
-} as const;
+};
 
 /** Its evidence as `AttestGpu` returns it. */
-export function h100Bundle(): string {
+function h100Bundle(): string {
   const [evidence, certificate] = ['report.bin', 'chain.pem'].map((file) =>
     Buffer.from(gpuVector(`h100-550/${file}`)).toString('base64'),
   );
-  return JSON.stringify([{ arch: 'HOPPER', nonce: hex(h100.nonce), evidence, certificate }]);
+  return JSON.stringify([{ arch: 'HOPPER', nonce: hex(H100_NONCE), evidence, certificate }]);
 }
 
 const references: Readonly<Record<string, string>> = {
@@ -60,7 +67,7 @@ const references: Readonly<Record<string, string>> = {
 };
 
 /** The recorded answer to a question about it at that time; null for those about signers of reference measurements. */
-export function h100Answer({ key, request }: GpuQuestion): Uint8Array | null {
+function h100Answer({ key, request }: GpuQuestion): Uint8Array | null {
   const reference = references[key];
   if (reference !== undefined) return gpuVector(`h100-550/${reference}`);
   const statuses = [1, 2, 3].map((i) => gpuVector(`h100-550/ocsp-device-${i}.der`));

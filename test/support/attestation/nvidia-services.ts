@@ -4,17 +4,17 @@ import { recordedGpuAnswer } from '../../../src/attestation/gpu/recorded-answers
 import { verifyGpus } from '../../../src/attestation/gpu/verify.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { type FakeServer, startFakeServer } from '../http-fake.js';
-import { gpuRoots, h100, h100Answer } from './gpu-vectors.js';
+import type { SampleGpu } from './sample-gpu.js';
 
-/** Everything that a verdict on the H100 asks for and was recorded at that time. */
-function questions(): readonly (readonly [GpuQuestion, Uint8Array])[] {
+/** Everything that a verdict on a GPU asks for and gets. */
+export function publishedAbout(gpu: SampleGpu): readonly (readonly [GpuQuestion, Uint8Array])[] {
   const asked: (readonly [GpuQuestion, Uint8Array])[] = [];
-  verifyGpus([h100.evidence], {
-    now: h100.at,
-    nonce: h100.nonce,
-    roots: gpuRoots,
+  verifyGpus([gpu.evidence], {
+    now: gpu.at,
+    nonce: gpu.nonce,
+    roots: gpu.roots,
     answer(question) {
-      const answer = h100Answer(question);
+      const answer = gpu.answer(question);
       if (answer !== null) asked.push([question, answer]);
       return answer;
     },
@@ -22,14 +22,14 @@ function questions(): readonly (readonly [GpuQuestion, Uint8Array])[] {
   return asked;
 }
 
-/** NVIDIA's answers about the H100 as a recording. */
-export function nvidiaRecording(): string {
-  return recordingJson(questions().map(([question, answer]) => recordedGpuAnswer(question, answer)));
+/** NVIDIA's answers about a GPU as a recording. */
+export function nvidiaRecording(gpu: SampleGpu): string {
+  return recordingJson(publishedAbout(gpu).map(([question, answer]) => recordedGpuAnswer(question, answer)));
 }
 
-/** A server that answers as NVIDIA's do, by default about the H100. */
+/** A server that answers as NVIDIA's do. */
 export async function startNvidiaServices(
-  known = questions(),
+  known: ReturnType<typeof publishedAbout>,
 ): Promise<{ readonly server: FakeServer; readonly services: GpuServices }> {
   const server = await startFakeServer();
   server.respond = ({ method, url = '', headers }, response, body) => {

@@ -14,20 +14,3 @@ export const certificateOf = (pem: string): Certificate =>
   parseCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array(0));
 export const directoryCertificate = (name: string): Certificate => certificateOf(directoryText(name));
 export const validityOf = ({ notBefore, notAfter }: Certificate): Validity => ({ notBefore, notAfter });
-
-/** A recorded SignCert call to that KMS and its answer: a certificate chain, or an error. */
-export interface RecordedSignCert {
-  readonly case: string;
-  readonly request: { readonly api_version: number; readonly csr: string; readonly signature: string };
-  readonly answer: { readonly certificate_chain?: readonly string[]; readonly error?: string };
-}
-
-interface RecordedCall {
-  readonly method: string;
-}
-
-export const recordedSignCerts: readonly RecordedSignCert[] = (
-  JSON.parse(
-    readFileSync(new URL('../../vectors/kms/recorded.json', import.meta.url), 'utf8'),
-  ) as readonly (RecordedSignCert & RecordedCall)[]
-).filter(({ method }) => method === 'SignCert');

@@ -1,0 +1,15 @@
+import { expect, test } from 'vitest';
+import { gpuBindingReportData, gpuNonce } from '../../../../src/attestation/gpu/binding.js';
+import { hex } from '../../../../src/encoding/hex.js';
+import { gpuVector } from '../../../support/attestation/gpu-vectors.js';
+import { unhex } from '../../../support/vectors.js';
+
+const vector = JSON.parse(Buffer.from(gpuVector('generated/binding.json')).toString()) as Record<string, string>;
+const challenge = unhex(vector['challenge'] ?? '');
+const keyHash = unhex(vector['keyHash'] ?? '');
+const bundle = gpuVector(vector['evidenceFile'] ?? '');
+
+test('nonce and report data are those of the specification', () => {
+  expect(hex(gpuNonce(challenge, keyHash))).toBe(vector['gpuNonce']);
+  expect(hex(gpuBindingReportData(challenge, keyHash, [bundle]))).toBe(vector['reportData']);
+});

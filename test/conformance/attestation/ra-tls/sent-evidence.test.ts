@@ -1,0 +1,16 @@
+import { describe, expect, it } from 'vitest';
+import { parsePemChain } from '../../../../src/x509/pem.js';
+import { attestationIn } from '../../../support/attestation/certificate-evidence.js';
+import { captureText } from '../../../support/conformance.js';
+
+function der(pem: string): Uint8Array {
+  const [first] = parsePemChain(pem, 4);
+  if (first === undefined) throw new Error('no certificate');
+  return first;
+}
+
+describe('certificates of attested clients as an existing KMS recorded them', () => {
+  it('the RPC certificate of a KMS has evidence as well', () => {
+    expect(attestationIn(der(captureText('kms/dir/rpc.crt'))).platform.kind).toBe('tdx');
+  });
+});

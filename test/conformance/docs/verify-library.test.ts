@@ -1,0 +1,63 @@
+import { execFile, spawnSync } from 'node:child_process';
+import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { delimiter, join } from 'node:path';
+import { promisify } from 'node:util';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { h100 } from '../../support/attestation/gpu-vectors.js';
+import { nvidiaRecording } from '../../support/attestation/nvidia-services.js';
+import { capturePath } from '../../support/conformance.js';
+import { installPacked, root } from '../../support/packed-package.js';
+
+// The library as another project installs it: from the packed package, in an otherwise empty folder.
+
+const run = promisify(execFile);
+const FILES = {
+  'quote.bin': 'tdx/v4-uptodate.quote',
+  'collateral.json': 'tdx/v4-uptodate.collateral.json',
+};
+
+/** This Node, and any older one of the machine. */
+const nodes = new Map([[process.version, process.execPath]]);
+for (const place of (process.env['PATH'] ?? '').split(delimiter).filter((entry) => !entry.includes('node_modules'))) {
+  const { status, stdout } = spawnSync(join(place, 'node'), ['--version'], { encoding: 'utf8' });
+  if (status === 0 && Number.parseInt(stdout.slice(1), 10) >= 20) nodes.set(stdout.trim(), join(place, 'node'));
+}
+
+let folder = '';
+let examples: readonly string[] = [];
+
+beforeAll(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'library-'));
+  await installPacked(folder);
+  for (const [name, vector] of Object.entries(FILES)) await copyFile(capturePath(vector), join(folder, name));
+  await writeFile(join(folder, 'gpus.json'), h100.bundle);
+  await writeFile(join(folder, 'nvidia.json'), nvidiaRecording(h100));
+  const page = await readFile(join(root, 'docs/verify-library.md'), 'utf8');
+  examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code ?? '');
+}, 60_000);
+
+afterAll(() => rm(folder, { recursive: true, force: true }));
+
+describe.each([...nodes])('on Node %s', (_, node) => {
+  /** Runs an example at the time its evidence is from. */
+  async function example(index: number, at: number, flags: readonly string[] = []): Promise<string> {
+    const program = join(folder, `example-${index}.mjs`);
+    await writeFile(program, (examples[index] ?? '').replace('new Date()', `new Date(${at * 1000})`));
+    return (await run(node, [...flags, program], { cwd: folder })).stdout;
+  }
+
+  test('the first example of the page accepts a quote', async () => {
+    expect(await example(0, 1_752_919_234)).toBe('tdx-quote UpToDate\n');
+  });
+
+  test('and throws when collateral has expired', async () => {
+    await expect(example(0, 1_752_919_235)).rejects.toMatchObject({
+      stderr: expect.stringMatching(/VerificationError.*CRL_EXPIRED/s) as string,
+    });
+  });
+
+  test('the third one judges a GPU, and says how much is missing', async () => {
+    expect(await example(2, h100.at)).toBe('false GH100 A01 GSP BROM 550.90.07 4\n');
+  });
+});

@@ -1,0 +1,21 @@
+import { sign } from 'node:crypto';
+import { bitString, contextConstructed, octetString, oid, sequence } from '../../../src/encoding/der-write.js';
+import { parseOcspAnswer } from '../../../src/x509/ocsp.js';
+import { PKIX_OID, SIGNATURE_OID } from '../../../src/x509/oids.js';
+import { enumerated } from '../der.js';
+import type { TestCertificate } from '../mini-ca.js';
+
+/** An OCSP answer signed anew by a responder that encloses its certificate, as NVIDIA's do. */
+export function delegated(answer: Uint8Array, responder: TestCertificate): Uint8Array {
+  const { data } = parseOcspAnswer(answer);
+  const response = sequence(
+    data,
+    sequence(oid(SIGNATURE_OID.ecdsaWithSha384)),
+    bitString(sign('sha384', data, responder.key)),
+    contextConstructed(0, sequence(responder.der)),
+  );
+  return sequence(
+    enumerated(0),
+    contextConstructed(0, sequence(oid(PKIX_OID.ocspBasicResponse), octetString(response))),
+  );
+}
