@@ -11,6 +11,7 @@ import { configCommand } from './config/definition.js';
 import { devCommand } from './dev/definition.js';
 import { getKeyCommand, getKeysCommand } from './kms-client/definition.js';
 import { kmsCommand } from './kms/definition.js';
+import { expandPathOptions } from './option-values.js';
 import { relayCommand } from './relay/definition.js';
 import { simulatorCommand } from './simulator/definition.js';
 import { verifyCommand } from './verify/definition.js';
@@ -49,6 +50,12 @@ export function createProgram(): Command {
     .addCommand(configCommand())
     .commandsGroup('Other:')
     .addCommand(completionCommand())
+    .addCommand(
+      new Command('version')
+        .description('print the version')
+        .action(() => void process.stdout.write(`${version} (${rev})\n`)),
+    )
+    .hook('preAction', (_program, command) => expandPathOptions(command))
     .helpCommand(true);
   applyHabits(program);
   return program;

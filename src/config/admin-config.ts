@@ -3,7 +3,7 @@ import { z } from 'zod';
 import { type AdminTls, adminTlsOf, adminTlsTable } from './admin-tls.js';
 import { foldListeners } from './kms-listeners.js';
 import { parseConfig } from './load-file.js';
-import { hexTextOrBlank, pathOrBlank, pathValue } from './values.js';
+import { hexTextOrBlank, pathOrBlank, pathValue, listenHost } from './values.js';
 
 /** How administrators reach the KMS. */
 export interface AdminConfig {
@@ -39,7 +39,7 @@ const SHA256_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca4959
 export const adminTable = z.strictObject({
   socket: adminSocketKey,
   enabled: z.boolean().default(false),
-  address: z.string().min(1).default('127.0.0.1'),
+  address: listenHost.default('127.0.0.1'),
   port: z.number().int().min(0).max(65_535).default(8001),
   auth_token: z.string().default(''),
   auth_token_hash: hexTextOrBlank(32)

@@ -1,17 +1,21 @@
+import { join } from 'node:path';
 import { z } from 'zod';
 import type { QuoteLimits } from '../attester/quote-admission.js';
+import { packageFolder } from '../files/build-version.js';
 import { certificateHosts } from './certificate-hosts.js';
 import { type CollateralCacheConfig, collateralCacheOf, collateralKeys } from './collateral-config.js';
 import { evidenceQueueTable, quoteLimitsOf } from './evidence-queue-config.js';
 import { type ExternalAccess, externalAccessTable } from './external-access-config.js';
 import { type ListenerConfig, listenerSchema, type BindAddress, parseBindAddress } from './listener-config.js';
 import { parseConfig } from './load-file.js';
+import { readLogLevel } from './log-level.js';
 import { type ProvisioningConfig, provisioningOf, provisioningTable } from './provisioning-config.js';
 import { parseProxyAddress, PROXY_FORMS, type ProxyAddress } from './proxy-address.js';
 import { amdKdsUrlOrBlank, replacesRoots, rootCaTable, type RootFiles, rootFilesOf } from './root-ca-config.js';
 import { type SimulatorConfig, simulatorOf, simulatorTable } from './simulator-config.js';
 import { type LimitedSocket, socketsList } from './sockets-config.js';
 import { ignored } from './unsupported.js';
+import { pathValue, textValue } from './values.js';
 
 /** Source of evidence. `auto` looks for a device; the others require one kind. */
 export type PlatformChoice = 'auto' | 'tdx' | 'gcp-tdx' | 'sev-snp' | 'nitro' | 'nitro-tpm' | 'development' | 'fixture';
@@ -82,7 +86,6 @@ export interface AgentCore {
   readonly acceptedAdvisoryIds: readonly string[];
 }
 
-const path = z.string().min(1);
 const pccs = z.url({ protocol: /^https?$/ });
 
 const proxyAddress = z.string().transform((text, context): ProxyAddress => {
@@ -95,10 +98,10 @@ const proxyAddress = z.string().transform((text, context): ProxyAddress => {
 });
 
 const coreSchema = z.strictObject({
-  keys_file: path.default('/dstack/.host-shared/.appkeys.json'),
-  compose_file: path.default('/dstack/.host-shared/app-compose.json'),
-  sys_config_file: path.default('/dstack/.host-shared/.sys-config.json'),
-  data_disks: z.array(path).default(['/']),
+  keys_file: pathValue.default('/dstack/.host-shared/.appkeys.json'),
+  compose_file: pathValue.default('/dstack/.host-shared/app-compose.json'),
+  sys_config_file: pathValue.default('/dstack/.host-shared/.sys-config.json'),
+  data_disks: z.array(pathValue).default(['/']),
   platform: z
     .enum(['auto', 'tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'nitro-tpm', 'development', 'fixture'])
     .default('auto'),
@@ -126,7 +129,7 @@ const schema = z.strictObject({
         .string()
         .regex(/^[\x20-\x7e]*$/)
         .default('dstack guest agent'),
-      log_level: z.string().default('info'),
+      log_level: textValue(readLogLevel).default('info'),
       keep_alive: z.number().min(0).max(3600).default(10),
       core: coreSchema.prefault({}),
       workers: ignored,
@@ -168,6 +171,8 @@ const checkedSchema = schema.superRefine((value, context) => {
  * 2).
  */
 export const DEFAULT_CONFIG_FILES = [
+  // Settings that a folder for OS images comes with; elsewhere there is no such file.
+  join(packageFolder(), 'dstack-guest-agent.toml'),
   '/etc/dstack/dstack.toml',
   '/etc/dstack/dstack.json',
   'dstack.toml',

@@ -1,13 +1,10 @@
 import { z } from 'zod';
 import { TCB_STATUSES } from '../attestation/dcap/tcb-status.js';
 import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
+import { enumValue, hexText } from './values.js';
 
-const hash = z
-  .string()
-  .regex(/^(0x)?[0-9a-f]{64}$/i, 'must be 32 bytes of hex')
-  .transform((text) => text.toLowerCase().replace(/^0x/, ''));
-const list = z.array(hash).max(65_536).nullable().default(null);
-const status = z.enum(TCB_STATUSES).refine((text) => text !== 'Revoked', 'Revoked is never accepted');
+const list = z.array(hexText(32)).max(65_536).nullable().default(null);
+const status = enumValue(TCB_STATUSES).refine((text) => text !== 'Revoked', 'Revoked is never accepted');
 const advisory = z.string().min(1).max(64);
 
 /** `core.appraisal`: requirements for genuine evidence, checked before the release policy is asked. */

@@ -5,6 +5,7 @@ import { certificateHosts } from './certificate-hosts.js';
 import { type CollateralCacheConfig, collateralCacheOf, collateralKeys } from './collateral-config.js';
 import { amdKdsUrls, replacesRoots, rootCaTable, type RootFiles, rootFilesOf } from './root-ca-config.js';
 import { snpTcbRequirementsFile } from './sev-snp-config.js';
+import { replaced } from './unsupported.js';
 
 /** Trust anchors, and sources of the collateral that evidence is verified with. */
 export interface TrustConfig {
@@ -36,6 +37,9 @@ export const attestationTable = z
     root_ca: rootCaTable.prefault({}),
     sev_snp_tcb_requirements_file: snpTcbRequirementsFile.nullable().default(null),
     certificate_hosts: certificateHosts,
+    allowed_collateral_hosts: replaced(
+      'use core.attestation.certificate_hosts, whose entries are names, or "*." and a suffix',
+    ),
     ...collateralKeys,
   })
   .superRefine(({ root_ca: rootCa, insecure_allow_external_trust_anchors: isAllowed }, context) => {

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { pathOrBlank } from './values.js';
 
 /** Where the KMS records what it releases, and who watches that record. */
 export interface AuditConfig {
@@ -15,7 +16,7 @@ const MIB = 1024 * 1024;
 /** `core.audit` of the KMS. @param url schema for the URL of a KMS */
 export function auditTable(url: z.ZodType<string>) {
   return z.strictObject({
-    directory: z.string().nullable().default(null),
+    directory: pathOrBlank.nullable().default(null),
     segment_mib: z.number().int().min(1).max(64).default(4),
     peers: z.array(url).max(16).nullable().default(null),
   });

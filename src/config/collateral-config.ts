@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { pathValue } from './values.js';
 
 /** How collateral is cached (decision 0006). */
 export interface CollateralCacheConfig {
@@ -12,8 +13,8 @@ export interface CollateralCacheConfig {
 
 /** Keys that the KMS has under `core.attestation` and the agent under `default.core`. */
 export const collateralKeys = {
-  collateral_file: z.string().min(1).nullable().default(null),
-  collateral_cache_dir: z.string().min(1).nullable().default(null),
+  collateral_file: pathValue.nullable().default(null),
+  collateral_cache_dir: pathValue.nullable().default(null),
   collateral_max_age: z.number().int().min(3_600).max(31_536_000).nullable().default(null),
   collateral_refresh: z.number().int().min(60).max(604_800).default(21_600),
 };

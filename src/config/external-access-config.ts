@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { SCOPES, type Scope } from '../caller/scope.js';
 import { parseConfig } from './load-file.js';
+import { hexValue } from './values.js';
 
 /** Who may ask the external listener for what. */
 export interface ExternalAccess {
@@ -10,11 +11,7 @@ export interface ExternalAccess {
   readonly issuers: readonly { readonly name: string; readonly publicKeys: readonly Uint8Array[] }[];
 }
 
-const publicKey = z
-  .string()
-  .regex(/^[0-9a-f]{64}$/i, 'must be 32 bytes of hex')
-  .transform((hex) => Uint8Array.from(Buffer.from(hex, 'hex')));
-const issuer = { name: z.string().min(1), public_keys: z.array(publicKey).max(16) };
+const issuer = { name: z.string().min(1), public_keys: z.array(hexValue(32)).max(16) };
 const access = {
   anonymous_scopes: z.array(z.enum(SCOPES)).default([]),
   external_issuers: z.array(z.strictObject(issuer)).max(64).default([]),

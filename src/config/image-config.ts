@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { GCP_FIRMWARE_PCR0 } from '../attestation/appraisal/known-images.js';
 import { duration } from './duration.js';
+import { hexText, pathValue } from './values.js';
 
 /** How the KMS checks the OS image that a caller names. */
 export interface ImageConfig {
@@ -17,10 +18,7 @@ export interface ImageConfig {
   readonly downloadTimeoutSeconds: number;
 }
 
-const hash = z
-  .string()
-  .regex(/^(0x)?[0-9a-f]{64}$/i, 'must be 32 bytes of hex')
-  .transform((value) => value.toLowerCase().replace(/^0x/, ''));
+const hash = hexText(32);
 
 const downloadUrl = z
   .string()
@@ -31,10 +29,10 @@ const downloadUrl = z
 /** `core.image` of the KMS. */
 export const imageTable = z.strictObject({
   verify: z.boolean().default(true),
-  known_measurements: z.string().min(1).nullable().default(null),
+  known_measurements: pathValue.nullable().default(null),
   gcp_pcr0: z.array(hash).min(1).max(64).default([GCP_FIRMWARE_PCR0]),
   insecure_allow_any_acpi_tables: z.array(hash).max(1024).default([]),
-  cache_dir: z.string().min(1).default('/usr/share/dstack/images'),
+  cache_dir: pathValue.default('/usr/share/dstack/images'),
   download_url: downloadUrl.nullable().default(null),
   download_timeout: duration.default(120),
 });

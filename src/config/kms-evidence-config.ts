@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { hexTextOrBlank, pathOrBlank } from './values.js';
 
 /** Source of the KMS's own evidence. */
 export type KmsEvidenceConfig =
@@ -20,12 +21,9 @@ export const kmsEvidenceTable = z
   .strictObject({
     source: z.enum(['agent', 'device', 'development']).default('agent'),
     agent_address: z.string().default(''),
-    seed_file: z.string().default(''),
+    seed_file: pathOrBlank.default(''),
     insecure_share_domain: z.boolean().default(false),
-    app_id: z
-      .string()
-      .regex(/^([0-9a-f]{40})?$/i, 'must be 20 bytes of hex')
-      .default(''),
+    app_id: hexTextOrBlank(20).default(''),
   })
   .superRefine(({ source, seed_file: seedFile, insecure_share_domain: shareDomain }, context) => {
     if (source !== 'development' && shareDomain)
@@ -50,13 +48,13 @@ export function kmsEvidenceOf(raw: z.infer<typeof kmsEvidenceTable>, agentAddres
       return { source: 'agent', address: address === '' ? null : address };
     }
     case 'device':
-      return { source: 'device', appId: raw.app_id.toLowerCase() };
+      return { source: 'device', appId: raw.app_id };
     case 'development':
       return {
         source: 'development',
         seedFile: raw.seed_file,
         ...(raw.insecure_share_domain ? { shareDomain: true } : {}),
-        appId: raw.app_id.toLowerCase(),
+        appId: raw.app_id,
       };
   }
 }

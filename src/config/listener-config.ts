@@ -1,5 +1,6 @@
 import { isIP } from 'node:net';
 import { z } from 'zod';
+import { readPath } from '../files/path.js';
 
 /** Where a listener binds (spec/guest-agent.md section 2). */
 export type BindAddress =
@@ -20,12 +21,12 @@ export interface ListenerConfig {
  * @throws RangeError for anything else
  */
 export function parseBindAddress(text: string): BindAddress {
-  if (text.startsWith('unix:') && text.length > 5) return { kind: 'unix', path: text.slice(5) };
+  if (text.startsWith('unix:') && text.length > 5) return { kind: 'unix', path: readPath(text.slice(5)) };
   const cid = /^vsock:(0x[0-9a-f]{1,8}|[0-9]{1,10})$/i.exec(text)?.[1];
   if (cid !== undefined && Number(cid) <= 0xffff_ffff) return { kind: 'vsock', cid: Number(cid) };
   // Last, because Node takes milliseconds to compile its pattern for IPv6.
   if (isIP(text) !== 0) return { kind: 'tcp', host: text };
-  throw new RangeError('must be unix:<path>, an IP address or vsock:<cid>');
+  throw new RangeError('must be unix:<path>, an IP address or vsock:<cid>, with the port in a setting of its own');
 }
 
 export const bindAddress = z.string().transform((text, context): BindAddress => {

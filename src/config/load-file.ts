@@ -1,29 +1,28 @@
-import { parse as parseToml, TomlError } from 'smol-toml';
 import type { ZodType } from 'zod';
+import { readJson, reportRepeats } from '../encoding/json.js';
 import { decodeText } from '../encoding/text.js';
 import { ConfigError } from '../errors/config-error.js';
 import { readOrThrow } from '../errors/format-error.js';
 import { type FileDemands, FileError, readWholeFileSync } from '../files/read-file.js';
+import { describeIssues } from './schema-issues.js';
+import { readToml } from './toml.js';
 
 /** Bytes. A larger configuration file is a mistake. */
 const MAX_CONFIG_BYTES = 1024 * 1024;
 
 /**
  * Reads a configuration file: `.toml` is TOML, anything else JSON (spec/kms.md section 2).
+ * @param onMistake is told of mistakes that change no setting
  * @throws ConfigError CONFIG_UNREADABLE (missing, larger than 1 MiB) or CONFIG_MALFORMED.
  */
-export function loadConfigFile(path: string): unknown {
-  const text = readConfiguredFile(path, MAX_CONFIG_BYTES).toString('utf8');
-  try {
-    return path.endsWith('.toml') ? parseToml(text) : JSON.parse(text);
-  } catch (error) {
-    // Both parsers quote the text around the mistake, which may be a token, so the error gives only its position.
-    const place = error instanceof TomlError ? `, line ${error.line}, column ${error.column}` : '';
-    throw new ConfigError(
-      'CONFIG_MALFORMED',
-      `${path} is not valid ${path.endsWith('.toml') ? 'TOML' : 'JSON'}${place}`,
-    );
-  }
+export function loadConfigFile(path: string, onMistake: (mistake: string) => void = () => {}): unknown {
+  const bytes = readConfiguredFile(path, MAX_CONFIG_BYTES);
+  const report = (reason: string): void => onMistake(`${path} ${reason}`);
+  const hint = /\.(toml|json)$/i.test(path) ? '' : ' (the name of a TOML file must end in .toml)';
+  return readOrThrow(
+    () => (/\.toml$/i.test(path) ? readToml(bytes, report) : readJson(bytes, reportRepeats(report))),
+    (reason) => new ConfigError('CONFIG_MALFORMED', `${path} ${reason}${hint}`),
+  );
 }
 
 /**
@@ -41,10 +40,7 @@ export function parseConfig<T>(
   // Generating a parser takes longer than the one document that it would read.
   const result = schema.safeParse(value, { jitless: true });
   if (result.success) return result.data;
-  const issues = result.error.issues.map((issue) => {
-    const path = issue.path.map(String).join('.');
-    return path === '' ? issue.message : `${path}: ${issue.message}`;
-  });
+  const issues = describeIssues(result.error.issues);
   throw new ConfigError('CONFIG_INVALID', `${source}: ${asWritten(issues.join('; '))}`);
 }
 

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { ignored, replaced } from './unsupported.js';
+import { hostValue, listenHost } from './values.js';
 
 /** The service of a KMS that has no keys yet. */
 export interface OnboardConfig {
@@ -12,19 +13,13 @@ export interface OnboardConfig {
   readonly allowedHosts: readonly string[];
 }
 
-const hostName = z
-  .string()
-  .max(253)
-  .regex(/^[a-z0-9-]+(\.[a-z0-9-]+)*$/i, 'must be a host name without port')
-  .transform((name) => name.toLowerCase());
-
 /** `core.onboard` of the KMS. */
 export const onboardTable = z.strictObject({
   enabled: z.boolean().default(true),
   auto_bootstrap_domain: z.string().default(''),
-  address: z.string().min(1).default('0.0.0.0'),
+  address: listenHost.default('0.0.0.0'),
   port: z.number().int().min(0).max(65_535).default(8000),
-  allowed_hosts: z.array(hostName).max(64).default([]),
+  allowed_hosts: z.array(hostValue).max(64).default([]),
   public_key_handover: z.boolean().optional(),
   tls: replaced(
     'Onboard is served over plain HTTP: bind it to 127.0.0.1 and terminate TLS in a proxy, or use core.join',

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { hexTextOrBlank } from './values.js';
 
 /**
  * How an instance gets its keys when its compose file names a KMS. `file` reads `keys_file`, `kms` asks the KMS, `auto`
@@ -31,14 +32,8 @@ export const provisioningTable = z.strictObject({
     .array(z.url({ protocol: /^https$/ }))
     .max(16)
     .default([]),
-  key_provider_id: z
-    .string()
-    .regex(/^([0-9a-f]{2})*$/i, 'must be hex of even length')
-    .default(''),
-  app_id: z
-    .string()
-    .regex(/^([0-9a-f]{40})?$/i, 'must be 20 bytes of hex')
-    .default(''),
+  key_provider_id: hexTextOrBlank().default(''),
+  app_id: hexTextOrBlank(20).default(''),
   write_keys_file: z.boolean().default(false),
   insecure_allow_unpinned_kms: z.boolean().default(false),
   insecure_allow_unattested_kms: z.boolean().default(false),
@@ -49,8 +44,8 @@ export function provisioningOf(raw: z.infer<typeof provisioningTable>): Provisio
   return {
     source: raw.source,
     kmsUrls: raw.kms_urls,
-    keyProviderId: raw.key_provider_id.toLowerCase(),
-    appId: raw.app_id.toLowerCase(),
+    keyProviderId: raw.key_provider_id,
+    appId: raw.app_id,
     writeKeysFile: raw.write_keys_file,
     insecureAllowUnpinnedKms: raw.insecure_allow_unpinned_kms,
     insecureAllowUnattestedKms: raw.insecure_allow_unattested_kms,

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { DEFAULT_AMD_KDS_URL } from '../attestation/certificate-fetcher.js';
 import { holdsAmdRoot } from './sev-snp-config.js';
+import { pathValue } from './values.js';
 
 /** Certificate files of trust anchors. null keeps the vendor's. */
 export interface RootFiles {
@@ -13,7 +14,7 @@ export interface RootFiles {
   readonly sevSnpTurin: string | null;
 }
 
-const file = z.string().min(1).nullable().default(null);
+const file = pathValue.nullable().default(null);
 
 /** The `root_ca` table: `core.attestation.root_ca` of the KMS, `default.core.root_ca` of the agent. */
 export const rootCaTable = z.strictObject({

@@ -1,7 +1,7 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import { alwaysOff, ignored } from './unsupported.js';
-import { pathValue } from './values.js';
+import { pathValue, listenHost } from './values.js';
 
 /** The listener of the KMS. */
 export interface RpcConfig {
@@ -15,7 +15,7 @@ const path = pathValue.optional();
 
 /** `rpc` of the KMS. */
 export const rpcTable = z.strictObject({
-  address: z.string().min(1).default('0.0.0.0'),
+  address: listenHost.default('0.0.0.0'),
   port: z.number().int().min(0).max(65_535).default(8000),
   peer_share: z.number().positive().max(1).default(0.25),
   tls: z

@@ -1,6 +1,7 @@
 import { z } from 'zod';
 import { SNP_REPORT_VERSIONS, type SnpReportVersion } from '../attestation/sev-snp/report.js';
 import { ignored } from './unsupported.js';
+import { hexTextOrBlank, pathValue } from './values.js';
 
 const TDX_QUOTE_FORMATS = ['v4', 'v5-type2', 'v5-type3', 'v5-type4'] as const;
 
@@ -22,23 +23,38 @@ export interface SimulatorConfig {
   readonly quoteDelayMs: number;
 }
 
+const USE_ATTESTATION_FILE =
+  'replaced by default.core.simulator.attestation_file, which `dstack quote` writes and `dstack simulator` does not need';
+/** Keys of the simulator of dstack 0.5.4. */
+const REPLACED = [
+  ['quote_file', USE_ATTESTATION_FILE],
+  ['event_log_file', USE_ATTESTATION_FILE],
+  ['sys_config_file', 'replaced by default.core.sys_config_file'],
+] as const;
+
 /** `default.core.simulator` of the agent. */
-export const simulatorTable = z.strictObject({
-  // The existing simulator's file has it. Only `platform` decides.
-  enabled: ignored,
-  attestation_file: z.string().min(1).nullable().default(null),
-  patch_report_data: z.boolean().default(true),
-  mock_attestation_seed: z
-    .string()
-    .regex(/^([0-9a-f]{64})?$/i, 'must be 32 bytes of hex')
-    .nullable()
-    .default(null),
-  machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'nitro-tpm', 'sev-snp']).default('tdx'),
-  snp_report_version: z.literal(SNP_REPORT_VERSIONS).default(3),
-  tdx_quote_format: z.enum(TDX_QUOTE_FORMATS).default('v4'),
-  gpus: z.number().int().min(0).max(8).default(0),
-  quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
-});
+export const simulatorTable = z
+  .strictObject({
+    // The existing simulator's file has it. Only `platform` decides.
+    enabled: ignored,
+    quote_file: ignored,
+    event_log_file: ignored,
+    sys_config_file: ignored,
+    attestation_file: pathValue.nullable().default(null),
+    patch_report_data: z.boolean().default(true),
+    mock_attestation_seed: hexTextOrBlank(32).nullable().default(null),
+    machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'nitro-tpm', 'sev-snp']).default('tdx'),
+    snp_report_version: z.literal(SNP_REPORT_VERSIONS).default(3),
+    tdx_quote_format: z.enum(TDX_QUOTE_FORMATS).default('v4'),
+    gpus: z.number().int().min(0).max(8).default(0),
+    quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
+  })
+  .superRefine((raw, context) => {
+    // Files for real machines have these keys too, switched off.
+    if (raw.enabled !== true) return;
+    for (const [key, message] of REPLACED)
+      if (raw[key] !== undefined) context.addIssue({ code: 'custom', path: [key], message });
+  });
 
 export function simulatorOf(raw: z.infer<typeof simulatorTable>): SimulatorConfig {
   return {

@@ -18,6 +18,12 @@ export function textValue<T>(read: (text: string) => T): z.ZodType<T, string> {
 export const pathValue = textValue(readPath);
 export const pathOrBlank = textValue((text) => (text === '' ? '' : readPath(text)));
 
+/** Where a TCP listener binds. `kmsMistakes` judges the name, since the resolver knows more forms than are meant. */
+export const listenHost = z
+  .string()
+  .min(1)
+  .transform((text) => /^\[(.+)\]$/.exec(text)?.[1] ?? text);
+
 export function hexValue(minBytes?: number, maxBytes?: number): z.ZodType<Uint8Array, string> {
   return textValue((text) => readHex(text, minBytes, maxBytes));
 }
@@ -32,9 +38,7 @@ export function hexTextOrBlank(bytes?: number): z.ZodType<string, string> {
   return textValue((text) => (text === '' ? '' : hex(readHex(text, bytes))));
 }
 
-export function hostValue(portSetting?: string): z.ZodType<string, string> {
-  return textValue((text) => readHost(text, portSetting));
-}
+export const hostValue = textValue((text) => readHost(text).toLowerCase());
 
 export function enumValue<const T extends string>(words: readonly T[]): z.ZodType<T, string> {
   return textValue((text) => readEnum(text, words));

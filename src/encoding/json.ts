@@ -1,5 +1,6 @@
 import { printParseErrorCode, visit } from 'jsonc-parser';
 import { FormatError } from '../errors/format-error.js';
+import { isJsonObject } from './json-fields.js';
 import { checkJsonLimits } from './json-limits.js';
 import { printable } from './printable.js';
 import { decodeText, positionIn } from './text.js';
@@ -9,6 +10,15 @@ export interface DuplicateKey {
   readonly path: readonly (string | number)[];
   /** Of the repetition: "line 2, column 7". */
   readonly position: string;
+  /** True if it has the value of the member before it, so that every parser reads the same. */
+  readonly isSameValue: boolean;
+}
+
+interface OpenObject {
+  /** The text of each finished member, by its key. */
+  readonly members: Map<string, string>;
+  /** Finishes the member that is being read. */
+  endMember?: (offset: number) => void;
 }
 
 /** Beyond this a document is refused even if the caller handles duplicates. */
@@ -35,27 +45,36 @@ const REASONS: Readonly<Record<string, string>> = {
  * @param onDuplicate is told of each repeated key, whose last value is then kept. Without it, that is an error.
  * @throws FormatError with line, column and reason
  */
-export function readJson(input: Uint8Array | string, onDuplicate?: (key: DuplicateKey) => void): unknown {
+export function readJson(
+  input: Uint8Array | string,
+  onDuplicate: (key: DuplicateKey) => void = refuseDuplicate,
+): unknown {
   const text = typeof input === 'string' ? input : decodeText(input);
   checkJsonLimits(text);
-  const openObjects: Set<string>[] = [];
+  const openObjects: OpenObject[] = [];
   let duplicates = 0;
   visit(
     text,
     {
-      onObjectBegin: () => void openObjects.push(new Set()),
-      onObjectEnd: () => void openObjects.pop(),
-      onObjectProperty(key, _offset, _length, line, column, parentPath) {
-        const keys = openObjects.at(-1);
-        if (keys?.has(key)) {
-          const [path, position] = [[...parentPath(), key], `line ${line + 1}, column ${column + 1}`];
-          if (onDuplicate === undefined || ++duplicates > MAX_DUPLICATES)
-            throw new FormatError(
-              `has a duplicate key, ${position}: ${printable(path.join('.').slice(0, 300))} is there twice`,
-            );
-          onDuplicate({ path, position });
-        }
-        keys?.add(key);
+      onObjectBegin: () => void openObjects.push({ members: new Map() }),
+      onObjectEnd: (offset) => openObjects.pop()?.endMember?.(offset),
+      onObjectProperty(key, offset, _length, line, column, parentPath) {
+        const object = openObjects.at(-1);
+        if (object === undefined) return;
+        object.endMember?.(text.lastIndexOf(',', offset));
+        const earlier = object.members.get(key);
+        const path = earlier === undefined ? [] : [...parentPath(), key];
+        object.endMember = (end) => {
+          const member = text.slice(offset, end).trimEnd();
+          object.members.set(key, member);
+          if (earlier === undefined) return;
+          const report = ++duplicates > MAX_DUPLICATES ? refuseDuplicate : onDuplicate;
+          report({
+            path,
+            position: `line ${line + 1}, column ${column + 1}`,
+            isSameValue: canonical(member) === canonical(earlier),
+          });
+        };
       },
       onError(code, offset) {
         const [at, reason] = explain(text, offset, printParseErrorCode(code));
@@ -66,6 +85,26 @@ export function readJson(input: Uint8Array | string, onDuplicate?: (key: Duplica
   );
   // Unlike the library's own builder, this keeps `__proto__` an ordinary key.
   return JSON.parse(text);
+}
+
+/** For `readJson`: refuses a key with two values, and only reports one that is repeated with the same value. */
+export function reportRepeats(onMistake: (reason: string) => void): (key: DuplicateKey) => void {
+  return (key) => (key.isSameValue ? onMistake(describeDuplicate(key)) : refuseDuplicate(key));
+}
+
+/** The text of a member, whatever its white space, escapes and order of keys. */
+function canonical(member: string): string {
+  return JSON.stringify(JSON.parse(`{${member}}`), (_key, value: unknown) =>
+    isJsonObject(value) ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1))) : value,
+  );
+}
+
+function refuseDuplicate(key: DuplicateKey): never {
+  throw new FormatError(describeDuplicate(key));
+}
+
+function describeDuplicate({ path, position }: DuplicateKey): string {
+  return `has a duplicate key, ${position}: ${printable(path.join('.').slice(0, 300))} is there twice`;
 }
 
 function explain(text: string, offset: number, code: string): readonly [offset: number, reason: string] {

@@ -21,6 +21,16 @@ export function decodeText(bytes: Uint8Array): string {
   }
 }
 
+/** The text of a file that is hashed and passed on byte for byte: UTF-8 without a mark. @throws FormatError */
+export function decodeExactText(bytes: Uint8Array): string {
+  const text = decodeText(bytes);
+  const isUtf16 = bytes[0] === 0xff || bytes[0] === 0xfe;
+  if (!isUtf16 && !(bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf)) return text;
+  throw new FormatError(
+    `begins with the byte order mark of ${isUtf16 ? 'UTF-16' : 'UTF-8'}: ${SAVE_AS} without one, which changes its hash`,
+  );
+}
+
 /** "line 2, column 7", counted from 1 as editors do. */
 export function positionIn(text: string, offset: number): string {
   let [line, start] = [1, 0];

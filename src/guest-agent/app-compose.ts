@@ -1,7 +1,8 @@
 import { sha256 } from '../crypto/sha256.js';
 import type { JsonFields } from '../encoding/json-fields.js';
-import { utf8 } from '../encoding/utf8.js';
+import { decodeExactText } from '../encoding/text.js';
 import { ConfigError } from '../errors/config-error.js';
+import { readOrThrow } from '../errors/format-error.js';
 import { parseJsonDocument } from './json-document.js';
 
 /** Largest compose file in bytes; the boot flow has the same limit (spec/guest-agent.md section 13). */
@@ -49,11 +50,14 @@ export const ENCLAVE_COMPOSE: AppCompose = {
  * Reads `app-compose.json` (spec/guest-agent.md section 3.2).
  * @throws ConfigError CONFIG_MALFORMED (size, UTF-8, JSON) or CONFIG_INVALID naming the key
  */
-export function parseAppCompose(bytes: Uint8Array): AppCompose {
+export function parseAppCompose(bytes: Uint8Array, onMistake?: (mistake: string) => void): AppCompose {
   if (bytes.length > MAX_COMPOSE_BYTES)
     throw new ConfigError('CONFIG_MALFORMED', `app compose: larger than ${MAX_COMPOSE_BYTES} bytes`);
-  const text = textOf(bytes);
-  const file = parseJsonDocument(text, 'app compose');
+  const text = readOrThrow(
+    () => decodeExactText(bytes),
+    (reason) => new ConfigError('CONFIG_MALFORMED', `app compose ${reason}`),
+  );
+  const file = parseJsonDocument(text, 'app compose', onMistake);
   const manifestVersion = readManifestVersion(file);
   file.string('runner');
   return {
@@ -68,14 +72,6 @@ export function parseAppCompose(bytes: Uint8Array): AppCompose {
     text,
     hash: sha256(bytes),
   };
-}
-
-function textOf(bytes: Uint8Array): string {
-  try {
-    return utf8.decode(bytes);
-  } catch (cause) {
-    throw new ConfigError('CONFIG_MALFORMED', 'app compose: not UTF-8', { cause });
-  }
 }
 
 /** Numbers from 3 on are rejected on purpose: newer manifests write the version as a string. */

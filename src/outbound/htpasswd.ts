@@ -2,6 +2,8 @@ import { createRequire } from 'node:module';
 import { Worker } from 'node:worker_threads';
 import type { PasswordCheck } from '../caller/admin-credentials.js';
 import { readConfiguredFile } from '../config/load-file.js';
+import { decodeText } from '../encoding/text.js';
+import { tryRead } from '../errors/format-error.js';
 
 const MAX_FILE_BYTES = 256 * 1024;
 /** Passwords that wait for their check; anybody who reaches the port can send them. */
@@ -24,8 +26,7 @@ const library = createRequire(import.meta.url).resolve('bcryptjs');
  */
 export function htpasswdCheck(path: string): PasswordCheck {
   const hashOf = (user: string): string | undefined =>
-    readConfiguredFile(path, MAX_FILE_BYTES)
-      .toString('utf8')
+    readUsers(path)
       .split('\n')
       .map((line) => /^([^:]*):(\$2[aby]\$\d\d\$[./\w]{53})\s*$/.exec(line))
       .find((entry) => entry?.[1] === user)?.[2];
@@ -40,6 +41,13 @@ export function htpasswdCheck(path: string): PasswordCheck {
     last = checked.catch(() => undefined);
     return (await checked) && hash !== undefined;
   };
+}
+
+/** One name or comment in another encoding must not lock out the other users. */
+function readUsers(path: string): string {
+  const bytes = readConfiguredFile(path, MAX_FILE_BYTES);
+  const text = tryRead(() => decodeText(bytes));
+  return typeof text === 'string' ? text : bytes.toString('utf8');
 }
 
 function compare(password: string, hash: string): Promise<boolean> {

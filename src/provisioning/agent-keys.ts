@@ -2,7 +2,7 @@ import { STRICT_POLICY } from '../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../attestation/evidence/gpu-source.js';
-import { readConfiguredFile } from '../config/load-file.js';
+import { readConfiguredText } from '../config/load-file.js';
 import { hex } from '../encoding/hex.js';
 import { messageChain } from '../errors/base.js';
 import { ConfigError } from '../errors/config-error.js';
@@ -42,15 +42,14 @@ export interface KeyInputs extends KeySourceInputs {
 }
 
 /**
- * The keys of this instance, from the provider named in the compose file.
- * @throws ConfigError, KmsClientError, EvidenceSourceError
+ * The keys of this instance if they come from a file; null if they may be asked of a KMS.
+ * @throws ConfigError
  */
-export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
+export function localKeys(inputs: KeySourceInputs & { readonly log: Log }): AppKeys | null {
   const { config, log } = inputs;
   const { keysFile, platform, provisioning } = config.core;
   // Recorded keys are public, and their provider may differ from the one in the recorded compose file.
-  if (platform === 'fixture')
-    return { keys: parseAppKeys(readConfiguredFile(keysFile, MAX_FIXTURE_BYTES).toString('utf8')), osImageHash: null };
+  if (platform === 'fixture') return parseAppKeys(readConfiguredText(keysFile, MAX_FIXTURE_BYTES));
   checkMeasured(inputs);
   const pin = pinOf(inputs);
   if (keySource(inputs) === 'file') {
@@ -58,12 +57,25 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
     checkProvider(keys, inputs);
     if (keys.keyProvider.kind === 'kms' && pin === null) log.warn({}, UNPINNED);
     log.info({ keysFile, keyProvider: keys.keyProvider.kind }, 'application keys read');
-    return { keys, osImageHash: null };
+    return keys;
   }
   if (pin === null) {
     if (!provisioning.insecureAllowUnpinnedKms) throw new ConfigError('CONFIG_INVALID', `${UNPINNED}. ${HOW_TO_PIN}`);
     log.warn({}, UNPINNED);
   }
+  return null;
+}
+
+/**
+ * The keys of this instance, from the provider named in the compose file.
+ * @throws ConfigError, KmsClientError, EvidenceSourceError
+ */
+export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
+  const { config, log } = inputs;
+  const { keysFile, provisioning } = config.core;
+  const keys = localKeys(inputs);
+  if (keys !== null) return { keys, osImageHash: null };
+  const pin = pinOf(inputs);
   const provisioned = await provisionFromKms({
     kmsUrls: kmsUrlsOf(inputs),
     connect: (url) => kmsClient(inputs, url, null, pin),
@@ -79,7 +91,7 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
   return provisioned;
 }
 
-function kmsUrlsOf({ config, sys }: Pick<KeyInputs, 'config' | 'sys'>): readonly string[] {
+export function kmsUrlsOf({ config, sys }: Pick<KeyInputs, 'config' | 'sys'>): readonly string[] {
   const { kmsUrls } = config.core.provisioning;
   return kmsUrls.length > 0 ? kmsUrls : sys.kmsUrls;
 }

@@ -1,5 +1,5 @@
 import { fchmodSync, type Stats } from 'node:fs';
-import { readConfiguredFile } from '../config/load-file.js';
+import { readConfiguredText } from '../config/load-file.js';
 import { ConfigError } from '../errors/config-error.js';
 import { type AppKeys, formatAppKeys, parseAppKeys } from '../guest-agent/app-keys.js';
 import { DurableFiles } from '../outbound/store/durable-files.js';
@@ -15,7 +15,7 @@ const MAX_KEYS_BYTES = 1024 * 1024;
  */
 export function readKeysFile(path: string, log: Log): AppKeys {
   const check = (found: Stats, fd: number): void => checkOwn(path, found, fd, log);
-  return parseAppKeys(readConfiguredFile(path, MAX_KEYS_BYTES, { noLink: true, check }).toString('utf8'));
+  return parseAppKeys(readConfiguredText(path, MAX_KEYS_BYTES, { noLink: true, check }));
 }
 
 /** Writes the file atomically, readable by this user only. @throws ConfigError CONFIG_UNREADABLE */

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import type { AgentConfig, AgentCore } from '../config/agent-config.js';
-import { readConfiguredFile } from '../config/load-file.js';
+import { readConfiguredFile, readConfiguredText } from '../config/load-file.js';
 import { ConfigError } from '../errors/config-error.js';
 import { type AppCompose, ENCLAVE_COMPOSE, MAX_COMPOSE_BYTES, parseAppCompose } from '../guest-agent/app-compose.js';
 import { MAX_SYS_CONFIG_BYTES, NO_SYS_CONFIG, parseSysConfig, type SysConfig } from '../guest-agent/sys-config.js';
@@ -8,9 +8,9 @@ import { MAX_SYS_CONFIG_BYTES, NO_SYS_CONFIG, parseSysConfig, type SysConfig } f
 // An enclave needs neither file: its image is measured whole, and the agent's own configuration in it says everything.
 
 /** The compose file of the application. @throws ConfigError */
-export function readCompose({ core }: AgentConfig): AppCompose {
+export function readCompose({ core }: AgentConfig, onMistake: (mistake: string) => void): AppCompose {
   if (!isEnclave(core) || existsSync(core.composeFile))
-    return parseAppCompose(readConfiguredFile(core.composeFile, MAX_COMPOSE_BYTES));
+    return parseAppCompose(readConfiguredFile(core.composeFile, MAX_COMPOSE_BYTES), onMistake);
   if (core.provisioning.appId === '')
     throw new ConfigError(
       'CONFIG_INVALID',
@@ -22,10 +22,10 @@ export function readCompose({ core }: AgentConfig): AppCompose {
 /** Reads the system configuration, which the host writes. @throws ConfigError */
 export function readSysConfig({ core }: AgentConfig): SysConfig {
   if (isEnclave(core) && !existsSync(core.sysConfigFile)) return NO_SYS_CONFIG;
-  return parseSysConfig(readConfiguredFile(core.sysConfigFile, MAX_SYS_CONFIG_BYTES).toString('utf8'));
+  return parseSysConfig(readConfiguredText(core.sysConfigFile, MAX_SYS_CONFIG_BYTES));
 }
 
-function isEnclave({ platform, simulator }: AgentCore): boolean {
+export function isEnclave({ platform, simulator }: AgentCore): boolean {
   if (platform === 'development') return simulator.machine === 'nitro-enclave';
   return platform === 'nitro' || (platform === 'auto' && existsSync('/dev/nsm'));
 }

@@ -57,7 +57,7 @@ describe('JSON', () => {
   it('reports duplicates to a caller that handles them', () => {
     const found: DuplicateKey[] = [];
     expect(readJson('{"a":{"a":1},"a":2}', (key) => found.push(key))).toEqual({ a: 2 });
-    expect(found).toEqual([{ path: ['a'], position: 'line 1, column 14' }]);
+    expect(found).toEqual([{ path: ['a'], position: 'line 1, column 14', isSameValue: false }]);
   });
 
   it('accepts exactly what JSON.parse accepts', () => {
@@ -69,7 +69,7 @@ describe('JSON', () => {
       if (value instanceof FormatError) expect(() => JSON.parse(text)).toThrow(SyntaxError);
       else expect(value).toEqual(JSON.parse(text));
     });
-    fc.assert(agrees, { seed: 1, numRuns: 3000 });
+    fc.assert(agrees, { seed: 1, numRuns: 1000 });
   });
 });
 

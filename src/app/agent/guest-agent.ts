@@ -197,7 +197,7 @@ async function prepare(
   warnOfOldNode(log);
   const clock = clockOf(overrides);
   const random = overrides.random ?? randomBytes;
-  const compose = readCompose(config);
+  const compose = readCompose(config, (mistake) => log.warn({}, mistake));
   const sys = readSysConfig(config);
   const now = overrides.now ?? ((): number => performance.now());
   const metrics = new QuoteMetrics();

@@ -1,8 +1,10 @@
 import { createHash } from 'node:crypto';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import type { KmsEvidenceConfig } from '../../config/kms-evidence-config.js';
-import { readConfiguredFile } from '../../config/load-file.js';
+import { readConfiguredText } from '../../config/load-file.js';
+import { readHex } from '../../encoding/hex.js';
 import { ConfigError } from '../../errors/config-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
 import { developmentBanner } from '../../simulator/banner.js';
 import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
 import { createDevelopmentTdx } from '../../simulator/tdx-platform.js';
@@ -48,8 +50,8 @@ export function developmentEvidence(
 
 /** 64 hex digits, white space around them allowed. The content is never repeated in an error. */
 function readSeed(path: string): Uint8Array {
-  const text = readConfiguredFile(path, 1024).toString('latin1').trim();
-  if (!/^[0-9a-f]{64}$/i.test(text))
-    throw new ConfigError('CONFIG_INVALID', `core.evidence.seed_file: ${path} does not hold 64 hex digits`);
-  return Buffer.from(text, 'hex');
+  return readOrThrow(
+    () => readHex(readConfiguredText(path, 1024), 32),
+    (reason) => new ConfigError('CONFIG_INVALID', `core.evidence.seed_file: ${path} ${reason}`),
+  );
 }

@@ -17,7 +17,7 @@ export interface KeyStoreInputs {
   readonly keyStore: KeyStore | undefined;
   /** Milliseconds to wait for another process to release the key directory. */
   readonly waitMs: number | undefined;
-  readonly clock?: () => number;
+  readonly clock: () => number;
   readonly log: Log;
 }
 
@@ -29,7 +29,7 @@ export function placeOfKeys({ certDir, keyringDir, persist }: KmsConfig): string
 /** Opens the configured key directory, or a store in memory, restricted to the configured roots. */
 export function openKeyStore(
   { certDir, keyringDir, onboard, persist, expectedRoots, evidence }: KmsConfig,
-  { keyStore, waitMs = WAIT_MS, clock = () => Date.now() / 1000, log }: KeyStoreInputs,
+  { keyStore, waitMs = WAIT_MS, clock, log }: KeyStoreInputs,
 ): KeyStore {
   const warn = (text: string): void => log.warn({ directory: keyringDir ?? certDir }, text);
   const lockFile = evidence.source === 'development' ? lockIfPossible : lock;

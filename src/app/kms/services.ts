@@ -114,7 +114,12 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
       log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),
   };
   const { list: refusals, refused } = createRefusals(rules, { log, clock });
-  const store = openKeyStore(config, { keyStore: overrides.keyStore, waitMs: overrides.keyDirectoryWaitMs, log });
+  const store = openKeyStore(config, {
+    keyStore: overrides.keyStore,
+    waitMs: overrides.keyDirectoryWaitMs,
+    clock,
+    log,
+  });
   const more: (() => Promise<void>)[] = [];
   return {
     config,
@@ -153,7 +158,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
  * must not verify. GCP machines also need the TDX root, and AMD's built-in roots are not trusted with it.
  * @throws ConfigError CONFIG_INVALID
  */
-function assertDevelopmentApart({ authApi, attestation: { rootCa }, nitroTpmKeyRelease }: KmsConfig): void {
+export function assertDevelopmentApart({ authApi, attestation: { rootCa }, nitroTpmKeyRelease }: KmsConfig): void {
   const trustsEc2 = nitroTpmKeyRelease && rootCa.awsNitroTpm === null;
   if (
     authApi.type !== 'dev' ||

@@ -1,6 +1,7 @@
 import { Command, Option } from 'commander';
 import type { Agent } from './ask-agent.js';
 import type { CommandResult } from '../command-result.js';
+import type { KeyOptions } from './key.js';
 import { terminalIo } from '../terminal-io.js';
 
 interface AgentOptions {
@@ -15,9 +16,11 @@ const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 nobody 
 export function keyCommand(): Command {
   const get = agentCommand('get', 'print a key of this application: its 32 bytes to a file or pipe, hex to a terminal')
     .argument('<name>', 'the same name gives the same key, until keys are rotated')
-    .action(async (name: string, options: AgentOptions) => {
+    .option('--hex', 'print hex to a file or pipe too, as $(…) needs it', false)
+    .option('--allow-empty-name', 'accept "" as a name', false)
+    .action(async (name: string, options: AgentOptions & KeyOptions) => {
       const { getKey } = await import('./key.js');
-      await ask(options, (agent) => getKey(agent, name));
+      await ask(options, (agent) => getKey(agent, name, options));
     });
   return new Command('key').description('keys of this application').addCommand(get);
 }

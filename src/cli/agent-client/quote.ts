@@ -1,3 +1,5 @@
+import { readHex } from '../../encoding/hex.js';
+import { readOrThrow } from '../../errors/format-error.js';
 import type { Agent } from './ask-agent.js';
 import { CommandError } from '../../errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
@@ -11,8 +13,8 @@ export async function getQuote(agent: Agent, reportData: string): Promise<Comman
 }
 
 function reportDataOf(text: string): Uint8Array {
-  const digits = text.replace(/^0x/i, '');
-  if (!/^([0-9a-f]{2})*$/i.test(digits) || digits.length > 2 * MAX_REPORT_DATA)
-    throw new CommandError('USAGE', `--report-data is not hex of at most ${MAX_REPORT_DATA} bytes`);
-  return Buffer.from(digits, 'hex');
+  return readOrThrow(
+    () => readHex(text, 0, MAX_REPORT_DATA),
+    (reason) => new CommandError('USAGE', `--report-data ${reason}`),
+  );
 }

@@ -1,17 +1,13 @@
-import { join } from 'node:path';
-import { packageFolder } from '../../files/build-version.js';
 import { createGuestAgentApp } from '../../app/agent/guest-agent.js';
 import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../config/agent-config.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../config/config-files.js';
+import { agentMistakes } from '../../config/mistakes.js';
 import { useNativeP256 } from '../../verifier-pool/native-p256.js';
 import { configReload } from '../../process/config-reload.js';
 import { rustLogLevel } from '../../process/rust-log.js';
 import { serve } from '../../process/serve.js';
 import { becomeService } from '../../process/service-process.js';
 import { feedWatchdog } from '../../process/watchdog.js';
-
-/** Settings that a folder for OS images comes with; elsewhere there is no such file. */
-const SHIPPED = join(packageFolder(), 'dstack-guest-agent.toml');
 
 export interface AgentOptions {
   /** Configuration beside the default files, or null. */
@@ -25,11 +21,12 @@ export async function runAgent({ file, watchdog }: AgentOptions): Promise<void> 
   useNativeP256();
   const service = becomeService('info');
   const { log, manager, metrics: processMetrics } = service;
-  const read = (): ConfigDocument => readConfigFiles(file, [SHIPPED, ...DEFAULT_CONFIG_FILES]);
+  const read = (): ConfigDocument => readConfigFiles(file, DEFAULT_CONFIG_FILES);
   const check = (document: ConfigDocument) => parseAgentConfig(document.value, sourceOf(document));
   const started = read();
   const config = check(started);
   log.level = rustLogLevel(process.env['RUST_LOG']) ?? config.logLevel;
+  for (const mistake of agentMistakes(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
   const { sockets } = manager;
   const app = createGuestAgentApp(config, { log, processMetrics, environment: process.env, sockets });
   const live = { 'default.log_level': ({ logLevel }: typeof config) => void (log.level = logLevel) };

@@ -1,9 +1,14 @@
+import { access, constants } from 'node:fs/promises';
 import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../config/agent-config.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../config/kms-config.js';
+import { agentMistakes, kmsMistakes } from '../../config/mistakes.js';
+import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
 import { ConfigError } from '../../errors/config-error.js';
 import type { CommandResult } from '../command-result.js';
+import { tryKeyDirectory } from '../kms/check/key-directory.js';
+import type { Rehearsal } from './rehearsal.js';
 
 export type ServiceName = 'kms' | 'agent';
 
@@ -17,29 +22,43 @@ export async function checkConfig(
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<CommandResult> {
   try {
-    const { files } = CHECKS[service](file, environment);
+    const document = service === 'kms' ? readKmsConfig(file) : readConfigFiles(file, DEFAULT_CONFIG_FILES);
+    const { problems, notes } = await (service === 'kms' ? checkKms(document, environment) : checkAgent(document));
+    if (problems.length > 0) throw new ConfigError('CONFIG_INVALID', `${sourceOf(document)}: ${problems.join('; ')}`);
+    const { files } = document;
     const read = files.length === 0 ? 'no file: everything at its default' : files.join(', ');
-    return { text: [`OK  ${read}`], json: { valid: true, files } };
+    return { text: [`OK  ${read}`, ...notes], json: { valid: true, files, notes } };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
-    throw new CommandError(error.code === 'CONFIG_INVALID' ? 'REFUSED' : 'USAGE', error.message);
+    throw new CommandError(error.code === 'CONFIG_INVALID' ? 'REFUSED' : 'USAGE', messageChain(error));
   }
 }
 
-const CHECKS: Readonly<
-  Record<
-    ServiceName,
-    (file: string | null, environment: Readonly<Record<string, string | undefined>>) => ConfigDocument
-  >
-> = {
-  kms(file, environment) {
-    const document = readKmsConfig(file);
-    parseKmsConfig(document.value, sourceOf(document), environment);
-    return document;
-  },
-  agent(file) {
-    const document = readConfigFiles(file, DEFAULT_CONFIG_FILES);
-    parseAgentConfig(document.value, sourceOf(document));
-    return document;
-  },
-};
+async function checkKms(
+  document: ConfigDocument,
+  environment: Readonly<Record<string, string | undefined>>,
+): Promise<Rehearsal> {
+  const config = parseKmsConfig(document.value, sourceOf(document), environment);
+  const rehearsal = await (await import('./rehearse-kms.js')).rehearseKms(config);
+  rehearsal.problems.unshift(...kmsMistakes(config, document));
+  const keys = await tryKeyDirectory(config);
+  if (keys.status !== 'failed') return rehearsal;
+  // A file may be checked on another machine, or by a user who cannot read the keys.
+  const isHere = await access(keys.tried, constants.R_OK).then(
+    () => true,
+    () => false,
+  );
+  if (isHere) rehearsal.problems.push(`key directory ${keys.tried}: ${keys.says}`);
+  else
+    rehearsal.notes.push(
+      `not checked: the key directory ${keys.tried}, which cannot be read here and is needed at start`,
+    );
+  return rehearsal;
+}
+
+async function checkAgent(document: ConfigDocument): Promise<Rehearsal> {
+  const config = parseAgentConfig(document.value, sourceOf(document));
+  const rehearsal = await (await import('./rehearse-agent.js')).rehearseAgent(config);
+  rehearsal.problems.unshift(...agentMistakes(config, document));
+  return rehearsal;
+}

@@ -1,4 +1,5 @@
 import { Command } from 'commander';
+import { logLevelOption } from '../option-values.js';
 import { kmsAdminCommands } from './admin-definition.js';
 import { limitNursery } from '../../process/nursery.js';
 import { terminalIo } from '../terminal-io.js';
@@ -10,7 +11,7 @@ export function kmsCommand(): Command {
     .enablePositionalOptions()
     .description('run the KMS: Onboard while there are no keys, then RA-TLS on the same port')
     .option('-c, --config <file>', 'TOML, or JSON unless it ends in .toml')
-    .option('--log-level <level>', 'of pino', 'info')
+    .addOption(logLevelOption('info'))
     .addCommand(bootstrapCommand())
     .addCommand(finishCommand())
     .addCommand(checkCommand())

@@ -1,6 +1,7 @@
 import { createKmsApp } from '../../app/kms/kms.js';
 import { type ConfigDocument, sourceOf } from '../../config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../config/kms-config.js';
+import { kmsMistakes } from '../../config/mistakes.js';
 import { useNativeP256 } from '../../verifier-pool/native-p256.js';
 import { configReload } from '../../process/config-reload.js';
 import { serve } from '../../process/serve.js';
@@ -19,7 +20,9 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
   const started = read();
   log.info({ files: started.files }, `configuration: ${started.files.join(', ')}`);
   const reloadConfig = configReload({ log, started, read, check, live: {} });
-  const app = createKmsApp(check(started), {
+  const config = check(started);
+  for (const mistake of kmsMistakes(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
+  const app = createKmsApp(config, {
     log,
     records: log.child({}, { level: 'info' }),
     processMetrics,

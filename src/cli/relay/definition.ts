@@ -1,5 +1,6 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { parseProxyAddress, type ProxyAddress } from '../../config/proxy-address.js';
+import { logLevelOption } from '../option-values.js';
 import type { RelayCommandOptions } from './run.js';
 
 const MORE_HELP = `
@@ -21,7 +22,7 @@ export function relayCommand(): Command {
         .default(parseProxyAddress('vsock://3:3128'), 'vsock://3:3128'),
     )
     .addOption(new Option('--max-connections <number>', 'at any one time').argParser(count).default(256))
-    .option('--log-level <level>', 'of pino', 'info')
+    .addOption(logLevelOption('info'))
     .addHelpText('after', MORE_HELP)
     .action(async (options: RelayCommandOptions) => {
       const { runRelay } = await import('./run.js');

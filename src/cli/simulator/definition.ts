@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
+import { logLevelOption } from '../option-values.js';
 import type { TcpAddress } from './run.js';
 
 const RECORDING = 'folder with appkeys.json, app-compose.json, sys-config.json and attestation.bin';
@@ -15,7 +16,7 @@ export function simulatorCommand(): Command {
       new Option('--tcp <[host:]port>', 'serve the sockets on TCP too, each on the next port').argParser(tcpAddress),
     )
     .option('--seed <hex>', '32 bytes: sign evidence under the development root of this seed')
-    .option('--log-level <level>', 'of pino', 'warn')
+    .addOption(logLevelOption('warn'))
     .action(async (options: Options) => {
       const { runSimulator } = await import('./run.js');
       const { fixture: fixtureDir = null, listen: listenDir = null, seed = null, tcp = null, logLevel } = options;

@@ -5,7 +5,7 @@ import { dirname, join } from 'node:path';
 import { ListenError } from '../../errors/listen-error.js';
 
 /** Longest socket path on Linux in bytes, without the final zero (unix(7)). */
-const MAX_SOCKET_PATH = 107;
+export const MAX_SOCKET_PATH = 107;
 
 /** A socket file created by this process. */
 export interface SocketFile {

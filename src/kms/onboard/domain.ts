@@ -14,6 +14,8 @@ export function checkDomain(domain: string): string {
   if (domain === '' || !isAscii || domain.length > MAX_BYTES)
     throw invalidArgument('domain must be a non-empty ASCII DNS name of at most 253 bytes');
   if (isIP(domain) !== 0 && !domain.includes('%')) return domain;
+  if (/[:/]/.test(domain))
+    throw invalidArgument('domain contains an invalid DNS label: give the name alone, without scheme, port or path');
   if (!domain.split('.').every((label) => LABEL.test(label)))
     throw invalidArgument('domain contains an invalid DNS label');
   return domain;

@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../../attestation/collateral.js';
 import { recordedSources, type Sources } from '../../attestation/sources.js';
-import { readConfiguredFile } from '../../config/load-file.js';
+import { readConfiguredText } from '../../config/load-file.js';
 import { DstackError } from '../../errors/base.js';
 import { versionOf } from '../bounded-file.js';
 
@@ -62,7 +62,7 @@ export class CollateralFile implements Sources {
   }
 
   #read(): Sources {
-    return recordedSources(readConfiguredFile(this.#path, MAX_FILE_BYTES).toString('utf8'));
+    return recordedSources(readConfiguredText(this.#path, MAX_FILE_BYTES));
   }
 }
 

@@ -1,5 +1,5 @@
 import type { KmsConfig } from '../../config/kms-config.js';
-import { readConfiguredFile } from '../../config/load-file.js';
+import { readConfiguredText } from '../../config/load-file.js';
 import { messageChain } from '../../errors/base.js';
 import type { Onboarding } from '../../kms/onboard/onboarding.js';
 import { backoff, SYSTEM_TIMING, type Timing } from '../timing.js';
@@ -47,5 +47,5 @@ export async function joinInTurn(
 
 /** Read for each attempt, so that a forgotten ticket can be added. */
 function ticketIn(file: string | null): string {
-  return file === null ? '' : readConfiguredFile(file, MAX_TICKET_FILE_BYTES).toString('utf8').trim();
+  return file === null ? '' : readConfiguredText(file, MAX_TICKET_FILE_BYTES).trim();
 }

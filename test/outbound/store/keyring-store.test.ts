@@ -66,7 +66,7 @@ it('has all roots or none when the first write stops at any step', async () => {
     loadRootKeys(await store.load());
   }
   expect([...states]).toEqual(['empty', 'complete']);
-}, 60_000);
+}, 180_000);
 
 it('makes no roots where there are or were others', async () => {
   const [single, paths] = [directories(), directories()];

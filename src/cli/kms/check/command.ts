@@ -1,8 +1,10 @@
-import { sourceOf } from '../../../config/config-files.js';
+import { sourceOf, type ConfigDocument } from '../../../config/config-files.js';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../config/kms-config.js';
+import { kmsMistakes } from '../../../config/mistakes.js';
 import { CommandError } from '../../../errors/command-error.js';
 import { ConfigError } from '../../../errors/config-error.js';
 import type { CommandResult } from '../../command-result.js';
+import { rehearseKms } from '../../config/rehearse-kms.js';
 import { table } from '../../table.js';
 import { tryCollateral } from './collateral.js';
 import { tryEvidence } from './evidence.js';
@@ -20,9 +22,15 @@ export async function checkKms(
   file: string | null,
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<CommandResult> {
-  const { config, files } = read(file, environment);
+  const { config, document } = read(file, environment);
+  const problems = [...kmsMistakes(config, document), ...(await rehearseKms(config)).problems];
   const trials: readonly Trial[] = [
-    { subject: 'configuration', tried: files.join(', '), status: 'ok', says: 'valid' },
+    {
+      subject: 'configuration',
+      tried: document.files.join(', '),
+      status: problems.length === 0 ? 'ok' : 'failed',
+      says: problems.join('; ') || 'valid',
+    },
     ...config.withoutEffect.map((says) => ({ subject: 'configuration', tried: '', status: 'warning' as const, says })),
     ...(await Promise.all([
       tryKeyDirectory(config),
@@ -45,10 +53,10 @@ export async function checkKms(
 function read(
   file: string | null,
   environment: Readonly<Record<string, string | undefined>>,
-): { readonly config: KmsConfig; readonly files: readonly string[] } {
+): { readonly config: KmsConfig; readonly document: ConfigDocument } {
   try {
     const document = readKmsConfig(file);
-    return { config: parseKmsConfig(document.value, sourceOf(document), environment), files: document.files };
+    return { config: parseKmsConfig(document.value, sourceOf(document), environment), document };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
     throw new CommandError(error.code === 'CONFIG_INVALID' ? 'REFUSED' : 'USAGE', error.message);

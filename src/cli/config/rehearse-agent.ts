@@ -1,0 +1,87 @@
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { choosePlatform } from '../../app/agent/choose-platform.js';
+import { externalAccess } from '../../app/agent/external-access.js';
+import { trustRoots } from '../../app/trust.js';
+import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
+import type { AgentConfig } from '../../config/agent-config.js';
+import type { ListenerConfig } from '../../config/listener-config.js';
+import { NO_SYS_CONFIG } from '../../guest-agent/sys-config.js';
+import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.js';
+import { SILENT } from '../../log/log.js';
+import { CollateralFile } from '../../outbound/collateral/collateral-file.js';
+import { kmsUrlsOf, localKeys } from '../../provisioning/agent-keys.js';
+import { isEnclave, readCompose, readSysConfig } from '../../provisioning/machine-files.js';
+import { hostsOverlap, Rehearsal } from './rehearsal.js';
+
+/** The host fills this directory when the guest boots, so it is missing where images are built. */
+const HOST_SHARED = '/dstack/.host-shared/';
+
+/** What would keep an agent from starting, apart from its device and its KMS. */
+export async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
+  const rehearsal = new Rehearsal();
+  const { core } = config;
+  const { collateralFile } = core;
+  rehearsal.problems.push(...listenerProblems(config));
+  await rehearsal.step('default.core.root_ca', () => trustRoots(core.rootCa, SILENT));
+  await rehearsal.step('external.access', () => externalAccess(config, NO_SYS_CONFIG, SILENT));
+  if (collateralFile !== null)
+    await rehearsal.step('default.core.collateral_file', () => new CollateralFile(collateralFile, () => {}));
+
+  const read = async <T>(path: string, what: string, reader: () => T): Promise<T | null> => {
+    if (isEnclave(core) || !path.startsWith(HOST_SHARED) || existsSync(HOST_SHARED))
+      return rehearsal.step(null, reader);
+    rehearsal.notes.push(`not checked: ${what}, since ${path} exists only in the guest`);
+    return null;
+  };
+  const compose = await read(core.composeFile, 'the compose file and its pin of the KMS', () =>
+    readCompose(config, (mistake) => rehearsal.problems.push(mistake)),
+  );
+  const sys = await read(core.sysConfigFile, 'the system configuration', () => readSysConfig(config));
+  if (compose === null) return rehearsal;
+  await rehearsal.step(null, () => {
+    const log = { ...SILENT, warn: (_fields: object, text: string) => void rehearsal.notes.push(`warning: ${text}`) };
+    const keys = localKeys({ config, compose, runtimeEventLog: RUNTIME_EVENT_PATHS.log, log });
+    if (keys === null && sys !== null && !kmsUrlsOf({ config, sys }).some((url) => /^https:/i.test(url)))
+      rehearsal.problems.push(
+        'default.core.provisioning.kms_urls: needed, since the system configuration names no https KMS',
+      );
+  });
+  if (sys !== null && (core.platform === 'development' || core.platform === 'fixture'))
+    await rehearsal.step('default.core.simulator', () =>
+      choosePlatform({ ...sys, core, compose, clock: () => Date.now() / 1000, environment: {} }),
+    );
+  return rehearsal;
+}
+
+function listenerProblems({ internal, internalV0, external, guestApi, sockets }: AgentConfig): string[] {
+  const named = [
+    ...Object.entries({
+      internal,
+      'internal-v0': internalV0,
+      external,
+      'guest-api': guestApi?.required ? guestApi : null,
+    }),
+    ...sockets.map((socket, at) => [`sockets.${at}`, socket] as const),
+  ].flatMap(([name, listener]) => (listener === null ? [] : [{ name, ...listener }]));
+  const problems = named.flatMap((listener, at) => {
+    const { name, address, port } = listener;
+    const earlier = named.slice(0, at).find((other) => collide(listener, other));
+    if (earlier !== undefined) return [`${name}: has the address of ${earlier.name}`];
+    if (address.kind === 'unix')
+      return Buffer.byteLength(address.path) > MAX_SOCKET_PATH
+        ? [`${name}.address: the path of a socket has at most ${MAX_SOCKET_PATH} bytes`]
+        : [];
+    if (port === null) return [`${name}.port: needed with a ${address.kind} address`];
+    return address.kind === 'tcp' && port > 65_535 ? [`${name}.port: must be at most 65535`] : [];
+  });
+  if (external?.tls === 'ra-tls' && external.address.kind !== 'tcp')
+    problems.push('external.tls: "ra-tls" needs an IP address');
+  return problems;
+}
+
+function collide({ address: one, port }: ListenerConfig, { address: other, port: otherPort }: ListenerConfig): boolean {
+  if (one.kind === 'unix') return other.kind === 'unix' && resolve(one.path) === resolve(other.path);
+  if (!port || port !== otherPort) return false;
+  return one.kind === 'tcp' && other.kind === 'tcp' ? hostsOverlap(one.host, other.host) : one.kind === other.kind;
+}

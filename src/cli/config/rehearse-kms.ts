@@ -1,0 +1,41 @@
+import { chooseKmsEvidence } from '../../app/kms/evidence.js';
+import { assertDevelopmentApart } from '../../app/kms/services.js';
+import { trustRoots } from '../../app/trust.js';
+import { readAdminTls } from '../../config/admin-tls.js';
+import type { KmsConfig } from '../../config/kms-config.js';
+import { checkDomain } from '../../kms/onboard/domain.js';
+import { SILENT } from '../../log/log.js';
+import { CollateralFile } from '../../outbound/collateral/collateral-file.js';
+import { htpasswdCheck } from '../../outbound/htpasswd.js';
+import { hostsOverlap, Rehearsal } from './rehearsal.js';
+
+/** What would keep a KMS from starting, apart from the state of its keys and of other services. */
+export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
+  const rehearsal = new Rehearsal();
+  const {
+    rpc,
+    onboard,
+    evidence,
+    admin,
+    attestation: { rootCa, collateralFile },
+  } = config;
+  await rehearsal.step(null, () => assertDevelopmentApart(config));
+  await rehearsal.step('core.attestation.root_ca', () => trustRoots(rootCa, SILENT));
+  if (collateralFile !== null)
+    await rehearsal.step('core.attestation.collateral_file', () => new CollateralFile(collateralFile, () => {}));
+  if (evidence.source !== 'device')
+    await rehearsal.step('core.evidence', () =>
+      chooseKmsEvidence(evidence, { clock: () => Date.now() / 1000, environment: {}, log: SILENT }),
+    );
+  if (onboard.autoBootstrapDomain !== '')
+    await rehearsal.step('core.onboard.auto_bootstrap_domain', () => checkDomain(onboard.autoBootstrapDomain));
+  if (admin.tcp !== null) {
+    const { address, port, tls, htpasswdFile, openBeforeKeys } = admin.tcp;
+    if (htpasswdFile !== null) await rehearsal.step('htpasswd_file', () => htpasswdCheck(htpasswdFile));
+    if (tls !== null && tls !== 'rpc') await rehearsal.step(null, () => readAdminTls(tls));
+    const others = openBeforeKeys && onboard.enabled ? [rpc, onboard] : [rpc];
+    if (port !== 0 && others.some((other) => other.port === port && hostsOverlap(other.address, address)))
+      rehearsal.problems.push(`the admin listener needs a port of its own: ${port} is that of another listener`);
+  }
+  return rehearsal;
+}

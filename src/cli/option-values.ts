@@ -1,0 +1,29 @@
+import { type Command, InvalidArgumentError, Option } from 'commander';
+import { readLogLevel } from '../config/log-level.js';
+import { FormatError, readOrThrow, tryRead } from '../errors/format-error.js';
+import { readPath } from '../files/path.js';
+
+export function logLevelOption(fallback: string): Option {
+  return new Option('--log-level <level>', 'trace, debug, info, warn, error, fatal or silent')
+    .argParser((text) =>
+      readOrThrow(
+        () => readLogLevel(text),
+        (reason) => new InvalidArgumentError(`It ${reason}.`),
+      ),
+    )
+    .default(fallback);
+}
+
+/** Expands `~` in the options that name files: shells leave it alone in `--dir=~/keys`. */
+export function expandPathOptions(command: Command): void {
+  for (const option of command.options.filter(({ flags }) => /<(file|dir|path|eif)\b/.test(flags))) {
+    const expand = (value: unknown): unknown => {
+      if (Array.isArray(value)) return value.map(expand);
+      const path = typeof value === 'string' && value.startsWith('~') ? tryRead(() => readPath(value)) : value;
+      return path instanceof FormatError ? command.error(`error: ${option.long} ${path.message}`) : path;
+    };
+    const name = option.attributeName();
+    if (command.getOptionValueSource(name) === 'cli')
+      command.setOptionValueWithSource(name, expand(command.getOptionValue(name)), 'cli');
+  }
+}
