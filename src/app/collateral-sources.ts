@@ -9,6 +9,7 @@ import { type CacheState, CollateralCache } from '../outbound/collateral/collate
 import { createCollateralDirectory } from '../outbound/collateral/collateral-directory.js';
 import { CollateralMetrics } from '../outbound/collateral/collateral-metrics.js';
 import { acceptanceOf, checkedSource } from '../outbound/collateral/collateral-source.js';
+import { earlyCollateral } from '../outbound/collateral/early-collateral.js';
 import { createPccs } from '../outbound/collateral/pccs.js';
 import { CertificateCache } from '../outbound/collateral/certificate-cache.js';
 import { CertificateMetrics } from '../outbound/collateral/certificate-metrics.js';
@@ -21,6 +22,8 @@ import type { Log } from '../log/log.js';
 /** Sources of the collateral and certificates that verification needs besides the evidence. */
 export interface CollateralSources {
   readonly collateral: CollateralGetter;
+  /** Collateral with the TCB recoveries that Intel has announced; null where no PCCS is asked. */
+  readonly early: CollateralGetter | null;
   readonly certificates: CertificateFetcher;
   /** Loads what is stored on disk and starts refreshing it. */
   start(): Promise<void>;
@@ -81,11 +84,9 @@ export function createCollateralSources(
   const metrics = new CollateralMetrics();
   const certificateMetrics = new CertificateMetrics();
   const accept = acceptanceOf({ root: roots.tdx, clock, maxAgeSeconds: collateralCache.maxAgeSeconds });
+  const service = { urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls, accept, signal: ending.signal, http };
   const pccs = createPccs({
-    urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls,
-    accept,
-    signal: ending.signal,
-    http,
+    ...service,
     observe: (endpoint, error) => {
       metrics.count(endpoint, error);
       if (error !== null)
@@ -116,6 +117,7 @@ export function createCollateralSources(
   });
   return {
     collateral: recorded === null ? cache : followingFile(recorded, cache, () => cache.refreshAll()),
+    early: recorded === null ? earlyCollateral(service) : null,
     certificates: recorded?.certificates ?? published,
     start: async () => void (await Promise.all([cache.start(), published.start()])),
     async close() {
@@ -137,6 +139,7 @@ export function givenSources(
   const nothing = async (): Promise<void> => undefined;
   return {
     collateral,
+    early: null,
     certificates,
     start: nothing,
     close: nothing,

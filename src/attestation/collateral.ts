@@ -27,6 +27,8 @@ export interface CollateralRequest {
   /** 6 bytes. */
   readonly fmspc: Uint8Array;
   readonly ca: 'processor' | 'platform';
+  /** Asks a PCCS for TCB recoveries that are not yet in the standard collateral. Not for caches, whose key ignores it. */
+  readonly update?: 'early';
 }
 
 /** Port: fetches, caches or reads collateral. Failures are CollateralError, never a verdict. */

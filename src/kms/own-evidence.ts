@@ -34,8 +34,10 @@ export async function ownBootInfo(
   own: VerifiedAttestation,
   appraisal: AppraisalPolicy,
   authorizer: AppAuthorizer,
+  accepted?: (verified: VerifiedAttestation) => void,
 ): Promise<BootInfo> {
   const verified = await againstSnpMinimum(own, authorizer);
   appraise(verified, appraisal);
+  accepted?.(verified);
   return bootInfo(verified, OWN_VIEW);
 }

@@ -1,5 +1,6 @@
 import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import { Recent } from '../cache/recent.js';
 import { ServiceError } from '../errors/service-error.js';
@@ -52,6 +53,8 @@ export interface SelfAuthorizationOptions extends ReleaseGates {
   readonly evidence: OwnEvidence;
   readonly verifier: AttestationVerifier;
   readonly appraisal: AppraisalPolicy;
+  /** Told about this KMS's own evidence when it passes appraisal. */
+  readonly accepted?: (verified: VerifiedAttestation) => void;
   readonly authorizer: AppAuthorizer;
 }
 
@@ -61,11 +64,12 @@ export function createSelfAuthorization({
   verifier,
   appraisal,
   authorizer,
+  accepted,
   ...gates
 }: SelfAuthorizationOptions): SelfAuthorization {
   const own = new Recent(async () => {
     const verified = await verifyOwnEvidence(evidence, verifier);
-    return { verified, info: await ownBootInfo(verified, appraisal, authorizer) };
+    return { verified, info: await ownBootInfo(verified, appraisal, authorizer, accepted) };
   });
   const current = async (): Promise<BootInfo> => {
     const { verified, info } = await own.get();

@@ -20,7 +20,7 @@ const general = (text: string): string =>
 it('every command on the page gives the answer below it', async () => {
   const { agent, url, trust, composeFile, osImage } = await startMachine('tdx');
   const other = join(agent.directory.path, 'other.json');
-  writeFileSync(other, '{}');
+  writeFileSync(other, '{"manifest_version":2}');
   const names: Readonly<Record<string, string>> = {
     'https://app.example.com': url,
     'app-compose.json': composeFile,

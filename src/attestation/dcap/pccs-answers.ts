@@ -32,11 +32,11 @@ const MAX_CHAIN = 8;
 export const ROOT_CRL_PATH = '/sgx/certification/v4/rootcacrl';
 
 /** Paths to request, relative to `pccsBase`. */
-export function pccsTargets({ tee, fmspc, ca }: CollateralRequest): PccsTargets {
+export function pccsTargets({ tee, fmspc, ca, update }: CollateralRequest): PccsTargets {
   return {
     pckCrl: `/sgx/certification/v4/pckcrl?ca=${ca}&encoding=der`,
-    tcbInfo: `/${tee}/certification/v4/tcb?fmspc=${hex(fmspc).toUpperCase()}`,
-    qeIdentity: `/${tee}/certification/v4/qe/identity?update=standard`,
+    tcbInfo: `/${tee}/certification/v4/tcb?fmspc=${hex(fmspc).toUpperCase()}${update === undefined ? '' : `&update=${update}`}`,
+    qeIdentity: `/${tee}/certification/v4/qe/identity?update=${update ?? 'standard'}`,
     rootCaCrl: ROOT_CRL_PATH,
   };
 }

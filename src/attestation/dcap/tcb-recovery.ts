@@ -22,6 +22,11 @@ export function judgementOf(level: TcbJudgement, levels: readonly TcbJudgement[]
   if (later.length === 0) return { status, tcbDate, outOfDateSince: tcbDate, advisoryIds };
   // A level that satisfies a further recovery gets its date. The limit keeps that from renewing the grace of older ones.
   const recovery = Math.min(...later, tcbDate + MAX_RECOVERY_INTERVAL);
-  const isEarly = issueDate - Math.max(...later) < STANDARD_UPDATE_DELAY - TOLERANCE;
-  return { status, tcbDate, outOfDateSince: recovery + (isEarly ? 0 : STANDARD_UPDATE_DELAY), advisoryIds };
+  const delay = isEarly(levels, issueDate) ? 0 : STANDARD_UPDATE_DELAY;
+  return { status, tcbDate, outOfDateSince: recovery + delay, advisoryIds };
+}
+
+/** True for a document with a recovery that the standard collateral does not have yet. */
+export function isEarly(levels: readonly TcbJudgement[], issueDate: number): boolean {
+  return levels.some(({ tcbDate }) => tcbDate !== null && issueDate - tcbDate < STANDARD_UPDATE_DELAY - TOLERANCE);
 }

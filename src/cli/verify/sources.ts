@@ -1,8 +1,9 @@
 import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
 import { NO_SOURCES, recordedSources, type Sources } from '../../attestation/sources.js';
+import { readJson } from '../../encoding/json.js';
 import { decodeText } from '../../encoding/text.js';
 import { CollateralError } from '../../errors/collateral-error.js';
-import { FormatError } from '../../errors/format-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
@@ -48,7 +49,11 @@ function parseSources(file: Uint8Array, path: string): Sources {
   try {
     return recordedSources(decodeText(file));
   } catch (cause) {
-    if (cause instanceof FormatError) throw new VerifyInputError('INPUT_UNREADABLE', `${path} ${cause.message}`);
+    // Names the encoding, or line and reason of a syntax error, if that is the cause.
+    readOrThrow(
+      () => readJson(file),
+      (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`),
+    );
     if (cause instanceof CollateralError)
       throw new VerifyInputError('INPUT_UNREADABLE', `cannot use ${path}`, { cause });
     throw cause;

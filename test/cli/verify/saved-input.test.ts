@@ -137,6 +137,10 @@ it.each<[Partial<VerifyCommandOptions>, RegExp]>([
   expect(await verify(ANSWER, options)).toMatch(said);
 });
 
+it('a syntax error in the collateral has a line', async () => {
+  expect(await verify(ANSWER, {}, { collateral: '{\n"a": 1,}' })).toMatch(/^2 .*collateral is not valid JSON, line 2/);
+});
+
 it('a quote of a future version is named as such', async () => {
   expect(await verify(quote.with(0, 6))).toMatch(/^1 REFUSED QUOTE_VERSION_UNSUPPORTED: quote version 6/);
 });
