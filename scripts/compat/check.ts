@@ -1,0 +1,30 @@
+// `npm run test:compat`: everything that a recorded release offered is still there, and what it stored still opens.
+import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { Checkout } from './checkout.ts';
+import { DECLARED } from './declared-surface.ts';
+import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
+import { OBSERVED, type Observed, readStored } from './read-stored.ts';
+import { holdingSettings } from './settings.ts';
+
+const checkout = new Checkout(REPOSITORY);
+
+for (const version of readdirSync(RECORDINGS)) {
+  const folder = join(RECORDINGS, version);
+  const superseded = readFacts(join(folder, 'superseded.txt'));
+  const keeps = (part: string, current: (recorded: readonly string[]) => string[] | Promise<string[]>): void => {
+    const recorded = readFacts(join(folder, `${part}.txt`));
+    void test(`${version}, ${part}: ${recorded.length} facts`, async () => {
+      assert.notEqual(recorded.length, 0);
+      const expected = recorded.filter((fact) => superseded.includes(fact));
+      assert.deepEqual(lostFacts(recorded, await current(recorded)), expected);
+    });
+  };
+  for (const [part, factsOf] of Object.entries(DECLARED)) keeps(part, () => factsOf(checkout));
+  keeps('settings', (recorded) => holdingSettings(checkout, recorded));
+  let observed: Promise<Observed> | undefined;
+  for (const part of OBSERVED)
+    keeps(part, async () => (await (observed ??= readStored(checkout, join(folder, 'stored.tar.gz'))))[part]);
+}

@@ -1,0 +1,89 @@
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { promisify } from 'node:util';
+
+const TIMEOUT_MS = 120_000;
+
+/** Values and functions of another version, which the types of this one do not describe. */
+// oxlint-disable-next-line typescript/no-explicit-any
+export type Untyped = any;
+
+/** A built checkout: the release when recording, this one when checking. */
+export class Checkout {
+  readonly root: string;
+  readonly #sources: readonly (readonly [path: string, text: string])[];
+
+  constructor(root: string) {
+    this.root = root;
+    this.#sources = this.glob('src/**/*.ts').map((path) => [path, this.read(path)]);
+  }
+
+  glob(pattern: string): string[] {
+    return globSync(pattern, { cwd: this.root }).toSorted();
+  }
+
+  read(path: string): string {
+    return readFileSync(join(this.root, path), 'utf8');
+  }
+
+  /** An internal function or class, wherever this version keeps it. */
+  async load(name: string): Promise<Untyped> {
+    const declaration = new RegExp(`^export (async )?(function|class|const) ${name}\\b`, 'm');
+    const [found, ...others] = this.#sources.filter(([, text]) => declaration.test(text));
+    if (found === undefined || others.length > 0)
+      throw new Error(`${name} must be exported by exactly one source file`);
+    return (await import(join(this.root, 'dist', found[0].replace(/ts$/, 'js'))))[name];
+  }
+
+  async call(name: string, ...args: unknown[]): Promise<Untyped> {
+    return (await this.load(name))(...args);
+  }
+
+  /** Standard output of `dstack <words>`, which must exit with `status`. */
+  async dstack(words: string, status = 0): Promise<string> {
+    const result = await promisify(execFile)(process.execPath, this.#argv(words), { timeout: TIMEOUT_MS }).catch(
+      (failure: Untyped) => failure,
+    );
+    const code = 'code' in result ? result.code : 0;
+    if (code !== status) throw new Error(`dstack ${words}: exit status ${code}\n${result.stdout}${result.stderr}`);
+    return result.stdout;
+  }
+
+  /** Runs `work` while `dstack <words>` runs, from the moment that it is ready. */
+  async serving<T>(
+    words: string,
+    isReady: (output: string) => boolean | Promise<boolean>,
+    work: () => Promise<T>,
+  ): Promise<T> {
+    const child = spawn(process.execPath, this.#argv(words));
+    const closed = once(child, 'close');
+    let output = '';
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += chunk));
+    try {
+      const deadline = performance.now() + TIMEOUT_MS;
+      while (!(await isReady(output))) {
+        if (child.exitCode !== null || performance.now() > deadline)
+          throw new Error(`dstack ${words} did not start:\n${output}`);
+        await delay(250);
+      }
+      return await work();
+    } finally {
+      child.kill();
+      await closed;
+    }
+  }
+
+  #argv(words: string): string[] {
+    return [join(this.root, 'bin/dstack.mjs'), ...words.split(' ')];
+  }
+}
+
+export async function curl(words: string): Promise<string> {
+  const args = ['--silent', '--show-error', '--noproxy', '*', '--max-time', '60', ...words.split(' ')];
+  return (await promisify(execFile)('curl', args)).stdout;
+}
+
+export const readJson = (path: string): Untyped => JSON.parse(readFileSync(path, 'utf8'));

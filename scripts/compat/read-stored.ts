@@ -1,0 +1,160 @@
+import { execFileSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join, resolve } from 'node:path';
+import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
+import { typesIn, valuesIn } from './facts.ts';
+import { AGENT, cachedImage, getKey, ROOTS, withDev, withKms, withRotatedKms } from './services.ts';
+
+export const OBSERVED = ['stored', 'json', 'metrics'] as const;
+
+/** What a version read from the stored files, and the JSON fields and metrics that it showed meanwhile. */
+export type Observed = Readonly<Record<(typeof OBSERVED)[number], string[]>>;
+
+export async function inTemporaryFolder(work: () => Promise<void>): Promise<void> {
+  const [before, folder] = [process.cwd(), mkdtempSync(join(tmpdir(), 'dstack-compat-'))];
+  process.chdir(folder);
+  try {
+    await work();
+  } finally {
+    process.chdir(before);
+    rmSync(folder, { recursive: true });
+  }
+}
+
+/** Opens a copy of the stored files. Evidence and collateral are judged at the time of the recording, so none expires. */
+export async function readStored(checkout: Checkout, archive: string): Promise<Observed> {
+  const reader = new Reader(checkout);
+  await inTemporaryFolder(async () => {
+    execFileSync('tar', ['--no-same-owner', '-xzf', archive]);
+    await reader.agentFiles();
+    await reader.caches();
+    await reader.auditLogs();
+    await reader.developmentFolder();
+    await reader.keyDirectories();
+  });
+  return reader.observed;
+}
+
+const digest = (content: string | Uint8Array): string => createHash('sha256').update(content).digest('hex');
+
+class Reader {
+  readonly observed: Observed = { stored: [], json: [], metrics: [] };
+  readonly #checkout: Checkout;
+
+  constructor(checkout: Checkout) {
+    this.#checkout = checkout;
+  }
+
+  async agentFiles(): Promise<void> {
+    const parsers = {
+      'appkeys.json': 'parseAppKeys',
+      'appkeys-rotated.json': 'parseAppKeys',
+      'runtime_events.log': 'parseRuntimeLog',
+    };
+    for (const [file, parser] of Object.entries(parsers))
+      this.#read(file, await this.#checkout.call(parser, readFileSync(file, 'utf8')));
+  }
+
+  async caches(): Promise<void> {
+    const { time, challenge } = readJson('about.json');
+    const evidence = `evidence/answer.json --at ${time} --gpus 1 --challenge ${challenge} ${ROOTS}`;
+    const [image] = Object.keys(readJson('evidence/images.json'));
+    const expected = `--compose dev/agent/app-compose.json --os-image ${image} --known-measurements evidence/images.json`;
+    for (const source of ['evidence/collateral.json', 'collateral-cache']) {
+      const { checks } = await this.#command('verify', `${evidence} ${expected} --collateral ${source}`);
+      for (const { name, tier } of checks) this.#read(`verdict with ${source}, ${name}`, tier);
+    }
+    await this.#command('verify', `${evidence} --collateral collateral-cache --app-id ${'00'.repeat(20)}`, 1);
+    for (const file of ['published.json', 'imported.json']) {
+      const store = await this.#checkout.call('createCertificateStore', 'collateral-cache', file);
+      for (const { kind, url, body } of await store.load()) this.#read(`${file} ${kind} ${url}`, digest(body));
+    }
+    this.#read('image cache', await cachedImage(this.#checkout, null));
+    await this.#command(
+      'image measure',
+      `image --cpus 1 --memory 2G --compose image/app-compose.json --key-provider-id ${'00'.repeat(32)}`,
+    );
+  }
+
+  async auditLogs(): Promise<void> {
+    this.#read('peers.json', await (await this.#checkout.call('checkpointFile', 'dev/kms-keys/audit')).load());
+    for (const log of ['dev/kms-keys/audit', 'rotated/audit']) {
+      const lines = (await this.#checkout.dstack(`audit export ${log}`)).trim().split('\n');
+      this.#read(
+        log,
+        lines.map((line) => JSON.parse(line)),
+      );
+    }
+  }
+
+  async developmentFolder(): Promise<void> {
+    await withDev(this.#checkout, async (system) => {
+      const { kmsUrl, appId, composeHash } = this.#fields('system.json', system);
+      const agent = `--endpoint ${resolve('dev/agent/dstack.sock')}`;
+      const { key } = await this.#command('key get', `a ${agent}`);
+      const meta = JSON.parse(await curl(`-kf ${kmsUrl}/prpc/GetMeta?json`));
+      this.#read('development folder', { appId, composeHash, key, root: meta.k256_pubkey });
+      this.#read('bootstrap-info.json', digest(meta.bootstrap_info.attestation));
+      for (const client of ['app', 'unlisted']) await getKey(kmsUrl, client);
+      for (const name of ['status', 'info', 'quote']) await this.#command(name, agent);
+      for (const name of ['check', 'status', 'reload', 'refused'])
+        await this.#command(`kms ${name}`, '--config dev/kms.toml');
+      await this.#command('kms drain', '--config dev/kms.toml --undo');
+      await this.#command('config check', 'agent dev/dstack.toml');
+      this.#metrics('agent', await curl(`-f ${AGENT}/metrics`));
+      this.#metrics('kms', await curl(`-kf ${kmsUrl}/metrics`));
+    });
+    // The log now has records of both versions.
+    await this.#command('audit verify', 'dev/kms-keys/audit --checkpoint dev/kms-keys/audit/peers.json');
+    await this.#command('audit tail', 'dev/kms-keys/audit --lines 1');
+  }
+
+  async keyDirectories(): Promise<void> {
+    await withRotatedKms(this.#checkout, async (url) => {
+      this.#read('rotated keys, current', await getKey(url, 'app'));
+      this.#read('rotated keys, first', await getKey(url, 'app', { root_epoch: 0, app_epoch: 0 }));
+    });
+    await this.#checkout.dstack('audit verify rotated/audit');
+    const core = {
+      auth_api: { type: 'file', file: { path: resolve('policy.json') } },
+      handover: 'window',
+    };
+    await withKms(this.#checkout, { keys: 'committed', core }, async (url) => {
+      for (const client of ['app', 'other-app', 'declared', 'unlisted']) {
+        const { key, code } = await getKey(url, client);
+        this.#read(`committed keys under policy.json, ${client}`, key ?? code);
+      }
+      await this.#command('kms handover', '--config running-kms.json --minutes 1');
+    });
+    // Keys that were never committed are discarded, and the KMS can be bootstrapped.
+    await withKms(this.#checkout, { keys: 'staged', core, scheme: 'http' }, async (url) => {
+      this.#fields('onboard /status.json', JSON.parse(await curl(`-f ${url}/status.json`)));
+      await this.#command('kms bootstrap', url);
+      await this.#command('kms finish', url);
+    });
+  }
+
+  async #command(name: string, args: string, status = 0): Promise<Untyped> {
+    const output = await this.#checkout.dstack(`${name} ${args} --json`, status);
+    return this.#fields(`dstack ${name} (exit ${status})`, JSON.parse(output));
+  }
+
+  #fields(source: string, value: Untyped): Untyped {
+    this.observed.json.push(...typesIn(`${source} $`, value));
+    return value;
+  }
+
+  #read(source: string, value: unknown): void {
+    this.observed.stored.push(...valuesIn(source, value));
+  }
+
+  #metrics(service: string, text: string): void {
+    for (const [, name, type] of text.matchAll(/^# TYPE (\w+) (\w+)/gm))
+      this.observed.metrics.push(`${service} ${name}: ${type}`);
+    for (const [, name, labels = ''] of text.matchAll(/^(\w+)\{(.*)\}/gm))
+      for (const [, label] of labels.matchAll(/(\w+)="/g))
+        this.observed.metrics.push(`${service} ${name} has label ${label}`);
+  }
+}

@@ -1,0 +1,72 @@
+// Services on the stored files. Paths are relative to the working directory, which holds them.
+import { writeFileSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { PolicyService } from '../../test/support/policy-service.ts';
+import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
+
+export const AGENT = '--unix-socket dev/agent/dstack.sock http://localhost';
+export const ROOTS = ['tdx', 'gpu', 'rim', 'sev-snp-genoa', 'sev-snp-milan', 'sev-snp-turin', 'gcp-tpm']
+  .map((name) => `--root evidence/${name}-root.pem`)
+  .join(' ');
+
+/** Runs `work` with the content of `system.json` while `dstack dev` runs in `dev`. */
+export function withDev<T>(checkout: Checkout, work: (system: Untyped) => Promise<T>): Promise<T> {
+  const command = 'dev --dir dev --gpus 1 --kms-port 0 --agent-port 0';
+  return checkout.serving(
+    command,
+    (output) => output.endsWith('ready\n'),
+    () => work(readJson('dev/system.json')),
+  );
+}
+
+/** Runs `work` with the URL of a KMS on the key directory `keys`, configured as that of `dev` but for `core`. */
+export async function withKms<T>(
+  checkout: Checkout,
+  { keys, core, scheme = 'https' }: { readonly keys: string; readonly core: object; readonly scheme?: string },
+  work: (url: string) => Promise<T>,
+): Promise<T> {
+  const listener = { address: '127.0.0.1', port: await checkout.call('freePort', 0) };
+  const config = await checkout.call('loadConfigFile', 'dev/kms.toml');
+  const own = { cert_dir: resolve(keys), onboard: listener, audit: { segment_mib: 1 }, ...core };
+  writeFileSync('running-kms.json', JSON.stringify({ rpc: listener, core: { ...config.core, ...own } }));
+  const url = `${scheme}://127.0.0.1:${listener.port}`;
+  const isReady = (): Promise<boolean> =>
+    curl(`-kf ${url}/health`).then(
+      () => true,
+      () => false,
+    );
+  return checkout.serving('kms --config running-kms.json', isReady, () => work(url));
+}
+
+/** The same on the keys in `rotated`, with a policy service that has activated root epoch 1. */
+export async function withRotatedKms<T>(checkout: Checkout, work: (url: string) => Promise<T>): Promise<T> {
+  const service = Object.assign(new PolicyService(), {
+    rootEpoch: 1,
+    appEpoch: 2,
+    rootEpochHash: readJson('about.json').rootEpochHash,
+  });
+  const core = { auth_api: { type: 'webhook', webhook: { url: await service.start() } } };
+  return withKms(checkout, { keys: 'rotated', core }, work).finally(() => service.stop());
+}
+
+/** Asks a KMS for a key as one of the clients of `dev`. */
+export async function getKey(url: string, client: string, request: object = {}): Promise<Untyped> {
+  const identity = `--cert dev/clients/${client}.pem --key dev/clients/${client}.key`;
+  return JSON.parse(
+    await curl(`-k ${identity} ${url}/prpc/GetKey?json -d ${JSON.stringify({ name: 'a', ...request })}`),
+  );
+}
+
+/** What the image cache in `image-cache` measures, after a download from `downloadUrl` if there is one. */
+export async function cachedImage(checkout: Checkout, downloadUrl: string | null): Promise<unknown> {
+  const ImageCache = await checkout.load('ImageCache');
+  const log = await checkout.load('SILENT');
+  const cache = new ImageCache({
+    directory: resolve('image-cache'),
+    downloadUrl,
+    timeoutMs: 120_000,
+    log,
+    now: Date.now,
+  });
+  return cache.tdxImage(readJson('about.json').imageHash, 2 ** 31);
+}
