@@ -170,8 +170,7 @@ function dependencies(
     ? createSelfAuthorization({ evidence, verifier, ...rules })
     : rootCheckOnly(authorizer);
   const reserved = new ReservedNames([
-    config.onboard.autoBootstrapDomain,
-    stored.rpcDomain ?? '',
+    ...('shareDomain' in config.evidence ? [] : [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '']),
     ...config.reservedNames,
   ]);
   return {
