@@ -1,6 +1,7 @@
 // The services run on a current Node: bytes of a stranger can end an older one (docs/decisions/0023-current-node.md).
 // It comes with the packages, and whoever starts on an older one goes on in that. Nothing here may need more than Node
 // 18.
+import { spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -17,6 +18,9 @@ const OLDEST = { node: [24, 0, 0], nghttp2: [1, 68, 1] };
 
 /** Oldest Node to install the packages with; without one among them for this machine, everything runs on it. */
 const OLDEST_TO_START = ['linux-x64', 'linux-arm64'].includes(machine) ? [18, 0, 0] : [20, 18, 1];
+
+const IS_CHILD = 'DSTACK_NODE_SWITCHED';
+const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR2'];
 
 function isAtLeast(name, oldest) {
   const parts = process.versions[name].split('.').map(Number);
@@ -46,25 +50,63 @@ export function currentNode() {
 }
 
 /**
- * Returns on a current Node. On an older one the process goes on in the current one, from the beginning of its program.
+ * Resolves on a current Node. On an older one the program starts again in the current one, and this never resolves.
+ * @returns {Promise<void>}
  */
-export function goOnInCurrentNode() {
+export async function goOnInCurrentNode() {
+  if (process.env[IS_CHILD] !== undefined) return endWithParent();
   const node = currentNode();
   if (node === process.execPath) return;
-  const reason = node === null ? `there is no package with a newer one for ${machine}` : execute(node);
+  let reason = `there is no package with a newer one for ${machine}`;
+  if (node !== null) {
+    const args = [...process.execArgv, ...process.argv.slice(1)];
+    replaceProcess(node, args);
+    reason = await runAsChild(node, args);
+  }
   console.error(`dstack: going on with Node ${process.versions.node}, which is too old: ${reason}`);
 }
 
-/** @returns why the process could not go on as that program */
-function execute(path) {
-  const argv = Buffer.from([path, ...process.execArgv, ...process.argv.slice(1), ''].join('\0'));
-  let reason = '';
+/**
+ * execve keeps the process id and the sockets of a service manager. Returns where the addon cannot call it.
+ * @param {string} path
+ * @param {string[]} args
+ */
+function replaceProcess(path, args) {
+  const argv = Buffer.from([path, ...args, ''].join('\0'));
   for (const folder of ['prebuilds', 'build/native']) {
     try {
       require(join(root, folder, machine, 'dstack_native.node')).execute({ path, argv });
-    } catch (error) {
-      reason = error.message.split('\n')[0];
+    } catch {
+      // If the fault is that of `path`, starting it as a child reports it.
     }
   }
-  return reason;
+}
+
+/**
+ * Runs a program that gets this process's signals, and ends as it does.
+ * @param {string} path
+ * @param {string[]} args
+ * @returns {Promise<string>} why it could not be started
+ */
+function runAsChild(path, args) {
+  // Detached, or a terminal's Ctrl-C would reach it twice.
+  const child = spawn(path, args, {
+    stdio: [0, 1, 2, 'ipc'],
+    detached: true,
+    env: { ...process.env, [IS_CHILD]: '1' },
+  });
+  if (child.pid !== undefined) for (const signal of FORWARDED_SIGNALS) process.on(signal, () => child.kill(signal));
+  child.on('exit', (status, signal) => {
+    if (signal !== null) process.removeAllListeners(signal).kill(process.pid, signal);
+    process.exit(status ?? 1);
+  });
+  return new Promise((resolve) => child.on('error', ({ message }) => resolve(message)));
+}
+
+/** SIGKILL cannot be forwarded, but it closes the channel. */
+function endWithParent() {
+  delete process.env[IS_CHILD];
+  if (!process.connected) process.exit(1);
+  process.once('disconnect', () => process.kill(process.pid, 'SIGTERM'));
+  process.channel.unref();
 }

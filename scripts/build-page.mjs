@@ -6,7 +6,7 @@ import { goOnInCurrentNode } from '../bin/current-node.mjs';
 import { root } from './native-compile.mjs';
 
 // The bundler needs a current one.
-goOnInCurrentNode();
+await goOnInCurrentNode();
 const { bundleForBrowsers } = await import('./bundle-verifier.mjs');
 
 const page = join(root, 'web/verifier');

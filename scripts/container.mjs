@@ -11,7 +11,7 @@ import { root } from './native-compile.mjs';
 import { THREADS } from './threads.mjs';
 
 // The bundler needs a current one.
-goOnInCurrentNode();
+await goOnInCurrentNode();
 const { writeInstalledFolder } = await import('./installed-folder.mjs');
 
 /** What Node is linked against: the whole of a base made here. */

@@ -5,7 +5,7 @@ import { goOnInCurrentNode } from '../bin/current-node.mjs';
 import { root } from './native-compile.mjs';
 
 // The bundler needs a current one.
-goOnInCurrentNode();
+await goOnInCurrentNode();
 const { writeInstalledFolder } = await import('./installed-folder.mjs');
 
 const folder = resolve(process.argv[2] ?? join(root, 'build/image'));

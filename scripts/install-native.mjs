@@ -11,8 +11,10 @@ function isGlibc() {
 }
 
 const prebuilt = join(root, 'prebuilds', `${process.platform}-${process.arch}`, 'dstack_native.node');
+// npm sets the second variable in its temporary clone of a git dependency, and runs this again in the package itself.
+const isWanted =
+  process.env.DSTACK_NODE_ADDON !== 'later' && !(process.env['_PACOTE_NO_PREPARE_'] && existsSync(join(root, 'src')));
 // The loader uses the prebuilt binary under the same condition (src/native/addon-path.ts).
-const isWanted = process.env.DSTACK_NODE_ADDON !== 'later';
 if (isWanted && !(existsSync(prebuilt) && isGlibc())) {
   const { status } = spawnSync(process.execPath, [join(root, 'scripts', 'build-native.mjs')], {
     stdio: ['ignore', 2, 2],

@@ -54,24 +54,22 @@ function digest(texts, files = []) {
 
 const runs = (compiler) => spawnSync(compiler, ['--version'], { stdio: 'ignore' }).status === 0;
 
-/**
- * The compiler for `arch`. For this machine: $CXX, or the first of c++, g++ and clang++. For another one: the cross
- * compiler.
- */
+/** Compilers to try for `arch`. For this machine: $CXX, or the usual ones. For another one: the cross compiler. */
+function compilersFor(arch) {
+  if (arch !== process.arch) return [`${TRIPLES[arch]}-g++`];
+  return process.env.CXX ? [process.env.CXX] : ['c++', 'g++', 'clang++'];
+}
+
+export const canCompile = (arch) => process.platform === 'linux' && compilersFor(arch).some(runs);
+
 function findCompiler(arch) {
-  if (arch !== process.arch) {
-    const cross = `${TRIPLES[arch]}-g++`;
-    return runs(cross)
-      ? cross
-      : fail(
-          `no ${cross} for linux-${arch}. Install it, for example \`apt-get install g++-${TRIPLES[arch].replaceAll('_', '-')}\`.`,
-        );
-  }
-  const candidates = process.env.CXX ? [process.env.CXX] : ['c++', 'g++', 'clang++'];
+  const candidates = compilersFor(arch);
   return (
     candidates.find(runs) ??
     fail(
-      `no C++ compiler found (tried ${candidates.join(', ')}). Install one, for example \`apt-get install g++\`, or name it in CXX.`,
+      arch === process.arch
+        ? `no C++ compiler found (tried ${candidates.join(', ')}). Install one, for example \`apt-get install g++\`, or name it in CXX.`
+        : `no ${candidates[0]} for linux-${arch}. Install it, for example \`apt-get install g++-${TRIPLES[arch].replaceAll('_', '-')}\`.`,
     )
   );
 }

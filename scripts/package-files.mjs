@@ -1,6 +1,6 @@
 // Writes dist/.npmignore: the npm package contains only the compiled files that its commands and exports reach.
 //   node scripts/package-files.mjs [<folder instead of dist>]
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from './native-compile.mjs';
 import { reachedFiles } from './reached-files.mjs';
@@ -9,12 +9,14 @@ import { THREADS } from './threads.mjs';
 const dist = process.argv[2] ?? join(root, 'dist');
 const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const exported = Object.values(exports).flatMap((target) => (typeof target === 'string' ? [] : Object.values(target)));
+const generated = readdirSync(join(root, 'gen'), { recursive: true }).filter((name) => name.endsWith('.ts'));
 
 const files = reachedFiles(dist, [
   'src/bin/dstack.js',
   'src/bin/dstack-guest-agent.js',
   ...THREADS.map((module) => `${module}.js`),
-  ...exported.map((path) => path.replace('./dist/', '')),
+  ...exported.filter((path) => !path.includes('*')).map((path) => path.replace('./dist/', '')),
+  ...generated.flatMap((name) => ['js', 'd.ts'].map((extension) => join('gen', name.replace(/ts$/, extension)))),
 ]);
 // The revision is read, not imported.
 const kept = [...files, 'src/app/revision'].map((file) => `!/${file}`);

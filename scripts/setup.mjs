@@ -40,8 +40,9 @@ export function tool(name, entry) {
 export function installPackages({ addon = true } = {}) {
   if (!packagesAreCurrent()) {
     console.error('installing packages …');
-    const quietly = ['--no-audit', '--no-fund', '--loglevel=error'];
-    // Read by install-native.mjs.
+    // The first two undo what is inherited from `npm pack --dry-run` and NODE_ENV=production.
+    const quietly = ['--no-dry-run', '--include=dev', '--no-audit', '--no-fund', '--loglevel=error'];
+    // Read by install-native.mjs and prepare.mjs.
     const later = { DSTACK_NODE_ADDON: 'later' };
     run('npm', ['ci', ...quietly], later, 'ignore');
     const node = currentNode();

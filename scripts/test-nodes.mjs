@@ -55,6 +55,9 @@ function testOn(version, place) {
     env: { ...process.env, PATH },
   });
   if (status !== 0) throw new Error(`npm start -- --once on Node ${version} ended with status ${status}`);
+  // `npm start` builds no addon.
+  const help = spawnSync(join(machine, 'node_modules/.bin/node'), ['bin/dstack.mjs', '--help'], { cwd: checkout });
+  if (help.status !== 0 || help.stderr.length > 0) throw new Error(`dstack --help on Node ${version}: ${help.stderr}`);
   run(process.execPath, [join(checkout, 'sdk/typescript/build.mjs')]);
   const client = spawnSync(join(machine, 'node_modules/.bin/node'), ['--input-type=module', '-e', USE_CLIENT], {
     cwd: checkout,

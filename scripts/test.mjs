@@ -5,7 +5,7 @@ import { build, installPackages, root, tool } from './setup.mjs';
 
 requireUsableNode();
 installPackages();
-goOnInCurrentNode();
+await goOnInCurrentNode();
 build();
 const { status } = spawnSync(process.execPath, [tool('vitest', 'vitest.mjs'), 'run', ...process.argv.slice(2)], {
   cwd: root,

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { goOnInCurrentNode } from '../../bin/current-node.mjs';
 
 // The bundler needs a newer Node than npm may run this with.
-goOnInCurrentNode();
+await goOnInCurrentNode();
 const { bundleVerifier, copyDeclarations } = await import('../../scripts/bundle-verifier.mjs');
 
 const here = dirname(fileURLToPath(import.meta.url));

@@ -8,6 +8,7 @@ const run = promisify(execFile);
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
 interface Manifest {
+  readonly version: string;
   readonly files: readonly string[];
   readonly dependencies: Readonly<Record<string, string>>;
 }
@@ -23,13 +24,15 @@ export async function installPacked(
   addBinaries: (prebuilds: string) => Promise<unknown> = async () => undefined,
 ): Promise<string> {
   const stage = join(folder, 'stage');
-  const { files, dependencies } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as Manifest;
+  const { version, files, dependencies } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as Manifest;
   for (const name of ['package.json', 'README.md', 'LICENSE', ...files.filter((file) => file !== 'prebuilds')])
     await cp(join(root, name), join(stage, name), { recursive: true });
   await run(process.execPath, [join(root, 'scripts/package-files.mjs'), join(stage, 'dist')]);
   await addBinaries(join(stage, 'prebuilds'));
+  // npm 10 runs this script despite --ignore-scripts.
+  await run('npm', ['pkg', 'delete', 'scripts.prepare'], { cwd: stage });
   await run('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], { cwd: stage, maxBuffer: 1 << 24 });
-  await run('tar', ['-xzf', `${folder}/dstack-node-0.1.0.tgz`, '-C', folder]);
+  await run('tar', ['-xzf', `${folder}/dstack-node-${version}.tgz`, '-C', folder]);
 
   const installed = join(folder, 'node_modules', 'dstack-node');
   await mkdir(dirname(installed), { recursive: true });
