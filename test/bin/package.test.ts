@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { basename, dirname, extname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { installPacked, root } from '../support/packed-package.js';
 import { startDev } from '../support/bin/dev.js';
 
@@ -49,11 +50,16 @@ test('every module that a compiled file imports is there', () => {
 });
 
 test('its command verifies evidence', async () => {
-  const vector = (name: string): string => join(root, 'test/vectors/tdx', name);
-  const evidence = [vector('v4-uptodate.quote'), '--collateral', vector('v4-uptodate.collateral.json')];
-  const command = [join(installed, 'bin/dstack.mjs'), 'verify', ...evidence, '--at', '1752919234'];
+  const vector = (name: string): string => join(root, 'test/vectors/evidence', name);
+  const evidence = [vector('tdx.bin'), '--collateral', vector('collateral.json'), '--root', vector('roots/tdx.pem')];
+  const command = [join(installed, 'bin/dstack.mjs'), 'verify', ...evidence, '--at', String(evidenceIndex.made_at)];
   const { stdout } = await promisify(execFile)(process.execPath, command);
   expect(stdout).toMatch(/^GENUINE/);
+});
+
+test('it has the files of the simulator, and no test data', () => {
+  expect(readdirSync(join(installed, 'fixtures/simulator'))).toEqual(readdirSync(join(root, 'fixtures/simulator')));
+  expect(existsSync(join(installed, 'test'))).toBe(false);
 });
 
 test('its version names the commit it was built from', async () => {

@@ -1,6 +1,8 @@
 // Finds parts of files inside other files: as they are, as hex, as base64, or in one of these inside another.
 const BLOCK = 128; // longer than a digest or a key, also in hex: those are facts, which any file may state
+const MAX_DIGEST_TEXT = 100; // a file that holds only a SHA-384 in hex
 const MIN_DISTINCT_BYTES = 24; // leaves out padding, and hex text, which is compared after decoding
+const MIN_BLOCKS = 4; // unrelated files share less, such as a kernel command line
 const MAX_DEPTH = 4;
 
 /** The bytes themselves, and all that they hold in hex or base64. */
@@ -22,10 +24,13 @@ const prefix = (bytes: Buffer, at: number): number =>
 
 export class Originals {
   readonly #names = new Map<string, string>();
+  /** Originals that may have too few blocks are also looked for whole. */
+  readonly #small = new Map<string, Buffer>();
   /** Saves making a string at every offset. */
   readonly #prefixes = new Uint8Array(2 ** 26);
 
   add(name: string, bytes: Buffer): void {
+    if (bytes.length > MAX_DIGEST_TEXT && bytes.length < 2 * MIN_BLOCKS * BLOCK) this.#small.set(name, bytes);
     for (const layer of layers(bytes)) {
       for (let at = 0; at + BLOCK <= layer.length; at += BLOCK) {
         const block = layer.subarray(at, at + BLOCK);
@@ -39,13 +44,17 @@ export class Originals {
   /** What `bytes` shares with the originals no longer counts as a copy. */
   allow(bytes: Buffer): void {
     for (const [block] of this.#matches(bytes)) this.#names.delete(block);
+    for (const name of this.#whole(bytes)) this.#small.delete(name);
   }
 
-  /** How many bytes of each original are in `bytes`. */
-  foundIn(bytes: Buffer): Record<string, number> {
-    const found: Record<string, number> = {};
-    for (const name of new Map(this.#matches(bytes)).values()) found[name] = (found[name] ?? 0) + BLOCK;
-    return found;
+  /** Names of the originals that `bytes` copies from. */
+  foundIn(bytes: Buffer): string[] {
+    const blocks = new Map(this.#matches(bytes));
+    return [...new Set([...this.#whole(bytes), ...(blocks.size < MIN_BLOCKS ? [] : blocks.values())])];
+  }
+
+  *#whole(bytes: Buffer): Generator<string> {
+    for (const layer of layers(bytes)) for (const [name, small] of this.#small) if (layer.includes(small)) yield name;
   }
 
   *#matches(bytes: Buffer): Generator<[block: string, name: string]> {

@@ -10,7 +10,7 @@ export function simulatorCommand(): Command {
   return new Command('simulator')
     .description('run a guest agent on recorded evidence, to test clients')
     .option('-c, --config <file>', 'of the existing simulator (default: dstack.toml, if there is one)')
-    .option('--fixture <dir>', `${RECORDING} (default: this one, or else a recording that comes with dstack)`)
+    .option('--fixture <dir>', `${RECORDING} (default: this one, or else generated files shipped with dstack)`)
     .option('--listen <dir>', `${SOCKETS} (default: this one)`)
     .addOption(
       new Option('--tcp <[host:]port>', 'serve the sockets on TCP too, each on the next port').argParser(tcpAddress),
