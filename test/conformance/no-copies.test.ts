@@ -2,6 +2,10 @@ import { execFileSync } from 'node:child_process';
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { formatEventLog } from '../../src/attestation/event-log/tdx-event-json.js';
+import { encodeAttestation } from '../../src/attestation/wire/decode.js';
+import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
+import { fixtureEvidence } from '../support/agent-fixture.js';
 import { capturePath, CAPTURES } from '../support/conformance.js';
 import { Originals } from '../support/embedded-copies.js';
 import { root } from '../support/packed-package.js';
@@ -22,6 +26,18 @@ const originals = new Originals();
 for (const path of filesIn(CAPTURES, THIRD_PARTY)) originals.add(path, readFileSync(path));
 for (const path of [...filesIn(CAPTURES, FACTS), ...filesIn(root, ['src/attestation/roots/*'])])
   originals.allow(readFileSync(path));
+
+// Standard events, and those that state the simulator's ids, are the same bytes in every log, whoever writes it.
+const generated = await createDevelopmentTdx({
+  seed: new Uint8Array(32),
+  imageHash: new Uint8Array(32),
+  clock: () => 0,
+  app: { events: fixtureEvidence().recorded.stack.runtimeEvents },
+  vmConfig: null,
+}).attest(new Uint8Array(64));
+if (generated.platform.kind !== 'tdx') throw new Error('not TDX');
+originals.allow(Buffer.from(encodeAttestation(generated)));
+originals.allow(Buffer.from(JSON.stringify(formatEventLog(generated.platform.eventLog))));
 
 test('no file of the repository holds a third-party vector', () => {
   const files = execFileSync('git', ['ls-files', '-z', '--cached', '--others', '--exclude-standard'], {
