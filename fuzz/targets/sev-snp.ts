@@ -2,6 +2,9 @@ import { readCertificate } from '../../src/attestation/sev-snp/certificates.js';
 import { parseCertificateTable } from '../../src/attestation/sev-snp/certificate-table.js';
 import { keyProviderInfoOf, parseMrConfig } from '../../src/attestation/sev-snp/mr-config.js';
 import { parseSnpReport } from '../../src/attestation/sev-snp/report.js';
+import { readSnpTcbRequirements } from '../../src/attestation/sev-snp/tcb-requirements.js';
+import { readJson } from '../../src/encoding/json.js';
+import { readCertificateFile } from '../../src/x509/certificate-file.js';
 import { anyOf, textOf } from '../engine/properties.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { check, type Target } from '../engine/target.js';
@@ -14,10 +17,12 @@ const refusals = new Set([
   'MR_CONFIG_MALFORMED',
   'CERTIFICATE_MALFORMED',
   'CERTIFICATE_VERSION_UNSUPPORTED',
+  'CRL_MALFORMED',
+  'FORMAT_INVALID',
   'EXTENSION_DUPLICATE',
 ]);
 
-/** Reports, certificate tables, single certificates and configuration documents of SEV-SNP guests. */
+/** Reports, certificate tables, certificate files, minimum TCBs and configuration documents of SEV-SNP guests. */
 export const target: Target = {
   maxLength: 1 << 14,
   refusals,
@@ -32,6 +37,8 @@ export const target: Target = {
           'entries lie within the table',
         ),
       () => void readCertificate(input),
+      () => void readCertificateFile(input),
+      () => void readSnpTcbRequirements(readJson(input)),
       () => void keyProviderInfoOf(parseMrConfig(textOf(input))),
     ]),
 };

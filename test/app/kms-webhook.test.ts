@@ -179,6 +179,7 @@ describe('the policy webhook', () => {
     } finally {
       await open.app.stop(500);
     }
+    expect(received.shift()).toMatchObject({ method: 'GET', path: '/sevSnpTcbRequirements' });
     const sent = JSON.parse(received[0]?.body ?? '') as Record<string, unknown>;
     expect(Object.keys(sent)).toEqual([...Object.keys(named('tdx').webhook[0]?.body ?? {}), 'attestationMode']);
     expect(sent).toMatchObject({

@@ -55,7 +55,7 @@ test('SIGHUP ends no KMS, which then says what is wrong with its policy file', a
   writeFileSync(kms.workspace.policyFile, 'half a fi');
   kms.child.kill('SIGHUP');
   await kms.logged('configuration read again');
-  await expect.poll(kms.log, { timeout: 50_000 }).toMatch(/policy.json is not JSON/);
+  await expect.poll(kms.log, { timeout: 50_000 }).toMatch(/policy.json is not valid JSON/);
   expect((await kms.client.get('/health')).status).toBe(200);
 });
 

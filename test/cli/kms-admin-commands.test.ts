@@ -39,7 +39,7 @@ describe('the commands for a running KMS', () => {
     const [status, output] = await at('reload', '--json');
     expect([status, JSON.parse(output)]).toEqual([
       1,
-      { changes: [], need_restart: ['core.site_name'], problems: [expect.stringContaining('is not JSON')] },
+      { changes: [], need_restart: ['core.site_name'], problems: [expect.stringContaining('is not valid JSON')] },
     ]);
 
     expect(await at('drain')).toEqual([0, expect.stringContaining('not ready any more')]);

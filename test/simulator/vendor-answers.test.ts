@@ -85,7 +85,7 @@ describe('what the vendors answer about development machines', () => {
     for (const machine of machines)
       await expect(verify(await machine.attest(reportData), sources)).resolves.toMatchObject({
         variant: machine.variant,
-        tcbStatus: 'UpToDate',
+        tcbStatus: machine.variant === 'dstack-amd-sev-snp' ? '' : 'UpToDate',
       });
     const asked = new Set(vendors.asked.map((target) => target.split('?')[0]));
     for (const path of [

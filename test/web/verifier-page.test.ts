@@ -9,6 +9,9 @@ import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
 import { sampleGpu } from '../support/attestation/sample-gpu.js';
+import { NOW, pem } from '../support/attestation/mini-amd.js';
+import { machine } from '../support/attestation/snp-machine.js';
+import { crl } from '../support/mini-ca.js';
 import { needChromium, type Page, serve, withPage } from '../support/chromium.js';
 import { clock } from '../support/development-kms.js';
 import { expectAccessible } from '../support/looking.js';
@@ -129,3 +132,28 @@ test('the page says first which application it is, or the one reason why not', a
     await expectAccessible(page, 'verifier');
   });
 }, 60_000);
+
+test('an SEV-SNP report is judged with certificate files and a minimum', async (context) => {
+  needChromium(context);
+  const amd = machine({ keys: 'rsa' });
+  const minimum = (snp: number) => JSON.stringify([{ cpuid: '00a00f10', bootloader: 0, tee: 0, snp, microcode: 0 }]);
+  const saved = async (name: string, content: string | Uint8Array): Promise<string> => {
+    await writeFile(join(folder, name), content);
+    return join(folder, name);
+  };
+  const report = await saved('report.bin', amd.report({ version: 5 }));
+  await withPage(`${site?.origin}/index.html`, join(folder, 'snp-profile'), async (page) => {
+    await page.evaluate(`document.getElementById('at').value = '${new Date(NOW * 1000).toISOString().slice(0, 19)}'`);
+    await choose(page, 'collateral', [await saved('offline.json', '[]')]);
+    await choose(page, 'roots', [
+      await saved('chain.pem', Buffer.concat([pem(amd.intermediate.der), pem(amd.root.der)])),
+    ]);
+    await choose(page, 'amd-certificates', [
+      await saved('vcek.der', amd.leaf.der),
+      await saved('crl.der', crl({ issuer: amd.root })),
+    ]);
+    expect((await verdictOn(page, report)).checks.join()).toMatch(/Passed\s*revocation[^]*Not checked\s*firmware/i);
+    await choose(page, 'snp-minimum', [await saved('minimum.json', minimum(25))]);
+    expect((await verdictOn(page, await saved('again.bin', amd.report()))).headline).toMatch(/^Refused: .*snp 24 < 25/);
+  });
+});

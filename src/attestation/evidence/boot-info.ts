@@ -39,10 +39,12 @@ const APP_ID_DIGITS = 40;
 export function bootInfo(verified: VerifiedAttestation, options: AppInfoOptions): BootInfo {
   const info = shownBootInfo(verified, options);
   if (info.appId.length !== APP_ID_DIGITS) throw new VerificationError('APP_ID_INVALID', 'app_id must be 20 bytes');
-  // Policies accept only UpToDate, and have always been told that of an SEV-SNP machine for which no minimum is set.
-  const { platform, tcbStatus } = verified;
-  const hasNoMinimum = platform.kind === 'sev-snp' && tcbStatus === '' && platform.tcbProblem === null;
-  return hasNoMinimum ? { ...info, tcbStatus: 'UpToDate' } : info;
+  return { ...info, tcbStatus: tcbStatusForPolicy(verified) };
+}
+
+/** Contracts accept only UpToDate, so that stands in for the status of an SEV-SNP machine while no minimum is set. */
+export function tcbStatusForPolicy({ platform, tcbStatus }: VerifiedAttestation): string {
+  return platform.kind === 'sev-snp' && tcbStatus === '' && platform.tcbProblem === null ? 'UpToDate' : tcbStatus;
 }
 
 /**

@@ -46,6 +46,12 @@ const NOTHING: Sources = {
 };
 
 function parseSources(file: Uint8Array, path: string): Sources {
+  const isDer = file[0] === 0x30 && file[1] === 0x82;
+  if (isDer || Buffer.from(file.subarray(0, 32)).includes('-----BEGIN'))
+    throw new VerifyInputError(
+      'USAGE',
+      `${path} is in PEM or DER: name AMD's files with --amd-cert, and a trust anchor with --root`,
+    );
   try {
     return recordedSources(decodeText(file));
   } catch (cause) {

@@ -1,5 +1,10 @@
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { type BootInfo, shownBootInfo, withLegacyDeviceId } from '../../attestation/evidence/boot-info.js';
+import {
+  type BootInfo,
+  shownBootInfo,
+  tcbStatusForPolicy,
+  withLegacyDeviceId,
+} from '../../attestation/evidence/boot-info.js';
 import { rawLegacyDeviceId } from '../../attestation/evidence/legacy-device-id.js';
 import { rawDeviceId } from '../../attestation/evidence/measurements.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
@@ -10,7 +15,7 @@ import { againstSnpMinimum } from '../snp-minimum.js';
 
 /** Measurements of this machine, for an operator to compare with expected values before it may hold root keys. */
 export interface AttestationInfo {
-  /** The BootInfo sent to the policy, except that SEV-SNP firmware that was not checked has no status here. */
+  /** The exact BootInfo sent to the policy. */
   readonly bootInfo: BootInfo;
   /** The value whose hash is the device id. */
   readonly rawDeviceId: Uint8Array;
@@ -44,7 +49,8 @@ export async function describeMachine(
   { authorizer, siteName }: Pick<AttestationInfoDependencies, 'authorizer' | 'siteName'>,
 ): Promise<AttestationInfo> {
   const policy = await policyInfo(authorizer);
-  const info = shownBootInfo(await againstSnpMinimum(verified, authorizer).catch(() => verified), OWN_VIEW);
+  const tcbStatus = await againstSnpMinimum(verified, authorizer).then(tcbStatusForPolicy, () => '');
+  const info = { ...shownBootInfo(verified, OWN_VIEW), tcbStatus };
   // The operator registers what is shown here, so it must be the id that the policy is asked with.
   const legacy = rawLegacyDeviceId(verified.platform);
   const isLegacy = legacy !== undefined && (await authorizer.usesLegacyDeviceIds?.()) === true;
