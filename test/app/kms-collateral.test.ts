@@ -105,6 +105,8 @@ describe('a KMS and its collateral', () => {
     expect(metrics.get('dstack_collateral_fetch_failures_total{endpoint="0",code="COLLATERAL_UNAVAILABLE"}')).toBe(1);
     expect(metrics.get('dstack_collateral_fetch_failures_total{endpoint="1",code="COLLATERAL_REJECTED"}')).toBe(1);
     expect(metrics.get('dstack_collateral_entries')).toBe(1);
+    const hosts = [...metrics].filter(([name]) => name.startsWith('dstack_kms_tcb_hosts'));
+    expect(hosts.reduce((sum, [, count]) => sum + count, 0)).toBe(1);
     expect(metrics.get('dstack_collateral_oldest_age_seconds')).toBe(0);
     expect(metrics.get('dstack_collateral_next_update_seconds')).toBeGreaterThan(29 * 86_400);
     expect(metrics.get('dstack_published_fetches_total{kind="crl"}')).toBe(0);

@@ -12,6 +12,7 @@ import { Handover } from '../../kms/handover.js';
 import type { KeyStore } from '../../kms/key-store.js';
 import type { OwnEvidence } from '../../kms/own-evidence.js';
 import type { RefusalList } from '../../kms/refusals/refusal-list.js';
+import { TcbForecast } from '../../kms/tcb-forecast.js';
 import type { Metric } from '../../metrics/metric.js';
 import { buildVersion } from '../../files/build-version.js';
 import { createCollateralSources, type CollateralSources, givenSources } from '../collateral-sources.js';
@@ -103,6 +104,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const evidence = overrides.evidence ?? (await chooseKmsEvidence(config.evidence, { clock, environment, log }));
   const quoteMetrics = new QuoteMetrics();
   const policy = createKmsPolicy(config, build.version, log);
+  const forecast = new TcbForecast({ early: sources.early, root: roots.tdx, appraisal: config.appraisal, clock, log });
   const rules: AdmissionRules = {
     authorizer: policy.authorizer,
     appraisal: config.appraisal,
@@ -137,8 +139,10 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     processMetrics: overrides.processMetrics ?? (() => []),
     sources: {
       ...sources,
+      metrics: () => [...sources.metrics(), ...forecast.metrics()],
       close: async () => {
         policy.close();
+        forecast.close();
         await Promise.all(more.map((close) => close()));
         await Promise.all([verifier.close(), sources.close(), store.close()]);
       },
@@ -146,7 +150,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     closeToo: (close) => void more.push(close),
     verifier,
     policy,
-    rules: { ...rules, refused },
+    rules: { ...rules, refused, accepted: forecast.observe },
     refusals,
     readiness: new Readiness(),
     handover: new Handover(config.handover, () => performance.now()),

@@ -43,5 +43,7 @@ function describe(text: string): string {
   const label = /^-----BEGIN ([A-Z0-9 ]{1,40})-----/.exec(start)?.[1];
   if (label !== undefined) return `it is PEM of the kind ${label}, not a certificate`;
   if (/^https?:\/\/\S+$/.test(start)) return 'it is a URL, not the answer from there';
+  const line = start.split('\n').findIndex((each) => /^\s*\{\s*("|$)/.test(each));
+  if (line > 0) return `its JSON begins in line ${line + 1}: remove the comment, code fence or other text around it`;
   return isOddHex(text) ? `it is ${ODD_HEX}` : NO_KNOWN_FORM;
 }

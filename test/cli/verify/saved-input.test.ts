@@ -115,6 +115,7 @@ it.each<[string, unknown]>([
   ['at .attestation.tdx_quote:', { attestation: { tdx_quote: [...quote] } }],
   [String.raw`jq '."a\u0027\u003b"'`, { "a';": ANSWER }],
   ['web page (HTML) with the title "502"', '<!DOCTYPE html><title>502</title>'],
+  ['its JSON begins in line 2', '// saved today\n{"quote":"04"}'],
   ['status 503: busy', 'HTTP/1.1 503 No\r\n\r\nbusy'],
   ['odd number of digits', hex(quote).slice(0, 403)],
   ['odd number of digits', { quote: hex(quote).slice(0, 401) }],
