@@ -4,7 +4,9 @@ import { tmpdir } from 'node:os';
 import { extname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { hex } from '../../src/encoding/hex.js';
+import { createDevelopmentNitroPki } from '../../src/simulator/nitro-pki.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
@@ -13,7 +15,8 @@ import { NOW, pem } from '../support/attestation/mini-amd.js';
 import { machine } from '../support/attestation/snp-machine.js';
 import { crl } from '../support/mini-ca.js';
 import { needChromium, type Page, serve, withPage } from '../support/chromium.js';
-import { clock } from '../support/development-kms.js';
+import { clock, SEED } from '../support/development-kms.js';
+import { nitroTpm } from '../support/kms/callers.js';
 import { expectAccessible } from '../support/looking.js';
 import { root } from '../support/packed-package.js';
 
@@ -157,3 +160,20 @@ test('an SEV-SNP report is judged with certificate files and a minimum', async (
     expect((await verdictOn(page, await saved('again.bin', amd.report()))).headline).toMatch(/^Refused: .*snp 24 < 25/);
   });
 });
+
+test('a NitroTPM is shown as measured boot, never as an enclave', async (context) => {
+  needChromium(context);
+  await writeFile(join(folder, 'ec2.bin'), encodeAttestation(await nitroTpm().attest(new Uint8Array(64))));
+  await writeFile(join(folder, 'aws.der'), createDevelopmentNitroPki(SEED).root);
+  await withPage(`${site?.origin}/index.html`, join(folder, 'ec2-profile'), async (page) => {
+    await page.evaluate(
+      `document.getElementById('at').value = '${new Date(clock() * 1000).toISOString().slice(0, 19)}'`,
+    );
+    await choose(page, 'roots', [join(folder, 'aws.der')]);
+    const { headline, checks } = await verdictOn(page, join(folder, 'ec2.bin'));
+    expect(headline).toMatch(/^This says it is application .*\(an AWS NitroTPM\)$/);
+    expect(checks[0]).toContain("under AWS's hypervisor");
+    for (const name of [/firmware/i, /debug mode/i])
+      expect(checks.find((row) => name.test(row))).toContain('Not checked');
+  });
+}, 60_000);
