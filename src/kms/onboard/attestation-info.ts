@@ -49,7 +49,8 @@ export async function describeMachine(
   { authorizer, siteName }: Pick<AttestationInfoDependencies, 'authorizer' | 'siteName'>,
 ): Promise<AttestationInfo> {
   const policy = await policyInfo(authorizer);
-  const tcbStatus = await againstSnpMinimum(verified, authorizer).then(tcbStatusForPolicy, () => '');
+  // The first policy is written from this answer, so there may be none to ask yet.
+  const tcbStatus = tcbStatusForPolicy(await againstSnpMinimum(verified, authorizer).catch(() => verified));
   const info = { ...shownBootInfo(verified, OWN_VIEW), tcbStatus };
   // The operator registers what is shown here, so it must be the id that the policy is asked with.
   const legacy = rawLegacyDeviceId(verified.platform);

@@ -86,6 +86,13 @@ describe('bare SEV-SNP reports', () => {
     expect(await verify(others, { roots: ['other', 'root'] })).toMatchObject({ exit: 0 });
   });
 
+  it('take their certificates from --amd-cert, to which --collateral refers', async () => {
+    const given = { ...files, vcek: milan.leaf.der, ask: pem(milan.intermediate.der) };
+    expect(await verify(given, { collateral: null, amdCert: ['vcek', 'ask'] })).toMatchObject({ exit: 0 });
+    for (const collateral of ['vcek', 'ask'])
+      expect((await verify(given, { collateral })).err.at(-1)).toContain('--amd-cert');
+  });
+
   it('are not judged without answers', async () => {
     expect(await verify(files, { collateral: null })).toMatchObject({
       exit: 3,
