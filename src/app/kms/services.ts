@@ -1,5 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import type { CollateralGetter } from '../../attestation/collateral.js';
+import {
+  SHARED_ENCLAVE_DEVICE_ID,
+  SHARED_ENCLAVE_DEVICE_WARNING,
+} from '../../attestation/evidence/legacy-device-id.js';
 import { QuoteMetrics } from '../../attester/quote-metrics.js';
 import { QuoteService } from '../../attester/quote-service.js';
 import type { TrustRoots } from '../../attestation/trust-roots.js';
@@ -180,7 +184,15 @@ export function assertDevelopmentApart({ authApi, attestation: { rootCa }, nitro
 
 /** Logs, at every start, each setting that weakens a default. */
 function warnOfRelaxations(
-  { appraisal, authApi, attestRpcCert, enforceSelfAuthorization, image, sevSnpKeyRelease }: KmsConfig,
+  {
+    appraisal,
+    authApi,
+    attestRpcCert,
+    enforceSelfAuthorization,
+    image,
+    sevSnpKeyRelease,
+    nitroTpmKeyRelease,
+  }: KmsConfig,
   log: Log,
 ): void {
   if (authApi.type === 'dev') log.warn({}, 'core.auth_api.type = "dev": every genuine caller gets keys');
@@ -193,11 +205,17 @@ function warnOfRelaxations(
       'core.appraisal.accepted_advisory_ids = "any": known vulnerabilities of the platform are left to the release policy',
     );
   if (!image.verify)
-    log.warn({}, 'core.image.verify = false: os_image_hash of TDX and SEV-SNP callers is what they say it is');
+    log.warn(
+      {},
+      'core.image.verify = false: os_image_hash of TDX, SEV-SNP and NitroTPM callers is what they say it is',
+    );
   if (image.insecureAnyAcpiTables.length > 0)
     log.warn(
       { images: image.insecureAnyAcpiTables },
       'core.image.insecure_allow_any_acpi_tables: hosts choose code that machines with these images run',
     );
+  if (appraisal.measurements.deviceId?.includes(SHARED_ENCLAVE_DEVICE_ID))
+    log.warn({}, `core.appraisal.measurements.device_id ${SHARED_ENCLAVE_DEVICE_WARNING}`);
+  if (nitroTpmKeyRelease) log.warn({}, 'core.aws_nitro_tpm_key_release = true: EC2 instances are given keys');
   if (sevSnpKeyRelease) log.warn({}, 'core.sev_snp_key_release = true: SEV-SNP callers are given keys');
 }
