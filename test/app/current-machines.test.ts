@@ -102,8 +102,17 @@ async function getMeta(site: Site, host: string): Promise<unknown> {
   return client.get('/prpc/GetMeta').finally(() => client.close());
 }
 
-function startGuest(site: Site, compose: string, vmConfig: object, simulator: object): { readonly agent: ReturnType<typeof start>; readonly socket: string } {
-  const guest = createAgentDirectory({ withKeys: false, kmsUrls: [`https://localhost:${site.proxyPort}`], sysConfig: { vm_config: JSON.stringify(vmConfig) } });
+function startGuest(
+  site: Site,
+  compose: string,
+  vmConfig: object,
+  simulator: object,
+): { readonly agent: ReturnType<typeof start>; readonly socket: string } {
+  const guest = createAgentDirectory({
+    withKeys: false,
+    kmsUrls: [`https://localhost:${site.proxyPort}`],
+    sysConfig: { vm_config: JSON.stringify(vmConfig) },
+  });
   onTestFinished(() => guest.remove());
   writeFileSync(join(guest.path, 'app-compose.json'), compose);
   const core = {
@@ -111,7 +120,10 @@ function startGuest(site: Site, compose: string, vmConfig: object, simulator: ob
     insecure_allow_external_trust_anchors: true,
     root_ca: site.paths.rootCa,
   };
-  return { agent: start([...DSTACK, 'agent', '--config', guest.configFile({ default: { core } })]), socket: guest.dstackSock };
+  return {
+    agent: start([...DSTACK, 'agent', '--config', guest.configFile({ default: { core } })]),
+    socket: guest.dstackSock,
+  };
 }
 
 /** Bootstraps the KMS and registers an application. @returns its compose file */
@@ -125,9 +137,18 @@ async function startKms(site: Site): Promise<string> {
   writeFileSync(site.paths.kmsConfig, kmsToml(site));
   const kms = start([...DSTACK, 'kms', '--config', site.paths.kmsConfig]);
   await bootstrap(site, kms, measured);
-  const compose = JSON.stringify({ manifest_version: 2, name: 'app', runner: 'bash', key_provider: 'kms', key_provider_id: caPublicKey(site) });
+  const compose = JSON.stringify({
+    manifest_version: 2,
+    name: 'app',
+    runner: 'bash',
+    key_provider: 'kms',
+    key_provider_id: caPublicKey(site),
+  });
   const hash = hex(sha256(compose));
-  writeFileSync(site.paths.policy, JSON.stringify({ ...policy, apps: { [hash.slice(0, 40)]: { composeHashes: [hash], allowAnyDevice: true } } }));
+  writeFileSync(
+    site.paths.policy,
+    JSON.stringify({ ...policy, apps: { [hash.slice(0, 40)]: { composeHashes: [hash], allowAnyDevice: true } } }),
+  );
   await vi.waitFor(() => getMeta(site, 'localhost'), 60_000);
   return compose;
 }
@@ -159,7 +180,10 @@ it('gives getKey("my-api-key") to a TDX, an SEV-SNP and a NitroTPM guest', async
     const client = new DstackClient(socket);
     await Promise.race([agent.failed, vi.waitFor(() => client.info(), { timeout: 60_000 })]);
     const { json } = await call(socket, 'http://localhost/Attest', { report_data: '01' });
-    keys.set(formatOf(decodeAttestation(unhex(String(json['attestation']))).platform), hex(await client.getKey('my-api-key')));
+    keys.set(
+      formatOf(decodeAttestation(unhex(String(json['attestation']))).platform),
+      hex(await client.getKey('my-api-key')),
+    );
   }
   expect([...keys.keys()]).toEqual(['TDX quote 5, body type 4', 'SEV-SNP report 5', 'aws-nitro-tpm']);
   expect([...new Set(keys.values())]).toEqual([expect.stringMatching(/^[0-9a-f]{64}$/)]);

@@ -26,7 +26,9 @@ it.each(['1G', '2G', '2560M', '64G'])('measures a normalized kernel as shipped w
     ...from('field/normalized', 'metadata.json', 'sha256sum.txt'),
     ...from('images/image', 'ovmf.fd', 'bzImage', 'initramfs.cpio.gz'),
   });
-  expect(await run('image', 'measure', folder, '--cpus', '2', '--memory', memory)).toMatch(new RegExp(`^0 .*rtmr1 +${UNPATCHED_RTMR1}`, 's'));
+  expect(await run('image', 'measure', folder, '--cpus', '2', '--memory', memory)).toMatch(
+    new RegExp(`^0 .*rtmr1 +${UNPATCHED_RTMR1}`, 's'),
+  );
 });
 
 it.each([

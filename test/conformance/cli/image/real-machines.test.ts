@@ -24,7 +24,10 @@ it('predicts mr_aggregated of a real machine with the events of 0.5.5 from its c
     hasGpus: false,
   };
   const [rtmr0, rtmr1, rtmr2] = report.rtmrs;
-  const variants = bootVariants({ version: '0.5.5', isKernelNormalized: false }, launch, { names: null, configId: null });
+  const variants = bootVariants({ version: '0.5.5', isKernelNormalized: false }, launch, {
+    names: null,
+    configId: null,
+  });
   const { tdx } = applicationValues({ tdx: { mrtd: report.mrTd, rtmr0, rtmr1, rtmr2 }, snp: null }, launch, variants);
   expect(tdx.starting.mr_aggregated).toBe(hex(tdxMeasurements(report, { runtimeEvents }, 'boot-time').mrAggregated));
   expect(tdx.running.mr_aggregated).toBe(hex(tdxMeasurements(report, { runtimeEvents }, 'runtime').mrAggregated));
