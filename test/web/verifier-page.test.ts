@@ -8,7 +8,7 @@ import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { hex } from '../../src/encoding/hex.js';
 import { createDevelopmentNitroPki } from '../../src/simulator/nitro-pki.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
-import { CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
+import { APP_ID, CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
 import { sampleGpu } from '../support/attestation/sample-gpu.js';
 import { NOW, pem } from '../support/attestation/mini-amd.js';
@@ -126,6 +126,17 @@ test('the page says first which application it is, or the one reason why not', a
       "[...document.querySelectorAll('#gpu-facts dt')].map((term) => term.textContent)",
     );
     expect(facts).toEqual(['GPU', 'GPU', 'proven', 'claimed', 'unproven']);
+
+    const { attestation } = JSON.parse(await readFile(at('answer.json'), 'utf8')) as { attestation: string };
+    const payload = `{"evidence_list":${await readFile(at('bare.json'), 'utf8')}}`;
+    await writeFile(at('saved.json'), `\ufeff${JSON.stringify({ attestation, nvidia_payload: payload })}`, 'utf16le');
+    await Promise.all([enter('evidence', ''), enter('gpus', '2'), enter('report-data', ''), enter('app-id', APP_ID)]);
+    const saved = await verdictOn(page, at('saved.json'));
+    expect(saved.headline).toMatch(/^Refused: reports of 2 genuine GPUs.*binds them to this machine/);
+    expect(saved.checks.join()).toContain('an id alone proves no code');
+    await expectAccessible(page, 'verifier-refused');
+    await Promise.all([enter('evidence', ''), enter('app-id', '')]);
+    await verdictOn(page, at('answer.json'));
 
     const resources = await page.evaluate<readonly string[]>(
       "performance.getEntriesByType('resource').map(({ name }) => new URL(name).origin)",
