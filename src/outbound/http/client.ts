@@ -1,3 +1,4 @@
+import { EventEmitter } from 'node:events';
 import { Readable } from 'node:stream';
 import { BoundedMap } from '../../cache/bounded-map.js';
 import { retryAfterMs } from '../../encoding/retry-after.js';
@@ -140,7 +141,7 @@ async function exchange<Body>(
   pool: ConnectionPool,
   { origin, pathname, search }: URL,
   { body = null, headers = {}, idleMs: bodyTimeout = 0 }: HttpRequest,
-  signal: AbortSignal,
+  signal: EventEmitter,
   read: ReadBody<Body>,
 ): Promise<HttpResponse<Body>> {
   try {
@@ -167,11 +168,12 @@ async function exchange<Body>(
 function withDeadline<T>(
   leftMs: number,
   { timeoutMs, signals = [] }: HttpRequest,
-  work: (signal: AbortSignal) => Promise<T>,
+  work: (signal: EventEmitter) => Promise<T>,
 ): Promise<T> {
   if (signals.some(({ aborted }) => aborted)) return Promise.reject(cancelled());
   return new Promise((resolve, reject) => {
-    const controller = new AbortController();
+    // undici takes an emitter as a signal, which is much cheaper to make than an AbortController.
+    const signal = new EventEmitter();
     const cleanUp = (): void => {
       clearTimeout(timer);
       forget();
@@ -179,11 +181,11 @@ function withDeadline<T>(
     const stop = (error: NoAnswer): void => {
       cleanUp();
       reject(error);
-      controller.abort(error);
+      signal.emit('abort');
     };
     const timer = setTimeout(() => stop(new TimedOut(`no answer within ${timeoutMs} ms`)), Math.max(1, leftMs));
     const forget = onAbort(signals, () => stop(cancelled()));
-    void work(controller.signal).then(resolve, reject).then(cleanUp);
+    void work(signal).then(resolve, reject).then(cleanUp);
   });
 }
 

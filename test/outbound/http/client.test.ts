@@ -30,8 +30,13 @@ function respond(...responses: [status: number, headers?: Record<string, string>
 
 describe('limits', () => {
   it('the deadline covers a body that never ends, and a connection that never opens', async () => {
-    server.respond = (_request, response) => trickle(response);
-    await expect(statusOf({ timeoutMs: 100 })).rejects.toThrow(TimedOut);
+    let open = 0;
+    server.respond = (_request, response) => {
+      open++;
+      trickle(response.once('close', () => open--));
+    };
+    await expect(statusOf({ timeoutMs: 500 })).rejects.toThrow(TimedOut);
+    await expect.poll(() => open, { timeout: 10_000 }).toBe(0);
     http = new HttpClient(() => new Promise(() => undefined));
     await expect(statusOf({ timeoutMs: 100 })).rejects.toThrow(TimedOut);
   });
