@@ -36,9 +36,11 @@ export function follow(end: ChainEnd, line: string): ChainEnd | null {
   return line.endsWith(`${BEFORE_HASH}${head}${AFTER_HASH}`) ? { count, head } : null;
 }
 
-/** The hash that a line claims to have. */
-export function statedHash(line: string): string {
-  return line.slice(-64 - AFTER_HASH.length, -AFTER_HASH.length);
+/** The position that a line claims, unchecked; null without its number or its hash. */
+export function statedEnd(line: string): ChainEnd | null {
+  const count = /^\{"n":([1-9]\d{0,14}),/.exec(line)?.[1];
+  const head = /^,"hash":"([0-9a-f]{64})"\}$/.exec(line.slice(-TAIL_LENGTH))?.[1];
+  return count === undefined || head === undefined ? null : { count: Number(count), head };
 }
 
 function linked(previous: string, hashed: string): string {

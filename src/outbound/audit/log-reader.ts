@@ -1,4 +1,4 @@
-import { type ChainEnd, follow, NO_RECORDS, statedHash } from './chain.js';
+import { type ChainEnd, follow, NO_RECORDS, statedEnd } from './chain.js';
 import { headerOf, type LogRecord, parseRecord, type SegmentHeader, unknownVersion, writtenAfter } from './segment.js';
 
 const NEWLINE = 0x0a;
@@ -6,7 +6,10 @@ const NEWLINE = 0x0a;
 const MIN_LINE = 64;
 const MAX_PROBLEMS = 100;
 
-/** A record whose hash is right. */
+/** Stands for the hash of a record that is lost. */
+const LOST = '';
+
+/** A record whose hash is right, or was reported as impossible to check. */
 export interface LinkedRecord {
   readonly record: LogRecord;
   readonly before: ChainEnd;
@@ -14,7 +17,7 @@ export interface LinkedRecord {
 }
 
 /**
- * Reads the files of one log in order. After damage it goes on with the next record whose hash can be checked, and
+ * Reads the files of one log in order. After damage it goes on with the next record that it can read, and
  * names what it skipped. It checks no signature: anybody can compute the hashes.
  */
 export class LogReader {
@@ -43,8 +46,10 @@ export class LogReader {
       const line = newline - at < MIN_LINE ? '' : bytes.toString('utf8', at, newline).replace(/\r$/, '');
       const linked = line === '' ? null : this.#link(line, previous);
       if (linked !== null) {
-        if (isSkipping) this.#damaged(name, linked.before.count);
-        this.#take(name, linked, isSkipping);
+        const isUnchecked = linked.before.head === LOST;
+        if (isSkipping || isUnchecked) this.#damaged(name, linked.before.count);
+        if (isUnchecked) this.report(`${name}: record ${linked.end.count} cannot be checked without the one before it`);
+        this.#take(name, linked, isSkipping || isUnchecked);
         yield linked;
       }
       [previous, isSkipping] = [line, linked === null];
@@ -58,16 +63,13 @@ export class LogReader {
 
   /** A record links to the last good one, to the hash that it names as a header, or to that of a damaged line. */
   #link(line: string, previous: string): LinkedRecord | null {
-    const record = line.startsWith('{"n":') ? parseRecord(line) : null;
-    const number = record?.['n'];
-    if (record === null || typeof number !== 'number' || !Number.isSafeInteger(number) || number < 1) return null;
-    const header = headerOf(record);
-    for (const head of header === null ? [this.end.head, statedHash(previous)] : [header.previous]) {
-      const before = { count: number - 1, head };
-      const end = follow(before, line);
-      if (end !== null) return { record, before, end };
-    }
-    return null;
+    const end = statedEnd(line);
+    const record = end === null ? null : parseRecord(line);
+    if (end === null || record === null) return null;
+    const count = end.count - 1;
+    const known = count === this.end.count ? this.end : statedEnd(previous);
+    const before = { count, head: headerOf(record)?.previous ?? (known?.count === count ? known.head : LOST) };
+    return before.head === LOST || follow(before, line) !== null ? { record, before, end } : null;
   }
 
   #take(name: string, linked: LinkedRecord, isAfterDamage: boolean): void {
