@@ -84,7 +84,13 @@ describe.each([
   it.each<[string, number, number[], RegExp, string]>([
     ['a clean log', 0, [4, 5, 6, 7, 8], /^$/, text],
     ['a changed byte', 1, [4, 6, 7, 8], /skipped record 5$/, text.replace('call 1', 'call x')],
-    ['a removed line', 1, [4, 6, 7, 8], /skipped record 5\n.*record 6 cannot be checked/, textOf(lines.toSpliced(4, 1))],
+    [
+      'a removed line',
+      1,
+      [4, 6, 7, 8],
+      /skipped record 5\n.*record 6 cannot be checked/,
+      textOf(lines.toSpliced(4, 1)),
+    ],
     ['half a line', 1, [4, 6, 7, 8], /skipped record 5\n/, text.replace(/call 1.*/, '')],
     ['a damaged header', 1, [4, 5, 6, 7, 8], /skipped record 1$/, text.replace('"time"', '"tame"')],
     ['a damaged last newline', 1, [4], /follows record 4/, `${lines.slice(0, 5).join('\n')}x\0`],
