@@ -72,10 +72,10 @@ class Reader {
       for (const { kind, url, body } of await store.load()) this.#read(`${file} ${kind} ${url}`, digest(body));
     }
     this.#read('image cache', await cachedImage(this.#checkout, null));
-    await this.#command(
-      'image measure',
-      `image --cpus 1 --memory 2G --compose image/app-compose.json --key-provider-id ${'00'.repeat(32)}`,
-    );
+    const machine = `image --cpus 1 --memory 2G --compose image/app-compose.json --key-provider-id ${'00'.repeat(32)}`;
+    await this.#command('image measure', machine);
+    const events = 'system-preparing,app-id,compose-hash,instance-id,boot-mr-done,key-provider,storage-fs,system-ready';
+    this.#read('image measure', await this.#command('image measure --events', `${events} ${machine}`));
   }
 
   async auditLogs(): Promise<void> {
