@@ -1,4 +1,5 @@
 import { isJsonObject } from '../encoding/json-fields.js';
+import { parseBoundedJson } from '../encoding/json-limits.js';
 import { CollateralError } from '../errors/collateral-error.js';
 
 /** One recorded HTTP answer. */
@@ -28,7 +29,7 @@ export function parseRecording(text: string): readonly RecordedAnswer[] {
   if (text.length > MAX_RECORDING_LENGTH) throw invalid(`${text.length} characters, at most ${MAX_RECORDING_LENGTH}`);
   let value: unknown;
   try {
-    value = JSON.parse(text);
+    value = parseBoundedJson(text);
   } catch (cause) {
     throw invalid('not JSON', cause);
   }
@@ -63,7 +64,7 @@ function parseEntry(entry: unknown, index: number): RecordedAnswer {
 export function isRecordingText(text: string): boolean {
   if (/^\s*\[/.test(text)) return true;
   try {
-    const value: unknown = text.length > MAX_RECORDING_LENGTH ? null : JSON.parse(text);
+    const value: unknown = text.length > MAX_RECORDING_LENGTH ? null : parseBoundedJson(text);
     return isJsonObject(value) && Object.hasOwn(value, 'answers');
   } catch {
     return false;

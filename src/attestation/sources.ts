@@ -1,4 +1,6 @@
+import { readJson, reportRepeats } from '../encoding/json.js';
 import { CollateralError } from '../errors/collateral-error.js';
+import { readOrThrow } from '../errors/format-error.js';
 import { type CertificateFetcher, NO_CERTIFICATES } from './certificate-fetcher.js';
 import type { CollateralGetter } from './collateral.js';
 import { parseCollateralJson } from './dcap/collateral-format.js';
@@ -41,6 +43,14 @@ export const NO_SOURCES: Sources = {
 export function recordedSources(file: string): Sources & { readonly gpus: GpuAnswers } {
   // Node leaves a byte order mark in the text of a file.
   const text = file.trimStart();
+  readOrThrow(
+    () =>
+      readJson(
+        text,
+        reportRepeats(() => {}),
+      ),
+    (reason) => new CollateralError('COLLATERAL_ANSWER_INVALID', `the collateral ${reason}`),
+  );
   if (isRecordingText(text))
     return {
       collateral: recordedAnswers(text),

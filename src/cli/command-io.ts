@@ -1,3 +1,5 @@
+import { decodeText } from '../encoding/text.js';
+import { readOrThrow } from '../errors/format-error.js';
 import { VerifyInputError } from '../errors/verify-input-error.js';
 
 /** Input and output of a command. */
@@ -12,7 +14,16 @@ export interface CommandIo {
 }
 
 /** @throws VerifyInputError INPUT_UNREADABLE */
-export async function readInput(path: string, io: CommandIo): Promise<Uint8Array> {
+export async function readInputText(path: string, io: Pick<CommandIo, 'readFile'>): Promise<string> {
+  const bytes = await readInput(path, io);
+  return readOrThrow(
+    () => decodeText(bytes),
+    (reason) => new VerifyInputError('INPUT_UNREADABLE', `${path} ${reason}`),
+  );
+}
+
+/** @throws VerifyInputError INPUT_UNREADABLE */
+export async function readInput(path: string, io: Pick<CommandIo, 'readFile'>): Promise<Uint8Array> {
   try {
     return await io.readFile(path);
   } catch (cause) {

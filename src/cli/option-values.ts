@@ -3,14 +3,18 @@ import { readLogLevel } from '../config/log-level.js';
 import { FormatError, readOrThrow, tryRead } from '../errors/format-error.js';
 import { readPath } from '../files/path.js';
 
+/** Makes a reader the parser of an option: a wrong value is named, with exit status 2. */
+export function optionValue<T>(read: (text: string) => T): (text: string) => T {
+  return (text) =>
+    readOrThrow(
+      () => read(text),
+      (reason) => new InvalidArgumentError(`It ${reason}.`),
+    );
+}
+
 export function logLevelOption(fallback: string): Option {
   return new Option('--log-level <level>', 'trace, debug, info, warn, error, fatal or silent')
-    .argParser((text) =>
-      readOrThrow(
-        () => readLogLevel(text),
-        (reason) => new InvalidArgumentError(`It ${reason}.`),
-      ),
-    )
+    .argParser(optionValue(readLogLevel))
     .default(fallback);
 }
 

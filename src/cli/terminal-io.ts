@@ -1,5 +1,5 @@
 import { createReadStream } from 'node:fs';
-import { boundedBytes } from '../outbound/bounded-body.js';
+import { BodyTooLarge, boundedBytes } from '../outbound/bounded-body.js';
 
 /** Bytes. A recording of collateral is the largest file a command reads. */
 const MAX_FILE_BYTES = 24 * 1024 * 1024;
@@ -13,7 +13,12 @@ export function terminalIo() {
   return {
     /** `-` is standard input. */
     async readFile(path: string): Promise<Uint8Array> {
-      return Uint8Array.from(await boundedBytes(path === '-' ? process.stdin : createReadStream(path), MAX_FILE_BYTES));
+      const bytes = await boundedBytes(path === '-' ? process.stdin : createReadStream(path), MAX_FILE_BYTES).catch(
+        (error: unknown) => {
+          throw error instanceof BodyTooLarge ? new Error(`it is larger than ${MAX_FILE_BYTES} bytes`) : error;
+        },
+      );
+      return new Uint8Array(bytes);
     },
     /** Unix seconds. */
     now: () => Date.now() / 1000,

@@ -9,7 +9,9 @@ import { deviceGpus } from '../attester/gpu/device-gpus.js';
 import { randomP256Key } from '../crypto/p256.js';
 import { p256KeyToPem } from '../crypto/p256-pem.js';
 import { certificateReportData } from '../crypto/report-data.js';
+import { readHex } from '../encoding/hex.js';
 import { ConfigError } from '../errors/config-error.js';
+import { tryRead } from '../errors/format-error.js';
 import { asFetch } from '../outbound/http/as-fetch.js';
 import { HttpClient } from '../outbound/http/client.js';
 import { appKeysFile } from '../outbound/kms/app-keys-file.js';
@@ -122,7 +124,8 @@ function rootSpki({ root, insecureAllowUnpinnedKms = false }: DstackKmsOptions):
     if (insecureAllowUnpinnedKms) return null;
     throw new ConfigError('CONFIG_INVALID', 'root is missing: without it any server could be the KMS');
   }
-  if (/^(?:[0-9a-f]{2})+$/i.test(root)) return Uint8Array.from(Buffer.from(root, 'hex'));
+  const key = tryRead(() => readHex(root, 1, Infinity));
+  if (key instanceof Uint8Array) return key;
   try {
     const [der = new Uint8Array()] = parsePemChain(root, 1);
     return Uint8Array.from(parseCertificate(der).spki);

@@ -1,4 +1,5 @@
 import { parseHex } from './hex.js';
+import { parseBoundedJson } from './json-limits.js';
 
 /** Makes the error for a document: `detail` names the document and the field, and never quotes a value. */
 export type JsonErrorMaker = (detail: string, options?: { readonly cause?: unknown }) => Error;
@@ -42,7 +43,7 @@ export class JsonFields {
       throw error(`${name}: ${text.length} characters, at most ${maxLength}`);
     let value: unknown;
     try {
-      value = JSON.parse(text);
+      value = parseBoundedJson(text);
     } catch (cause) {
       throw error(`${name}: not JSON`, { cause });
     }
@@ -91,7 +92,8 @@ export class JsonFields {
   /** Bytes of hex text, either case, without `0x`. @param length number of bytes, or null for any */
   hex(key: string, length: number | null): Uint8Array {
     const bytes = parseHex(this.string(key));
-    if (bytes === null) throw this.refusal(key, 'is not hex');
+    if (bytes === null)
+      throw this.refusal(key, /^0x/i.test(this.string(key)) ? 'must be hex without 0x' : 'is not hex');
     if (length !== null && bytes.length !== length)
       throw this.refusal(key, `has ${bytes.length} bytes instead of ${length}`);
     return bytes;

@@ -38,11 +38,14 @@ export function checkJsonLimits(text: string): void {
   }
 }
 
+/** Shorter text cannot take much memory, and key releases parse many such documents. */
+const UNCHECKED_LENGTH = 16 * 1024;
+
 /**
  * `JSON.parse` within the limits, for JSON that programs write. Files that people edit go through `readJson`.
  * @throws FormatError, SyntaxError
  */
 export function parseBoundedJson(text: string): unknown {
-  checkJsonLimits(text);
+  if (text.length > UNCHECKED_LENGTH) checkJsonLimits(text);
   return JSON.parse(text);
 }

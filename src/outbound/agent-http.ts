@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { isJsonObject } from '../encoding/json-fields.js';
+import { parseBoundedJson } from '../encoding/json-limits.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
 import { networkError, TimedOut } from './http/failures.js';
 import { httpPlace } from './http-place.js';
@@ -51,7 +52,7 @@ export function createAgentCall(address: string, connectVsock: VsockConnector | 
 function parse(method: string, status: number, text: string): Readonly<Record<string, unknown>> {
   let value: unknown;
   try {
-    value = JSON.parse(text);
+    value = parseBoundedJson(text);
   } catch (cause) {
     throw new EvidenceSourceError('DEVICE_FAILED', `guest agent answered ${method} with status ${status} and no JSON`, {
       cause,

@@ -1,6 +1,7 @@
 import { Duplex } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
 import { isJsonObject } from '../encoding/json-fields.js';
+import { parseBoundedJson } from '../encoding/json-limits.js';
 import { KmsClientError } from '../errors/kms-client-error.js';
 import { BodyTooLarge } from './bounded-body.js';
 import { requestOver } from './http/unpooled.js';
@@ -86,7 +87,7 @@ async function exchange(
 
 function parseObject(text: string): Readonly<Record<string, unknown>> | null {
   try {
-    const value: unknown = JSON.parse(text);
+    const value: unknown = parseBoundedJson(text);
     return isJsonObject(value) ? value : null;
   } catch {
     return null;

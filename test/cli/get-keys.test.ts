@@ -113,7 +113,7 @@ it('both present the launch ticket in a file, and take nothing else for one', as
 it.each<[string, Partial<KmsOptions>, number, RegExp]>([
   ['without a root', {}, 2, /--root-ca is missing/],
   ['of a KMS with another root', { rootCa: hex(TEMP_KEY.spki) }, 1, /Unexpected key provider id/],
-  ['for half an id', { insecureAllowUnpinnedKms: true, appId: '0x00' }, 2, /must be exactly 20 bytes/],
+  ['for half an id', { insecureAllowUnpinnedKms: true, appId: '0x00' }, 2, /--app-id must be hex of 20 bytes/],
   ['without a KMS', { kmsUrl: [] }, 2, /--kms-url is missing/],
 ])('there are no keys %s', async (_, more, status, reason) => {
   const kms = await startKms();

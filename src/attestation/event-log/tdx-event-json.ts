@@ -1,6 +1,7 @@
 import { perObject } from '../../cache/per-object.js';
 import { hex } from '../../encoding/hex.js';
 import type { JsonFields } from '../../encoding/json-fields.js';
+import { parseBoundedJson } from '../../encoding/json-limits.js';
 import type { TdxEvent } from '../evidence/attestation.js';
 import { MAX_ATTESTATION_BYTES, MAX_EVENTS } from '../wire/limits.js';
 import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.js';
@@ -40,7 +41,7 @@ export function parseEventLog(json: string): TdxEvent[] {
   if (json.length > MAX_ATTESTATION_BYTES) malformedLog(`more than ${MAX_ATTESTATION_BYTES} characters`);
   let list: unknown;
   try {
-    list = JSON.parse(json);
+    list = parseBoundedJson(json);
   } catch (cause) {
     malformedLog('not JSON', { cause });
   }

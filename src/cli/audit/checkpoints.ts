@@ -2,7 +2,7 @@ import { readJson } from '../../encoding/json.js';
 import { JsonFields } from '../../encoding/json-fields.js';
 import { unwrapResponse } from '../../encoding/saved-response.js';
 import { CommandError } from '../../errors/command-error.js';
-import { readWholeFile } from '../../files/read-file.js';
+import { readWholeFile, FileError } from '../../files/read-file.js';
 import { MAX_PEER_CHECKPOINTS, readCheckpoint } from '../../outbound/audit/read-checkpoint.js';
 import { callUrl } from '../call-url.js';
 import { option } from './option.js';
@@ -36,6 +36,7 @@ export async function checkpointsFrom(source: string): Promise<readonly Checkpoi
 async function answerOf(source: string): Promise<Uint8Array> {
   if (!/^https:\/\//i.test(source) || !URL.canParse(source))
     return readWholeFile(source, MAX_BYTES).catch((cause: unknown) => {
+      if (cause instanceof FileError && cause.code === 'FILE_TOO_LARGE') throw new CommandError('USAGE', cause.message);
       throw new CommandError('USAGE', `cannot read ${source}: --checkpoint takes a file or an https:// URL`, { cause });
     });
   const url = new URL('/prpc/GetMeta?json', source);

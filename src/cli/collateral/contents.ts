@@ -19,7 +19,8 @@ import {
 } from '../../outbound/collateral/certificate-store.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { GPUS_FILE, loadGpuAnswers } from '../../outbound/collateral/gpu-store.js';
-import { type CollateralCommandIo, read } from './command.js';
+import { readInputText } from '../command-io.js';
+import type { CollateralCommandIo } from './command.js';
 import { publishedInRecording } from './published.js';
 import { subjectOf, subjectsOfRecording } from './request.js';
 
@@ -40,7 +41,7 @@ export interface Contents {
  * @throws VerifyInputError, CollateralError, VerificationError
  */
 export async function contentsOfFile(file: string, io: CollateralCommandIo): Promise<Contents> {
-  const text = Buffer.from(await read(file, io)).toString('utf8');
+  const text = await readInputText(file, io);
   const contents = await contentsOfText(text);
   if (contents.sets.length === 0 && contents.published.length === 0 && contents.gpus.length === 0)
     throw new VerifyInputError('INPUT_UNREADABLE', `${file} holds no collateral`);

@@ -10,6 +10,7 @@ import { messageChain } from '../../errors/base.js';
 import type { CollateralError } from '../../errors/collateral-error.js';
 import { DurableFiles } from '../../outbound/store/durable-files.js';
 import { createPccs } from '../../outbound/collateral/pccs.js';
+import { readInputText } from '../command-io.js';
 import type { OnlinePlaces } from '../online-sources.js';
 import { printable } from '../../encoding/printable.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
@@ -157,7 +158,7 @@ async function record(path: string, answers: readonly Answer[], io: CollateralCo
 
 /** Text of a recording; null if there is none yet. */
 async function present(path: string, io: CollateralCommandIo): Promise<string | null> {
-  return existsSync(path) ? Buffer.from(await read(path, io)).toString('utf8') : null;
+  return existsSync(path) ? await readInputText(path, io) : null;
 }
 
 function wantedBy({ fmspc, ca, tee, evidence }: Pick<Wanted, 'fmspc' | 'ca' | 'tee' | 'evidence'>): CollateralRequest {

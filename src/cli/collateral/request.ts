@@ -6,6 +6,9 @@ import { SNP_PRODUCTS, type SnpProduct } from '../../attestation/sev-snp/product
 import { pckCaOf } from '../../attestation/tdx/pck-extension.js';
 import { parseQuote } from '../../attestation/tdx/quote.js';
 import { decodeAttestation } from '../../attestation/wire/decode.js';
+import { readEnum } from '../../encoding/enum.js';
+import { readHex } from '../../encoding/hex.js';
+import { readOrThrow } from '../../errors/format-error.js';
 import { parseCrl } from '../../x509/crl.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
@@ -27,11 +30,15 @@ export function wantedByEvidence(file: Uint8Array): CollateralRequest {
  * @throws VerifyInputError USAGE
  */
 export function wantedByName(fmspc: string, ca: string, tee: string): CollateralRequest {
-  if (!/^[0-9a-f]{12}$/i.test(fmspc)) throw new VerifyInputError('USAGE', '--fmspc is not 6 bytes of hex');
-  if (ca !== 'processor' && ca !== 'platform')
-    throw new VerifyInputError('USAGE', '--ca is neither processor nor platform');
-  if (tee !== 'tdx' && tee !== 'sgx') throw new VerifyInputError('USAGE', '--tee is neither tdx nor sgx');
-  return { tee, fmspc: Uint8Array.from(Buffer.from(fmspc, 'hex')), ca };
+  return {
+    fmspc: option('--fmspc', () => readHex(fmspc, 6)),
+    ca: option('--ca', () => readEnum(ca, ['processor', 'platform'])),
+    tee: option('--tee', () => readEnum(tee, ['tdx', 'sgx'])),
+  };
+}
+
+function option<T>(name: string, read: () => T): T {
+  return readOrThrow(read, (reason) => new VerifyInputError('USAGE', `${name} ${reason}`));
 }
 
 /** Identifies the certificates of an AMD chip at a state of its firmware. */
@@ -47,14 +54,10 @@ export interface WantedChip {
  * @throws VerifyInputError USAGE
  */
 export function wantedChip(product: string, chipId: string, tcb: string): WantedChip {
-  const known = SNP_PRODUCTS.find((candidate) => candidate === product);
-  if (known === undefined) throw new VerifyInputError('USAGE', `--snp-product is none of ${SNP_PRODUCTS.join(', ')}`);
-  if (!/^[0-9a-f]{128}$/i.test(chipId)) throw new VerifyInputError('USAGE', '--chip-id is not 64 bytes of hex');
-  if (!/^[0-9a-f]{16}$/i.test(tcb)) throw new VerifyInputError('USAGE', '--tcb is not 8 bytes of hex');
   return {
-    product: known,
-    chipId: Uint8Array.from(Buffer.from(chipId, 'hex')),
-    reportedTcb: Uint8Array.from(Buffer.from(tcb, 'hex')),
+    product: option('--snp-product', () => readEnum(product, SNP_PRODUCTS)),
+    chipId: option('--chip-id', () => readHex(chipId, 64)),
+    reportedTcb: option('--tcb', () => readHex(tcb, 8)),
   };
 }
 

@@ -1,6 +1,7 @@
 import { sha256 } from '../../crypto/sha256.js';
 import { JsonFields } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
+import { readJson, reportRepeats } from '../../encoding/json.js';
+import { decodeExactText } from '../../encoding/text.js';
 import { CommandError } from '../../errors/command-error.js';
 import { readOrThrow } from '../../errors/format-error.js';
 
@@ -33,7 +34,11 @@ export interface MeasuredCompose {
 export function readCompose(file: Uint8Array): MeasuredCompose {
   const usage = (detail: string): Error => new CommandError('USAGE', detail);
   const document = readOrThrow(
-    () => readJson(Buffer.from(file).toString('utf8')),
+    () =>
+      readJson(
+        decodeExactText(file),
+        reportRepeats(() => {}),
+      ),
     (reason) => usage(`compose file ${reason}`),
   );
   const fields = new JsonFields(document, 'compose file', usage);

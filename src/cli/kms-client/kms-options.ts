@@ -1,7 +1,9 @@
 import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../client/index.js';
+import { hex, readHex } from '../../encoding/hex.js';
 import { DstackError, messageChain } from '../../errors/base.js';
 import { CommandError, type CommandErrorCode } from '../../errors/command-error.js';
-import { type CommandIo, readInput } from '../command-io.js';
+import { readOrThrow, tryRead } from '../../errors/format-error.js';
+import { type CommandIo, readInputText } from '../command-io.js';
 import { type EvidenceOptions, evidenceOptions } from './evidence-options.js';
 
 /** How a program in a TEE without a guest agent names its KMS and itself. */
@@ -73,10 +75,12 @@ const MEANING: Readonly<Record<string, CommandErrorCode>> = {
 
 function appIdOf({ appId }: KmsOptions): string | null {
   if (appId === undefined) return null;
-  const digits = appId.replace(/^0x/, '');
-  if (!/^([0-9a-f]{2})*$/i.test(digits)) throw new CommandError('USAGE', 'Invalid app_id hex string');
-  if (digits.length !== 40) throw new CommandError('USAGE', 'app_id must be exactly 20 bytes (40 hex characters)');
-  return digits;
+  return hex(
+    readOrThrow(
+      () => readHex(appId, 20),
+      (reason) => new CommandError('USAGE', `--app-id ${reason}`),
+    ),
+  );
 }
 
 function epochOf(option: string, text: string | undefined): number | undefined {
@@ -87,14 +91,12 @@ function epochOf(option: string, text: string | undefined): number | undefined {
 }
 
 async function rootOf(root: string, io: CommandIo): Promise<string> {
-  return /^([0-9a-f]{2})+$/i.test(root) ? root : Buffer.from(await readInput(root, io)).toString('utf8');
+  return root !== '' && tryRead(() => readHex(root)) instanceof Uint8Array ? root : readInputText(root, io);
 }
 
 /** The ticket of spec/epochs.md section 10, without the line break that editors add. */
 async function ticketOf(file: string, io: CommandIo): Promise<string> {
-  const ticket = Buffer.from(await readInput(file, io))
-    .toString('utf8')
-    .trim();
+  const ticket = (await readInputText(file, io)).trim();
   const length = Buffer.byteLength(ticket);
   if (length < 32 || length > 1024)
     throw new CommandError('USAGE', `${file} has no launch ticket, which is 32 to 1024 bytes of text`);

@@ -1,4 +1,5 @@
 import { isJsonObject } from '../../encoding/json-fields.js';
+import { parseBoundedJson } from '../../encoding/json-limits.js';
 import { CommandError } from '../../errors/command-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 
@@ -66,7 +67,7 @@ function fieldsOf({ status, body }: UrlAnswer): Fields {
 
 function parse(body: Uint8Array): Fields | null {
   try {
-    const value: unknown = JSON.parse(Buffer.from(body).toString('utf8'));
+    const value: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
     return isJsonObject(value) ? value : null;
   } catch {
     return null;

@@ -1,5 +1,8 @@
+import { readHex } from '../../encoding/hex.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { printable } from '../../encoding/printable.js';
+import { CommandError } from '../../errors/command-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import type { AdminCall } from './admin-client.js';
@@ -8,8 +11,13 @@ type Fields = Readonly<Record<string, unknown>>;
 
 /** `dstack kms refused`. @param appId beginning of an application id; "" for all */
 export async function listRefused(call: AdminCall, appId: string): Promise<CommandResult> {
+  const prefix = appId.trim().toLowerCase().replace(/^0x/, '');
+  readOrThrow(
+    () => readHex(prefix.padEnd(40, '0'), 20),
+    (reason) => new CommandError('USAGE', `the application id ${reason}`),
+  );
   const refused = objects((await call('ListRefusals'))['refusals']).filter((one) =>
-    textOf(one['app_id']).startsWith(appId.toLowerCase().replace(/^0x/, '')),
+    textOf(one['app_id']).startsWith(prefix),
   );
   const text = refused.flatMap((one) => [...describe(one), '']).slice(0, -1);
   return {

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { logLevelOption } from '../option-values.js';
+import { hex, readHex } from '../../encoding/hex.js';
+import { logLevelOption, optionValue } from '../option-values.js';
 import type { TcpAddress } from './run.js';
 
 const RECORDING = 'folder with appkeys.json, app-compose.json, sys-config.json and attestation.bin';
@@ -15,7 +16,11 @@ export function simulatorCommand(): Command {
     .addOption(
       new Option('--tcp <[host:]port>', 'serve the sockets on TCP too, each on the next port').argParser(tcpAddress),
     )
-    .option('--seed <hex>', '32 bytes: sign evidence under the development root of this seed')
+    .option(
+      '--seed <hex>',
+      '32 bytes: sign evidence under the development root of this seed',
+      optionValue((text) => (text === '' ? '' : hex(readHex(text, 32)))),
+    )
     .addOption(logLevelOption('warn'))
     .action(async (options: Options) => {
       const { runSimulator } = await import('./run.js');

@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { hexText } from '../../config/values.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { PolicyError } from '../../errors/policy-error.js';
 import type { KnownImages, SnpLaunch, TdxLaunch } from '../../attestation/appraisal/known-images.js';
@@ -6,10 +7,7 @@ import { duplicateProblem, problemsOf } from './json-problems.js';
 import type { Format, WatchedJsonFile } from './watched-json-file.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
-const register = z
-  .string()
-  .regex(/^(0x)?[0-9a-f]{96}$/i, 'must be 48 bytes of hex')
-  .transform(plainHex);
+const register = hexText(48);
 const launches = z
   .array(
     z.union([

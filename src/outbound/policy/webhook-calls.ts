@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { type BootInfo, bootInfoJson } from '../../attestation/evidence/boot-info.js';
+import { hexText } from '../../config/values.js';
 import type { AppOperation, CurrentEpochs, KmsOperation, WantedEpochs } from '../../kms/app-authorizer.js';
 
 /** The answer to either generation of calls. */
@@ -18,10 +19,7 @@ export interface DecisionCall {
 }
 
 const epoch = z.int().min(0).max(0xffff_ffff);
-const hash = z
-  .string()
-  .regex(/^(0x)?[0-9a-f]{64}$/i)
-  .transform((text) => text.toLowerCase().replace(/^0x/, ''));
+const hash = hexText(32);
 
 export const bootAuthAnswer: z.ZodType<Decision> = z.object({
   isAllowed: z.boolean(),

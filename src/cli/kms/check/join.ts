@@ -1,5 +1,6 @@
 import type { KmsConfig } from '../../../config/kms-config.js';
 import { isJsonObject } from '../../../encoding/json-fields.js';
+import { parseBoundedJson } from '../../../encoding/json-limits.js';
 import { callUrl } from '../../call-url.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 
@@ -11,7 +12,7 @@ export function trySources({ join, expectedRoots }: KmsConfig): readonly Promise
     const asked = new URL('/prpc/KMS.GetMeta?json', url);
     return trial('core.join', url, async () => {
       const { body } = await callUrl(asked, { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER });
-      const meta: unknown = JSON.parse(Buffer.from(body).toString('utf8'));
+      const meta: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
       const root = isJsonObject(meta) ? meta['k256_pubkey'] : undefined;
       if (typeof root !== 'string') return { status: 'failed', says: 'gives no answer of a KMS with root keys' };
       return expectedRoots?.includes(root) === false

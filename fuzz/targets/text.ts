@@ -1,0 +1,33 @@
+import { readToml } from '../../src/config/toml.js';
+import { readHex } from '../../src/encoding/hex.js';
+import { readHost } from '../../src/encoding/host.js';
+import { readJson, reportRepeats } from '../../src/encoding/json.js';
+import { unwrapResponse } from '../../src/encoding/saved-response.js';
+import { readTime } from '../../src/encoding/time.js';
+import { mutateJson } from '../engine/codec-mutator.js';
+import { anyOf, textOf } from '../engine/properties.js';
+import { check, type Target } from '../engine/target.js';
+
+const refusals = new Set(['FORMAT_INVALID']);
+const ignore = (): void => {};
+
+/** The readers of files and values that people write. */
+export const target: Target = {
+  maxLength: 1 << 12,
+  refusals,
+  dictionary: ['\ufeff', 'HTTP/1.1 200\r\n\r\n', '"a":1,', '[core]\n', '\\u', '+09:00', '0x', '::'].map((text) =>
+    Buffer.from(text),
+  ),
+  mutators: [mutateJson],
+  run: (input) => {
+    const { status, body } = unwrapResponse(input);
+    check(status !== null || body.length === input.length, 'input without a head stays whole');
+    anyOf(refusals, [
+      () => void readJson(body, reportRepeats(ignore)),
+      () => void readToml(body, ignore),
+      () => check(Number.isFinite(readTime(textOf(body)).getTime()), 'a time is valid'),
+      () => void readHost(textOf(body)),
+      () => void readHex(textOf(body)),
+    ]);
+  },
+};
