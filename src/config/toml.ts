@@ -48,5 +48,5 @@ function reasonOf(error: TomlError, text: string): string {
   if (/^[^#]*[\u2018-\u201f]/.test(line)) return `${reason}; replace typographic quotes by "`;
   if (/^[^#]*[\u00a0\p{Cf}]/u.test(line))
     return `${reason}; the line has a non-breaking space or another invisible character`;
-  return reason;
+  return /\r./.test(line) ? `${reason}; lines must end with LF or CRLF, not CR alone` : reason;
 }

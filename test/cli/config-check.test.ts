@@ -25,6 +25,7 @@ const check = (service: ServiceName, path: string): Promise<string> =>
 describe('config check', () => {
   it.each<[ServiceName, string, string | RegExp]>([
     ['kms', '[core]\n[core]', 'line 2, column 2: [core] is there twice'],
+    ['kms', '[core]\rpersist = true', 'not CR alone'],
     ['kms', 'core.site_name = “a”', 'typographic quotes'],
     ['kms', '[core.auth_api]\ncore.persist = true', 'belongs to the last [table]'],
     ['kms', 'rpc.address = "127.0.0.1:8000"', 'the port belongs in rpc.port'],
