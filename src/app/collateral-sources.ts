@@ -2,6 +2,7 @@ import { type CertificateFetcher, NO_CERTIFICATES } from '../attestation/certifi
 import type { CollateralGetter } from '../attestation/collateral.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.js';
+import type { AgentCore } from '../config/agent-config.js';
 import type { CollateralCacheConfig } from '../config/collateral-config.js';
 import { messageChain } from '../errors/base.js';
 import type { Metric } from '../metrics/metric.js';
@@ -18,6 +19,7 @@ import { CollateralFile, followingFile } from '../outbound/collateral/collateral
 import { HttpClient } from '../outbound/http/client.js';
 import type { OpenTransport } from '../outbound/proxy/transport.js';
 import type { Log } from '../log/log.js';
+import type { SiteServices } from '../provisioning/site-services.js';
 
 /** Sources of the collateral and certificates that verification needs besides the evidence. */
 export interface CollateralSources {
@@ -147,4 +149,19 @@ export function givenSources(
     recovery: () => 0,
     state: () => null,
   };
+}
+
+/**
+ * Sources for verifying the evidence of the KMS.
+ * @param own collateral of the platform itself: all machines of the development platform share theirs, so it needs neither
+ *   a file nor the network. null for none
+ */
+export function agentSources(
+  core: AgentCore,
+  { pccsUrls }: SiteServices,
+  own: CollateralGetter | null,
+  context: SourceContext,
+): CollateralSources {
+  if (own !== null && core.collateralFile === null) return givenSources(own);
+  return createCollateralSources({ ...core, pccsUrls }, context);
 }

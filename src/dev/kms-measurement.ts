@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
 import { hex } from '../encoding/hex.js';
 import { OWN_VIEW } from '../kms/own-evidence.js';
-import { developmentEvidence } from '../app/kms/development-evidence.js';
+import { developmentEvidence } from '../simulator/kms-evidence.js';
 import { SILENT } from '../log/log.js';
 import type { Workspace } from './workspace.js';
 

@@ -1,7 +1,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { DEVELOPMENT_KMS_IMAGE } from '../app/kms/development-evidence.js';
+import { DEVELOPMENT_KMS_IMAGE } from '../simulator/kms-evidence.js';
 import type { GpuRoots } from '../attestation/roots/nvidia-roots.js';
 import { parseAgentConfig } from '../config/agent-config.js';
 import { hex } from '../encoding/hex.js';

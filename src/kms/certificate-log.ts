@@ -1,4 +1,4 @@
-import type { IssuedCertificate } from './release-log.js';
+import type { IssuedCertificate, ReleaseLog } from './release-log.js';
 import type { Log } from '../log/log.js';
 import { printable } from '../encoding/printable.js';
 
@@ -22,4 +22,15 @@ export function certificateLog(log: Log): (certificate: IssuedCertificate) => vo
 
 function isoTime(seconds: number): string {
   return new Date(seconds * 1000).toISOString();
+}
+
+/** Certificates are in the log of the process too: it is often the one that people search. */
+export function withCertificateLog(audit: ReleaseLog, log: Log): ReleaseLog {
+  const logCertificate = certificateLog(log);
+  return {
+    append: async (release) => {
+      await audit.append(release);
+      if (release.certificate !== undefined) logCertificate(release.certificate);
+    },
+  };
 }

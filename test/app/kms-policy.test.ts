@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
-import { createKmsPolicy } from '../../src/app/kms/policy.js';
+import { createKmsPolicy } from '../../src/outbound/policy/kms-policy.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
 import { portOf } from '../support/recorded-kms.js';

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import { createKmsServices } from '../../src/app/kms/services.js';
-import { trustRoots } from '../../src/app/trust.js';
+import { trustRoots } from '../../src/config/trust.js';
 import { amdRoot } from '../../src/attestation/roots/amd-roots.js';
 import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { SILENT } from '../../src/log/log.js';
-import { siteServices } from '../../src/app/agent/site-services.js';
+import { siteServices } from '../../src/provisioning/site-services.js';
 import { parseSysConfig } from '../../src/guest-agent/sys-config.js';
 
 const PHALA = 'https://pccs.phala.network';

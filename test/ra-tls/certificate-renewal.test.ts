@@ -5,7 +5,7 @@ import { CertificateRenewal } from '../../src/ra-tls/certificate-renewal.js';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { SILENT } from '../../src/log/log.js';
-import { trustRoots } from '../../src/app/trust.js';
+import { trustRoots } from '../../src/config/trust.js';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { NO_CERTIFICATES } from '../../src/attestation/certificate-fetcher.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';

@@ -32,8 +32,8 @@ import { choosePlatform } from './choose-platform.js';
 import { type AgentServices, createAgentServices, readMachineName } from './services.js';
 import { buildVersion } from '../../files/build-version.js';
 import { certificateEnds } from '../../ra-tls/certificate-renewal.js';
-import type { CollateralSources } from '../collateral-sources.js';
-import { externalAccess } from './external-access.js';
+import { agentSources, type CollateralSources } from '../collateral-sources.js';
+import { externalAccess } from '../../provisioning/external-access.js';
 import { GuestSockets } from './guest-sockets.js';
 import { openHostListener } from './host-listener.js';
 import { type Log, SILENT } from '../../log/log.js';
@@ -41,10 +41,10 @@ import { unexplainedWarning } from '../../attester/explained-evidence.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';
 import { readCompose, readSysConfig } from '../../provisioning/machine-files.js';
-import { peerCredentials } from '../peer-credentials.js';
+import { peerCredentials } from '../../process/peer-credentials.js';
 import { shutdownOf } from './shutdown.js';
-import { agentSources, siteServices } from './site-services.js';
-import { trustRoots } from '../trust.js';
+import { siteServices } from '../../provisioning/site-services.js';
+import { trustRoots } from '../../config/trust.js';
 import { type KeyAttempts, untilKeysCome } from '../../provisioning/until-keys-come.js';
 
 /** Replacements for real parts, for tests and other compositions. */

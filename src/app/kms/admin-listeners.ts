@@ -17,7 +17,7 @@ import type { Log } from '../../log/log.js';
 import { auditTo } from '../../http/call-log.js';
 import { ADMIN_MOUNTS } from '../../handlers/mounts.js';
 import { openapiUrl } from '../../handlers/plain/openapi-url.js';
-import { peerCredentials } from '../peer-credentials.js';
+import { peerCredentials } from '../../process/peer-credentials.js';
 
 /** Every client that can connect is an administrator. */
 const SOCKET_MODE = 0o600;

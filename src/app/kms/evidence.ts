@@ -38,7 +38,7 @@ export async function chooseKmsEvidence(config: KmsEvidenceConfig, inputs: KmsEv
     }
     case 'development':
       // Loaded only here, so that production never has the simulator in memory.
-      return (await import('./development-evidence.js')).developmentEvidence(config, inputs);
+      return (await import('../../simulator/kms-evidence.js')).developmentEvidence(config, inputs);
   }
 }
 

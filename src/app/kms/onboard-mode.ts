@@ -10,7 +10,7 @@ import { type KeyOrigin, Onboarding } from '../../kms/onboard/onboarding.js';
 import { createKmsKeySource } from '../../outbound/kms/kms-key-source.js';
 import { createProgress } from '../../kms/onboard/progress.js';
 import { appVersionHeader } from '../../files/build-version.js';
-import { placeOfKeys } from './key-store.js';
+import { placeOfKeys } from '../../outbound/store/open-key-store.js';
 import type { KmsServices } from './services.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';

@@ -21,8 +21,8 @@ import type { Metric } from '../../metrics/metric.js';
 import { buildVersion } from '../../files/build-version.js';
 import { createCollateralSources, type CollateralSources, givenSources } from '../collateral-sources.js';
 import { chooseKmsEvidence, queuedOwnEvidence } from './evidence.js';
-import { openKeyStore } from './key-store.js';
-import { createKmsPolicy, type KmsPolicy } from './policy.js';
+import { openKeyStore } from '../../outbound/store/open-key-store.js';
+import { createKmsPolicy, type KmsPolicy } from '../../outbound/policy/kms-policy.js';
 import { createRefusals } from '../../kms/refusals/report.js';
 import { logSettings } from './start-log.js';
 import { type Log, SILENT } from '../../log/log.js';
@@ -30,7 +30,7 @@ import { createThreadedVerifier, type ThreadedVerifier } from '../../verifier-po
 import { logEnvironmentProxy } from '../../outbound/proxy/route.js';
 import type { Timing } from '../../outbound/timing.js';
 import { Readiness } from '../../kms/readiness/readiness.js';
-import { trustRoots } from '../trust.js';
+import { trustRoots } from '../../config/trust.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface KmsOverrides {

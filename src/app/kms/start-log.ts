@@ -4,7 +4,7 @@ import { hex } from '../../encoding/hex.js';
 import type { RootKeys } from '../../kms/root-keys.js';
 import { webhookAddress } from '../../outbound/policy/webhook-address.js';
 import { certificateEnd } from '../../x509/certificate-end.js';
-import { placeOfKeys } from './key-store.js';
+import { placeOfKeys } from '../../outbound/store/open-key-store.js';
 import type { Log } from '../../log/log.js';
 
 /** Logs the kind of policy, and settings that have no effect. */

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { choosePlatform } from '../../app/agent/choose-platform.js';
-import { externalAccess } from '../../app/agent/external-access.js';
-import { trustRoots } from '../../app/trust.js';
+import { externalAccess } from '../../provisioning/external-access.js';
+import { trustRoots } from '../../config/trust.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
 import type { AgentConfig } from '../../config/agent-config.js';
 import type { ListenerConfig } from '../../config/listener-config.js';

@@ -1,6 +1,6 @@
 import { chooseKmsEvidence } from '../../app/kms/evidence.js';
 import { assertDevelopmentApart } from '../../app/kms/services.js';
-import { trustRoots } from '../../app/trust.js';
+import { trustRoots } from '../../config/trust.js';
 import { readAdminTls } from '../../config/admin-tls.js';
 import type { KmsConfig } from '../../config/kms-config.js';
 import { checkDomain } from '../../kms/onboard/domain.js';

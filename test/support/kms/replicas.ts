@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/development-evidence.js';
+import { DEVELOPMENT_KMS_IMAGE } from '../../../src/simulator/kms-evidence.js';
 import { hex } from '../../../src/encoding/hex.js';
 import {
   clock,

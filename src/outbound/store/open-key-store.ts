@@ -3,10 +3,10 @@ import { NativeModuleError } from '../../errors/native-module-error.js';
 import type { KeyStore } from '../../kms/key-store.js';
 import { pinnedKeyStore } from '../../kms/pinned-key-store.js';
 import { loadNative } from '../../native/loader.js';
-import { createDiskKeyStore } from '../../outbound/store/disk-key-store.js';
-import type { LockFile } from '../../outbound/store/directory-lock.js';
-import { createKeyringStore } from '../../outbound/store/keyring-store.js';
-import { createMemoryKeyStore } from '../../outbound/store/memory-key-store.js';
+import { createDiskKeyStore } from './disk-key-store.js';
+import type { LockFile } from './directory-lock.js';
+import { createKeyringStore } from './keyring-store.js';
+import { createMemoryKeyStore } from './memory-key-store.js';
 import type { Log } from '../../log/log.js';
 
 /** Longer than a stopping KMS takes to finish its calls. */

@@ -7,15 +7,15 @@ import { ANY_KEY_NAME, type AppAuthorizer, type KeyNames } from '../../kms/app-a
 import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { gauge, type Metric } from '../../metrics/metric.js';
-import { ImageCache } from '../../outbound/images/image-cache.js';
-import { createDevPolicy } from '../../outbound/policy/dev-policy.js';
-import { FilePolicy } from '../../outbound/policy/file-policy.js';
-import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../outbound/policy/known-images-file.js';
-import { POLICY_FORMAT } from '../../outbound/policy/policy-format.js';
-import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../outbound/policy/watched-json-file.js';
-import { probeWebhook } from '../../outbound/policy/probe-webhook.js';
-import type { WebhookGeneration } from '../../outbound/policy/webhook-generation.js';
-import { createWebhookPolicy } from '../../outbound/policy/webhook-policy.js';
+import { ImageCache } from '../images/image-cache.js';
+import { createDevPolicy } from './dev-policy.js';
+import { FilePolicy } from './file-policy.js';
+import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from './known-images-file.js';
+import { POLICY_FORMAT } from './policy-format.js';
+import { type FileNews, type Format, type Parts, WatchedJsonFile } from './watched-json-file.js';
+import { probeWebhook } from './probe-webhook.js';
+import type { WebhookGeneration } from './webhook-generation.js';
+import { createWebhookPolicy } from './webhook-policy.js';
 import type { Log } from '../../log/log.js';
 
 /** Milliseconds between two checks of the policy files while nobody requests keys. */

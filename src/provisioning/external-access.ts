@@ -1,10 +1,10 @@
-import type { AgentConfig } from '../../config/agent-config.js';
-import { type ExternalAccess, parseHostAccess } from '../../config/external-access-config.js';
-import { isEd25519PublicKey } from '../../crypto/ed25519.js';
-import { messageChain } from '../../errors/base.js';
-import { ConfigError } from '../../errors/config-error.js';
-import type { SysConfig } from '../../guest-agent/sys-config.js';
-import type { Log } from '../../log/log.js';
+import type { AgentConfig } from '../config/agent-config.js';
+import { type ExternalAccess, parseHostAccess } from '../config/external-access-config.js';
+import { isEd25519PublicKey } from '../crypto/ed25519.js';
+import { messageChain } from '../errors/base.js';
+import { ConfigError } from '../errors/config-error.js';
+import type { SysConfig } from '../guest-agent/sys-config.js';
+import type { Log } from '../log/log.js';
 
 /** Everybody needs a token of the application. */
 const CLOSED: ExternalAccess = { anonymousScopes: [], issuers: [] };

@@ -1,15 +1,8 @@
-import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
-import type { CollateralGetter } from '../../attestation/collateral.js';
-import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
-import type { AgentCore } from '../../config/agent-config.js';
-import type { SysConfig } from '../../guest-agent/sys-config.js';
-import {
-  type CollateralSources,
-  createCollateralSources,
-  givenSources,
-  type SourceContext,
-} from '../collateral-sources.js';
-import type { Log } from '../../log/log.js';
+import { DEFAULT_AMD_KDS_URL } from '../attestation/certificate-fetcher.js';
+import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.js';
+import type { AgentCore } from '../config/agent-config.js';
+import type { SysConfig } from '../guest-agent/sys-config.js';
+import type { Log } from '../log/log.js';
 
 /** Services that have the collateral for verifying a KMS. */
 export interface SiteServices {
@@ -41,19 +34,4 @@ export function siteServices(
     pccsUrls: core.pccsUrls.length > 0 ? core.pccsUrls : [...usable(sys.pccsUrl), DEFAULT_PCCS_URL],
     amdKdsUrl,
   };
-}
-
-/**
- * Sources for verifying the evidence of the KMS.
- * @param own collateral of the platform itself: all machines of the development platform share theirs, so it needs neither
- *   a file nor the network. null for none
- */
-export function agentSources(
-  core: AgentCore,
-  { pccsUrls }: SiteServices,
-  own: CollateralGetter | null,
-  context: SourceContext,
-): CollateralSources {
-  if (own !== null && core.collateralFile === null) return givenSources(own);
-  return createCollateralSources({ ...core, pccsUrls }, context);
 }

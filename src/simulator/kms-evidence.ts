@@ -1,14 +1,14 @@
 import { createHash } from 'node:crypto';
-import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
-import type { KmsEvidenceConfig } from '../../config/kms-evidence-config.js';
-import { readConfiguredText } from '../../config/load-file.js';
-import { readHex } from '../../encoding/hex.js';
-import { ConfigError } from '../../errors/config-error.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { developmentBanner } from '../../simulator/banner.js';
-import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
-import { createDevelopmentTdx } from '../../simulator/tdx-platform.js';
-import type { Log } from '../../log/log.js';
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import type { KmsEvidenceConfig } from '../config/kms-evidence-config.js';
+import { readConfiguredText } from '../config/load-file.js';
+import { readHex } from '../encoding/hex.js';
+import { ConfigError } from '../errors/config-error.js';
+import { readOrThrow } from '../errors/format-error.js';
+import { developmentBanner } from './banner.js';
+import { assertNoTeeDevice } from './refuse-real-tee.js';
+import { createDevelopmentTdx } from './tdx-platform.js';
+import type { Log } from '../log/log.js';
 
 export interface DevelopmentEvidenceInputs {
   /** Unix seconds. */

@@ -1,8 +1,8 @@
 import { amdProductOfRoot } from '../attestation/roots/amd-roots.js';
 import { vendorRoots } from '../attestation/roots/vendor-roots.js';
 import { NO_SNP_ROOTS, type TrustRoots } from '../attestation/trust-roots.js';
-import { readConfiguredFile } from '../config/load-file.js';
-import type { RootFiles } from '../config/root-ca-config.js';
+import { readConfiguredFile } from './load-file.js';
+import type { RootFiles } from './root-ca-config.js';
 import type { Log } from '../log/log.js';
 import { readRoot } from '../attestation/roots/given-roots.js';
 
