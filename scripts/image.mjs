@@ -1,4 +1,4 @@
-// `npm run image`: writes build/image, the guest agent as a folder for OS images (docs/agent-in-your-image.md).
+// `npm run image`: writes build/image, the guest agent as a folder for OS images (docs/guides/os-image.md).
 //   node scripts/image.mjs [<another folder>]
 import { join, resolve } from 'node:path';
 import { goOnInCurrentNode } from '../bin/current-node.mjs';

@@ -1,6 +1,6 @@
 # A KMS as a dstack application: this text is the `docker_compose_file` of its app-compose.json, so all of it is measured.
 # Replace what stands in <angle brackets>. The measurement of the machine changes with every change here:
-# docs/registering-a-kms.md says how to compute and register it.
+# docs/guides/registering-a-kms.md says how to compute and register it.
 
 services:
   kms:

@@ -1,6 +1,6 @@
 /**
  * The verifier as a library, `dstack-node/verify`: evidence, time, collateral and expectations in, a verdict out. It
- * starts nothing, loads no native code and uses no network of its own (docs/verify-library.md).
+ * starts nothing, loads no native code and uses no network of its own (docs/guides/verify-library.md).
  */
 export { judgeEvidence, verifyEvidence } from './verdict/judge-evidence.js';
 export type { Expected, ExpectedGpus, JudgeOptions, TcbPolicy } from './verdict/options.js';

@@ -1,4 +1,4 @@
-/** `dstack-node/client`: the KMS for programs in a TEE that have no guest agent (docs/kms-client.md). */
+/** `dstack-node/client`: the KMS for programs in a TEE that have no guest agent (docs/guides/kms-client.md). */
 export { DstackKms } from './dstack-kms.js';
 export type { DstackKmsOptions } from './options.js';
 export type { EpochOptions, KeyWithEpochs } from '../outbound/kms/key-epochs.js';

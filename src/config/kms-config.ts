@@ -173,7 +173,7 @@ export function readKmsConfig(file: string | null): ConfigDocument {
   const places = `give a file with --config, or write one of ${DEFAULT_FILES.join(', ')}`;
   throw new ConfigError(
     'CONFIG_MISSING',
-    `the KMS has no configuration: ${places}. The least that is useful:\n\n${SMALLEST_KMS_CONFIG}\ndocs/kms-configuration.md has every key.`,
+    `the KMS has no configuration: ${places}. The least that is useful:\n\n${SMALLEST_KMS_CONFIG}\ndocs/reference/kms-configuration.md has every key.`,
   );
 }
 

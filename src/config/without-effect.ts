@@ -3,8 +3,8 @@ import { valueAt } from './merge.js';
 /** Keys in files of the existing KMS that have no effect here, each with what holds instead. */
 const NOTICES: Readonly<Record<string, string>> = {
   default: 'the existing KMS does not read this table either',
-  limits: 'the limits are those of docs/kms-configuration.md',
-  'rpc.limits': 'the limits are those of docs/kms-configuration.md',
+  limits: 'the limits are those of docs/reference/kms-configuration.md',
+  'rpc.limits': 'the limits are those of docs/reference/kms-configuration.md',
   'rpc.workers': 'threads are started as they are needed',
   'rpc.keep_alive': 'connections are closed when they are not used',
   'core.subject_postfix': 'names in certificates are those that were asked for',

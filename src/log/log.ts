@@ -12,7 +12,7 @@ export interface Log {
 export const SILENT: Log = { info: () => undefined, warn: () => undefined, error: () => undefined };
 
 /**
- * The code behind the public one, e.g. TCB_STATUS_NOT_ACCEPTED behind UNAUTHORIZED (docs/refusals.md); null when there
+ * The code behind the public one, e.g. TCB_STATUS_NOT_ACCEPTED behind UNAUTHORIZED (docs/reference/refusals.md); null when there
  * is none. For log and metrics only.
  */
 export function reasonOf(error: Error): string | null {

@@ -16,8 +16,8 @@ beforeAll(async () => {
 
 afterAll(() => rm(folder, { recursive: true, force: true }));
 
-it('the example of docs/kms-client.md compiles and runs with the packed package', async () => {
-  const page = await readFile(join(root, 'docs/kms-client.md'), 'utf8');
+it('the example of docs/guides/kms-client.md compiles and runs with the packed package', async () => {
+  const page = await readFile(join(root, 'docs/guides/kms-client.md'), 'utf8');
   const [, example = ''] = /```ts\n(.*?)```/s.exec(page) ?? [];
   // Nobody listens there.
   const program = example.replaceAll(/https:[^']*/g, 'https://localhost:1').replace('…', '');

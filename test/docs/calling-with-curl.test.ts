@@ -4,7 +4,7 @@ import { curl } from '../support/curl.js';
 import { follow } from '../support/page.js';
 import { startAgent } from '../support/running-agent.js';
 
-const page = readFileSync(new URL('../../docs/calling-with-curl.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/guides/calling-with-curl.md', import.meta.url), 'utf8');
 
 /** Mistake, what is sent, status, and the text of the answer. */
 const ROWS = [...page.matchAll(/^\| (.+?) \| `(.+?)` \| (\d{3}): (.+) \|$/gm)].map(
@@ -15,7 +15,7 @@ it('the first commands of the page work', async () => {
   const { directory } = await startAgent();
   const own = { '/var/run/dstack.sock': directory.dstackSock };
   await (
-    await follow('docs/calling-with-curl.md', { folder: directory.path, own })
+    await follow('docs/guides/calling-with-curl.md', { folder: directory.path, own })
   )();
 });
 

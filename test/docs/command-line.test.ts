@@ -11,7 +11,7 @@ What they have in common: results go to standard output, everything else to stan
 object, also for a failure. The exit status is 0 for yes or done, 1 for no or refused, 2 for a command that was used wrongly,
 and 3 if a service gives no answer, so that it is worth trying again.
 
-[Is it my application?](verifying-an-application.md) shows \`dstack verify\` at work.
+[Is it my application?](../guides/verifying-an-application.md) shows \`dstack verify\` at work.
 `;
 
 function helpOf(command: Command): string {
@@ -28,6 +28,6 @@ function sections(command: Command, path: string): readonly string[] {
 
 it('the page has every command as it is', async () => {
   await expect([INTRODUCTION, ...sections(createProgram(), 'dstack')].join('')).toMatchFileSnapshot(
-    '../../docs/command-line.md',
+    '../../docs/reference/command-line.md',
   );
 });

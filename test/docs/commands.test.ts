@@ -1,5 +1,5 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, globSync, readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
@@ -7,7 +7,7 @@ import { createProgram } from '../../src/cli/program.js';
 import { blocksOf, examplesOf } from '../support/page.js';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
-const PAGES = readdirSync(join(root, 'docs')).filter((name) => name.endsWith('.md'));
+const PAGES = globSync('{guides,reference}/*.md', { cwd: join(root, 'docs') });
 const commandsOf = (page: string, elsewhere: boolean): readonly string[] =>
   blocksOf(page)
     .filter(({ language, mark }) => language === 'console' && (mark === 'elsewhere') === elsewhere)
@@ -34,7 +34,7 @@ describe.each(PAGES)('docs/%s', (name) => {
   });
 
   it('has a test if it has commands to run', () => {
-    const isRun = existsSync(join(root, 'test', page.replace(/\.md$/, '.test.ts')));
+    const isRun = existsSync(join(root, 'test/docs', `${basename(page, '.md')}.test.ts`));
     expect(commandsOf(page, false).length === 0 || isRun).toBe(true);
   });
 
@@ -48,6 +48,6 @@ describe.each(PAGES)('docs/%s', (name) => {
 });
 
 it('the README has no command that is not run on the page of the first key', () => {
-  const known = commandsOf('docs/first-key.md', false);
+  const known = commandsOf('docs/guides/first-key.md', false);
   expect(commandsOf('README.md', false).filter((command) => !known.includes(command))).toEqual([]);
 });

@@ -16,7 +16,7 @@ it('a newcomer gets a key by command and by program, and sees the application ve
   mkdirSync(folder);
   const system = (): { readonly agentUrl: string } =>
     JSON.parse(readFileSync(join(home, '.dstack-dev/system.json'), 'utf8')) as { readonly agentUrl: string };
-  const stop = await follow('docs/first-key.md', {
+  const stop = await follow('docs/guides/first-key.md', {
     folder,
     env: { HOME: home },
     own: {

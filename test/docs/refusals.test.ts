@@ -6,10 +6,10 @@ const root = fileURLToPath(new URL('../../', import.meta.url));
 const UNIONS =
   'src/errors/{codes/*,{appraisal,audit-log,collateral,evidence-source,key-store,kms-client,policy}-error}.ts';
 
-test('docs/refusals.md explains every code of a refusal once, and no other', () => {
+test('docs/reference/refusals.md explains every code of a refusal once, and no other', () => {
   const known = globSync(UNIONS, { cwd: root }).flatMap((path) => codesIn(readFileSync(root + path, 'utf8')));
   expect(known).toEqual(expect.arrayContaining(['DEBUG_MODE', 'COLLATERAL_REJECTED', 'TCB_REVOKED', 'STORE_LOCKED']));
-  const rows = readFileSync(`${root}docs/refusals.md`, 'utf8').matchAll(/^\| (`.*?) \|/gm);
+  const rows = readFileSync(`${root}docs/reference/refusals.md`, 'utf8').matchAll(/^\| (`.*?) \|/gm);
   const explained = [...rows].flatMap(([, reasons = '']) => reasons.replaceAll('`', '').split(', '));
   expect(explained.toSorted()).toEqual(known.toSorted());
 });

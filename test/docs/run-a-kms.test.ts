@@ -20,7 +20,7 @@ it('whoever follows the page has a KMS, and an application that gets keys from i
   const composeHash = (): string => createHash('sha256').update(file('app-compose.json')).digest('hex');
   const { workspace, port, settings, measurement, images } = await createMachine(join(place, 'machine'));
 
-  const stop = await follow('docs/run-a-kms.md', {
+  const stop = await follow('docs/guides/run-a-kms.md', {
     folder,
     own: {
       'file.path = "policy.json"\n': `file.path = "policy.json"\n${settings}`,

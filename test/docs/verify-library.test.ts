@@ -51,7 +51,7 @@ beforeAll(async () => {
   await writeFile(join(folder, 'quote.bin'), TDX_SAMPLE.quote);
   await writeFile(join(folder, 'collateral.json'), TDX_SAMPLE.collateral);
   await writeMachineWithGpus(folder);
-  const page = await readFile(join(root, 'docs/verify-library.md'), 'utf8');
+  const page = await readFile(join(root, 'docs/guides/verify-library.md'), 'utf8');
   examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => adapted(code ?? ''));
 }, 60_000);
 

@@ -7,7 +7,7 @@ import { startMachine } from '../support/cli/machines.js';
 
 vi.setConfig({ testTimeout: 60_000 });
 
-const page = readFileSync(new URL('../../docs/verifying-an-application.md', import.meta.url), 'utf8');
+const page = readFileSync(new URL('../../docs/guides/verifying-an-application.md', import.meta.url), 'utf8');
 const examples = [...page.matchAll(/```console\n\$ (.*)\n([^]*?)```/g)].map(([, command = '', output = '']) => ({
   command,
   output,

@@ -4,7 +4,7 @@ import type { CommandIo } from '../command-io.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { askKms, type KmsOptions } from './kms-options.js';
 
-/** `dstack get-key`: one key from the KMS itself, where there is no guest agent (docs/kms-client.md). */
+/** `dstack get-key`: one key from the KMS itself, where there is no guest agent (docs/guides/kms-client.md). */
 export function getKeyFromKms(
   name: string,
   { json, ...options }: KmsOptions & { readonly json: boolean },

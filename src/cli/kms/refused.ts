@@ -44,7 +44,7 @@ function describe(one: Fields): readonly string[] {
   return [
     `${isKms ? 'KMS' : 'application'} ${textOf(one['app_id'])}`,
     ...table(rows.map((row) => row.map(textOf))),
-    ...(changes.length === 0 ? ['  There is nothing to register: see the reasons in docs/refusals.md.'] : []),
+    ...(changes.length === 0 ? ['  There is nothing to register: see the reasons in docs/reference/refusals.md.'] : []),
     ...(changes.length > 0 ? [isKms ? KMS_ADVICE : APP_ADVICE] : []),
     ...changes.flatMap(({ place, text }) => [`    in ${textOf(place)}:`, `      ${textOf(text)}`]),
   ];
@@ -52,7 +52,7 @@ function describe(one: Fields): readonly string[] {
 
 const APP_ADVICE = '  If compose hash and OS image are those that you deployed, register:';
 const KMS_ADVICE =
-  '  Compute the measurement from image and compose file (docs/registering-a-kms.md). If it is the same, register yours:';
+  '  Compute the measurement from image and compose file (docs/guides/registering-a-kms.md). If it is the same, register yours:';
 
 function objects(value: unknown): readonly Fields[] {
   return Array.isArray(value) ? value.filter(isJsonObject) : [];

@@ -35,7 +35,7 @@ export interface ServingConditions {
   readonly audit: { readonly problem: string | null; readonly nextProblem: string | null };
 }
 
-/** Adds the checks of a KMS that has its keys. `docs/operating.md` says why each of them fails or warns. */
+/** Adds the checks of a KMS that has its keys. `docs/guides/operations.md` says why each of them fails or warns. */
 export function watchServingKms(
   services: WatchedServices,
   { self, shown, earlierCert, audit }: ServingConditions,

@@ -9,7 +9,7 @@ import { assertGateOpen } from '../release-gate.js';
 import { verifyImage } from '../verify-image.js';
 
 export interface Reason {
-  /** As in docs/refusals.md. */
+  /** As in docs/reference/refusals.md. */
   readonly code: string;
   readonly text: string;
 }

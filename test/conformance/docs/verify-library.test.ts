@@ -33,7 +33,7 @@ beforeAll(async () => {
   for (const [name, vector] of Object.entries(FILES)) await copyFile(capturePath(vector), join(folder, name));
   await writeFile(join(folder, 'gpus.json'), h100.bundle);
   await writeFile(join(folder, 'nvidia.json'), nvidiaRecording(h100));
-  const page = await readFile(join(root, 'docs/verify-library.md'), 'utf8');
+  const page = await readFile(join(root, 'docs/guides/verify-library.md'), 'utf8');
   examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code ?? '');
 }, 60_000);
 

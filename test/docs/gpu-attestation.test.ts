@@ -6,7 +6,7 @@ import { scratch } from '../support/native/addon.js';
 import { blocksOf, follow } from '../support/page.js';
 import { call } from '../support/running-agent.js';
 
-const PAGE = 'docs/gpus.md';
+const PAGE = 'docs/guides/gpu-attestation.md';
 
 it('whoever follows the page has GPUs verified, and a KMS that demands them', async () => {
   const home = await scratch();

@@ -8,7 +8,7 @@ import { blocksOf, follow } from '../support/page.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 
-const PAGE = 'docs/move-from-the-existing-services.md';
+const PAGE = 'docs/guides/migrating-from-upstream.md';
 /** Written by an existing KMS. */
 const KEYS = fileURLToPath(new URL('../vectors/kms/dir', import.meta.url));
 
