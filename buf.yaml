@@ -19,3 +19,6 @@ breaking:
   # Covers the wire, JSON names and the generated code, which is published too.
   use:
     - FILE
+  except:
+    # 0.1.0 had no go_package. Its Go users pass import paths of their own, which override this option.
+    - FILE_SAME_GO_PACKAGE

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/errors/v1/errors.proto.
  */
 export const file_dstack_errors_v1_errors: GenFile = /*@__PURE__*/
-  fileDesc("Ch1kc3RhY2svZXJyb3JzL3YxL2Vycm9ycy5wcm90bxIQZHN0YWNrLmVycm9ycy52MSIbCgtFcnJvckRldGFpbBIMCgRjb2RlGAEgASgJYgZwcm90bzM");
+  fileDesc("Ch1kc3RhY2svZXJyb3JzL3YxL2Vycm9ycy5wcm90bxIQZHN0YWNrLmVycm9ycy52MSIbCgtFcnJvckRldGFpbBIMCgRjb2RlGAEgASgJQhtaGWRzdGFjay9lcnJvcnMvdjE7ZXJyb3JzdjFiBnByb3RvMw");
 
 /**
  * ErrorDetail is attached to every error of the Connect, gRPC and gRPC-Web doors, so that clients decide on

@@ -14,7 +14,7 @@ import { file_google_protobuf_descriptor } from "@bufbuild/protobuf/wkt";
  * Describes the file dstack/options/v1/options.proto.
  */
 export const file_dstack_options_v1_options: GenFile = /*@__PURE__*/
-  fileDesc("Ch9kc3RhY2svb3B0aW9ucy92MS9vcHRpb25zLnByb3RvEhFkc3RhY2sub3B0aW9ucy52MTo/CglwcnBjX25hbWUSHS5nb29nbGUucHJvdG9idWYuRmllbGRPcHRpb25zGNGGAyABKAlSCHBycGNOYW1liAEBOkEKCm9taXRfZW1wdHkSHS5nb29nbGUucHJvdG9idWYuRmllbGRPcHRpb25zGNKGAyABKAhSCW9taXRFbXB0eYgBAWIGcHJvdG8z", [file_google_protobuf_descriptor]);
+  fileDesc("Ch9kc3RhY2svb3B0aW9ucy92MS9vcHRpb25zLnByb3RvEhFkc3RhY2sub3B0aW9ucy52MTo/CglwcnBjX25hbWUSHS5nb29nbGUucHJvdG9idWYuRmllbGRPcHRpb25zGNGGAyABKAlSCHBycGNOYW1liAEBOkEKCm9taXRfZW1wdHkSHS5nb29nbGUucHJvdG9idWYuRmllbGRPcHRpb25zGNKGAyABKAhSCW9taXRFbXB0eYgBAUIdWhtkc3RhY2svb3B0aW9ucy92MTtvcHRpb25zdjFiBnByb3RvMw", [file_google_protobuf_descriptor]);
 
 /**
  * JSON key of the field in the prpc dialect, when it is not the proto field name.
