@@ -20,15 +20,18 @@ export async function issueClientCertificate(
   const x509 = await import('@peculiar/x509');
   const [pkcs8 = new Uint8Array()] = decodePem(tempCaKey, 'PRIVATE KEY', 1);
   const signingKey = await webcrypto.subtle.importKey('pkcs8', Uint8Array.from(pkcs8), P256, false, ['sign']);
+  const issuer = new x509.X509Certificate(tempCaCert);
+  const keyId = issuer.getExtension(x509.SubjectKeyIdentifierExtension)?.keyId;
   const certificate = await x509.X509CertificateGenerator.create({
     subject: 'CN=RA-TLS client',
-    issuer: new x509.X509Certificate(tempCaCert).subjectName,
+    issuer: issuer.subjectName,
     publicKey: new x509.PublicKey(Uint8Array.from(spki)),
     signingKey,
     signingAlgorithm: { name: 'ECDSA', hash: 'SHA-256' },
     notBefore: new Date(validity.notBefore * 1000),
     notAfter: new Date(validity.notAfter * 1000),
     extensions: [
+      ...(keyId === undefined ? [] : [new x509.AuthorityKeyIdentifierExtension(keyId)]),
       new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
       new x509.Extension(DSTACK_OID.attestation, false, Uint8Array.from(octetString(attestation))),
     ],

@@ -1,11 +1,12 @@
 import { KeyMaterialError } from '../crypto/key-error.js';
 import type { P256Key } from '../crypto/p256.js';
+import { readDer, TAG } from '../encoding/der.js';
 import { ConfigError } from '../errors/config-error.js';
 import { parseCertificate } from './certificate.js';
-import type { CertificateIssuer } from './issue.js';
+import { type CertificateIssuer, keyIdentifier } from './issue.js';
 import { subjectNameDer } from './name.js';
 import type { SubjectName } from './name.js';
-import { SIGNATURE_OID } from './oids.js';
+import { EXTENSION_OID, SIGNATURE_OID } from './oids.js';
 import { parsePemChain } from './pem.js';
 import type { CertificateSigner } from './signer.js';
 
@@ -20,11 +21,11 @@ export interface CertificateAuthority extends CertificateIssuer {
  * An issuer from a name and a key, for use before its own certificate exists (self-signed, or issued in the same step).
  */
 export function issuerOf(subject: SubjectName, key: P256Key): CertificateIssuer {
-  return { nameDer: subjectNameDer(subject), signer: checkedSigner(key) };
+  return { nameDer: subjectNameDer(subject), keyId: keyIdentifier(key.spki), signer: checkedSigner(key) };
 }
 
 /**
- * The CA of a PEM text with exactly one certificate and its key. Only the subject of the certificate matters for
+ * The CA of a PEM text with exactly one certificate and its key. Only its subject and key identifier matter for
  * issuing (spec/attestation.md section 9.3).
  * @param signerOf `uncheckedSigner` for the key of a single machine
  * @throws VerificationError for a certificate that cannot be read, ConfigError CONFIG_INVALID when the key is not the
@@ -39,7 +40,10 @@ export function loadCertificateAuthority(
   const certificate = parseCertificate(der ?? new Uint8Array(0));
   if (!Buffer.from(certificate.spki).equals(key.spki))
     throw new ConfigError('CONFIG_INVALID', 'CA certificate does not match private key');
-  return { certificatePem, key, nameDer: certificate.subjectRaw, signer: signerOf(key) };
+  // Other tools compute the identifier differently, and validators compare it byte for byte.
+  const stated = certificate.extensions.get(EXTENSION_OID.subjectKeyIdentifier);
+  const keyId = stated === undefined ? keyIdentifier(key.spki) : readDer(stated.value, TAG.octetString).value;
+  return { certificatePem, key, nameDer: certificate.subjectRaw, keyId, signer: signerOf(key) };
 }
 
 /** Signs with ECDSA-P256-SHA256. */

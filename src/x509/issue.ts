@@ -7,6 +7,7 @@ import { subjectNameDer } from './name.js';
 import type { SubjectName } from './name.js';
 import type { CertificateSigner } from './signer.js';
 import {
+  authorityKeyIdentifier,
   basicConstraints,
   extendedKeyUsage,
   KEY_USAGE,
@@ -21,6 +22,8 @@ import type { Validity } from './validity.js';
 /** The signing CA: its Name (DER) and its key. */
 export interface CertificateIssuer {
   readonly nameDer: Uint8Array;
+  /** The subject key identifier of its certificate. */
+  readonly keyId: Uint8Array;
   readonly signer: CertificateSigner;
 }
 
@@ -54,7 +57,7 @@ export function issueCertificate(certificate: CertificateToIssue, issuer: Certif
     subject: subjectNameDer(certificate.subject),
     ...certificate.validity,
     spki: certificate.spki,
-    extensions: extensions(certificate),
+    extensions: extensions(certificate, issuer),
     signer: issuer.signer,
   });
 }
@@ -67,8 +70,8 @@ export function serialNumber(spki: Uint8Array): Uint8Array {
 }
 
 /**
- * Extensions in the order of spec/kms.md section 5. KeyUsage is left out when it would be the only one, as in the
- * recorded certificates.
+ * Extensions in the order of spec/kms.md section 5. RFC 5280 section 4.2.1.1 requires the authority key identifier in
+ * all but self-signed CAs, and strict validators such as Python 3.13 enforce that.
  */
 function extensions({
   subjectAltNames,
@@ -77,12 +80,14 @@ function extensions({
   excludedNames = [],
   spki,
   dstack,
-}: CertificateToIssue): ExtensionToWrite[] {
+}: CertificateToIssue, issuer: CertificateIssuer): ExtensionToWrite[] {
   const isCa = caPathLength !== null;
   const usage = keyUsage(
     isCa ? KEY_USAGE.digitalSignature | KEY_USAGE.keyCertSign | KEY_USAGE.crlSign : KEY_USAGE.digitalSignature,
   );
-  const found = [
+  const isRoot = isCa && Buffer.compare(keyIdentifier(spki), issuer.keyId) === 0;
+  return [
+    ...(isRoot ? [] : [authorityKeyIdentifier(issuer.keyId)]),
     ...(subjectAltNames.length === 0 ? [] : [subjectAltName(subjectAltNames)]),
     usage,
     ...(purposes.length === 0 ? [] : [extendedKeyUsage(purposes)]),
@@ -90,10 +95,9 @@ function extensions({
     ...(excludedNames.length === 0 ? [] : [nameConstraints(excludedNames)]),
     ...dstackExtensions(dstack),
   ];
-  return found.length === 1 ? [] : found;
 }
 
 /** First 20 bytes of SHA-256 over the SubjectPublicKeyInfo. */
-function keyIdentifier(spki: Uint8Array): Uint8Array {
+export function keyIdentifier(spki: Uint8Array): Uint8Array {
   return createHash('sha256').update(spki).digest().subarray(0, 20);
 }

@@ -109,7 +109,7 @@ describe('the client certificate', () => {
     const client = parseCertificate(
       issueRaClient({ spki: new P256Key(fill(32, 4)).spki, attestation: EVIDENCE, validity: VALIDITY }, tempCa),
     );
-    expect([...client.extensions.keys()]).toEqual(['2.5.29.15', '1.3.6.1.4.1.62397.1.8']);
+    expect([...client.extensions.keys()]).toEqual(['2.5.29.35', '2.5.29.15', '1.3.6.1.4.1.62397.1.8']);
     expect(evidenceOf(client)).toEqual(EVIDENCE);
     expect(new X509Certificate(client.raw).subject).toBe('CN=RA-TLS TEMP Cert');
     expect(new X509Certificate(client.raw).issuer).toBe('O=Dstack\nCN=Dstack Client Temp CA');
@@ -133,7 +133,7 @@ describe('a leaf', () => {
 
   it('may have an empty name, and says what it is for', () => {
     const leaf = parseCertificate(issueAppLeaf(request, ca));
-    expect([...leaf.extensions.keys()]).toEqual(['2.5.29.15', '1.3.6.1.4.1.62397.1.4']);
+    expect([...leaf.extensions.keys()]).toEqual(['2.5.29.35', '2.5.29.15', '1.3.6.1.4.1.62397.1.4']);
     expect(toHex(leaf.extensions.get('2.5.29.15')?.value ?? new Uint8Array(0))).toBe('0303078000');
     expect(leaf.extensions.get('2.5.29.15')?.critical).toBe(true);
   });

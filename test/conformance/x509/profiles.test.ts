@@ -1,5 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { P256Key } from '../../../src/crypto/p256.js';
+import { children, expectTag, readDer } from '../../../src/encoding/der.js';
+import { contextConstructed, sequence } from '../../../src/encoding/der-write.js';
 import { loadCertificateAuthority } from '../../../src/x509/certificate-authority.js';
 import { parseCertificate } from '../../../src/x509/certificate.js';
 import type { Certificate } from '../../../src/x509/certificate.js';
@@ -19,12 +21,16 @@ import {
 import { recordedSignCerts } from '../../support/x509/recorded-sign-certs.js';
 
 /**
- * Checks that all bytes but the signature value equal the recorded ones, and that the signature is valid under
- * `issuerKey`.
+ * Checks that all bytes but the signature value and the authority key identifier, which upstream dstack omits, equal
+ * the recorded ones, and that the signature is valid under `issuerKey`.
  */
 function expectSame(der: Uint8Array, recorded: Certificate, issuerKey: P256Key): void {
   const issued = parseCertificate(der);
-  expect(toHex(issued.tbs)).toBe(toHex(recorded.tbs));
+  const fields = children(readDer(issued.tbs));
+  const [, ...others] = children(readDer(expectTag(fields.pop(), 0xa3).value));
+  const extensions = contextConstructed(3, sequence(...others.map(({ raw }) => raw)));
+  expect([...issued.extensions.keys()][0]).toBe('2.5.29.35');
+  expect(toHex(sequence(...fields.map(({ raw }) => raw), extensions))).toBe(toHex(recorded.tbs));
   expect(toHex(issued.signatureAlgorithmRaw)).toBe(toHex(recorded.signatureAlgorithmRaw));
   expect(issuerKey.verify(issued.tbs, issued.signature)).toBe(true);
   expect(issuerKey.verify(recorded.tbs, recorded.signature)).toBe(true);
