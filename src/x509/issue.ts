@@ -73,14 +73,10 @@ export function serialNumber(spki: Uint8Array): Uint8Array {
  * Extensions in the order of spec/kms.md section 5. RFC 5280 section 4.2.1.1 requires the authority key identifier in
  * all but self-signed CAs, and strict validators such as Python 3.13 enforce that.
  */
-function extensions({
-  subjectAltNames,
-  extendedKeyUsage: purposes,
-  caPathLength,
-  excludedNames = [],
-  spki,
-  dstack,
-}: CertificateToIssue, issuer: CertificateIssuer): ExtensionToWrite[] {
+function extensions(
+  { subjectAltNames, extendedKeyUsage: purposes, caPathLength, excludedNames = [], spki, dstack }: CertificateToIssue,
+  issuer: CertificateIssuer,
+): ExtensionToWrite[] {
   const isCa = caPathLength !== null;
   const usage = keyUsage(
     isCa ? KEY_USAGE.digitalSignature | KEY_USAGE.keyCertSign | KEY_USAGE.crlSign : KEY_USAGE.digitalSignature,

@@ -77,7 +77,8 @@ describe('@peculiar/x509 writes byte for byte what we issue', () => {
       subject: { CN: 'kms.example' },
       issuer: ROOT,
       extensions: [
-        authorityKey(keyId(keys.rootCaKey.spki)), names(['dns', 'kms.example']),
+        authorityKey(keyId(keys.rootCaKey.spki)),
+        names(['dns', 'kms.example']),
         keyUsage('signature'),
         usage('kms:rpc'),
         dstack(8, contentOf(issued.rpc, 8)),
@@ -91,7 +92,8 @@ describe('@peculiar/x509 writes byte for byte what we issue', () => {
       subject: APP_CA,
       issuer: ROOT,
       extensions: [
-        authorityKey(keyId(keys.rootCaKey.spki)), ...authority(appCaKey, 0),
+        authorityKey(keyId(keys.rootCaKey.spki)),
+        ...authority(appCaKey, 0),
         excludedNames({ dNSName: 'kms.example' }, { iPAddress: '10.0.0.5/32' }),
         dstack(3, appId),
         usage('app:ca'),
@@ -105,7 +107,8 @@ describe('@peculiar/x509 writes byte for byte what we issue', () => {
       subject: { O: 'Örg', CN: 'app' },
       issuer: APP_CA,
       extensions: [
-        authorityKey(keyId(appCaKey.spki)), names(['dns', '*.app.example'], ['ip', '10.0.0.7'], ['ip', '2001:db8::7']),
+        authorityKey(keyId(appCaKey.spki)),
+        names(['dns', '*.app.example'], ['ip', '10.0.0.7'], ['ip', '2001:db8::7']),
         keyUsage('signature'),
         extendedKeyUsage(SERVER_AUTH, CLIENT_AUTH),
         dstack(3, appId),
@@ -122,7 +125,12 @@ describe('@peculiar/x509 writes byte for byte what we issue', () => {
       notAfter: Date.UTC(9999, 11, 31, 23, 59, 59) / 1000,
       subject: { CN: 'client' },
       issuer: APP_CA,
-      extensions: [authorityKey(keyId(appCaKey.spki)), keyUsage('signature'), extendedKeyUsage(CLIENT_AUTH), usage('app:custom')],
+      extensions: [
+        authorityKey(keyId(appCaKey.spki)),
+        keyUsage('signature'),
+        extendedKeyUsage(CLIENT_AUTH),
+        usage('app:custom'),
+      ],
     }));
 });
 
