@@ -17,6 +17,13 @@ export interface Connection {
   readonly session: TlsSession | null;
   /** True when the listener is stopping or sends its clients away: answers then close the connection. */
   readonly draining?: boolean;
+  /** True while a long-lived stream is open on it. */
+  readonly isHeldOpen?: boolean;
+  /**
+   * Exempts the connection from the idle timeout until the returned function is called.
+   * @param end called when the listener drains or stops
+   */
+  holdOpen?(end: () => void): () => void;
   /**
    * The caller. Identified at the first request, and again when the result is no longer current; synchronous in
    * between. Never rejects: refused evidence is part of the Caller.

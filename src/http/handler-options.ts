@@ -7,6 +7,7 @@ import type { BrowserRules } from './browser-door.js';
 import type { MethodBinding } from './method.js';
 import type { PlainRoute } from './plain-route.js';
 import type { ScopeRules } from './scope-gate.js';
+import type { StreamBinding } from './server-stream.js';
 
 /** Where prpc is mounted on a listener (spec/prpc.md section 1). */
 export interface PrpcMount {
@@ -51,6 +52,8 @@ export const DEFAULT_HANDLER_LIMITS: HandlerLimits = {
 /** Everything one listener serves: all doors over one pipeline. */
 export interface HandlerOptions {
   readonly bindings: readonly MethodBinding[];
+  /** Long-lived server streams. As many as `concurrentCalls` may be open, beside those calls. */
+  readonly streams?: readonly StreamBinding[];
   readonly prpc: readonly PrpcMount[];
   readonly plain: readonly PlainRoute[];
   readonly access: AccessTable;

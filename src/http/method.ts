@@ -1,4 +1,4 @@
-import type { DescMessage, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
+import type { DescMessage, DescMethod, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
 import type { Caller, CallerEvidence } from '../caller/caller.js';
 import type { TlsSession } from '../caller/tls-session.js';
 
@@ -59,6 +59,6 @@ export function bindMethod<I extends DescMessage, O extends DescMessage>(
 }
 
 /** Name of a method in access tables, audit records and metrics: `dstack.kms.v1.KMS/GetAppKey`. */
-export function procedureName(method: DescMethodUnary): string {
+export function procedureName(method: DescMethod): string {
   return `${method.parent.typeName}/${method.name}`;
 }

@@ -49,7 +49,7 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     arrivalMs: limits.bodyMs,
     inTurn: options.inTurn ?? ((_, work) => work()),
   };
-  const doors = createDoors(options, bodies, limits.callMs, pipeline, responder);
+  const doors = createDoors(options, bodies, limits, pipeline, responder);
   const gate = options.scopes === undefined ? null : new ScopeGate(pipeline, responder, options.scopes);
   const answer = (exchange: Exchange): void => {
     try {
@@ -70,7 +70,7 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
 function createDoors(
   options: HandlerOptions,
   bodies: BodyLimits,
-  callMs: number,
+  { callMs, concurrentCalls, peerShare }: HandlerLimits,
   pipeline: Pipeline,
   responder: Responder,
 ): readonly RequestDoor[] {
@@ -79,14 +79,15 @@ function createDoors(
   const plain = new PlainDoor(pipeline, responder, bodies, options.plain);
   const prpc = new PrpcDoor(pipeline, responder, bodies, options.prpc, bindings);
   if (options.connect === false) return [...guard, plain, prpc];
-  const { serving = () => true } = options;
+  const { access, streams = [], serving = () => true } = options;
+  const streamShares = new Shares(concurrentCalls, peerShare);
   const methods = bindings.map((binding) => new UnaryMethod(binding, pipeline, bodies));
   return [
     ...guard,
     plain,
     prpc,
     new ConnectUnary(responder, methods),
-    new LibraryDoor({ pipeline, responder, bodies, callMs, methods, access: options.access, serving }),
+    new LibraryDoor({ pipeline, responder, bodies, callMs, methods, streams, streamShares, access, serving }),
   ];
 }
 

@@ -255,13 +255,6 @@ describe('gRPC health', () => {
   it('knows no other services', async () => {
     expect((await failure(client().check({ service: 'x.Y' }))).code).toBe(Code.NotFound);
   });
-
-  it('does not offer Watch', async () => {
-    const watch = async (): Promise<void> => {
-      for await (const answer of client().watch({})) throw new Error(JSON.stringify(answer.status));
-    };
-    expect((await failure(watch())).code).toBe(Code.Unimplemented);
-  });
 });
 
 describe.each([

@@ -4,6 +4,7 @@ import { universalRequestFromNodeRequest, universalResponseToNodeResponse } from
 import type { UniversalHandler } from '@connectrpc/connect/protocol';
 import { ServiceError } from '../../errors/service-error.js';
 import type { Caller } from '../../caller/caller.js';
+import type { Shares } from '../../caller/shares.js';
 import { BodyClaim } from '../body-claim.js';
 import { hasLeft, noRoom } from '../body.js';
 import type { BodyLimits } from '../body.js';
@@ -14,9 +15,11 @@ import type { Exchange } from '../exchange.js';
 import type { Door } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import type { Responder } from '../respond.js';
+import type { StreamContext } from '../server-stream.js';
 import { settleAuthority } from './authority.js';
 import { toConnectError } from './library-error.js';
 import { callUnary, COMPRESSIONS, emptyMessage, protocolOf } from './library-unary.js';
+import { StreamCalls } from './stream-call.js';
 import { clientTimeout, timeoutHeader } from './timeout.js';
 import type { UnaryMethod } from './unary-call.js';
 
@@ -28,6 +31,8 @@ interface Origin {
   readonly exchange: Exchange;
   /** True once the request became a call of the pipeline, which then writes the audit record. */
   called: boolean;
+  /** Lifts the time limit of a request that has become a long-lived stream. */
+  readonly keepOpen: () => void;
 }
 
 const ORIGIN: ContextKey<Origin | null> = createContextKey<Origin | null>(null, {
@@ -41,8 +46,14 @@ export type RunCall = <T extends object>(
   work: (call: Call) => T | Promise<T>,
 ) => Promise<T>;
 
+/** The same for a long-lived server stream. */
+export type RunStream = <T>(
+  context: HandlerContext,
+  work: (stream: StreamContext) => AsyncIterable<T>,
+) => AsyncIterable<T>;
+
 /** Adds routes without a `MethodBinding`, e.g. streams. */
-export type ExtraRoutes = (router: ConnectRouter, run: RunCall) => void;
+export type ExtraRoutes = (router: ConnectRouter, run: RunCall, runStream: RunStream) => void;
 
 /**
  * Serves streams, gRPC-Web and less common unary requests with the Connect library, over the same pipeline.
@@ -66,6 +77,7 @@ export class ConnectFallback {
     callMs: number,
     methods: readonly UnaryMethod[],
     extra: readonly ExtraRoutes[],
+    streamShares: Shares,
   ) {
     this.#pipeline = pipeline;
     this.#responder = responder;
@@ -78,7 +90,10 @@ export class ConnectFallback {
     const run: RunCall = (procedure, context, work) => this.#run(procedure, context, work);
     for (const unary of methods) router.rpc(unary.method, (_, context) => callUnary(unary, called(context)));
     this.#unary = new Set(methods.map(({ procedure }) => `/${procedure}`));
-    for (const add of extra) add(router, run);
+    const streams = new StreamCalls(pipeline, streamShares);
+    const runStream: RunStream = (context, work) =>
+      streams.run(called(context), context, () => context.values.get(ORIGIN)?.keepOpen(), work);
+    for (const add of extra) add(router, run, runStream);
     this.#handlers = new Map(router.handlers.map((handler) => [handler.requestPath, handler]));
   }
 
@@ -111,9 +126,13 @@ export class ConnectFallback {
       this.#refuseBusy(exchange);
       return;
     }
-    const origin: Origin = { exchange, called: false };
     // Nothing else limits how long the body of an HTTP/2 request or the messages of a stream may take.
     const timer = setTimeout(() => response.destroy(), this.#callMs + this.#bodies.arrivalMs);
+    const keepOpen = (): void => {
+      clearTimeout(timer);
+      if (!claim.isLarge) claim.release();
+    };
+    const origin: Origin = { exchange, called: false, keepOpen };
     response.once('close', () => {
       claim.release();
       clearTimeout(timer);

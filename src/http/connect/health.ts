@@ -1,22 +1,30 @@
+import { once } from 'node:events';
 import type { DescService } from '@bufbuild/protobuf';
 import { Code, ConnectError } from '@connectrpc/connect';
 import { Health, HealthCheckResponse_ServingStatus as Status } from '../../../gen/grpc/health/v1/health_pb.js';
 import { procedureName } from '../method.js';
 import type { ExtraRoutes } from './fallback.js';
+import { HealthWatch } from './health-watch.js';
 
 /**
  * gRPC health (https://github.com/grpc/grpc/blob/master/doc/health-checking.md): the process as a whole under the empty
  * name, and each of its services; all of them are up, or none.
- *
- * Watch is refused, as that document allows: it keeps a stream open for as long as the client likes, and anybody may
- * ask for health, so anybody could use up all streams.
  */
 export function healthRoutes(services: readonly DescService[], serving: () => boolean | Promise<boolean>): ExtraRoutes {
   const names = ['', ...services.map((service) => service.typeName)];
   const answer = async (): Promise<{ readonly status: Status }> => ({
     status: (await serving()) ? Status.SERVING : Status.NOT_SERVING,
   });
-  return (router, run) => {
+  const health = new HealthWatch(serving);
+  async function* watch(service: string, signal: AbortSignal): AsyncIterable<{ readonly status: Status }> {
+    if (names.includes(service)) {
+      for await (const up of health.states(signal)) yield { status: up ? Status.SERVING : Status.NOT_SERVING };
+      return;
+    }
+    yield { status: Status.SERVICE_UNKNOWN };
+    if (!signal.aborted) await once(signal, 'abort');
+  }
+  return (router, run, runStream) => {
     router.rpc(Health.method.check, ({ service }, context) => {
       if (!names.includes(service)) throw new ConnectError('unknown service', Code.NotFound);
       return run(procedureName(Health.method.check), context, answer);
@@ -27,8 +35,14 @@ export function healthRoutes(services: readonly DescService[], serving: () => bo
         return { statuses: Object.fromEntries(names.map((name) => [name, all])) };
       }),
     );
-    router.rpc(Health.method.watch, () => {
-      throw new ConnectError('Watch is not offered, use Check', Code.Unimplemented);
+    router.rpc(Health.method.watch, async function* ({ service }, context) {
+      try {
+        yield* runStream(context, ({ signal }) => watch(service, signal));
+      } catch (error) {
+        // Clients stop using a server whose Watch fails with any other code (gRFC A17), and anybody can open streams.
+        if (ConnectError.from(error).code !== Code.ResourceExhausted) throw error;
+        throw new ConnectError('too many open streams: use Check', Code.Unimplemented);
+      }
     });
   };
 }

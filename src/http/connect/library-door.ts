@@ -1,4 +1,5 @@
 import type { Exchange } from '../exchange.js';
+import { procedureName } from '../method.js';
 import type { ConnectFallback } from './fallback.js';
 import type { LibraryOptions } from './library.js';
 import { OWN_PROCEDURES } from './own-procedures.js';
@@ -19,8 +20,9 @@ export class LibraryDoor {
 
   constructor(options: LibraryOptions) {
     this.#options = options;
+    const streams = options.streams.map(({ method }) => procedureName(method));
     this.#paths = new Set(
-      [...options.methods.map(({ procedure }) => procedure), ...OWN_PROCEDURES].map((name) => `/${name}`),
+      [...options.methods.map(({ procedure }) => procedure), ...streams, ...OWN_PROCEDURES].map((name) => `/${name}`),
     );
   }
 

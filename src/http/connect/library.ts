@@ -1,11 +1,14 @@
 import type { DescService } from '@bufbuild/protobuf';
 import { Health } from '../../../gen/grpc/health/v1/health_pb.js';
+import type { Shares } from '../../caller/shares.js';
 import type { AccessTable } from '../access.js';
 import type { BodyLimits } from '../body.js';
 import { procedureName } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import type { Responder } from '../respond.js';
+import type { StreamBinding } from '../server-stream.js';
 import { ConnectFallback } from './fallback.js';
+import type { ExtraRoutes } from './fallback.js';
 import { healthRoutes } from './health.js';
 import { reflectionRoutes } from './reflection.js';
 import { servedService } from './served-service.js';
@@ -17,6 +20,8 @@ export interface LibraryOptions {
   readonly bodies: BodyLimits;
   readonly callMs: number;
   readonly methods: readonly UnaryMethod[];
+  readonly streams: readonly StreamBinding[];
+  readonly streamShares: Shares;
   readonly access: AccessTable;
   /** Status reported by gRPC health. */
   readonly serving: () => boolean | Promise<boolean>;
@@ -24,15 +29,21 @@ export interface LibraryOptions {
 
 /** The methods of a listener over the Connect library, with gRPC health and reflection. */
 export function createFallback(options: LibraryOptions): ConnectFallback {
-  const { pipeline, responder, bodies, callMs, methods, serving } = options;
+  const { pipeline, responder, bodies, callMs, methods, streams, streamShares, serving } = options;
   const services = [...servedServices(options), Health];
-  const extra = [healthRoutes(services, serving), reflectionRoutes(services)];
-  return new ConnectFallback(pipeline, responder, bodies, callMs, methods, extra);
+  const extra = [healthRoutes(services, serving), reflectionRoutes(services), ...streams.map(streamRoute)];
+  return new ConnectFallback(pipeline, responder, bodies, callMs, methods, extra, streamShares);
+}
+
+function streamRoute({ method, handler }: StreamBinding): ExtraRoutes {
+  return (router, _, runStream) => {
+    router.rpc(method, (request, context) => runStream(context, (stream) => handler(request, stream)));
+  };
 }
 
 /** The services of a listener with those methods that anybody may call there. */
-function servedServices({ methods: unary, access }: LibraryOptions): readonly DescService[] {
-  const methods = unary.map(({ method }) => method);
+function servedServices({ methods: unary, streams, access }: LibraryOptions): readonly DescService[] {
+  const methods = [...unary, ...streams].map(({ method }) => method);
   const served = new Set(methods.filter((method) => access.get(procedureName(method))?.kind !== 'closed'));
   return [...new Set([...served].map(({ parent }) => parent))].map((service) => servedService(service, served));
 }

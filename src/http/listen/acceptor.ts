@@ -33,7 +33,7 @@ export class Acceptor {
   readonly #identification: Identification;
   readonly #wire: WireServers;
   readonly #cleartextHttp2: boolean;
-  readonly #state: DrainState = { draining: false, sendsAway: false };
+  readonly #state: DrainState = { draining: false, sendsAway: false, streams: new Set() };
   readonly #places: Places;
   readonly #sockets = new Set<Socket>();
   /** Connections whose client has not sent anything yet. */
@@ -109,8 +109,8 @@ export class Acceptor {
     this.#state.sendsAway = away;
     clearInterval(this.#sendingAway);
     if (!away) return;
-    this.#wire.sayGoodbye();
-    this.#sendingAway = setInterval(() => this.#wire.sayGoodbye(), AWAY_MS).unref();
+    this.#sayGoodbye();
+    this.#sendingAway = setInterval(() => this.#sayGoodbye(), AWAY_MS).unref();
   }
 
   /** Resolves when every registered socket has closed, at the latest soon after `graceMs`. */
@@ -120,11 +120,11 @@ export class Acceptor {
     const silence = setTimeout(() => {
       for (const socket of this.#silent) socket.destroy();
     }, SILENCE_MS);
-    this.#wire.sayGoodbye();
+    this.#sayGoodbye();
     // HTTP/1.1 has no GOAWAY. The next request on a connection may already be on its way, and its answer can announce
     // the end. So idle connections are closed after a delay, and only after everything that has arrived was read.
     const again = setInterval(() => {
-      this.#wire.sayGoodbye();
+      this.#sayGoodbye();
       setImmediate(() => this.#wire.closeIdle());
     }, RECHECK_MS);
     const timer = setTimeout(() => this.#destroyAll(), graceMs);
@@ -133,6 +133,11 @@ export class Acceptor {
     clearTimeout(timer);
     clearTimeout(silence);
     this.#wire.close();
+  }
+
+  #sayGoodbye(): void {
+    this.#wire.sayGoodbye();
+    for (const end of this.#state.streams) end();
   }
 
   #destroyAll(): void {

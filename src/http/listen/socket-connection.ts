@@ -13,6 +13,8 @@ export interface DrainState {
   draining: boolean;
   /** It still serves, but its clients should go elsewhere. */
   sendsAway: boolean;
+  /** For each long-lived stream, the function that ends it. */
+  readonly streams: Set<() => void>;
 }
 
 /** How a listener identifies the caller of a connection, and how long the result holds. */
@@ -33,6 +35,7 @@ export class SocketConnection implements Connection {
   readonly #identification: Identification;
   readonly #state: DrainState;
   #caller: Caller | Promise<Caller> | null = null;
+  #streams = 0;
 
   constructor(info: PeerInfo, identification: Identification, state: DrainState, place: Place) {
     this.#place = place;
@@ -56,6 +59,18 @@ export class SocketConnection implements Connection {
 
   get draining(): boolean {
     return this.#state.draining || this.#state.sendsAway;
+  }
+
+  get isHeldOpen(): boolean {
+    return this.#streams > 0;
+  }
+
+  holdOpen(end: () => void): () => void {
+    this.#streams++;
+    this.#state.streams.add(end);
+    return () => {
+      if (this.#state.streams.delete(end)) this.#streams--;
+    };
   }
 
   caller(): Caller | Promise<Caller> {

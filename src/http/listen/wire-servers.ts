@@ -122,9 +122,24 @@ export class WireServers {
 
   /** Closes a silent session, then gives the client as long again to finish its open requests. */
   #endIdle(session: ServerHttp2Session): void {
+    if (!session.closed && this.#connections.get(session)?.isHeldOpen === true) {
+      this.#probe(session);
+      return;
+    }
     if (session.closed) session.destroy();
     else session.close();
     session.setTimeout(this.#limits.sessionTimeout, () => session.destroy());
+  }
+
+  /** A long-lived stream may be silent, as long as its client answers PING. That also keeps it open in proxies. */
+  #probe(session: ServerHttp2Session): void {
+    if (session.destroyed) return;
+    const { sessionTimeout } = this.#limits;
+    const timer = setTimeout(() => session.destroy(), sessionTimeout).unref();
+    session.ping(() => {
+      clearTimeout(timer);
+      if (!session.destroyed) session.setTimeout(sessionTimeout, () => this.#endIdle(session));
+    });
   }
 
   /**

@@ -1,0 +1,90 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Code, createClient } from '@connectrpc/connect';
+import { createGrpcTransport } from '@connectrpc/connect-node';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { Health, HealthCheckResponse_ServingStatus as Status } from '../../gen/grpc/health/v1/health_pb.js';
+import type { HandlerOptions } from '../../src/http/handler-options.js';
+import { listenTls } from '../../src/http/listen/tls.js';
+import { createRequestHandler } from '../../src/http/request-handler.js';
+import { bindStream } from '../../src/http/server-stream.js';
+import { serverIdentity } from '../support/http/certificates.js';
+import { baseUrlOf, fixture } from '../support/http/fixture.js';
+
+async function serve(more: Partial<HandlerOptions> = {}, sessionTimeout = 60_000) {
+  const listener = await listenTls(
+    { host: '127.0.0.1', port: 0 },
+    { ...serverIdentity, askForCertificate: false },
+    { handler: createRequestHandler({ ...fixture().options, ...more }), limits: { sessionTimeout } },
+  );
+  onTestFinished(() => listener.stop(0));
+  const baseUrl = baseUrlOf(listener, 'https');
+  const client = createClient(Health, createGrpcTransport({ baseUrl, nodeOptions: { rejectUnauthorized: false } }));
+  const watch = (...call: Parameters<typeof client.watch>): (() => Promise<Status | undefined>) => {
+    const answers = client.watch(...call)[Symbol.asyncIterator]();
+    return async () => (await answers.next()).value?.status;
+  };
+  return { listener, client, watch };
+}
+
+describe('health Watch', () => {
+  it('reports changes after the time limits of calls and idle connections have passed', async () => {
+    let serving = true;
+    const { watch } = await serve({ serving: () => serving, limits: { callMs: 500, bodyMs: 500 } }, 700);
+    const next = watch({});
+    expect(await next()).toBe(Status.SERVING);
+    await sleep(2200);
+    serving = false;
+    expect(await next()).toBe(Status.NOT_SERVING);
+    serving = true;
+    expect(await next()).toBe(Status.SERVING);
+  });
+
+  it.each(['drain', 'stop'])('says NOT_SERVING and ends with UNAVAILABLE on %s', async (how) => {
+    const { listener, watch } = await serve();
+    const next = watch({});
+    await next();
+    const ended = how === 'stop' ? listener.stop(600_000) : listener.sendClientsAway(true);
+    expect(await next()).toBe(Status.NOT_SERVING);
+    await expect(next()).rejects.toMatchObject({ code: Code.Unavailable });
+    await ended;
+  });
+
+  it('stays open for an unknown service until the deadline', async () => {
+    const next = (await serve()).watch({ service: 'other' }, { timeoutMs: 1500 });
+    expect(await next()).toBe(Status.SERVICE_UNKNOWN);
+    await expect(next()).rejects.toMatchObject({ code: Code.DeadlineExceeded });
+  });
+
+  it('is limited for each peer, apart from unary calls, and frees the share of a cancelled stream', async () => {
+    const { client, watch } = await serve({ limits: { concurrentCalls: 4 } });
+    const first = new AbortController();
+    await watch({}, { signal: first.signal })();
+    await expect(watch({})()).rejects.toMatchObject({ code: Code.Unimplemented });
+    expect((await client.check({})).status).toBe(Status.SERVING);
+    first.abort();
+    await expect.poll(() => watch({})(), { timeout: 10_000 }).toBe(Status.SERVING);
+  });
+});
+
+describe('a registered stream', () => {
+  const streams = [
+    bindStream(Health.method.watch, async function* (_, { headers }) {
+      yield { status: headers.has('x-status') ? Status.SERVICE_UNKNOWN : Status.UNKNOWN };
+      throw new Error('a private cause');
+    }),
+  ];
+
+  it('sees request headers, and hides the causes of its errors', async () => {
+    const next = (await serve({ streams })).watch({}, { headers: { 'x-status': '3' } });
+    expect(await next()).toBe(3);
+    await expect(next()).rejects.toMatchObject({
+      code: Code.Internal,
+      message: expect.not.stringContaining('private'),
+    });
+  });
+
+  it('obeys the access table', async () => {
+    const access = new Map([['grpc.health.v1.Health/Watch', { kind: 'attested', refusal: 'no evidence' } as const]]);
+    await expect((await serve({ streams, access })).watch({})()).rejects.toThrow('no evidence');
+  });
+});
