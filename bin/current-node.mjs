@@ -1,4 +1,4 @@
-// The services run on a current Node: bytes of a stranger can end an older one (docs/decisions/0023-current-node.md).
+// The services run on a current Node: bytes of a stranger can end an older one (docs/design/dependencies.md).
 // It comes with the packages, and whoever starts on an older one goes on in that. Nothing here may need more than Node
 // 18.
 import { spawn } from 'node:child_process';

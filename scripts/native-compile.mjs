@@ -1,4 +1,4 @@
-// Compiler flags of the native addon, and one build per target (docs/decisions/0003-native-build.md).
+// Compiler flags of the native addon, and one build per target (docs/design/dependencies.md).
 // Headers come from the packages node-api-headers and node-addon-api, so neither Node's own headers nor a network are
 // needed.
 import { spawn, spawnSync } from 'node:child_process';

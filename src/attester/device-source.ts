@@ -27,7 +27,8 @@ export interface DeviceTurns {
 
 /**
  * An evidence source for a device that serves one operation at a time, also for callers that bypass the quote service
- * (decision 0007). Callers get DEVICE_BUSY when too many wait, and DEVICE_TIMEOUT at the deadline or when their signal
+ * (docs/design/guest-agent.md).
+ * Callers get DEVICE_BUSY when too many wait, and DEVICE_TIMEOUT at the deadline or when their signal
  * aborts. An operation that has begun keeps the device until it ends. Arguments are checked and copied before the wait.
  */
 export function createDeviceSource(

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { pathValue } from './values.js';
 
-/** How collateral is cached (decision 0006). */
+/** How collateral is cached (docs/design/verification.md). */
 export interface CollateralCacheConfig {
   /** Directory for a copy on disk, so that a restart needs no network; null for memory only. */
   readonly directory: string | null;

@@ -5,7 +5,7 @@ const PER_PEER = 32;
 
 /**
  * `core.evidence_queue` of the KMS, `default.core.evidence_queue` of the agent: the queue for the evidence device
- * (decision 0007).
+ * (docs/design/guest-agent.md).
  */
 export const evidenceQueueTable = z
   .strictObject({

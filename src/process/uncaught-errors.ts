@@ -2,7 +2,7 @@ import { DstackError, messageChain } from '../errors/base.js';
 import type { Log } from '../log/log.js';
 
 /**
- * Handles uncaught errors and rejections (docs/decisions/0017-process.md). Before the process serves, one ends it.
+ * Handles uncaught errors and rejections (docs/design/serving.md). Before the process serves, one ends it.
  * Afterwards each is logged and counted, and costs only its own connection or call: a client that can trigger one must
  * not stop the service for everybody.
  */

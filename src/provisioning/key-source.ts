@@ -17,7 +17,7 @@ export interface KeySourceInputs {
 
 /**
  * Decides where the keys come from. Only the compose file counts, because it is measured; nothing the host writes does
- * (docs/decisions/0022-who-chooses-the-keys.md).
+ * (docs/design/guest-agent.md).
  * @throws ConfigError CONFIG_INVALID when the agent's configuration contradicts the compose file
  */
 export function keySource(inputs: KeySourceInputs): 'file' | 'kms' {

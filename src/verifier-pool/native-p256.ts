@@ -20,7 +20,7 @@ const KNOWN = {
 /**
  * Makes this thread verify ECDSA on P-256 with the native addon, if the addon is there, the process has the OpenSSL it
  * needs, and the known answers come out right. Otherwise `node:crypto` stays in use, which gives the same results but
- * is slower (docs/decisions/0015-p256.md).
+ * is slower (docs/design/dependencies.md).
  * @returns whether the addon is used from now on
  */
 export function useNativeP256(load: () => NativeBinding = loadNative): boolean {

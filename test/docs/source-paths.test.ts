@@ -6,7 +6,7 @@ const root = fileURLToPath(new URL('../../', import.meta.url));
 const PATH = /`((?:[a-z0-9-]+\/)+[a-z0-9{},*-]+\.ts)`/g;
 
 describe('source files that documents for readers of the code name', () => {
-  it.each(['ARCHITECTURE.md', 'CONTRIBUTING.md', 'docs/following-a-request.md'])('%s: all exist', (document) => {
+  it.each(['ARCHITECTURE.md', 'CONTRIBUTING.md', 'docs/design/key-release.md'])('%s: all exist', (document) => {
     const paths = [...readFileSync(`${root}${document}`, 'utf8').matchAll(PATH)].map(([, path = '']) => path);
     expect(paths.length).toBeGreaterThan(3);
     const missing = paths.flatMap(alternatives).filter((path) => !exists(path) && !exists(`src/${path}`));

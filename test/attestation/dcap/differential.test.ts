@@ -110,7 +110,7 @@ test('the independent verifier comes to the same status and advisories for any p
 }, 60_000);
 
 /**
- * Reasons for each disagreement, and the other verifier's answer; docs/decisions/0011-verification.md explains them.
+ * Reasons for each disagreement, and the other verifier's answer; docs/design/verification.md explains them.
  */
 const MODULES = { reason: 'it does not judge the TDX module', theirs: '["UpToDate",[]]' };
 const LISTS = {
