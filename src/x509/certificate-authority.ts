@@ -53,7 +53,7 @@ export function uncheckedSigner(key: P256Key): CertificateSigner {
 
 /**
  * Signs with ECDSA-P256-SHA256 and verifies each signature before returning it: one that a hardware fault has changed
- * could reveal the key, here that of many machines (docs/decisions/0051-speed-of-the-agent.md).
+ * could reveal the key, here that of many machines (docs/design/key-release.md).
  */
 function checkedSigner(key: P256Key): CertificateSigner {
   const signer = uncheckedSigner(key);
