@@ -1,5 +1,6 @@
 import { DstackGuest } from '../../gen/dstack/guest/v1/guest_pb.js';
-import type { DomainKeyDeriver } from '../guest-agent/domain-key.js';
+import type { DomainKey } from '../guest-agent/domain-key.js';
+import type { EpochDomainKeys } from '../guest-agent/epoch-keys.js';
 import { attestMachine } from '../guest-agent/attest-machine.js';
 import { attestGpu } from '../guest-agent/gpu-evidence.js';
 import { infoMessageV1 } from './instance.js';
@@ -13,7 +14,7 @@ export interface GuestV1Dependencies extends Pick<
   GuestAgentDependencies,
   'tlsKeys' | 'quoter' | 'getInfo' | 'gpus' | 'build' | 'turns'
 > {
-  readonly domainKeys: DomainKeyDeriver;
+  readonly domainKeys: EpochDomainKeys;
 }
 
 /** The guest socket, in its newer generation (spec/guest-api-v1.md). It is as open as the older one. */
@@ -35,8 +36,8 @@ export function guestV1Service({
 
       getKey: anonymous(
         inTurn(turns, 'small', ({ domain, algorithm, rootEpoch = null, appEpoch = null }) => {
-          const { signatureChain, ...key } = domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch });
-          return { ...key, signatureChain: [...signatureChain] };
+          const key = domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch });
+          return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['domain'], prpcAliases: ['getKey'] },
       ),
@@ -63,4 +64,8 @@ export function guestV1Service({
     },
     [],
   );
+}
+
+function keyResponse(key: DomainKey): Omit<DomainKey, 'signatureChain'> & { signatureChain: Uint8Array[] } {
+  return { ...key, signatureChain: [...key.signatureChain] };
 }

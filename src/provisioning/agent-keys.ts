@@ -8,11 +8,12 @@ import { messageChain } from '../errors/base.js';
 import { ConfigError } from '../errors/config-error.js';
 import { type AppKeys, keyProviderId, parseAppKeys } from '../guest-agent/app-keys.js';
 import type { CertSigner } from '../guest-agent/cert-signer.js';
+import { createKeysOfEpochs, type KeysOfEpochs } from '../guest-agent/epoch-keys.js';
 import { createLocalCertSigner } from '../guest-agent/local-cert-signer.js';
 import { createOwnAppId } from '../guest-agent/own-app-id.js';
 import { type Provisioned, provisionFromKms, prpcUrl } from '../guest-agent/provision.js';
 import type { SysConfig } from '../guest-agent/sys-config.js';
-import { createKmsCertSigner } from '../outbound/kms/kms-cert-signer.js';
+import { createKmsCertSigner, forCaller } from '../outbound/kms/kms-cert-signer.js';
 import { createKmsClient, type KmsClient } from '../outbound/kms/kms-client.js';
 import { KmsReplicas } from '../outbound/kms/kms-replicas.js';
 import type { OpenTransport } from '../outbound/proxy/transport.js';
@@ -111,16 +112,33 @@ export function certSignerFor(keys: AppKeys, inputs: KeyInputs): CertSigner {
       });
     return createLocalCertSigner({ caKey: keyProvider.key, caCert: keys.caCert, appId, clock: inputs.clock });
   }
+  return createKmsCertSigner(replicasOf(keys, inputs, 'a KMS signed no certificate'), kmsVmConfig(inputs));
+}
+
+/** Keys of any epochs for an instance that booted with `keys`, from the same KMSs. */
+export function keysOfEpochsFor(keys: AppKeys, inputs: KeyInputs): KeysOfEpochs {
+  if (keys.keyProvider.kind !== 'kms') return createKeysOfEpochs(keys, null);
+  const replicas = replicasOf(keys, inputs, 'a KMS gave no keys of another epoch');
+  return createKeysOfEpochs(keys, async (epochs) => {
+    try {
+      return await replicas.ask((kms) => kms.getAppKey(kmsVmConfig(inputs), epochs));
+    } catch (error) {
+      throw forCaller(error, `Failed to get the keys of root epoch ${epochs.rootEpoch}, app epoch ${epochs.appEpoch}`);
+    }
+  });
+}
+
+/** The KMS that the keys came from, then the other configured ones. @param failure logged for each that fails */
+function replicasOf({ keyProvider, caCert }: AppKeys, inputs: KeyInputs, failure: string): KmsReplicas<KmsClient> {
+  const first = keyProvider.kind === 'kms' ? [keyProvider.url] : [];
   const others = kmsUrlsOf(inputs)
     .filter((url) => URL.canParse(url) && new URL(url).protocol === 'https:')
     .map(prpcUrl);
-  const replicas = [...new Set([keyProvider.url, ...others])].map((url) => ({
+  const replicas = [...new Set([...first, ...others])].map((url) => ({
     url,
-    client: kmsClient(inputs, url, keys.caCert, keyProviderId(keyProvider)),
+    client: kmsClient(inputs, url, caCert, keyProviderId(keyProvider)),
   }));
-  const onFailure = (url: string, error: unknown): void =>
-    inputs.log.warn({ url, error: messageChain(error) }, 'a KMS signed no certificate');
-  return createKmsCertSigner(new KmsReplicas(replicas, onFailure), kmsVmConfig(inputs));
+  return new KmsReplicas(replicas, (url, error) => inputs.log.warn({ url, error: messageChain(error) }, failure));
 }
 
 /**

@@ -25,7 +25,7 @@ import { ContainerEngine } from '../../outbound/container-engine.js';
 import { linuxMachine } from '../../outbound/machine/linux-machine.js';
 import { logEnvironmentProxy, proxyRoute } from '../../outbound/proxy/route.js';
 import { watchApplicationHealth } from '../../outbound/application-health.js';
-import { certSignerFor, obtainKeys } from '../../provisioning/agent-keys.js';
+import { certSignerFor, keysOfEpochsFor, obtainKeys } from '../../provisioning/agent-keys.js';
 import { type AgentListeners, type ListenerInputs, openExternalListener } from './external-listener.js';
 import type { AgentPlatform } from './platform.js';
 import { choosePlatform } from './choose-platform.js';
@@ -266,6 +266,7 @@ async function prepare(
   const services = createAgentServices({
     platform,
     keys: provisioned.keys,
+    keysOfEpochs: keysOfEpochsFor(provisioned.keys, keyInputs),
     compose,
     vmConfig: sys.vmConfig,
     log: measured,

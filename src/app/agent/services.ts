@@ -13,6 +13,7 @@ import type { Containers } from '../../guest-agent/containers.js';
 import { createKeyDeriver } from '../../guest-agent/derive-key.js';
 import { createFreshLimit, type FreshLimitOptions } from '../../guest-agent/fresh-limit.js';
 import { createDomainKeyDeriver } from '../../guest-agent/domain-key.js';
+import { createEpochDomainKeys, type KeysOfEpochs } from '../../guest-agent/epoch-keys.js';
 import { createInfo, type InstanceInfo, publicInfo, publicInfoV1 } from '../../guest-agent/info.js';
 import type { Machine } from '../../guest-agent/machine.js';
 import type { MeasuredLog } from '../../guest-agent/measured-log.js';
@@ -60,6 +61,7 @@ export interface AgentServices {
 export interface AgentServicesInputs {
   readonly platform: AgentPlatform;
   readonly keys: AppKeys;
+  readonly keysOfEpochs: KeysOfEpochs;
   readonly compose: AppCompose;
   readonly vmConfig: string;
   readonly log: MeasuredLog;
@@ -124,6 +126,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const readSystem = (): ReturnType<Machine['readSystem']> => system.get();
   const listed = new Recent(containers.list, { maxAgeMs: PUBLIC_MS, now });
   const domainKeys = createDomainKeyDeriver(keys);
+  const epochKeys = createEpochDomainKeys(keys, inputs.keysOfEpochs);
   const allowGpus = createFreshLimit(now, GPU_LIMIT);
   const getGpuPage = createGpuPage({
     ...facts,
@@ -145,7 +148,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       build,
       turns,
     },
-    guestV1: { domainKeys, gpus, tlsKeys, quoter, getInfo, build, turns },
+    guestV1: { domainKeys: epochKeys, gpus, tlsKeys, quoter, getInfo, build, turns },
     tappd: { keys: deriver, tlsKeys, quoter: createTaggedQuoter(quoter), getInfo, build, turns },
     worker: {
       getInfo: getWorkerInfo,

@@ -51,11 +51,12 @@ const PASSED_ON: ReadonlySet<string> = new Set<ServiceCode>([
   'NOT_READY',
 ]);
 
-function forCaller(cause: unknown): unknown {
+/** The failure of a call to the KMS, as an application sees it. */
+export function forCaller(cause: unknown, context = 'Failed to sign the CSR'): unknown {
   if (!(cause instanceof KmsClientError)) return cause;
   if (cause.code !== 'KMS_REFUSED')
-    return new ServiceError('NOT_READY', 'Failed to sign the CSR: the KMS cannot be used now', { cause });
+    return new ServiceError('NOT_READY', `${context}: the KMS cannot be used now`, { cause });
   // KMS versions without codes explain a refusal only in words, and refuse only because of the request's evidence.
   const code = cause.kmsCode !== null && PASSED_ON.has(cause.kmsCode) ? (cause.kmsCode as ServiceCode) : 'UNAUTHORIZED';
-  return new ServiceError(code, `Failed to sign the CSR: ${cause.message}`, { cause });
+  return new ServiceError(code, `${context}: ${cause.message}`, { cause });
 }

@@ -1,0 +1,63 @@
+import { BoundedMap } from '../cache/bounded-map.js';
+import { perObject } from '../cache/per-object.js';
+import { Recent } from '../cache/recent.js';
+import { invalidArgument } from '../errors/service-error.js';
+import type { AppKeys } from './app-keys.js';
+import { createDomainKeyDeriver, type DomainKey, type DomainKeyRequest } from './domain-key.js';
+
+export interface EpochPair {
+  readonly rootEpoch: number;
+  readonly appEpoch: number;
+}
+
+/** The keys of an application that change with its epochs. */
+export type EpochKeys = Omit<AppKeys, 'keyProvider' | 'caCert' | 'gatewayAppId'>;
+
+/** @throws ServiceError: INVALID_ARGUMENT for a pair that does not exist, NOT_READY without a KMS, or its refusal */
+export type KeysOfEpochs = (epochs: EpochPair) => Promise<EpochKeys>;
+
+const CACHED_PAIRS = { capacity: 32, maxKeyLength: 21 };
+
+/**
+ * Keys of any pair of epochs (spec/guest-api-v1.md section 5.1). Other pairs than the one of the boot are fetched on
+ * first use and kept in memory only.
+ * @param fromKms null for an instance without a KMS
+ */
+export function createKeysOfEpochs(boot: EpochKeys, fromKms: KeysOfEpochs | null): KeysOfEpochs {
+  const { rootEpoch: bootRoot = 0, appEpoch: bootApp = 0 } = boot;
+  const cache = new BoundedMap<Recent<EpochKeys>>(CACHED_PAIRS);
+  return async ({ rootEpoch, appEpoch }) => {
+    if (rootEpoch === bootRoot && appEpoch === bootApp) return boot;
+    if (fromKms === null) {
+      const [field, wanted, held] =
+        rootEpoch === bootRoot ? ['app_epoch', appEpoch, bootApp] : ['root_epoch', rootEpoch, bootRoot];
+      throw invalidArgument(`${field} ${wanted} is not available: this instance has keys of ${field} ${held} only`);
+    }
+    // The KMS is authenticated by the root of the boot. If that one leaked, keys of a "later" root could be forged.
+    if (rootEpoch > bootRoot)
+      throw invalidArgument(
+        `root_epoch ${rootEpoch} is not available: this instance trusts root_epoch ${bootRoot}; deploy it with the later root as key_provider_id`,
+      );
+    return cache
+      .getOrCreate(`${rootEpoch}/${appEpoch}`, () => new Recent(() => fromKms({ rootEpoch, appEpoch })))
+      .get();
+  };
+}
+
+export interface EpochDomainKeys {
+  /** Synchronous for a request that names no epoch. */
+  getKey(request: DomainKeyRequest): DomainKey | Promise<DomainKey>;
+}
+
+/** GetKey of the v1 API for any pair of epochs. */
+export function createEpochDomainKeys(boot: EpochKeys, keysOf: KeysOfEpochs): EpochDomainKeys {
+  const deriverOf = perObject(createDomainKeyDeriver);
+  return {
+    getKey(request) {
+      const { rootEpoch, appEpoch } = request;
+      if (rootEpoch === null && appEpoch === null) return deriverOf(boot).getKey(request);
+      const epochs = { rootEpoch: rootEpoch ?? boot.rootEpoch ?? 0, appEpoch: appEpoch ?? boot.appEpoch ?? 0 };
+      return keysOf(epochs).then((keys) => deriverOf(keys).getKey(request));
+    },
+  };
+}
