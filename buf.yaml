@@ -15,6 +15,8 @@ lint:
   ignore:
     # Public protocols of the gRPC project: their names are theirs.
     - proto/grpc
+    # Likewise those of SPIFFE.
+    - proto/spiffe
 breaking:
   # Covers the wire, JSON names and the generated code, which is published too.
   use:

@@ -32,6 +32,7 @@ export const EXAMPLES = {
   'dstack.kms.v1.KMS/GetAppEnvEncryptPubKey': { app_id: '11'.repeat(20) },
   'dstack.kms.v1.KMS/GetSealedEnvPubKey': { app_id: '11'.repeat(20) },
   'dstack.kms.v1.KMS/SignCert': { api_version: 2, csr: '', signature: '', vm_config: '' },
+  'dstack.kms.v1.KMS/IssueSvid': { public_key: '', challenge: '', attestation: '', signature: '' },
   'dstack.kms.v1.KMS/GetSessionEvidence': { nonce: '00'.repeat(32) },
   'dstack.kms.v1.KMS/BindSession': { attestation: '' },
   'dstack.kms.v1.Admin/ClearImageCache': { image_hash: '00'.repeat(32), config_hash: '' },

@@ -19,6 +19,7 @@ import { type RpcConfig, rpcOf, rpcTable, tlsFileProblems } from './rpc-config.j
 import { ignored } from './unsupported.js';
 import { hexText, pathOrBlank, pathValue } from './values.js';
 import { keysWithoutEffect } from './without-effect.js';
+import { type KmsIdentityConfig, kmsIdentityTable } from './identity-config.js';
 
 /** The checked configuration of the KMS; the names of durations end in their unit. */
 export interface KmsConfig {
@@ -61,6 +62,7 @@ export interface KmsConfig {
   readonly withoutEffect: readonly string[];
   /** Release keys only to callers that proved themselves on the same connection. */
   readonly requireSessionBinding: boolean;
+  readonly identity: KmsIdentityConfig;
 }
 
 const rootPublicKey = hexText(33).refine((key) => /^0[23]/.test(key), 'must be a compressed secp256k1 public key');
@@ -103,6 +105,7 @@ const core = z.strictObject({
   onboard: onboardTable.prefault({}),
   evidence: kmsEvidenceTable.prefault({}),
   evidence_queue: evidenceQueueTable.prefault({}),
+  identity: kmsIdentityTable.prefault({}),
   require_session_binding: z.boolean().default(false),
   caller_evidence_max_age: z.number().int().min(1).max(86_400).default(600),
   // Names from an earlier generation of the KMS.
@@ -220,6 +223,7 @@ export function parseKmsConfig(
     evidence: kmsEvidenceOf(raw.evidence, environment['DSTACK_AGENT_ADDRESS'] ?? ''),
     evidenceQueue: quoteLimitsOf(raw.evidence_queue),
     callerEvidenceMaxAgeSeconds: raw.caller_evidence_max_age,
+    identity: raw.identity,
     requireSessionBinding: raw.require_session_binding,
     withoutEffect: [...keysWithoutEffect(value), ...folded.withoutEffect],
   };

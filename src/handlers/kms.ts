@@ -5,7 +5,9 @@ import { MAX_SENT_BOOT_RECORD } from '../attestation/gpu/boot-record.js';
 import { peerText } from '../caller/caller.js';
 import { rateLimitKey } from '../caller/peer-key.js';
 import { healthRoute } from '../http/health-route.js';
+import type { CallContext } from '../http/method.js';
 import type { EnvEncryptKeys } from '../kms/env-encrypt-key.js';
+import { identityBundle, issueSvid, type SvidDependencies } from '../kms/identity/issue-svid.js';
 import type { LogCheckpoint } from '../kms/log-checkpoint.js';
 import type { Meta } from '../kms/meta.js';
 import { type ReleaseDependencies, releaseAppKey } from '../kms/release-app-key.js';
@@ -22,7 +24,11 @@ import type { ReadinessReport } from '../kms/readiness/readiness.js';
 import { anonymous, attested, rpcs, type Served } from './rpcs.js';
 
 export interface KmsDependencies {
-  readonly release: ReleaseDependencies & NamedKeyDependencies & KmsKeyDependencies & SignCertificateDependencies;
+  readonly release: ReleaseDependencies &
+    NamedKeyDependencies &
+    KmsKeyDependencies &
+    SignCertificateDependencies &
+    SvidDependencies;
   readonly environment: EnvEncryptKeys;
   readonly tempCa: () => Promise<TempCa>;
   readonly meta: () => Promise<Meta>;
@@ -41,7 +47,7 @@ const APP_NOT_ATTESTED = 'App not allowed: No attestation provided';
 const NOT_ATTESTED = 'No attestation provided';
 
 /**
- * Keys need evidence on the connection. SignCert is judged by the evidence in its request; the rest is public.
+ * Keys need evidence on the connection. Certificates are judged by that in the request; the rest is public.
  * @param metrics null: `/metrics` is not served
  */
 export function kmsService(
@@ -54,13 +60,14 @@ export function kmsService(
     {
       getKey: bound(
         APP_NOT_ATTESTED,
-        ({ name, launchTicket, gpuBootRecord, rootEpoch, appEpoch }, verified, { caller }) =>
+        ({ name, launchTicket, gpuBootRecord, rootEpoch, appEpoch }, verified, { caller, session }) =>
           releaseNamedKey(
             {
               name,
               launchTicket,
               gpuBootRecord,
               epochs: { rootEpoch, appEpoch },
+              sessionBound: sessions.boundMachine(session) !== null,
               verified,
               peer: peerText(caller.peer),
             },
@@ -77,7 +84,11 @@ export function kmsService(
 
       getAppKey: bound(
         APP_NOT_ATTESTED,
-        async ({ apiVersion, vmConfig, launchTicket, gpuBootRecord, rootEpoch, appEpoch }, verified, { caller }) => {
+        async (
+          { apiVersion, vmConfig, launchTicket, gpuBootRecord, rootEpoch, appEpoch },
+          verified,
+          { caller, session },
+        ) => {
           const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(
             {
               apiVersion,
@@ -85,6 +96,7 @@ export function kmsService(
               launchTicket,
               gpuBootRecord,
               epochs: { rootEpoch, appEpoch },
+              sessionBound: sessions.boundMachine(session) !== null,
               verified,
               peer: peerText(caller.peer),
             },
@@ -110,7 +122,6 @@ export function kmsService(
       // No evidence is needed on the connection: `signCertificate` judges that in the request.
       signCert: anonymous(
         async ({ apiVersion, csr, signature, vmConfig, launchTicket, gpuBootRecord }, call) => {
-          const boundMachine = sessions.boundMachine(call.session);
           const request = {
             apiVersion,
             csr,
@@ -118,15 +129,19 @@ export function kmsService(
             vmConfig,
             launchTicket,
             gpuBootRecord,
-            boundMachine,
-            sender: rateLimitKey(call.caller.peer),
-            identified: (verified: VerifiedAttestation) => call.concerns({ status: 'verified', verified }),
-            peer: peerText(call.caller.peer),
+            ...originOf(call, sessions),
           };
           return { certificateChain: [...(await signCertificate(request, release))] };
         },
         { maxBody: EVIDENCE_BODY, releases: true },
       ),
+
+      issueSvid: anonymous((request, call) => issueSvid({ ...request, ...originOf(call, sessions) }, release), {
+        maxBody: EVIDENCE_BODY,
+        releases: true,
+      }),
+
+      getIdentityBundle: anonymous(() => identityBundle(release)),
 
       getAppEnvEncryptPubKey: anonymous(({ appId }, { caller }) => environment.get(appId, rateLimitKey(caller.peer))),
 
@@ -157,6 +172,16 @@ export function kmsService(
     },
     [healthRoute(), readyUrl(readiness), ...(metrics === null ? [] : [metricsUrl(metrics)])],
   );
+}
+
+/** Where a request that carries its own evidence comes from. */
+function originOf(call: CallContext, sessions: SessionBindings) {
+  return {
+    boundMachine: sessions.boundMachine(call.session),
+    sender: rateLimitKey(call.caller.peer),
+    identified: (verified: VerifiedAttestation) => call.concerns({ status: 'verified', verified }),
+    peer: peerText(call.caller.peer),
+  };
 }
 
 /** Like `attested`, but refuses a session that is not bound to the caller's machine, where binding is required. */

@@ -50,6 +50,8 @@ export interface AdmissionRequest {
   readonly gpuBootRecord?: Uint8Array | undefined;
   /** Missing for the current keys. */
   readonly epochs?: WantedEpochs;
+  /** True when the connection is bound to this machine. */
+  readonly sessionBound?: boolean;
 }
 
 export interface Admission extends Authorization {
@@ -89,6 +91,7 @@ async function check(request: AdmissionRequest, info: BootInfo, rules: Admission
   assertAcceptable(verified, rules.appraisal, vmConfig);
   assertGateOpen(verified.variant, rules);
   const authorization = await decide(rules.authorizer, request, info);
+  assertBound(request, authorization);
   const keyEpochs = choose(request, authorization.epochs);
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
   const image = { hash: info.osImageHash, vmConfig: config };
@@ -106,6 +109,14 @@ function assertAcceptable(verified: VerifiedAttestation, policy: AppraisalPolicy
   } catch (error) {
     throw isImageRefusal(error) ? inImageContext(error) : error;
   }
+}
+
+function assertBound({ operation, sessionBound = false }: AdmissionRequest, decision: Authorization): void {
+  if (sessionBound || decision.requireSessionBinding !== true || !isOfApp(operation)) return;
+  throw new AppraisalError(
+    'SESSION_NOT_BOUND',
+    'session is not bound: the policy requires session binding for this application',
+  );
 }
 
 function isImageRefusal(error: unknown): boolean {

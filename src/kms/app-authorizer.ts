@@ -36,6 +36,10 @@ export interface Authorization {
   readonly policyVersion?: string | undefined;
   /** Missing where the policy knows only one generation. */
   readonly epochs?: CurrentEpochs;
+  /** The application gets keys and certificates on bound sessions only. */
+  readonly requireSessionBinding?: boolean | undefined;
+  /** Further DNS names for its SVIDs. */
+  readonly identityNames?: readonly string[] | undefined;
 }
 
 /** Public information about the policy (spec/kms.md sections 13.4 and 15); null where it has none. */

@@ -33,6 +33,8 @@ export interface AppKeyRequest {
   readonly gpuBootRecord?: Uint8Array | undefined;
   /** Missing for the current keys. */
   readonly epochs?: WantedEpochs;
+  /** True when the connection is bound to this machine. */
+  readonly sessionBound?: boolean;
   readonly verified: VerifiedAttestation;
   /** As in `Release`. */
   readonly peer: string;
@@ -51,7 +53,16 @@ export interface ReleaseDependencies {
  *   what `ReleaseLog` throws
  */
 export async function releaseAppKey(
-  { apiVersion, vmConfig, launchTicket, gpuBootRecord, epochs: wanted = {}, verified, peer }: AppKeyRequest,
+  {
+    apiVersion,
+    vmConfig,
+    launchTicket,
+    gpuBootRecord,
+    epochs: wanted = {},
+    verified,
+    sessionBound = false,
+    peer,
+  }: AppKeyRequest,
   { self, rules, keyring, releases }: ReleaseDependencies,
 ): Promise<ReleasedAppKeys> {
   if (apiVersion > 1) throw invalidArgument(`Unsupported API version: ${apiVersion}`);
@@ -62,6 +73,7 @@ export async function releaseAppKey(
     launchTicket,
     gpuBootRecord,
     epochs: wanted,
+    sessionBound,
     view: 'runtime',
     operation: 'app_get_key',
   } as const;

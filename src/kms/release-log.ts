@@ -19,7 +19,7 @@ export interface IssuedCertificate {
 
 /** Something that is about to leave this KMS. */
 export interface Release {
-  readonly method: 'GetAppKey' | 'GetKey' | 'GetKmsKey' | 'SignCert';
+  readonly method: 'GetAppKey' | 'GetKey' | 'GetKmsKey' | 'SignCert' | 'IssueSvid';
   /** Where the request came from, as `peerText` writes it. */
   readonly peer: string;
   /** The evidence that the decision rests on. */
@@ -27,7 +27,7 @@ export interface Release {
   readonly admission: Admission;
   /** Of GetKey. Applications may have secrets in names, so a log contains only a keyed hash of it. */
   readonly keyName?: string;
-  /** Of SignCert. */
+  /** Of SignCert and IssueSvid. */
   readonly certificate?: IssuedCertificate;
 }
 

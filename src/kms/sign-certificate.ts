@@ -83,8 +83,9 @@ export async function signCertificate(
   const { attestation } = verified;
   assertOfMachine(verified, request.boundMachine);
   const { vmConfig, launchTicket, gpuBootRecord } = request;
+  const sessionBound = request.boundMachine !== null;
   const admission = await admit(
-    { verified, vmConfig, launchTicket, gpuBootRecord, view: 'boot-time', operation: 'app_get_cert' },
+    { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound, view: 'boot-time', operation: 'app_get_cert' },
     rules,
   );
   const { bootInfo, keyEpochs } = admission;
@@ -144,7 +145,7 @@ function asInCertificate(evidence: CsrEvidence): CertificateEvidence {
  * A bound connection gets certificates only for its own machine: evidence in a request is not fresh, and could be
  * another machine's.
  */
-function assertOfMachine(verified: VerifiedAttestation, boundMachine: VerifiedAttestation | null): void {
+export function assertOfMachine(verified: VerifiedAttestation, boundMachine: VerifiedAttestation | null): void {
   if (boundMachine === null || isSameMachine(verified, boundMachine)) return;
   throw new AppraisalError(
     'SESSION_OTHER_MACHINE',

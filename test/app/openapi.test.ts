@@ -121,7 +121,7 @@ describe('what the services answer is what openapi/ says', () => {
 
     const identity = await attestedIdentity(port, machineOf(client));
     const attested = sender(`https://localhost:${port}`, { connect: { rejectUnauthorized: false, ...identity } });
-    await checkAll('kms', attested, ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/SignCert']);
+    await checkAll('kms', attested, ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/IssueSvid', '/prpc/SignCert']);
     const socketPath = join(workspace.directory, 'admin.sock');
     await checkAll('admin', sender('http://localhost', { connect: { socketPath } }));
   });

@@ -22,7 +22,7 @@ describe('the KMS', () => {
   });
 
   it('counts as attestation requests what gives away keys and certificates', () => {
-    expect([...releasing].sort()).toEqual(named(['GetAppKey', 'GetKey', 'GetKmsKey', 'SignCert']));
+    expect([...releasing].sort()).toEqual(named(['GetAppKey', 'GetKey', 'GetKmsKey', 'IssueSvid', 'SignCert']));
   });
 });
 

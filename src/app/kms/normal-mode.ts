@@ -184,6 +184,8 @@ function dependencies(
       verifier,
       clock,
       reserved,
+      random,
+      trustDomain: services.trustDomain,
       releases: audit.releases,
     },
     environment: new EnvEncryptKeys({ self, authorizer, keyring, clock }),

@@ -31,6 +31,7 @@ import { logEnvironmentProxy } from '../../outbound/proxy/route.js';
 import type { Timing } from '../../outbound/timing.js';
 import { Readiness } from '../../kms/readiness/readiness.js';
 import { trustRoots } from '../../config/trust.js';
+import { TrustDomain } from '../../kms/identity/trust-domain.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface KmsOverrides {
@@ -79,6 +80,7 @@ export interface KmsServices {
   readonly closeToo: (close: () => Promise<void>) => void;
   /** The checks behind `/ready`; every part adds its own. */
   readonly readiness: Readiness;
+  readonly trustDomain: TrustDomain;
   readonly handover: Handover;
 }
 
@@ -157,6 +159,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     rules: { ...rules, refused, accepted: forecast.observe },
     refusals,
     readiness: new Readiness(),
+    trustDomain: new TrustDomain(config.identity),
     handover: new Handover(config.handover, () => performance.now()),
   };
 }

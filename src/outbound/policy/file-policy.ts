@@ -12,6 +12,7 @@ import type {
 } from '../../kms/app-authorizer.js';
 import { epochsOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appObjections, kmsObjections } from './file-objections.js';
+import { uncontestedNames } from './identity-names.js';
 import type { AppRules, PolicyParts } from './policy-format.js';
 import type { WatchedJsonFile } from './watched-json-file.js';
 
@@ -82,12 +83,14 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async #authorize(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs = {}): Promise<Authorization> {
-    const { general, entry, objections } = this.#judge(as, info);
+    const { general, entry, objections, identityNames = [] } = this.#judge(as, info);
     const [first] = objections;
     if (first !== undefined) throw first.error;
     return {
       gatewayAppId: general.gatewayAppId,
       policyVersion: this.#file.sha256,
+      ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
+      ...(identityNames.length === 0 ? {} : { identityNames }),
       ...epochsOf(general, entry, wanted),
     };
   }
@@ -109,6 +112,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     return {
       general,
       entry,
+      identityNames: uncontestedNames(apps, entry?.identityNames ?? []),
       objections: appObjections(info, rules, entry),
       imageAllowed: allowsImage(info, general, entry),
     };

@@ -1,11 +1,13 @@
 import { z } from 'zod';
 import { DRIVER_VERSION, VBIOS_VERSION } from '../../attestation/gpu/versions.js';
 import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
+import { identityNames } from '../../config/identity-config.js';
 import { hexValue } from '../../config/values.js';
 import { sha256 } from '../../crypto/sha256.js';
 import { hex as bytesToHex } from '../../encoding/hex.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { FormatError, tryRead } from '../../errors/format-error.js';
+import { contestedNameProblems } from './identity-names.js';
 import { duplicateProblem, problemsOf } from './json-problems.js';
 import { deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
 import type { Format } from './watched-json-file.js';
@@ -61,6 +63,9 @@ const app = z.strictObject({
   /** Lowest versions of every one of them; absent: any. */
   minimumGpuDriver: z.string().regex(DRIVER_VERSION.form, 'must be like 550.90.07').nullable().default(null),
   minimumGpuVbios: z.string().regex(VBIOS_VERSION.form, 'must be like 96.00.9F.00.01').nullable().default(null),
+  /** A key that left the machine, such as that of an RA-TLS certificate, then gets nothing. */
+  requireSessionBinding: z.boolean().nullable().default(null),
+  identityNames: identityNames.default([]),
   /** The only key names this application has; absent: any well-formed name. */
   declaredKeys: z.array(z.string()).max(65_536).nullable().default(null),
 });
@@ -178,6 +183,7 @@ function usableStatuses(statuses: readonly string[]): readonly string[] | null {
 }
 
 function* problemsIn(parts: PolicyParts): Iterable<string> {
+  if (parts.apps !== null) yield* contestedNameProblems(parts.apps);
   yield* statusProblems(parts.general?.allowedTcbStatuses ?? []);
   yield* hashProblems('', { osImages: parts.general?.osImages });
   yield* hashProblems('kms.', { mrAggregated: parts.kms?.mrAggregated, devices: parts.kms?.devices });

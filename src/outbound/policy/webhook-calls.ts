@@ -1,10 +1,17 @@
 import { z } from 'zod';
 import { type BootInfo, bootInfoJson } from '../../attestation/evidence/boot-info.js';
+import { identityNames } from '../../config/identity-config.js';
 import { hexText } from '../../config/values.js';
-import type { AppOperation, CurrentEpochs, KmsOperation, WantedEpochs } from '../../kms/app-authorizer.js';
+import type {
+  AppOperation,
+  Authorization,
+  CurrentEpochs,
+  KmsOperation,
+  WantedEpochs,
+} from '../../kms/app-authorizer.js';
 
 /** The answer to either generation of calls. */
-export interface Decision {
+export interface Decision extends Pick<Authorization, 'requireSessionBinding' | 'identityNames'> {
   readonly isAllowed: boolean;
   readonly gatewayAppId: string;
   readonly reason: string;
@@ -20,11 +27,14 @@ export interface DecisionCall {
 
 const epoch = z.int().min(0).max(0xffff_ffff);
 const hash = hexText(32);
+/** Members that a service may add to either answer; those of upstream dstack send none. */
+const extensions = { requireSessionBinding: z.boolean().optional(), identityNames: identityNames.optional() };
 
 export const bootAuthAnswer: z.ZodType<Decision> = z.object({
   isAllowed: z.boolean(),
   gatewayAppId: z.string(),
   reason: z.string(),
+  ...extensions,
 });
 export const authorizeAnswer: z.ZodType<Decision> = z
   .object({
@@ -36,11 +46,14 @@ export const authorizeAnswer: z.ZodType<Decision> = z
     currentRootEpochHash: hash,
     latestRootEpoch: epoch,
     latestRootEpochHash: hash,
+    ...extensions,
   })
   .transform((answer) => ({
     isAllowed: answer.authorized,
     gatewayAppId: answer.gatewayAppId,
     reason: answer.rejectionReason,
+    requireSessionBinding: answer.requireSessionBinding,
+    identityNames: answer.identityNames,
     epochs: {
       rootEpoch: answer.currentRootEpoch,
       rootEpochHash: answer.currentRootEpochHash,

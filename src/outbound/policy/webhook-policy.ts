@@ -84,8 +84,9 @@ export function createWebhookPolicy({
       answer: schema,
     } = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
     const answer = await questions.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
-    const { isAllowed, gatewayAppId, reason, epochs } = answer;
-    if (isAllowed) return { gatewayAppId, ...(epochs === undefined ? {} : { epochs }) };
+    const { isAllowed, gatewayAppId, reason, epochs, requireSessionBinding, identityNames } = answer;
+    if (isAllowed)
+      return { gatewayAppId, requireSessionBinding, identityNames, ...(epochs === undefined ? {} : { epochs }) };
     if (isChainOutage(answer)) throw chainOutage(reason);
     const refusal = new PolicyError('NOT_REGISTERED', reason);
     refused.set(refusal, { current: epochs, wanted });

@@ -20,7 +20,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/kms.proto.
  */
 export const file_dstack_kms_v1_kms: GenFile = /*@__PURE__*/
-  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSKeAQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBAUINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBIrkBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi/wEKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0iPAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCSJLCg5LbXNLZXlSZXNwb25zZRITCgt0ZW1wX2NhX2tleRgBIAEoCRIkCgRrZXlzGAIgAygLMhYuZHN0YWNrLmttcy52MS5LbXNLZXlzIisKB0ttc0tleXMSDgoGY2Ffa2V5GAEgASgJEhAKCGsyNTZfa2V5GAIgASgMIhcKBUFwcElkEg4KBmFwcF9pZBgBIAEoDCJjChFQdWJsaWNLZXlSZXNwb25zZRISCgpwdWJsaWNfa2V5GAEgASgMEhEKCXNpZ25hdHVyZRgCIAEoDBIRCgl0aW1lc3RhbXAYAyABKAQSFAoMc2lnbmF0dXJlX3YxGAQgASgMInoKF1NlYWxlZEVudlB1YktleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEgoKcm9vdF9lcG9jaBgCIAEoDRIRCgl0aW1lc3RhbXAYAyABKAQSEQoJc2lnbmF0dXJlGAQgASgMEhEKCWFwcF9lcG9jaBgFIAEoDSLqAwoPR2V0TWV0YVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSGQoRYWxsb3dfYW55X3VwZ3JhZGUYAiABKAgSEwoLazI1Nl9wdWJrZXkYAyABKAwSOAoOYm9vdHN0cmFwX2luZm8YBCABKAsyIC5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlc3BvbnNlEg4KBmlzX2RldhgFIAEoCBIbCg5nYXRld2F5X2FwcF9pZBgGIAEoCUgAiAEBEiEKFGttc19jb250cmFjdF9hZGRyZXNzGAcgASgJSAGIAQESFQoIY2hhaW5faWQYCCABKARIAogBARIkChdhcHBfYXV0aF9pbXBsZW1lbnRhdGlvbhgJIAEoCUgDiAEBEjkKEGF1ZGl0X2NoZWNrcG9pbnQY6AcgASgLMh4uZHN0YWNrLmttcy52MS5BdWRpdENoZWNrcG9pbnQSPwoWcGVlcl9hdWRpdF9jaGVja3BvaW50cxjpByADKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludEIRCg9fZ2F0ZXdheV9hcHBfaWRCFwoVX2ttc19jb250cmFjdF9hZGRyZXNzQgsKCV9jaGFpbl9pZEIaChhfYXBwX2F1dGhfaW1wbGVtZW50YXRpb24ijAEKD0F1ZGl0Q2hlY2twb2ludBILCgNsb2cYASABKAwSDQoFY291bnQYAiABKAQSDAoEaGVhZBgDIAEoDBIRCgl0aW1lc3RhbXAYBCABKAQSEQoJc2lnbmF0dXJlGAUgASgMEhIKCnB1YmxpY19rZXkYBiABKAwSFQoNa2V5X3NpZ25hdHVyZRgHIAEoDCJTChVHZXRUZW1wQ2FDZXJ0UmVzcG9uc2USFAoMdGVtcF9jYV9jZXJ0GAEgASgJEhMKC3RlbXBfY2Ffa2V5GAIgASgJEg8KB2NhX2NlcnQYAyABKAkiigEKD1NpZ25DZXJ0UmVxdWVzdBITCgthcGlfdmVyc2lvbhgBIAEoDRILCgNjc3IYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMEhEKCXZtX2NvbmZpZxgEIAEoCRIVCg1sYXVuY2hfdGlja2V0GAUgASgJEhgKD2dwdV9ib290X3JlY29yZBjoByABKAwiLQoQU2lnbkNlcnRSZXNwb25zZRIZChFjZXJ0aWZpY2F0ZV9jaGFpbhgBIAMoCSIqChlHZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMIiYKD1Nlc3Npb25FdmlkZW5jZRITCgthdHRlc3RhdGlvbhgBIAEoDCIhChBTZXNzaW9uQ2hhbGxlbmdlEg0KBW5vbmNlGAEgASgMIikKEkJpbmRTZXNzaW9uUmVxdWVzdBITCgthdHRlc3RhdGlvbhgBIAEoDCImChNCaW5kU2Vzc2lvblJlc3BvbnNlEg8KB3NlY29uZHMYASABKA0y8QYKA0tNUxJFCgZHZXRLZXkSHC5kc3RhY2sua21zLnYxLkdldEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkdldEtleVJlc3BvbnNlEksKCUdldEFwcEtleRIfLmRzdGFjay5rbXMudjEuR2V0QXBwS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuQXBwS2V5UmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJQChZHZXRBcHBFbnZFbmNyeXB0UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBogLmRzdGFjay5rbXMudjEuUHVibGljS2V5UmVzcG9uc2USUgoSR2V0U2VhbGVkRW52UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBomLmRzdGFjay5rbXMudjEuU2VhbGVkRW52UHViS2V5UmVzcG9uc2USQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlEk0KDUdldFRlbXBDYUNlcnQSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaJC5kc3RhY2sua21zLnYxLkdldFRlbXBDYUNlcnRSZXNwb25zZRJLCghTaWduQ2VydBIeLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXF1ZXN0Gh8uZHN0YWNrLmttcy52MS5TaWduQ2VydFJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSKeAQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBAUINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBIrkBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi/wEKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0iPAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCSJLCg5LbXNLZXlSZXNwb25zZRITCgt0ZW1wX2NhX2tleRgBIAEoCRIkCgRrZXlzGAIgAygLMhYuZHN0YWNrLmttcy52MS5LbXNLZXlzIisKB0ttc0tleXMSDgoGY2Ffa2V5GAEgASgJEhAKCGsyNTZfa2V5GAIgASgMIhcKBUFwcElkEg4KBmFwcF9pZBgBIAEoDCJjChFQdWJsaWNLZXlSZXNwb25zZRISCgpwdWJsaWNfa2V5GAEgASgMEhEKCXNpZ25hdHVyZRgCIAEoDBIRCgl0aW1lc3RhbXAYAyABKAQSFAoMc2lnbmF0dXJlX3YxGAQgASgMInoKF1NlYWxlZEVudlB1YktleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEgoKcm9vdF9lcG9jaBgCIAEoDRIRCgl0aW1lc3RhbXAYAyABKAQSEQoJc2lnbmF0dXJlGAQgASgMEhEKCWFwcF9lcG9jaBgFIAEoDSLqAwoPR2V0TWV0YVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSGQoRYWxsb3dfYW55X3VwZ3JhZGUYAiABKAgSEwoLazI1Nl9wdWJrZXkYAyABKAwSOAoOYm9vdHN0cmFwX2luZm8YBCABKAsyIC5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlc3BvbnNlEg4KBmlzX2RldhgFIAEoCBIbCg5nYXRld2F5X2FwcF9pZBgGIAEoCUgAiAEBEiEKFGttc19jb250cmFjdF9hZGRyZXNzGAcgASgJSAGIAQESFQoIY2hhaW5faWQYCCABKARIAogBARIkChdhcHBfYXV0aF9pbXBsZW1lbnRhdGlvbhgJIAEoCUgDiAEBEjkKEGF1ZGl0X2NoZWNrcG9pbnQY6AcgASgLMh4uZHN0YWNrLmttcy52MS5BdWRpdENoZWNrcG9pbnQSPwoWcGVlcl9hdWRpdF9jaGVja3BvaW50cxjpByADKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludEIRCg9fZ2F0ZXdheV9hcHBfaWRCFwoVX2ttc19jb250cmFjdF9hZGRyZXNzQgsKCV9jaGFpbl9pZEIaChhfYXBwX2F1dGhfaW1wbGVtZW50YXRpb24ijAEKD0F1ZGl0Q2hlY2twb2ludBILCgNsb2cYASABKAwSDQoFY291bnQYAiABKAQSDAoEaGVhZBgDIAEoDBIRCgl0aW1lc3RhbXAYBCABKAQSEQoJc2lnbmF0dXJlGAUgASgMEhIKCnB1YmxpY19rZXkYBiABKAwSFQoNa2V5X3NpZ25hdHVyZRgHIAEoDCJTChVHZXRUZW1wQ2FDZXJ0UmVzcG9uc2USFAoMdGVtcF9jYV9jZXJ0GAEgASgJEhMKC3RlbXBfY2Ffa2V5GAIgASgJEg8KB2NhX2NlcnQYAyABKAkiigEKD1NpZ25DZXJ0UmVxdWVzdBITCgthcGlfdmVyc2lvbhgBIAEoDRILCgNjc3IYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMEhEKCXZtX2NvbmZpZxgEIAEoCRIVCg1sYXVuY2hfdGlja2V0GAUgASgJEhgKD2dwdV9ib290X3JlY29yZBjoByABKAwiLQoQU2lnbkNlcnRSZXNwb25zZRIZChFjZXJ0aWZpY2F0ZV9jaGFpbhgBIAMoCSIqChlHZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Eg0KBW5vbmNlGAEgASgMIiYKD1Nlc3Npb25FdmlkZW5jZRITCgthdHRlc3RhdGlvbhgBIAEoDCIhChBTZXNzaW9uQ2hhbGxlbmdlEg0KBW5vbmNlGAEgASgMIikKEkJpbmRTZXNzaW9uUmVxdWVzdBITCgthdHRlc3RhdGlvbhgBIAEoDCImChNCaW5kU2Vzc2lvblJlc3BvbnNlEg8KB3NlY29uZHMYASABKA0irgEKDklkZW50aXR5QnVuZGxlEhQKDHRydXN0X2RvbWFpbhgBIAEoCRI1CgthdXRob3JpdGllcxgCIAMoCzIgLmRzdGFjay5rbXMudjEuSWRlbnRpdHlBdXRob3JpdHkSEgoKcm9vdF9lcG9jaBgDIAEoDRIVCg1zdmlkX2xpZmV0aW1lGAQgASgNEhEKCXRpbWVzdGFtcBgFIAEoBBIRCgljaGFsbGVuZ2UYBiABKAwiTwoRSWRlbnRpdHlBdXRob3JpdHkSEgoKcm9vdF9lcG9jaBgBIAEoDRITCgtjZXJ0aWZpY2F0ZRgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwipAEKEElzc3VlU3ZpZFJlcXVlc3QSEgoKcHVibGljX2tleRgBIAEoDBIRCgljaGFsbGVuZ2UYAiABKAwSEwoLYXR0ZXN0YXRpb24YAyABKAwSEQoJc2lnbmF0dXJlGAQgASgMEhEKCXZtX2NvbmZpZxgFIAEoCRIVCg1sYXVuY2hfdGlja2V0GAYgASgJEhcKD2dwdV9ib290X3JlY29yZBgHIAEoDCJqChFJc3N1ZVN2aWRSZXNwb25zZRIRCglzcGlmZmVfaWQYASABKAkSEwoLY2VydGlmaWNhdGUYAiABKAwSLQoGYnVuZGxlGAMgASgLMh0uZHN0YWNrLmttcy52MS5JZGVudGl0eUJ1bmRsZTKNCAoDS01TEkUKBkdldEtleRIcLmRzdGFjay5rbXMudjEuR2V0S2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuR2V0S2V5UmVzcG9uc2USSwoJR2V0QXBwS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRBcHBLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5BcHBLZXlSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlElAKFkdldEFwcEVudkVuY3J5cHRQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiAuZHN0YWNrLmttcy52MS5QdWJsaWNLZXlSZXNwb25zZRJSChJHZXRTZWFsZWRFbnZQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiYuZHN0YWNrLmttcy52MS5TZWFsZWRFbnZQdWJLZXlSZXNwb25zZRJBCgdHZXRNZXRhEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh4uZHN0YWNrLmttcy52MS5HZXRNZXRhUmVzcG9uc2USTQoNR2V0VGVtcENhQ2VydBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRokLmRzdGFjay5rbXMudjEuR2V0VGVtcENhQ2VydFJlc3BvbnNlEksKCFNpZ25DZXJ0Eh4uZHN0YWNrLmttcy52MS5TaWduQ2VydFJlcXVlc3QaHy5kc3RhY2sua21zLnYxLlNpZ25DZXJ0UmVzcG9uc2USXgoSR2V0U2Vzc2lvbkV2aWRlbmNlEiguZHN0YWNrLmttcy52MS5HZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Gh4uZHN0YWNrLmttcy52MS5TZXNzaW9uRXZpZGVuY2USTgoTR2V0U2Vzc2lvbkNoYWxsZW5nZRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRofLmRzdGFjay5rbXMudjEuU2Vzc2lvbkNoYWxsZW5nZRJUCgtCaW5kU2Vzc2lvbhIhLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXF1ZXN0GiIuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlc3BvbnNlEkoKEUdldElkZW50aXR5QnVuZGxlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5JZGVudGl0eUJ1bmRsZRJOCglJc3N1ZVN2aWQSHy5kc3RhY2sua21zLnYxLklzc3VlU3ZpZFJlcXVlc3QaIC5kc3RhY2sua21zLnYxLklzc3VlU3ZpZFJlc3BvbnNlQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * GetKeyRequest names a key.
@@ -826,8 +826,197 @@ export const BindSessionResponseSchema: GenMessage<BindSessionResponse> = /*@__P
   messageDesc(file_dstack_kms_v1_kms, 19);
 
 /**
+ * IdentityBundle is what verifies the X.509-SVIDs of applications.
+ *
+ * @generated from message dstack.kms.v1.IdentityBundle
+ */
+export type IdentityBundle = Message<"dstack.kms.v1.IdentityBundle"> & {
+  /**
+   * Name of the trust domain, without `spiffe://`.
+   *
+   * @generated from field: string trust_domain = 1;
+   */
+  trustDomain: string;
+
+  /**
+   * The CAs to trust: one, or several around a rotation of the root keys.
+   *
+   * @generated from field: repeated dstack.kms.v1.IdentityAuthority authorities = 2;
+   */
+  authorities: IdentityAuthority[];
+
+  /**
+   * Root epoch of the CA that signs now.
+   *
+   * @generated from field: uint32 root_epoch = 3;
+   */
+  rootEpoch: number;
+
+  /**
+   * Seconds for which a new SVID is valid.
+   *
+   * @generated from field: uint32 svid_lifetime = 4;
+   */
+  svidLifetime: number;
+
+  /**
+   * Time of the KMS, unix seconds.
+   *
+   * @generated from field: uint64 timestamp = 5;
+   */
+  timestamp: bigint;
+
+  /**
+   * For IssueSvid. Every replica accepts it for two minutes.
+   *
+   * @generated from field: bytes challenge = 6;
+   */
+  challenge: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.IdentityBundle.
+ * Use `create(IdentityBundleSchema)` to create a new message.
+ */
+export const IdentityBundleSchema: GenMessage<IdentityBundle> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 20);
+
+/**
+ * IdentityAuthority is the identity CA of one root epoch.
+ *
+ * @generated from message dstack.kms.v1.IdentityAuthority
+ */
+export type IdentityAuthority = Message<"dstack.kms.v1.IdentityAuthority"> & {
+  /**
+   * Generation of the root keys that it is derived from.
+   *
+   * @generated from field: uint32 root_epoch = 1;
+   */
+  rootEpoch: number;
+
+  /**
+   * Self-signed, DER.
+   *
+   * @generated from field: bytes certificate = 2;
+   */
+  certificate: Uint8Array;
+
+  /**
+   * By the secp256k1 root of that epoch, 65 bytes, over Keccak-256("dstack-identity-ca-v1:" ‖ SubjectPublicKeyInfo ‖ trust domain).
+   *
+   * @generated from field: bytes signature = 3;
+   */
+  signature: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.IdentityAuthority.
+ * Use `create(IdentityAuthoritySchema)` to create a new message.
+ */
+export const IdentityAuthoritySchema: GenMessage<IdentityAuthority> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 21);
+
+/**
+ * IssueSvidRequest proves that an application holds a key now.
+ *
+ * @generated from message dstack.kms.v1.IssueSvidRequest
+ */
+export type IssueSvidRequest = Message<"dstack.kms.v1.IssueSvidRequest"> & {
+  /**
+   * SubjectPublicKeyInfo of a P-256 key, 91 bytes DER.
+   *
+   * @generated from field: bytes public_key = 1;
+   */
+  publicKey: Uint8Array;
+
+  /**
+   * From GetIdentityBundle.
+   *
+   * @generated from field: bytes challenge = 2;
+   */
+  challenge: Uint8Array;
+
+  /**
+   * Versioned attestation with the report data SHA-512("dstack-svid:" ‖ public_key ‖ challenge).
+   *
+   * @generated from field: bytes attestation = 3;
+   */
+  attestation: Uint8Array;
+
+  /**
+   * ECDSA-P256-SHA256 by that key over the report data, ASN.1 DER.
+   *
+   * @generated from field: bytes signature = 4;
+   */
+  signature: Uint8Array;
+
+  /**
+   * As in SignCertRequest.
+   *
+   * @generated from field: string vm_config = 5;
+   */
+  vmConfig: string;
+
+  /**
+   * As in SignCertRequest.
+   *
+   * @generated from field: string launch_ticket = 6;
+   */
+  launchTicket: string;
+
+  /**
+   * As in SignCertRequest.
+   *
+   * @generated from field: bytes gpu_boot_record = 7;
+   */
+  gpuBootRecord: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.IssueSvidRequest.
+ * Use `create(IssueSvidRequestSchema)` to create a new message.
+ */
+export const IssueSvidRequestSchema: GenMessage<IssueSvidRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 22);
+
+/**
+ * IssueSvidResponse is an X.509-SVID.
+ *
+ * @generated from message dstack.kms.v1.IssueSvidResponse
+ */
+export type IssueSvidResponse = Message<"dstack.kms.v1.IssueSvidResponse"> & {
+  /**
+   * `spiffe://<trust domain>/app/<application id>`.
+   *
+   * @generated from field: string spiffe_id = 1;
+   */
+  spiffeId: string;
+
+  /**
+   * DER.
+   *
+   * @generated from field: bytes certificate = 2;
+   */
+  certificate: Uint8Array;
+
+  /**
+   * Holds the CA that signed it.
+   *
+   * @generated from field: dstack.kms.v1.IdentityBundle bundle = 3;
+   */
+  bundle?: IdentityBundle | undefined;
+};
+
+/**
+ * Describes the message dstack.kms.v1.IssueSvidResponse.
+ * Use `create(IssueSvidResponseSchema)` to create a new message.
+ */
+export const IssueSvidResponseSchema: GenMessage<IssueSvidResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 23);
+
+/**
  * KMS gives keys to workloads whose evidence it verified. The caller's evidence is the attestation in the
- * client certificate of the TLS connection, except for SignCert, where it is in the request.
+ * client certificate of the TLS connection, except for SignCert and IssueSvid, where it is in the request.
  *
  * @generated from service dstack.kms.v1.KMS
  */
@@ -950,6 +1139,28 @@ export const KMS: GenService<{
     methodKind: "unary";
     input: typeof BindSessionRequestSchema;
     output: typeof BindSessionResponseSchema;
+  },
+  /**
+   * GetIdentityBundle returns the SPIFFE trust domain of this KMS, its CA certificates, and a challenge for IssueSvid. Open to
+   * anonymous callers.
+   *
+   * @generated from rpc dstack.kms.v1.KMS.GetIdentityBundle
+   */
+  getIdentityBundle: {
+    methodKind: "unary";
+    input: typeof EmptySchema;
+    output: typeof IdentityBundleSchema;
+  },
+  /**
+   * IssueSvid certifies a key as an X.509-SVID of the application whose fresh evidence is in the request. The KMS chooses all
+   * names. Policy and session binding apply as for SignCert.
+   *
+   * @generated from rpc dstack.kms.v1.KMS.IssueSvid
+   */
+  issueSvid: {
+    methodKind: "unary";
+    input: typeof IssueSvidRequestSchema;
+    output: typeof IssueSvidResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_dstack_kms_v1_kms, 0);

@@ -1,0 +1,68 @@
+import { sha256 } from '../../crypto/sha256.js';
+import { hex } from '../../encoding/hex.js';
+import type { Keyring } from '../keyring.js';
+import type { RootEpoch } from '../root-keys.js';
+import { type Authority, deriveAuthority } from './authority.js';
+import { createChallenge } from './challenge.js';
+
+export interface TrustDomainSettings {
+  /** null to derive it from the first root. */
+  readonly trustDomain: string | null;
+  /** Seconds. */
+  readonly svidLifetime: number;
+}
+
+export interface IdentityBundle {
+  readonly trustDomain: string;
+  readonly authorities: { rootEpoch: number; certificate: Uint8Array; signature: Uint8Array }[];
+  /** Of the authority that signs now. */
+  readonly rootEpoch: number;
+  readonly svidLifetime: number;
+  /** Unix seconds. */
+  readonly timestamp: bigint;
+  readonly challenge: Uint8Array;
+}
+
+/** The SPIFFE trust domain of a KMS process. It outlives rotations, so each call is given the keyring. */
+export class TrustDomain {
+  readonly #settings: TrustDomainSettings;
+  readonly #authorities = new WeakMap<RootEpoch, Authority>();
+  /** When each epoch was last published as the signing one. In memory only: a restart never revives a retired CA. */
+  readonly #lastCurrent = new Map<number, number>();
+
+  constructor(settings: TrustDomainSettings) {
+    this.#settings = settings;
+  }
+
+  authority(keyring: Keyring, epoch = keyring.currentEpoch): Authority {
+    const root = keyring.at(epoch);
+    const authority = this.#authorities.get(root) ?? deriveAuthority(root, this.#name(keyring));
+    this.#authorities.set(root, authority);
+    return authority;
+  }
+
+  /** The signing CA; pending ones, so that peers know them in time; and retired ones until their leaves expire. */
+  bundle(keyring: Keyring, now: number): IdentityBundle {
+    const { svidLifetime } = this.#settings;
+    const { currentEpoch } = keyring;
+    this.#lastCurrent.set(currentEpoch, now);
+    const authorities = [...keyring.epochs.keys()]
+      .filter((epoch) => epoch >= currentEpoch || now <= (this.#lastCurrent.get(epoch) ?? -Infinity) + svidLifetime)
+      .map((rootEpoch) => {
+        const { ca, signature } = this.authority(keyring, rootEpoch);
+        return { rootEpoch, certificate: ca.certificate, signature };
+      });
+    return {
+      trustDomain: this.#name(keyring),
+      authorities,
+      rootEpoch: currentEpoch,
+      svidLifetime,
+      timestamp: BigInt(Math.floor(now)),
+      challenge: createChallenge(this.authority(keyring).challengeKey, now),
+    };
+  }
+
+  #name(keyring: Keyring): string {
+    return this.#settings.trustDomain ?? `${hex(sha256(keyring.at(0).rootCaKey.spki).subarray(0, 16))}.dstack.internal`;
+  }
+}
