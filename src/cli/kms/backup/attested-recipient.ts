@@ -1,0 +1,74 @@
+import { randomBytes } from 'node:crypto';
+import { assignRoots, readRoot, replacementWarnings } from '../../../attestation/roots/given-roots.js';
+import { judgeInDetail } from '../../../attestation/verdict/judge-evidence.js';
+import type { JudgeOptions } from '../../../attestation/verdict/options.js';
+import { hex } from '../../../encoding/hex.js';
+import { JsonFields } from '../../../encoding/json-fields.js';
+import { messageChain } from '../../../errors/base.js';
+import { CommandError } from '../../../errors/command-error.js';
+import { VerifyInputError } from '../../../errors/verify-input-error.js';
+import { CHALLENGE_BYTES, restoreReportData } from '../../../kms/backup/share-transport.js';
+import { type CommandIo, readInput } from '../../command-io.js';
+import { type OnlineOptions, placesOf } from '../../online-options.js';
+import { isUndecided } from '../../verify/headline.js';
+import { type SnpCommandOptions, snpOptionsOf } from '../../verify/sev-snp.js';
+import { sourcesOf } from '../../verify/sources.js';
+import { callOnboard } from '../onboard-client.js';
+
+/** What a holder demands of the KMS that gets their share. */
+export interface TrustOptions extends OnlineOptions, SnpCommandOptions {
+  /** `mr_aggregated`, lower-case hex. */
+  readonly measurement: string;
+  readonly acceptTcbStatus: readonly string[];
+  readonly acceptAdvisory: readonly string[];
+  readonly collateral?: string;
+  readonly root: readonly string[];
+}
+
+const refused = (reason: string): CommandError => new CommandError('REFUSED', `no share was sent: ${reason}`);
+
+/**
+ * The age key of the KMS, if fresh, genuine and acceptable evidence binds it to the expected measurement.
+ * @throws CommandError, VerifyInputError
+ */
+export async function attestedRecipient(kms: URL, trust: TrustOptions, io: CommandIo): Promise<string> {
+  const options = await judgeOptions(trust, io);
+  const challenge = randomBytes(CHALLENGE_BYTES);
+  const answer = new JsonFields(
+    await callOnboard(kms, 'GetRestoreKey', { challenge: hex(challenge) }),
+    'answer',
+    refused,
+  );
+  const recipient = answer.string('recipient');
+  const { verdict, confirmed } = await judgeInDetail(answer.hex('attestation', null), {
+    ...options,
+    at: new Date(io.now() * 1000),
+    expected: { reportData: restoreReportData(challenge, recipient) },
+  }).catch((error: unknown) => {
+    throw error instanceof VerifyInputError ? refused(messageChain(error)) : error;
+  });
+  if (verdict.refusal !== null) {
+    const error = refused(`evidence of the KMS: ${verdict.refusal.code}: ${messageChain(verdict.refusal)}`);
+    throw isUndecided(verdict) ? new CommandError('UNAVAILABLE', error.message) : error;
+  }
+  // The value found is not printed: pasting it would send the share to whichever machine answered.
+  if (!confirmed?.appInfo || hex(confirmed.appInfo.mrAggregated) !== trust.measurement)
+    throw refused('this machine does not have the expected measurement. Compute it with `dstack image measure`');
+  if (confirmed.launch?.kind === 'sev-snp' && options.sevSnpTcbRequirements === undefined)
+    throw refused('the firmware of an SEV-SNP machine cannot be checked without --sev-snp-tcb-requirements');
+  return recipient;
+}
+
+async function judgeOptions(trust: TrustOptions, io: CommandIo): Promise<Omit<JudgeOptions, 'at'>> {
+  const { collateral = null, acceptTcbStatus, acceptAdvisory } = trust;
+  const roots = await Promise.all(trust.root.map(async (path) => ({ path, file: await readInput(path, io) })));
+  const explicit = assignRoots(roots.map(({ file, path }) => readRoot(file, path)));
+  for (const warning of replacementWarnings(explicit)) io.err(warning);
+  const online = collateral === null ? placesOf(trust) : null;
+  return {
+    sources: await sourcesOf({ collateral, online }, { explicit, at: new Date(io.now() * 1000) }, io),
+    roots: roots.map(({ file }) => file),
+    ...(await snpOptionsOf(trust, io)),
+    tcb: { acceptedTcbStatuses: ['UpToDate', ...acceptTcbStatus], acceptedAdvisoryIds: acceptAdvisory },
+  };
+}

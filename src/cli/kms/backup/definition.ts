@@ -1,0 +1,93 @@
+import { Command, Option } from 'commander';
+import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.js';
+import { readEnum } from '../../../encoding/enum.js';
+import { hex, readHex } from '../../../encoding/hex.js';
+import { messageChain } from '../../../errors/base.js';
+import { CommandError } from '../../../errors/command-error.js';
+import { VerifyInputError } from '../../../errors/verify-input-error.js';
+import type { CommandIo } from '../../command-io.js';
+import type { CommandResult } from '../../command-result.js';
+import { addPlaceOptions } from '../../online-options.js';
+import { optionValue } from '../../option-values.js';
+import { terminalIo } from '../../terminal-io.js';
+import { adminCommand, administer } from '../admin-definition.js';
+import type { RestoreOptions } from './restore.js';
+import type { VerifyBackupOptions } from './verify.js';
+
+const IDENTITY = 'your age secret key, as age-keygen writes it; - for standard input';
+
+export function kmsBackupCommands(): readonly Command[] {
+  return [backupCommand(), verifyBackupCommand(), restoreCommand()];
+}
+
+function backupCommand(): Command {
+  return adminCommand('backup', 'save the root keys, encrypted for the holders in core.backup')
+    .requiredOption('-o, --output <file>', 'the backup file; it must not exist yet')
+    .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.')
+    .action((options: { output: string; json: boolean }) =>
+      administer(options, async (call) => (await import('./save.js')).saveBackup(call, options.output)),
+    );
+}
+
+function verifyBackupCommand(): Command {
+  return new Command('verify-backup')
+    .description('check offline that a backup is intact, and that your key opens your share')
+    .argument('<file>', 'the backup file')
+    .requiredOption('--expected-root <hex>', 'root public key, as in core.expected_root', hexOf(33))
+    .option('-i, --identity <file>', IDENTITY)
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText('after', '\nExit status: 0 intact, 1 damaged, of another root or not for your key, 2 used wrongly.')
+    .action((file: string, options: VerifyBackupOptions & { json: boolean }) =>
+      run(options.json, async (io) => (await import('./verify.js')).verifyBackupFile(file, options, io)),
+    );
+}
+
+function restoreCommand(): Command {
+  const status = optionValue((text) =>
+    readEnum(
+      text,
+      TCB_STATUSES.filter((name) => name !== 'Revoked'),
+    ),
+  );
+  const command = new Command('restore')
+    .description('verify an empty KMS, and send it your share of a backup')
+    .argument('<address>', 'where it is in onboard mode, such as 10.0.0.5:12001')
+    .requiredOption('--backup <file>', 'the backup file; all holders use the same one')
+    .requiredOption('-i, --identity <file>', IDENTITY)
+    .requiredOption('--measurement <hex>', 'mr_aggregated of that KMS, computed by yourself', hexOf(32))
+    .option('--domain <name>', 'name for its certificate, unless configured (default: that of the address)')
+    .addOption(repeated('--accept-tcb-status <status>', 'accept this besides UpToDate', status))
+    .addOption(repeated('--accept-advisory <id>', 'accept this open advisory'))
+    .option('--sev-snp-tcb-requirements <file>', 'minimum firmware, a JSON list by CPUID; required on SEV-SNP')
+    .option('--collateral <path>', 'a file or directory of `dstack collateral fetch`, instead of the network')
+    .addOption(repeated('--root <file>', "trust anchor instead of the vendor's, for simulated hardware"));
+  return addPlaceOptions(command)
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText(
+      'after',
+      '\nExit status: 0 restored, 1 refused or more shares are needed, 2 used wrongly, 3 a service does not answer.',
+    )
+    .action((address: string, options: RestoreOptions & { json: boolean }) =>
+      run(options.json, async (io) => (await import('./restore.js')).restoreKms(address, options, io)),
+    );
+}
+
+function hexOf(bytes: number): (text: string) => string {
+  return optionValue((text) => hex(readHex(text, bytes)));
+}
+
+function repeated(flags: string, description: string, read: (text: string) => string = String): Option {
+  return new Option(flags, `${description}; may be repeated`)
+    .argParser((text, before: readonly string[]) => [...before, read(text)])
+    .default([]);
+}
+
+async function run(json: boolean, work: (io: CommandIo) => Promise<CommandResult>): Promise<void> {
+  const { printResult } = await import('../../command-result.js');
+  const io = terminalIo();
+  process.exitCode = await printResult(io, json, () =>
+    work(io).catch((error: unknown) => {
+      throw error instanceof VerifyInputError ? new CommandError('USAGE', messageChain(error)) : error;
+    }),
+  );
+}

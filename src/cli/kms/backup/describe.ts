@@ -1,0 +1,20 @@
+import type { Backup } from '../../../kms/backup/backup-file.js';
+import { backupId } from '../../../kms/backup/signatures.js';
+import type { CommandResult } from '../../command-result.js';
+import { table } from '../../table.js';
+
+/** @param more further members of the JSON result */
+export function describeBackup(headline: string, backup: Backup, more: object): CommandResult {
+  const { threshold } = backup;
+  const id = backupId(backup);
+  const created = new Date(backup.createdAt * 1000).toISOString();
+  const roots = backup.roots.map(({ k256Pubkey }) => k256Pubkey);
+  const holders = backup.holders.map(({ name, recipient }) => ({ name, recipient }));
+  const rows = [
+    ['backup', id],
+    ['created', created],
+    ...roots.map((root, epoch) => [`root epoch ${epoch}`, root]),
+    ['holders', `any ${threshold} of ${holders.map(({ name }) => name).join(', ')}`],
+  ];
+  return { text: [headline, '', ...table(rows)], json: { id, created, roots, threshold, holders, ...more } };
+}

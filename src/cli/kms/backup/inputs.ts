@@ -1,0 +1,71 @@
+import { decodeText } from '../../../encoding/text.js';
+import { CommandError } from '../../../errors/command-error.js';
+import { readOrThrow } from '../../../errors/format-error.js';
+import { ageDecrypt, type AgeKey, readAgeKey } from '../../../kms/backup/age.js';
+import { type Backup, readBackup } from '../../../kms/backup/backup-file.js';
+import { holderOfShare } from '../../../kms/backup/seal.js';
+import { verifyBackup } from '../../../kms/backup/signatures.js';
+import { loadNative } from '../../../native/loader.js';
+import { type CommandIo, readInput } from '../../command-io.js';
+
+const MAX_IDENTITY_BYTES = 64 * 1024;
+
+/** @param root the one it must be of; null for any. @throws CommandError REFUSED */
+export function intactBackup(content: Uint8Array | string, name: string, root: string | null): Backup {
+  return readOrThrow(
+    () => {
+      const backup = readBackup(content);
+      verifyBackup(backup, null);
+      if (root !== null) verifyBackup(backup, [root]);
+      return backup;
+    },
+    (reason) => new CommandError('REFUSED', `${name} ${reason}`),
+  );
+}
+
+/** Decrypts the share of the first key in the identity file that has one. @throws CommandError, VerifyInputError */
+export async function ownShare(
+  backup: Backup,
+  identityFile: string,
+  io: CommandIo,
+): Promise<{ readonly name: string; readonly share: Uint8Array }> {
+  for (const key of await readIdentities(identityFile, io)) {
+    const holder = backup.holders.find(({ recipient }) => recipient === key.recipient);
+    if (holder === undefined) continue;
+    const share = await ageDecrypt(key, holder.share);
+    if (share === null || holderOfShare(backup, share) !== holder)
+      throw new CommandError('REFUSED', `the share of ${holder.name} is damaged`);
+    return { name: holder.name, share };
+  }
+  const names = backup.holders.map(({ name }) => name).join(', ');
+  throw new CommandError('REFUSED', `the backup has no share for your key: its holders are ${names}`);
+}
+
+async function readIdentities(path: string, io: CommandIo): Promise<readonly AgeKey[]> {
+  if (/AGE-SECRET-KEY-(PQ-)?1/i.test(path)) throw new CommandError('USAGE', '--identity takes a file, not the key');
+  const unusable = (reason: string): Error =>
+    new CommandError('USAGE', `${path === '-' ? 'standard input' : path} ${reason}`);
+  forbidCoreFiles(io);
+  const bytes = await readInput(path, io);
+  if (bytes.length > MAX_IDENTITY_BYTES) throw unusable(`is larger than ${MAX_IDENTITY_BYTES} bytes`);
+  if (/^(age-encryption\.org|-----BEGIN AGE)/.test(Buffer.from(bytes).toString('latin1')))
+    throw unusable('is encrypted: pipe the output of age --decrypt into --identity -');
+  const lines = readOrThrow(() => decodeText(bytes), unusable).split(/\r\n|[\r\n]/);
+  const keys: AgeKey[] = [];
+  for (const [at, line] of lines.map((text) => text.trim()).entries()) {
+    if (line === '' || line.startsWith('#')) continue;
+    const key = await readAgeKey(line);
+    if (key === null) throw unusable(`has no valid age secret key (AGE-SECRET-KEY-…) in line ${at + 1}`);
+    keys.push(key);
+  }
+  if (keys.length === 0) throw unusable('has no age secret key');
+  return keys;
+}
+
+function forbidCoreFiles(io: CommandIo): void {
+  try {
+    loadNative().forbidDumps();
+  } catch {
+    io.err('warning: without the native addon, a core file of this process would hold your key');
+  }
+}

@@ -1,0 +1,48 @@
+import { JsonFields } from '../../../encoding/json-fields.js';
+import { CommandError } from '../../../errors/command-error.js';
+import { writeBackup } from '../../../kms/backup/backup-file.js';
+import { encryptShare } from '../../../kms/backup/share-transport.js';
+import { type CommandIo, readInput } from '../../command-io.js';
+import type { CommandResult } from '../../command-result.js';
+import { callOnboard, kmsUrl } from '../onboard-client.js';
+import { attestedRecipient, type TrustOptions } from './attested-recipient.js';
+import { intactBackup, ownShare } from './inputs.js';
+
+export interface RestoreOptions extends TrustOptions {
+  readonly backup: string;
+  readonly identity: string;
+  readonly domain?: string;
+}
+
+/** `dstack kms restore`: the part of one holder. The exit status is 0 only once the KMS has the keys. */
+export async function restoreKms(address: string, options: RestoreOptions, io: CommandIo): Promise<CommandResult> {
+  const kms = kmsUrl(address);
+  const backup = intactBackup(await readInput(options.backup, io), options.backup, null);
+  const { name, share } = await ownShare(backup, options.identity, io);
+  const recipient = await attestedRecipient(kms, options, io);
+  const domain = options.domain ?? kms.hostname.replace(/^\[|\]$/g, '');
+  const request = { backup: writeBackup(backup), encrypted_share: await encryptShare(recipient, { share, domain }) };
+  const answer = new JsonFields(
+    await callOnboard(kms, 'SubmitShare', request),
+    'answer',
+    (detail) => new CommandError('UNAVAILABLE', detail),
+  );
+  const { threshold } = backup;
+  const holders = answer.strings('holders', backup.holders.length);
+  const others = answer.strings('other_holders', 256, 'optional');
+  const restored = answer.boolean('restored', false);
+  const outcome = restored
+    ? ['The KMS has restored its root keys. Let it serve:', `  dstack kms finish ${kms.origin}`]
+    : [
+        `Nothing is restored yet: ${threshold - holders.length} more must arrive before the KMS restarts.`,
+        ...(others.length === 0 ? [] : [`Not counted, since they used another backup file: ${others.join(', ')}.`]),
+      ];
+  return {
+    text: [
+      `Sent the share of ${name}. The KMS has ${holders.length} of ${threshold}: ${holders.join(', ')}.`,
+      ...outcome,
+    ],
+    json: { restored, threshold, holders, other_holders: others },
+    status: restored ? 0 : 1,
+  };
+}

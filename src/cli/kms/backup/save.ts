@@ -1,0 +1,21 @@
+import { existsSync } from 'node:fs';
+import { messageChain } from '../../../errors/base.js';
+import { CommandError } from '../../../errors/command-error.js';
+import { DurableFiles } from '../../../outbound/store/durable-files.js';
+import type { CommandResult } from '../../command-result.js';
+import type { AdminCall } from '../admin-client.js';
+import { describeBackup } from './describe.js';
+import { intactBackup } from './inputs.js';
+
+/** `dstack kms backup`. */
+export async function saveBackup(call: AdminCall, file: string): Promise<CommandResult> {
+  if (file === '-') throw new CommandError('USAGE', '--output takes the name of a file');
+  // It may be the only backup of another root.
+  if (existsSync(file)) throw new CommandError('USAGE', `${file} exists: choose another name`);
+  const text = String((await call('CreateBackup'))['backup']);
+  const backup = intactBackup(text, 'the answer of the KMS', null);
+  await new DurableFiles().replace(file, text, 0o600).catch((error: unknown) => {
+    throw new CommandError('USAGE', `cannot write ${file}: ${messageChain(error)}`);
+  });
+  return describeBackup(`Wrote ${file}. Give every holder a copy.`, backup, { file });
+}

@@ -1,0 +1,22 @@
+import { type CommandIo, readInput } from '../../command-io.js';
+import type { CommandResult } from '../../command-result.js';
+import { describeBackup } from './describe.js';
+import { intactBackup, ownShare } from './inputs.js';
+
+export interface VerifyBackupOptions {
+  /** Lower-case hex. */
+  readonly expectedRoot: string;
+  readonly identity?: string;
+}
+
+/** `dstack kms verify-backup`. */
+export async function verifyBackupFile(
+  file: string,
+  { expectedRoot, identity }: VerifyBackupOptions,
+  io: CommandIo,
+): Promise<CommandResult> {
+  const backup = intactBackup(await readInput(file, io), file, expectedRoot);
+  const holder = identity === undefined ? null : (await ownShare(backup, identity, io)).name;
+  const share = holder === null ? 'No share was checked.' : `Your key opens the share of ${holder}.`;
+  return describeBackup(`The backup is intact and signed by the expected root. ${share}`, backup, { holder });
+}

@@ -1,0 +1,47 @@
+// The age format (age-encryption.org/v1). Errors of the library can quote a secret key, so they are never passed on.
+
+/** Loaded on first use: most KMSs make no backups. */
+const library = () => import('age-encryption');
+
+export interface AgeKey {
+  /** Secret. */
+  readonly identity: string;
+  readonly recipient: string;
+}
+
+/** A hybrid key (ML-KEM-768 and X25519), since recorded traffic is valuable for as long as the root is. */
+export async function generateAgeKey(): Promise<AgeKey> {
+  const { generateHybridIdentity, identityToRecipient } = await library();
+  const identity = await generateHybridIdentity();
+  return { identity, recipient: await identityToRecipient(identity) };
+}
+
+/** null if `identity` is not a secret key. */
+export async function readAgeKey(identity: string): Promise<AgeKey | null> {
+  const { identityToRecipient } = await library();
+  try {
+    return { identity, recipient: await identityToRecipient(identity) };
+  } catch {
+    return null;
+  }
+}
+
+/** @returns an age file in ASCII armor */
+export async function ageEncrypt(recipient: string, plaintext: Uint8Array): Promise<string> {
+  const { Encrypter, armor } = await library();
+  const encrypter = new Encrypter();
+  encrypter.addRecipient(recipient);
+  return armor.encode(await encrypter.encrypt(plaintext));
+}
+
+/** null if the file is damaged, or for another key. */
+export async function ageDecrypt({ identity }: AgeKey, armored: string): Promise<Uint8Array | null> {
+  const { Decrypter, armor } = await library();
+  try {
+    const decrypter = new Decrypter();
+    decrypter.addIdentity(identity);
+    return await decrypter.decrypt(armor.decode(armored));
+  } catch {
+    return null;
+  }
+}

@@ -1,0 +1,50 @@
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
+import { readHex } from '../../encoding/hex.js';
+import { messageChain } from '../../errors/base.js';
+import { invalidArgument, ServiceError } from '../../errors/service-error.js';
+import { withContext } from '../../errors/with-context.js';
+import type { AdmissionRules } from '../admit.js';
+import type { CurrentRoot } from '../app-authorizer.js';
+import { isDenial } from '../denial.js';
+import { rootEpochHash } from '../keyring.js';
+import { ownBootInfo, type OwnEvidence, verifyOwnEvidence } from '../own-evidence.js';
+import type { BackupHeader } from './backup-file.js';
+
+export interface RestoreRules extends Pick<AdmissionRules, 'authorizer' | 'appraisal'> {
+  readonly evidence: OwnEvidence;
+  readonly verifier: AttestationVerifier;
+  readonly enforceSelfAuthorization: boolean;
+}
+
+/**
+ * Checks that the policy lets this machine serve, and with these roots. Roots after the current one are checked when
+ * they are activated, so a backup from the middle of a rotation can be restored.
+ * @throws AppraisalError, PolicyError NOT_REGISTERED; ServiceError INVALID_ARGUMENT, NOT_READY
+ */
+export async function authorizeRestore({ roots }: BackupHeader, rules: RestoreRules): Promise<void> {
+  const current = await askPolicy(rules).catch((cause: unknown) => {
+    throw isDenial(cause)
+      ? withContext(cause, 'KMS is not allowed to restore')
+      : new ServiceError('NOT_READY', `no policy decision about this KMS: ${messageChain(cause)}`);
+  });
+  const held = `the backup has root epochs up to ${roots.length - 1}`;
+  if (current === undefined) {
+    if (roots.length > 1) throw invalidArgument(`${held}, and the policy does not say which is current`);
+    return;
+  }
+  const { rootEpoch } = current;
+  if (rootEpoch >= roots.length) throw invalidArgument(`${held}, but ${rootEpoch} is current: use a later backup`);
+  const active = roots.slice(0, rootEpoch + 1).map(({ caPubkey, k256Pubkey }) => ({
+    rootCaKey: { spki: readHex(caPubkey) },
+    k256: { publicKey: readHex(k256Pubkey) },
+  }));
+  if (rootEpochHash(active) !== current.rootEpochHash)
+    throw invalidArgument(`the roots of the backup up to epoch ${rootEpoch} are not the registered ones`);
+}
+
+async function askPolicy(rules: RestoreRules): Promise<CurrentRoot | undefined> {
+  const { evidence, verifier, appraisal, authorizer } = rules;
+  if (!rules.enforceSelfAuthorization) return authorizer.currentRoot?.();
+  const own = await ownBootInfo(await verifyOwnEvidence(evidence, verifier), appraisal, authorizer);
+  return (await authorizer.authorizeKms(own, 'kms_serve')).epochs;
+}

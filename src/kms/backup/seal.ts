@@ -1,0 +1,101 @@
+// Shamir's scheme turns wrong or missing shares into a wrong secret without an error. So it splits a key for an AEAD, and
+// not the roots themselves (spec/backup.md section 1).
+import { createCipheriv, createDecipheriv } from 'node:crypto';
+import { P256Key } from '../../crypto/p256.js';
+import { sha256 } from '../../crypto/sha256.js';
+import { K256Key } from '../../crypto/sign-message.js';
+import { hex, readHex } from '../../encoding/hex.js';
+import { invalidArgument } from '../../errors/service-error.js';
+import { ageEncrypt } from './age.js';
+import { type Backup, type BackupHeader, headerBytes, type HolderEntry } from './backup-file.js';
+import type { BackupPolicy } from './holders.js';
+import { signBackup } from './signatures.js';
+
+const CIPHER = 'aes-256-gcm';
+const KEY_BYTES = 32;
+const TAG_BYTES = 16;
+/** Each key encrypts one message. */
+const NONCE = new Uint8Array(12);
+/** One point for each byte of the key, and their x coordinate. */
+export const SHARE_BYTES = KEY_BYTES + 1;
+
+export interface BackedUpKeys {
+  readonly tmpCaKey: P256Key;
+  /** By epoch, from 0 on. */
+  readonly roots: readonly { readonly rootCaKey: P256Key; readonly k256: K256Key }[];
+}
+
+/** @param now unix seconds */
+export async function sealBackup(
+  { tmpCaKey, roots }: BackedUpKeys,
+  { threshold, holders }: BackupPolicy,
+  { random, now }: { readonly random: (length: number) => Uint8Array; readonly now: number },
+): Promise<Backup> {
+  const { split } = await import('shamir-secret-sharing');
+  // The library refuses a Buffer.
+  const key = Uint8Array.from(random(KEY_BYTES));
+  const shares = await split(key, holders.length, threshold);
+  const entries = holders.map(async ({ name, recipient }, at): Promise<HolderEntry> => {
+    const share = shares[at];
+    if (share?.length !== SHARE_BYTES) throw new TypeError('the key was not split as requested');
+    return { name, recipient, share: await ageEncrypt(recipient, share), shareHash: hex(sha256(share)) };
+  });
+  const header = {
+    createdAt: Math.floor(now),
+    threshold,
+    roots: publicKeys(roots),
+    holders: await Promise.all(entries),
+  };
+  const scalars = [tmpCaKey.scalar, ...roots.flatMap(({ rootCaKey, k256 }) => [rootCaKey.scalar, k256.scalar])];
+  const cipher = createCipheriv(CIPHER, key, NONCE).setAAD(headerBytes(header));
+  const parts = [...scalars.map((scalar) => cipher.update(scalar)), cipher.final(), cipher.getAuthTag()];
+  const backup = signBackup(
+    { ...header, ciphertext: hex(Buffer.concat(parts)) },
+    roots.map(({ k256 }) => k256),
+  );
+  // A backup that does not open must fail now, while the keys still exist.
+  await openBackup(backup, shares);
+  return backup;
+}
+
+/** undefined if `share` is damaged, or of another backup. */
+export function holderOfShare({ holders }: BackupHeader, share: Uint8Array): HolderEntry | undefined {
+  const hash = hex(sha256(share));
+  return holders.find(({ shareHash }) => shareHash === hash);
+}
+
+/** @throws ServiceError INVALID_ARGUMENT unless the shares yield the keys that the header names */
+export async function openBackup(backup: Backup, shares: readonly Uint8Array[]): Promise<BackedUpKeys> {
+  const { combine } = await import('shamir-secret-sharing');
+  const keys = await combine(shares.map((share) => Uint8Array.from(share)))
+    .then((key) => decrypt(backup, key))
+    .catch(() => {
+      throw invalidArgument('the shares do not open this backup');
+    });
+  const isNamed = publicKeys(keys.roots).every(
+    ({ caPubkey, k256Pubkey }, epoch) =>
+      caPubkey === backup.roots[epoch]?.caPubkey && k256Pubkey === backup.roots[epoch]?.k256Pubkey,
+  );
+  if (!isNamed) throw invalidArgument('the backup contains other keys than it names');
+  return keys;
+}
+
+function decrypt(backup: Backup, key: Uint8Array): BackedUpKeys {
+  const sealed = readHex(backup.ciphertext);
+  const decipher = createDecipheriv(CIPHER, key, NONCE, { authTagLength: TAG_BYTES });
+  decipher.setAAD(headerBytes(backup)).setAuthTag(sealed.subarray(-TAG_BYTES));
+  const plaintext = decipher.update(sealed.subarray(0, -TAG_BYTES));
+  decipher.final();
+  const scalar = (at: number): Uint8Array => Uint8Array.from(plaintext.subarray(32 * at, 32 * (at + 1)));
+  return {
+    tmpCaKey: new P256Key(scalar(0)),
+    roots: backup.roots.map((_, epoch) => ({
+      rootCaKey: new P256Key(scalar(2 * epoch + 1)),
+      k256: new K256Key(scalar(2 * epoch + 2)),
+    })),
+  };
+}
+
+function publicKeys(roots: BackedUpKeys['roots']): BackupHeader['roots'] {
+  return roots.map(({ rootCaKey, k256 }) => ({ caPubkey: hex(rootCaKey.spki), k256Pubkey: hex(k256.publicKey) }));
+}

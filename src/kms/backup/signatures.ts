@@ -1,0 +1,47 @@
+import { KeyMaterialError } from '../../crypto/key-error.js';
+import { recoverSecp256k1 } from '../../crypto/secp256k1.js';
+import { sha256 } from '../../crypto/sha256.js';
+import { type K256Key, messageDigest, signMessage } from '../../crypto/sign-message.js';
+import { hex, readHex } from '../../encoding/hex.js';
+import { FormatError } from '../../errors/format-error.js';
+import { type Backup, headerBytes } from './backup-file.js';
+
+const PREFIX = 'dstack-kms-backup-v1';
+const NO_APP = new Uint8Array();
+
+type Unsigned = Omit<Backup, 'signatures'>;
+
+/** Names a backup, and covers all of it but the signatures. Hex. */
+export function backupId(backup: Unsigned): string {
+  return hex(sha256(headerBytes(backup), readHex(backup.ciphertext)));
+}
+
+/** Every root signs, since a pin may name any epoch. */
+export function signBackup(backup: Unsigned, roots: readonly K256Key[]): Backup {
+  const id = readHex(backupId(backup));
+  return { ...backup, signatures: roots.map((key) => ({ k256: hex(signMessage(key, PREFIX, NO_APP, id)) })) };
+}
+
+/**
+ * @param pinned secp256k1 root public keys, lower-case hex, one of which must have signed. With null every signature is
+ *   verified, which finds damage but not forgery.
+ * @throws FormatError
+ */
+export function verifyBackup(backup: Backup, pinned: readonly string[] | null): void {
+  const roots = backup.roots.map(({ k256Pubkey }) => k256Pubkey);
+  if (pinned !== null && !roots.some((root) => pinned.includes(root)))
+    throw new FormatError(`is of root ${roots.at(-1)}, not of ${pinned.join(' or ')}`);
+  const digest = messageDigest(PREFIX, NO_APP, readHex(backupId(backup)));
+  for (const [epoch, root] of roots.entries())
+    if ((pinned?.includes(root) ?? true) && signerOf(backup.signatures[epoch]?.k256 ?? '', digest) !== root)
+      throw new FormatError(`is damaged or forged: the signature of root epoch ${epoch} does not verify`);
+}
+
+function signerOf(signature: string, digest: Uint8Array): string | null {
+  try {
+    return hex(recoverSecp256k1(readHex(signature), digest));
+  } catch (error) {
+    if (error instanceof KeyMaterialError) return null;
+    throw error;
+  }
+}
