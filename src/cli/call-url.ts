@@ -5,6 +5,7 @@ import { requestUnverified } from '../outbound/http/unpooled.js';
 export interface UrlAnswer {
   readonly status: number;
   readonly body: Uint8Array;
+  readonly retryAfterMs?: number;
   /** Certificate of the server, DER; null over plain HTTP. Nobody has checked it. */
   readonly certificate: Uint8Array | null;
 }

@@ -3,6 +3,12 @@ import { z } from 'zod';
 import { type AdminTls, adminTlsOf, adminTlsTable } from './admin-tls.js';
 import { foldListeners } from './kms-listeners.js';
 import { parseConfig } from './load-file.js';
+import {
+  checkProxyProtocol,
+  type ProxyProtocolConfig,
+  proxyProtocolKeys,
+  proxyProtocolOf,
+} from './proxy-protocol-config.js';
 import { hexTextOrBlank, pathOrBlank, pathValue, listenHost } from './values.js';
 
 /** How administrators reach the KMS. */
@@ -13,7 +19,7 @@ export interface AdminConfig {
   readonly tcp: AdminTcpConfig | null;
 }
 
-export interface AdminTcpConfig {
+export interface AdminTcpConfig extends ProxyProtocolConfig {
   readonly address: string;
   readonly port: number;
   /** null without a token. */
@@ -36,20 +42,23 @@ const adminSocketKey = pathOrBlank.optional();
 const SHA256_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 
 /** `core.admin` of the KMS (spec/kms.md section 18). */
-export const adminTable = z.strictObject({
-  socket: adminSocketKey,
-  enabled: z.boolean().default(false),
-  address: listenHost.default('127.0.0.1'),
-  port: z.number().int().min(0).max(65_535).default(8001),
-  auth_token: z.string().default(''),
-  auth_token_hash: hexTextOrBlank(32)
-    .refine((hash) => hash !== SHA256_OF_NOTHING, 'is the hash of an empty token')
-    .default(''),
-  tls: adminTlsTable.optional(),
-  open_before_keys: z.boolean().optional(),
-  htpasswd_file: pathOrBlank.default(''),
-  insecure_no_auth: z.boolean().default(false),
-});
+export const adminTable = z
+  .strictObject({
+    socket: adminSocketKey,
+    enabled: z.boolean().default(false),
+    address: listenHost.default('127.0.0.1'),
+    port: z.number().int().min(0).max(65_535).default(8001),
+    auth_token: z.string().default(''),
+    auth_token_hash: hexTextOrBlank(32)
+      .refine((hash) => hash !== SHA256_OF_NOTHING, 'is the hash of an empty token')
+      .default(''),
+    tls: adminTlsTable.optional(),
+    open_before_keys: z.boolean().optional(),
+    htpasswd_file: pathOrBlank.default(''),
+    insecure_no_auth: z.boolean().default(false),
+    ...proxyProtocolKeys,
+  })
+  .superRefine(checkProxyProtocol);
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -67,6 +76,7 @@ export function adminOf(raw: z.infer<typeof adminTable>, certDir: string, enviro
           tls,
           openBeforeKeys: raw.open_before_keys ?? tls === null,
           htpasswdFile: raw.htpasswd_file === '' ? null : raw.htpasswd_file,
+          ...proxyProtocolOf(raw),
         }
       : null,
   };

@@ -6,6 +6,12 @@ import { certificateHosts } from './certificate-hosts.js';
 import { type CollateralCacheConfig, collateralCacheOf, collateralKeys } from './collateral-config.js';
 import { evidenceQueueTable, quoteLimitsOf } from './evidence-queue-config.js';
 import { type ExternalAccess, externalAccessTable } from './external-access-config.js';
+import {
+  checkProxyProtocol,
+  type ProxyProtocolConfig,
+  proxyProtocolKeys,
+  proxyProtocolOf,
+} from './proxy-protocol-config.js';
 import { type ListenerConfig, listenerSchema, type BindAddress, parseBindAddress } from './listener-config.js';
 import { parseConfig } from './load-file.js';
 import { readLogLevel } from './log-level.js';
@@ -20,7 +26,9 @@ import { pathValue, textValue } from './values.js';
 /** Source of evidence. `auto` looks for a device; the others require one kind. */
 export type PlatformChoice = 'auto' | 'tdx' | 'gcp-tdx' | 'sev-snp' | 'nitro' | 'nitro-tpm' | 'development' | 'fixture';
 
-export interface ExternalListener extends ListenerConfig {
+export interface ExternalListener extends ListenerConfig, ProxyProtocolConfig {
+  /** Part of connections, calls and bytes of requests that one address may hold. */
+  readonly peerShare: number;
   /** `ra-tls`: besides HTTP, HTTPS with a certificate of the application CA that embeds the attestation. */
   readonly tls: 'off' | 'ra-tls';
   /** Names in that certificate. */
@@ -145,7 +153,15 @@ const schema = z.strictObject({
     tls_alt_names: z.array(z.string().min(1)).max(64).default([]),
     gpu_evidence: z.boolean().default(true),
     access: externalAccessTable.optional(),
-  }).prefault({}),
+    peer_share: z.number().positive().max(1).default(0.25),
+    ...proxyProtocolKeys,
+  })
+    .superRefine(checkProxyProtocol)
+    .refine((raw) => !raw.proxy_protocol || (raw.address?.kind ?? 'tcp') === 'tcp', {
+      path: ['proxy_protocol'],
+      error: 'needs an IP address in external.address',
+    })
+    .prefault({}),
   'guest-api': listenerSchema({}).prefault({}),
   sockets: socketsList,
 });
@@ -245,6 +261,8 @@ function externalOf(raw: z.infer<typeof schema>['external']): ExternalListener |
     tlsAltNames: raw.tls_alt_names,
     gpuEvidence: raw.gpu_evidence,
     access: raw.access ?? null,
+    peerShare: raw.peer_share,
+    ...proxyProtocolOf(raw),
   };
 }
 

@@ -4,12 +4,14 @@ import { parseConfig } from './load-file.js';
 import { isTable, mergeDocuments, valueAt } from './merge.js';
 import { alwaysOff } from './unsupported.js';
 
+const PROXY_KEYS = ['proxy_protocol', 'trusted_proxies'] as const;
+
 /** Each listener of upstream dstack 0.6: the table that it stands for, and what it takes from `listeners.default`. */
 const LISTENERS = [
-  { name: 'guest', table: 'rpc', inherits: ['address', 'port', 'tls'] },
-  { name: 'onboard', table: 'core.onboard', inherits: ['address', 'port'] },
+  { name: 'guest', table: 'rpc', inherits: ['address', 'port', 'tls', ...PROXY_KEYS] },
+  { name: 'onboard', table: 'core.onboard', inherits: ['address', 'port', ...PROXY_KEYS] },
   // The admin port leaves loopback only if its own table says so.
-  { name: 'admin', table: 'core.admin', inherits: ['tls'] },
+  { name: 'admin', table: 'core.admin', inherits: ['tls', ...PROXY_KEYS] },
 ] as const;
 
 const ADMIN_DEFAULTS = { enabled: true, tls: {}, open_before_keys: false };
@@ -26,13 +28,7 @@ const FRAMEWORK_KEYS = new Map([
   ['reuse', 'addresses are always reused'],
 ]);
 
-const listener = z
-  .looseObject({
-    proxy_protocol: alwaysOff(
-      'the PROXY protocol is not supported yet: turn it off here and in the proxy, and set listeners.guest.peer_share = 1',
-    ),
-  })
-  .transform(({ proxy_protocol: _off, ...settings }) => settings);
+const listener = z.looseObject({});
 
 const readOnly = z.looseObject({
   enabled: alwaysOff('the read-only listener is not supported yet: listeners.guest serves the same public methods'),
@@ -68,7 +64,7 @@ export function foldListeners(document: unknown, source: string): FoldedListener
   const { listeners, ...rest } = parseConfig(schema, document, source);
   const shared = Object.entries(listeners.default ?? {});
   const problems = shared
-    .filter(([key]) => !FRAMEWORK_KEYS.has(key) && !['address', 'port', 'tls'].includes(key))
+    .filter(([key]) => !FRAMEWORK_KEYS.has(key) && !['address', 'port', 'tls', ...PROXY_KEYS].includes(key))
     .map(([key]) => `listeners.default: Unrecognized key: "${key}"`);
   const renamed: (readonly [RegExp, string])[] = [];
   let value: Record<string, unknown> = rest;
@@ -86,7 +82,7 @@ export function foldListeners(document: unknown, source: string): FoldedListener
       value,
       table.split('.').reduceRight((inner, key) => ({ [key]: inner }), settings),
     );
-    const keys = name === 'onboard' ? '\\.(address|port|tls)' : ':|\\.(?!key\\b|crt\\b)';
+    const keys = name === 'onboard' ? '\\.(address|port|tls|proxy_protocol|trusted_proxies)' : ':|\\.(?!key\\b|crt\\b)';
     renamed.push([new RegExp(`(?<=^| )${table}(?=${keys})`, 'g'), `listeners.${name}`]);
   }
   if (problems.length > 0) throw new ConfigError('CONFIG_INVALID', `${source}: ${problems.join('; ')}`);

@@ -1,9 +1,15 @@
 import { z } from 'zod';
+import {
+  checkProxyProtocol,
+  type ProxyProtocolConfig,
+  proxyProtocolKeys,
+  proxyProtocolOf,
+} from './proxy-protocol-config.js';
 import { ignored, replaced } from './unsupported.js';
 import { hostValue, listenHost } from './values.js';
 
 /** The service of a KMS that has no keys yet. */
-export interface OnboardConfig {
+export interface OnboardConfig extends ProxyProtocolConfig {
   readonly enabled: boolean;
   /** Bootstrap at the first start for this name; "" to wait for the operator. */
   readonly autoBootstrapDomain: string;
@@ -14,18 +20,21 @@ export interface OnboardConfig {
 }
 
 /** `core.onboard` of the KMS. */
-export const onboardTable = z.strictObject({
-  enabled: z.boolean().default(true),
-  auto_bootstrap_domain: z.string().default(''),
-  address: listenHost.default('0.0.0.0'),
-  port: z.number().int().min(0).max(65_535).default(8000),
-  allowed_hosts: z.array(hostValue).max(64).default([]),
-  public_key_handover: z.boolean().optional(),
-  tls: replaced(
-    'Onboard is served over plain HTTP: bind it to 127.0.0.1 and terminate TLS in a proxy, or use core.join',
-  ),
-  quote_enabled: ignored,
-});
+export const onboardTable = z
+  .strictObject({
+    enabled: z.boolean().default(true),
+    auto_bootstrap_domain: z.string().default(''),
+    address: listenHost.default('0.0.0.0'),
+    port: z.number().int().min(0).max(65_535).default(8000),
+    allowed_hosts: z.array(hostValue).max(64).default([]),
+    public_key_handover: z.boolean().optional(),
+    tls: replaced(
+      'Onboard is served over plain HTTP: bind it to 127.0.0.1 and terminate TLS in a proxy, or use core.join',
+    ),
+    quote_enabled: ignored,
+    ...proxyProtocolKeys,
+  })
+  .superRefine(checkProxyProtocol);
 
 export function onboardOf(raw: z.infer<typeof onboardTable>): OnboardConfig {
   return {
@@ -34,5 +43,6 @@ export function onboardOf(raw: z.infer<typeof onboardTable>): OnboardConfig {
     address: raw.address,
     port: raw.port,
     allowedHosts: raw.allowed_hosts,
+    ...proxyProtocolOf(raw),
   };
 }

@@ -24,6 +24,16 @@ export function invalidArgument(message: string, options?: { readonly cause?: un
   return new ServiceError('INVALID_ARGUMENT', message, options);
 }
 
+/** Plain URLs answer it with `Retry-After` (RFC 6585 section 4). */
+export class RateLimitedError extends ServiceError {
+  readonly retryAfterSeconds: number;
+
+  constructor(message: string, retryAfterSeconds: number) {
+    super('RESOURCE_EXHAUSTED', message);
+    this.retryAfterSeconds = retryAfterSeconds;
+  }
+}
+
 /** A message above the size limit. Connect and gRPC have a status of their own for it; repeating it does not help. */
 export class PayloadTooLargeError extends ServiceError {
   constructor() {

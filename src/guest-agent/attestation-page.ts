@@ -5,7 +5,7 @@ import type { TeeVariant } from '../attestation/tee-variant.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { Recent } from '../cache/recent.js';
 import { REPORT_DATA_TAG, taggedReportData } from '../crypto/report-data.js';
-import { invalidArgument, ServiceError } from '../errors/service-error.js';
+import { invalidArgument, RateLimitedError } from '../errors/service-error.js';
 import type { AppInfo } from '../x509/app-info-extension.js';
 import { ownRequester } from './requester.js';
 import { ownAppInfo } from './own-app-info.js';
@@ -77,17 +77,17 @@ export function createAttestationPage(options: AttestationPageOptions): GetAttes
     }
     if (challenge.length > MAX_CHALLENGE)
       throw invalidArgument(`challenge is ${challenge.length} bytes, at most ${MAX_CHALLENGE}`);
-    if (!options.allowFresh(peer)) throw tooMuchAsked();
+    if (!options.allowFresh(peer)) throw tooMuchAsked(1);
     const begunAt = now();
     return page(await make(challenge, call), challenge, now() - begunAt, options);
   };
 }
 
 /** The error for a peer above its limit. */
-export function tooMuchAsked(): ServiceError {
-  return new ServiceError(
-    'RESOURCE_EXHAUSTED',
+export function tooMuchAsked(retryAfterSeconds: number): RateLimitedError {
+  return new RateLimitedError(
     'too much fresh evidence asked for; try again later, or without a challenge',
+    retryAfterSeconds,
   );
 }
 

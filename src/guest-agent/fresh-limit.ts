@@ -8,6 +8,8 @@ export interface FreshLimitOptions {
   readonly totalMs: number;
   /** Peers remembered; the one not seen for longest is forgotten first. */
   readonly maxPeers: number;
+  /** A peer may exceed its share while the total is unused: it may be a proxy for many visitors (default false). */
+  readonly lends?: boolean;
 }
 
 const DEFAULT_FRESH_LIMIT: FreshLimitOptions = {
@@ -16,6 +18,7 @@ const DEFAULT_FRESH_LIMIT: FreshLimitOptions = {
   total: 20,
   totalMs: 1_000,
   maxPeers: 4096,
+  lends: true,
 };
 
 interface Bucket {
@@ -35,17 +38,22 @@ export function createFreshLimit(
 ): (peer: string) => boolean {
   const peers = new Map<string, Bucket>();
   let everyone: Bucket = { tokens: options.total, at: now() };
+  // Borrowed tokens come from this copy of the total, so a borrower never takes what another peer is entitled to.
+  let spare = everyone;
   return (peer) => {
     const at = now();
     const own = refill(peers.get(peer) ?? { tokens: options.perPeer, at }, at, options.perPeer, options.perPeerMs);
     everyone = refill(everyone, at, options.total, options.totalMs);
     const allowed = own.tokens >= 1 && everyone.tokens >= 1;
     if (allowed) everyone = { tokens: everyone.tokens - 1, at };
+    spare = refill(spare, at, options.total, options.totalMs);
+    const borrows = options.lends === true && spare.tokens >= 1;
+    if (allowed || borrows) spare = { tokens: spare.tokens - 1, at };
     peers.delete(peer); // so that the map stays in order of use
     peers.set(peer, allowed ? { tokens: own.tokens - 1, at } : own);
     const oldest = peers.keys().next();
     if (peers.size > options.maxPeers && oldest.done !== true) peers.delete(oldest.value);
-    return allowed;
+    return allowed || borrows;
   };
 }
 

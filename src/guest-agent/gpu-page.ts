@@ -33,7 +33,7 @@ export function createGpuPage(options: GpuPageOptions): GetGpuPage {
     if (gpus === null) throw new ServiceError('UNAUTHORIZED', 'evidence of GPUs is not given to the public here');
     if (!options.publicTcbinfo)
       throw new ServiceError('UNAUTHORIZED', 'the application keeps its measurements private, and with them its GPUs');
-    if (!options.allowFresh(peer)) throw tooMuchAsked();
+    if (!options.allowFresh(peer)) throw tooMuchAsked(10);
     const begunAt = now();
     // All strangers share one lane, so that the application gets every second turn however many they are.
     const requester = { fairnessKey: 'strangers', waitMs: call.requester?.waitMs ?? null };

@@ -2,6 +2,8 @@ import type { Shares } from '../caller/shares.js';
 
 /** The least a body counts as, in bytes: a request costs memory before any of its body has arrived. */
 const LEAST_CLAIM = 16 * 1024;
+/** Above a `SignCert` in JSON with a real TDX attestation, about 20 KB. */
+const LARGE = 32 * 1024;
 
 /** The bytes that one request holds of the listener's buffer budget. */
 export class BodyClaim {
@@ -22,9 +24,9 @@ export class BodyClaim {
     return this.#attested ? `${this.#peer} attested` : this.#peer;
   }
 
-  /** True once the body is larger than the minimum charged for every request. */
+  /** True once the body is larger than that of any ordinary call. */
   get isLarge(): boolean {
-    return this.#arrived > LEAST_CLAIM;
+    return this.#arrived > LARGE;
   }
 
   /** Returns false when the budget has no room for `bytes` more; what was claimed before is kept. */

@@ -2,6 +2,7 @@ import { AppraisalError } from '../errors/appraisal-error.js';
 import { DstackError, joinMessages } from '../errors/base.js';
 import { EvidenceSourceError } from '../errors/evidence-source-error.js';
 import type { EvidenceSourceCode } from '../errors/evidence-source-error.js';
+import { isOutage } from '../errors/outage.js';
 import { ImageUnavailable, type PolicyCode, PolicyError } from '../errors/policy-error.js';
 import { PayloadTooLargeError, ServiceError } from '../errors/service-error.js';
 import type { ServiceCode } from '../errors/service-error.js';
@@ -77,9 +78,15 @@ export function toWireError(error: unknown, showCauses = false): WireError {
   const code = serviceCode(error);
   const message = (code !== null || showCauses ? visibleText(error, showCauses) : '') || INTERNAL_ERROR_TEXT;
   const known = code ?? 'INTERNAL_ERROR';
-  const status = WIRE[error instanceof PayloadTooLargeError ? 'RESOURCE_EXHAUSTED' : known];
+  const status = WIRE[statusCode(error, known)];
   // A text that quotes part of a request can hold half a surrogate pair, which no header can carry.
   return { code: known, message: message.toWellFormed(), ...status };
+}
+
+/** The code whose status is sent. Generated clients decide by the status alone whether to retry. */
+function statusCode(error: unknown, code: ServiceCode): ServiceCode {
+  if (error instanceof PayloadTooLargeError) return 'RESOURCE_EXHAUSTED';
+  return code === 'INTERNAL_ERROR' && isOutage(error) ? 'NOT_READY' : code;
 }
 
 /** null for an internal error: the caller learns only that the call failed. */

@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream';
+import { RateLimitedError } from '../errors/service-error.js';
 import { type BodyLimits, NO_BODY, readBody } from './body.js';
 import type { Exchange } from './exchange.js';
 import type { Pipeline } from './pipeline.js';
@@ -48,6 +49,9 @@ export class PlainDoor {
           wire.httpStatus,
           'application/json',
           `${encodePrpcErrorJson(wire.message, wire.code)}\n`,
+          wire.code === 'RESOURCE_EXHAUSTED'
+            ? { 'Retry-After': String(error instanceof RateLimitedError ? error.retryAfterSeconds : 1) }
+            : {},
         );
     };
     const done = (answer: PlainAnswer): void => {

@@ -17,6 +17,8 @@ export interface RefreshOptions {
   readonly store: Pick<KeyStore, 'replaceCertificate'>;
   /** Name in the new TLS certificate. */
   readonly domain: string;
+  /** Further names, such as that of a load balancer. */
+  readonly altNames?: readonly string[];
   /** Evidence for the TLS certificate; null for one without attestation. */
   readonly evidence: OwnEvidence | null;
   /** Unix seconds. */
@@ -44,7 +46,7 @@ export interface UnwrittenCertificate {
  */
 export async function refreshCertificates(
   keys: RootKeys,
-  { store, domain, evidence, now }: RefreshOptions,
+  { store, domain, altNames = [], evidence, now }: RefreshOptions,
 ): Promise<RefreshedCertificates> {
   const validity = defaultValidity(now);
   const unwritten: UnwrittenCertificate[] = [];
@@ -66,7 +68,7 @@ export async function refreshCertificates(
     await write(file, pem);
     return loadCertificateAuthority(pem, ca.key);
   };
-  const rpcCert = await makeRpcCertificate({ domain, key: keys.rpcKey, rootCa: keys.rootCa, evidence, now });
+  const rpcCert = await makeRpcCertificate({ domain, altNames, key: keys.rpcKey, rootCa: keys.rootCa, evidence, now });
   const rootCa = await renewed(keys.rootCa, 'root-ca.crt', issueRootCa);
   const tmpCa = await renewed(keys.tmpCa, 'tmp-ca.crt', issueTempCa);
   await write('rpc.crt', rpcCert);

@@ -10,6 +10,8 @@ import type { OwnEvidence } from './own-evidence.js';
 
 export interface RpcCertificateRequest {
   readonly domain: string;
+  /** Further names, such as that of a load balancer. */
+  readonly altNames?: readonly string[];
   readonly key: P256Key;
   readonly rootCa: CertificateIssuer;
   /** null for a certificate without attestation (`attest_rpc_cert = false`). */
@@ -24,6 +26,7 @@ export interface RpcCertificateRequest {
  */
 export async function makeRpcCertificate({
   domain,
+  altNames = [],
   key,
   rootCa,
   evidence,
@@ -33,5 +36,7 @@ export async function makeRpcCertificate({
     evidence === null
       ? null
       : encodeAttestation(stripForCertificate(await evidence.attest(certificateReportData(key.spki))));
-  return certificatePem(issueKmsRpc({ domain, spki: key.spki, attestation, validity: defaultValidity(now) }, rootCa));
+  return certificatePem(
+    issueKmsRpc({ domain, altNames, spki: key.spki, attestation, validity: defaultValidity(now) }, rootCa),
+  );
 }

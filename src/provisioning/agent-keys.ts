@@ -79,7 +79,12 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
   const pin = pinOf(inputs);
   const provisioned = await provisionFromKms({
     kmsUrls: kmsUrlsOf(inputs),
-    connect: (url) => kmsClient(inputs, url, null, pin),
+    connect: (url) => {
+      const client = kmsClient(inputs, url, null, pin);
+      if (kmsUrlsOf(inputs).length > 1) return client;
+      const balancer = new KmsReplicas([{ url, client }]);
+      return { ...client, getAppKey: (vmConfig) => balancer.ask((kms) => kms.getAppKey(vmConfig)) };
+    },
     vmConfig: kmsVmConfig(inputs),
     onFailure: (url, error) => log.warn({ url, error: messageChain(error) }, 'a KMS gave no keys'),
   });

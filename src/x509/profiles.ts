@@ -47,6 +47,8 @@ function issueSelfSigned(subject: SubjectName, key: P256Key, validity: Validity,
 export interface KmsRpcCertificate {
   /** Host name or IP address clients connect to. */
   readonly domain: string;
+  /** Further names, such as that of a load balancer. */
+  readonly altNames?: readonly string[];
   readonly spki: Uint8Array;
   /** null when the certificate is not to be attested. */
   readonly attestation: Uint8Array | null;
@@ -55,7 +57,7 @@ export interface KmsRpcCertificate {
 
 /** The KMS's own TLS certificate under its root. */
 export function issueKmsRpc(
-  { domain, spki, attestation, validity }: KmsRpcCertificate,
+  { domain, altNames = [], spki, attestation, validity }: KmsRpcCertificate,
   root: CertificateIssuer,
 ): Uint8Array {
   return issueCertificate(
@@ -63,7 +65,7 @@ export function issueKmsRpc(
       subject: { organization: null, commonName: domain },
       spki,
       validity,
-      subjectAltNames: [domain],
+      subjectAltNames: [...new Set([domain, ...altNames])],
       extendedKeyUsage: [],
       caPathLength: null,
       dstack: { ...NO_DSTACK_EXTENSIONS, specialUsage: SPECIAL_USAGE.kmsRpc, attestation },

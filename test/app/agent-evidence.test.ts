@@ -131,15 +131,16 @@ describe('the external listener', () => {
     expect(base64(json['quote']).subarray(568, 632).toString('hex')).toBe(json['report_data']);
   });
 
-  it('limits fresh evidence per peer, and serves recent evidence all the same', async () => {
+  it('limits fresh evidence, and serves recent evidence all the same', async () => {
     let now = 0;
     const running = await startAgent({}, {}, { now: () => now });
     const fresh = async (): Promise<[number, unknown]> => {
       const { status, json } = await call(null, externalUrl(running, '/attestation?challenge=00'));
       return [status, json['code']];
     };
-    for (let i = 0; i < 5; i++) expect((await fresh())[0]).toBe(200);
+    for (let i = 0; i < 20; i++) expect((await fresh())[0]).toBe(200);
     expect(await fresh()).toEqual([429, 'RESOURCE_EXHAUSTED']);
+    expect((await call(null, externalUrl(running, '/attestation?challenge=00'))).headers['retry-after']).toBe('1');
     now += 30_000;
     const recent = await call(null, externalUrl(running, '/attestation'));
     expect([recent.status, recent.json['fresh']]).toEqual([200, false]);

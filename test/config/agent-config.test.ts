@@ -21,6 +21,7 @@ describe('parseAgentConfig', () => {
     expect(config.external).toEqual({
       address: { kind: 'tcp', host: '0.0.0.0' },
       port: 8090,
+      peerShare: 0.25,
       gpuEvidence: true,
       mode: 0o777,
       tls: 'ra-tls',

@@ -18,6 +18,17 @@ describe('createFreshLimit', () => {
     expect(answers).toEqual([true, true, true, true, true, false, false, false]);
   });
 
+  it('by default lends a proxy the total, and still serves another peer at once', () => {
+    let now = 0;
+    const allow = createFreshLimit(() => now);
+    const granted = (peer: string): number => Array.from({ length: 30 }, () => allow(peer)).filter(Boolean).length;
+    expect(granted('proxy')).toBe(20);
+    now = 1000;
+    expect([granted('proxy'), granted('other')]).toEqual([1, 5]);
+    now = 7000;
+    expect(granted('proxy')).toBe(1);
+  });
+
   it('never remembers more peers than it may', () => {
     const allow = createFreshLimit(() => 0, { ...options, total: 100 });
     expect([allow('a'), allow('a'), allow('a')]).toEqual([true, true, false]);

@@ -26,6 +26,17 @@ it.each(CODES)('%s', (code, connectCode, httpStatus) => {
   expect(toWireError(new ServiceError(code, 'as said'))).toEqual({ code, message: 'as said', connectCode, httpStatus });
 });
 
+it.each([
+  [new PolicyError('BACKEND_UNAVAILABLE', 'x'), 'unavailable'],
+  [new PolicyError('BACKEND_CHAIN_UNAVAILABLE', 'x'), 'unavailable'],
+  [new PolicyError('EPOCH_NOT_HELD', 'x'), 'unavailable'],
+  [new CollateralError('COLLATERAL_UNAVAILABLE', 'x'), 'unavailable'],
+  [new PolicyError('BACKEND_ANSWER_INVALID', 'x'), 'internal'],
+])('only an outage invites a retry, also as a cause: %o', (cause, connectCode) => {
+  for (const error of [cause, new ServiceError('INTERNAL_ERROR', 'outer', { cause })])
+    expect(toWireError(error)).toMatchObject({ code: 'INTERNAL_ERROR', connectCode });
+});
+
 describe('classes', () => {
   it.each([
     ['not genuine', new VerificationError('SIGNATURE_INVALID' as never, 'bad'), 'UNAUTHORIZED', 'bad'],
@@ -59,7 +70,7 @@ describe('classes', () => {
     'thrown text',
     null,
   ])('%s tells the caller nothing', (error) => {
-    expect(toWireError(error)).toMatchObject({ code: 'INTERNAL_ERROR', message: INTERNAL_ERROR_TEXT, httpStatus: 500 });
+    expect(toWireError(error)).toMatchObject({ code: 'INTERNAL_ERROR', message: INTERNAL_ERROR_TEXT });
   });
 });
 

@@ -48,7 +48,12 @@ export async function openExternalListener(inputs: ListenerInputs): Promise<List
   const { config, services, shown } = inputs;
   const { external } = config;
   if (external === null) return null;
-  return listen(external, listenOptions(inputs, workerHandler(inputs)), inputs, identityFor(external, services, shown));
+  return listen(
+    external,
+    listenOptions(inputs, external, workerHandler(inputs)),
+    inputs,
+    identityFor(external, services, shown),
+  );
 }
 
 function workerHandler({ config, services, audit }: ListenerInputs): HandlerOptions {
@@ -67,8 +72,14 @@ function workerHandler({ config, services, audit }: ListenerInputs): HandlerOpti
   };
 }
 
-function listenOptions({ config }: ListenerInputs, options: HandlerOptions): ListenOptions {
-  return { handler: createRequestHandler(options), limits: { keepAliveTimeout: Math.round(config.keepAlive * 1000) } };
+function listenOptions(
+  { config, renewal }: ListenerInputs,
+  place: ExternalListener,
+  options: HandlerOptions,
+): ListenOptions {
+  const { peerShare, trustedProxies } = place;
+  const limits = { peerShare, keepAliveTimeout: Math.round(config.keepAlive * 1000) };
+  return { handler: createRequestHandler({ ...options, limits }), limits, trustedProxies, log: renewal.log };
 }
 
 type MakeIdentity = () => Promise<TlsIdentity>;

@@ -44,7 +44,11 @@ export async function openAdminListeners(
     audit: auditTo(log),
   });
   // Files are read now, so that a mistake in them does not wait for the end of onboarding.
-  const options = { handler: tcp === null ? handler : guarded(tcp, handler, log) };
+  const options = {
+    handler: tcp === null ? handler : guarded(tcp, handler, log),
+    trustedProxies: tcp?.trustedProxies,
+    log,
+  };
   const own = tcp?.tls && tcp.tls !== 'rpc' ? { ...readAdminTls(tcp.tls), askForCertificate: false } : null;
   const openPort = ({ address: host, port }: AdminTcpConfig): Promise<Listener> =>
     own === null ? listenTcp({ host, port }, options) : listenTls({ host, port }, own, options);

@@ -82,7 +82,7 @@ export async function prepareServingLife(
   ]);
   const audit = await startAudit(services, keys, epoch);
   const metrics = services.config.metricsEnabled ? new KmsMetrics() : null;
-  const { peerShare } = services.config.rpc;
+  const { peerShare, trustedProxies } = services.config.rpc;
   const text =
     metrics === null ? null : { text: () => metricsText([...metricsOf(services, metrics, shown), ...audit.metrics()]) };
   const decisions = dependencies(services, { keys, keyring, outdated, stored: keySet.stored, audit });
@@ -109,6 +109,8 @@ export async function prepareServingLife(
       const listener = await listenTls(place, identity, {
         handler,
         limits: { peerShare },
+        trustedProxies,
+        log: services.log,
         inTurn: senderTurns(0),
         ...callerIdentification(services.verifier, age),
       });
@@ -171,6 +173,7 @@ function dependencies(
     : rootCheckOnly(authorizer);
   const reserved = new ReservedNames([
     ...('shareDomain' in config.evidence ? [] : [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '']),
+    ...config.rpc.altNames,
     ...config.reservedNames,
   ]);
   return {
@@ -225,6 +228,7 @@ async function freshCertificates(
     const refreshed = await refreshCertificates(keys, {
       store,
       domain,
+      altNames: config.rpc.altNames,
       evidence: config.attestRpcCert ? evidence : null,
       now: clock(),
     });

@@ -104,5 +104,8 @@ export async function openOnboardLife(
     headers: { 'X-App-Version': appVersionHeader(build) },
     serving: async () => (await readiness.report()).ready,
   });
-  return listenTcp({ host: onboard.address, port: onboard.port }, { handler });
+  return listenTcp(
+    { host: onboard.address, port: onboard.port },
+    { handler, trustedProxies: onboard.trustedProxies, log },
+  );
 }

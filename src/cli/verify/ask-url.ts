@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
 import { REPORT_DATA_TAG, taggedReportData } from '../../crypto/report-data.js';
 import { CommandError } from '../../errors/command-error.js';
@@ -41,7 +42,7 @@ export async function askUrl(text: string, withGpus = false): Promise<ServerEvid
   const url = pageUrl(text);
   url.searchParams.set('challenge', challenge.toString('hex'));
   if (withGpus) url.searchParams.set('gpus', 'true');
-  const answer = await callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_INPUT_BYTES });
+  const answer = await getPage(url);
   const { status, body, certificate } = answer;
   const reportData = taggedReportData(REPORT_DATA_TAG.appData, challenge);
   if (status === 200) return { evidence: body, challenge, reportData, certificate, isLocal: false };
@@ -56,6 +57,18 @@ export async function askUrl(text: string, withGpus = false): Promise<ServerEvid
       isLocal: false,
     };
   throw new CommandError('UNAVAILABLE', `${url.origin}${url.pathname} gives no evidence: ${refusalOf(answer)}`);
+}
+
+/** Obeys `Retry-After` for up to ANSWER_MS. */
+async function getPage(url: URL): Promise<UrlAnswer> {
+  const until = performance.now() + ANSWER_MS;
+  for (;;) {
+    const answer = await callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_INPUT_BYTES });
+    // The random part keeps clients that were refused together from returning together.
+    const pause = Math.max(1000, answer.retryAfterMs ?? Infinity) + Math.random() * 250;
+    if (![429, 503].includes(answer.status) || performance.now() + pause > until) return answer;
+    await sleep(pause);
+  }
 }
 
 /** The address of an application stands for its page. @throws CommandError USAGE */

@@ -64,6 +64,11 @@ export class Acceptor {
     return this.#places.enter(socket, fairnessKey(peer));
   }
 
+  /** Counts an admitted connection for the client that its proxy has named. Returns null as `admit` does. */
+  reassign(place: Place, client: Peer): Place | null {
+    return this.#places.move(place, fairnessKey(client));
+  }
+
   /** The client of an admitted connection has sent something: stopping now lets it finish. */
   heard(socket: Socket): void {
     this.#silent.delete(socket);

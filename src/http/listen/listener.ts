@@ -1,4 +1,6 @@
 import type { CallerIdentification } from '../../caller/peer-info.js';
+import type { Subnet } from '../../encoding/subnet.js';
+import type { Log } from '../../log/log.js';
 import type { RequestHandler } from '../connection.js';
 
 export type ListenAddress =
@@ -67,6 +69,10 @@ export const DEFAULT_LISTEN_LIMITS: ListenLimits = {
 export interface ListenOptions extends Partial<CallerIdentification> {
   readonly handler: RequestHandler;
   readonly limits?: Partial<ListenLimits>;
+  /** TCP connections from these addresses begin with a PROXY protocol header (default: none). */
+  readonly trustedProxies?: readonly Subnet[] | undefined;
+  /** Warned of missing and unexpected PROXY protocol headers. */
+  readonly log?: Pick<Log, 'warn'>;
   /** Cleartext listeners also speak HTTP/2 (default: where it is safe, see `cleartextHttp2Refusal`). */
   readonly cleartextHttp2?: boolean;
   /** Begins a TLS handshake when it is the turn of the peer (default: at once). */

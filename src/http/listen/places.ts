@@ -30,6 +30,12 @@ export class Places {
     return place;
   }
 
+  /** Counts a connection for another peer, as `enter` does. */
+  move(place: Place, peer: string): Place | null {
+    this.#leave(place);
+    return this.enter(place.socket, peer);
+  }
+
   #of(peer: string): Set<Place> {
     let places = this.#strangers.get(peer);
     if (places === undefined) this.#strangers.set(peer, (places = new Set()));

@@ -23,7 +23,8 @@ function isLikePreface(seen: Buffer): boolean {
   return seen.compare(PREFACE, 0, length, 0, length) === 0;
 }
 
-function awaitBytes(
+/** Waits until `tooFew` is false, under the same conditions. */
+export function awaitBytes(
   socket: Socket,
   timeoutMs: number,
   tooFew: (seen: Buffer) => boolean,

@@ -1,8 +1,8 @@
 import { createServer } from 'node:net';
-import type { Server, Socket } from 'node:net';
-import type { Peer } from '../../caller/caller.js';
+import type { Server } from 'node:net';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
 import type { ListenAddress, Listener, ListenOptions } from './listener.js';
+import { TcpEntrance } from './tcp-entrance.js';
 
 /** Where a TCP listener binds. */
 export interface TcpPlace {
@@ -18,20 +18,14 @@ export interface TcpPlace {
  */
 export async function listenTcp(place: TcpPlace, options: ListenOptions): Promise<Listener> {
   const acceptor = new Acceptor(options);
+  const entrance = new TcpEntrance(acceptor, options, acceptor.limits.headersTimeout);
   const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
-    const peer = tcpPeer(socket);
-    if (peer === null) socket.destroy();
-    else acceptor.acceptCleartext(socket, { peer, tlsSocket: null, certificate: null });
+    entrance.accept(socket, (peer, taken) =>
+      acceptor.serveCleartext(socket, { peer, tlsSocket: null, certificate: null }, taken),
+    );
   });
   await startListening(server, place);
   return { address: tcpAddress(server, place), stop: (graceMs) => stopServer(server, acceptor, graceMs) };
-}
-
-/** The peer's address; null when it has already left. IPv4 clients of a dual-stack socket are shown as IPv4. */
-export function tcpPeer(socket: Socket): Peer | null {
-  const { remoteAddress, remotePort } = socket;
-  if (remoteAddress === undefined || remotePort === undefined) return null;
-  return { kind: 'tcp', address: remoteAddress.replace(/^::ffff:(?=\d+\.)/, ''), port: remotePort };
 }
 
 /** The address as bound, with the port the system chose. */

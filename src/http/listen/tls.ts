@@ -1,14 +1,15 @@
 import { constants } from 'node:crypto';
 import { createServer as createTcpServer } from 'node:net';
+import type { Socket } from 'node:net';
 import { createServer } from 'node:tls';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
-import { peerText } from '../../caller/caller.js';
+import type { Peer } from '../../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
 import type { Listener, ListenOptions } from './listener.js';
 import type { Place } from './places.js';
-import { awaitClient } from './preface.js';
 import { isPlainHttp, refusePlainHttp } from './plain-http.js';
-import { tcpAddress, tcpPeer } from './tcp.js';
+import { TcpEntrance } from './tcp-entrance.js';
+import { tcpAddress } from './tcp.js';
 import type { TcpPlace } from './tcp.js';
 
 export interface TlsIdentity {
@@ -58,29 +59,24 @@ export async function listenTls(
     ALPNProtocols: ['h2', 'http/1.1'],
     handshakeTimeout: acceptor.limits.handshakeTimeout,
   });
-  /** Places by the client's address and port: Node does not tell which socket a new TLS connection came over. */
-  const places = new Map<string, Place>();
+  /** By `endpoints`: Node does not tell which socket a new TLS connection came over. */
+  const places = new Map<string, Admitted>();
+  const entrance = new TcpEntrance(acceptor, options, acceptor.limits.handshakeTimeout);
   const front = createTcpServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
-    const peer = tcpPeer(socket);
-    const taken = peer === null ? null : acceptor.admit(socket, peer);
-    if (peer === null || taken === null) {
-      socket.destroy();
-      return;
-    }
-    const name = peerText(peer);
-    places.set(name, taken);
-    // The client may have connected again from the same port by then.
-    socket.on('close', () => {
-      if (places.get(name) === taken) places.delete(name);
-    });
     // TLS state costs many times what a socket does, so it is created only after the client's first byte.
-    awaitClient(socket, acceptor.limits.handshakeTimeout, (first) => {
+    entrance.accept(socket, (peer, taken, first) => {
       acceptor.heard(socket);
       if (isPlainHttp(first)) {
         if (plainHttp) acceptor.serveCleartext(socket, { peer, tlsSocket: null, certificate: null }, taken);
         else refusePlainHttp(socket);
         return;
       }
+      const name = endpoints(socket);
+      places.set(name, { peer, place: taken });
+      // The client may have connected again from the same port by then.
+      socket.on('close', () => {
+        if (places.get(name)?.place === taken) places.delete(name);
+      });
       inTurn(taken.peer, () => {
         if (!socket.destroyed) server.emit('connection', socket);
       });
@@ -111,14 +107,24 @@ function secureContext({ key, cert }: TlsIdentity): SecureContextOptions {
   };
 }
 
-function admitTls(socket: TLSSocket, acceptor: Acceptor, places: ReadonlyMap<string, Place>): void {
+interface Admitted {
+  readonly peer: Peer;
+  readonly place: Place;
+}
+
+/** Unique among the open connections of a listener. */
+function endpoints({ remoteAddress, remotePort, localAddress }: Socket): string {
+  return `${remoteAddress} ${remotePort} ${localAddress}`;
+}
+
+function admitTls(socket: TLSSocket, acceptor: Acceptor, places: ReadonlyMap<string, Admitted>): void {
   acceptor.track(socket);
-  const peer = tcpPeer(socket);
-  const place = peer === null ? undefined : places.get(peerText(peer));
-  if (peer === null || place === undefined) {
+  const admitted = places.get(endpoints(socket));
+  if (admitted === undefined) {
     socket.destroy();
     return;
   }
+  const { peer, place } = admitted;
   const certificate = peerCertificate(socket);
   acceptor.serve(socket, { peer, tlsSocket: socket, certificate }, socket.alpnProtocol === 'h2' ? 'h2' : 'h1', place);
 }

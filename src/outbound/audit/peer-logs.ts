@@ -6,6 +6,8 @@ import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.js';
 
 /** Milliseconds between two rounds. */
 const ROUND_MS = 60_000;
+/** Further questions to a URL that shows a new log, to find out whether the previous one is still behind it. */
+const PROBES = 20;
 
 export interface PeerLogsOptions {
   /** URLs of KMSs. */
@@ -92,8 +94,15 @@ export class PeerLogs {
     const news = await Promise.all(
       peers.map(async (url) => {
         try {
-          const checkpoint = await ask(url, AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(ROUND_MS / 2)]));
-          return checkpoint !== null && this.#compare(url, checkpoint, before.get(checkpoint.log));
+          const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(ROUND_MS / 2)]);
+          const checkpoint = await ask(url, signal);
+          if (checkpoint === null) return false;
+          const previous = this.#shown.get(url);
+          const isUnknown = !this.#known.has(checkpoint.log);
+          const isNews = this.#compare(url, checkpoint, before.get(checkpoint.log));
+          if (isNews && isUnknown && previous !== undefined)
+            await this.#reportNewLog(url, previous, checkpoint.log, signal);
+          return isNews;
         } catch (error) {
           if (!this.#stopped.signal.aborted)
             log.info({ peer: url, error: messageChain(error) }, `the audit log of ${url} cannot be watched now`);
@@ -119,14 +128,7 @@ export class PeerLogs {
       return false;
     }
     const latest = this.#known.get(seen.log);
-    const before = this.#shown.get(url);
     this.#shown.set(url, seen.log);
-    // Several KMSs behind one name show their logs in turn, so only a log never seen before is news.
-    if (before !== undefined && latest === undefined)
-      log.warn(
-        { peer: url, before, now: seen.log },
-        `${url} has begun another audit log; the last one had ${this.#known.get(before)?.count ?? 0} records`,
-      );
     if (this.#broken.has(seen.log) || (kept?.count === seen.count && kept.head === seen.head)) return false;
     if (kept !== undefined && seen.count <= kept.count) {
       this.#broken.add(seen.log);
@@ -139,6 +141,20 @@ export class PeerLogs {
     if (latest !== undefined && seen.count <= latest.count) return false;
     this.#keep(seen);
     return true;
+  }
+
+  /** Behind a load balancer, a new log is that of another replica as long as the previous one is still shown. */
+  async #reportNewLog(url: string, before: string, now: string, signal: AbortSignal): Promise<void> {
+    const { ask, root, log } = this.#options;
+    const fields = { peer: url, before, now };
+    const count = this.#known.get(before)?.count ?? 0;
+    for (let probe = 0; probe < PROBES && !signal.aborted; probe++) {
+      const seen = await ask(url, signal).catch(() => null);
+      if (seen?.log !== before || seen.count < count || !isSignedBy(root, seen)) continue;
+      log.info(fields, `${url} also leads to another replica, with an audit log of its own`);
+      return;
+    }
+    log.warn(fields, `${url} has begun another audit log; the last one had ${count} records`);
   }
 
   #keep(checkpoint: LogCheckpoint): void {

@@ -5,6 +5,7 @@ import { connect as netConnect, isIP, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import { connect as tlsConnect, TLSSocket } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
+import { retryAfterMs } from '../../encoding/retry-after.js';
 import { boundedBytes } from '../bounded-body.js';
 import { defaultRoute } from '../proxy/route.js';
 import { destinationOf } from '../proxy/transport.js';
@@ -21,6 +22,8 @@ export interface UnpooledRequest {
 export interface UnpooledResponse {
   readonly status: number;
   readonly body: Buffer;
+  /** From `Retry-After`, if the server sent it. */
+  readonly retryAfterMs?: number;
 }
 
 /** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */
@@ -52,7 +55,10 @@ export function requestOver(
     request.on('error', reject).once('close', closed);
     request.once('response', (response) => {
       request.off('close', closed);
-      resolve(boundedBytes(response, maxBytes).then((bytes) => ({ status: response.statusCode ?? 0, body: bytes })));
+      const { 'retry-after': after = '', date = '' } = response.headers;
+      const pause = retryAfterMs({ 'retry-after': after, date });
+      const head = { status: response.statusCode ?? 0, ...(pause === null ? {} : { retryAfterMs: pause }) };
+      resolve(boundedBytes(response, maxBytes).then((bytes) => ({ ...head, body: bytes })));
     });
     request.end(body ?? '');
   });

@@ -15,7 +15,7 @@ export function createKmsCertSigner(replicas: KmsReplicas<Pick<KmsClient, 'signC
     async sign(request, signal) {
       const { csr, signature } = await attestedCsr(request);
       try {
-        return await replicas.ask((kms) => kms.signCert(csr, signature, vmConfig, signal));
+        return await replicas.ask((kms) => kms.signCert(csr, signature, vmConfig, signal), signal);
       } catch (cause) {
         throw forCaller(cause);
       }
@@ -54,7 +54,7 @@ const PASSED_ON: ReadonlySet<string> = new Set<ServiceCode>([
 /** The failure of a call to the KMS, as an application sees it. */
 export function forCaller(cause: unknown, context = 'Failed to sign the CSR'): unknown {
   if (!(cause instanceof KmsClientError)) return cause;
-  if (cause.code !== 'KMS_REFUSED')
+  if (cause.code !== 'KMS_REFUSED' || cause.kmsCode === 'INTERNAL_ERROR' || cause.kmsCode === 'DEADLINE_EXCEEDED')
     return new ServiceError('NOT_READY', `${context}: the KMS cannot be used now`, { cause });
   // KMS versions without codes explain a refusal only in words, and refuse only because of the request's evidence.
   const code = cause.kmsCode !== null && PASSED_ON.has(cause.kmsCode) ? (cause.kmsCode as ServiceCode) : 'UNAUTHORIZED';

@@ -54,9 +54,16 @@ it.each([
   }
 });
 
+it('replicas behind one URL are no reason to warn', async () => {
+  const other = position(3, 'aa', '02');
+  const { said, saved } = await watch([position(10), other, other, position(11), other]);
+  expect(said).toEqual([expect.stringMatching(/^info: .* another replica/)]);
+  expect(saved).toHaveLength(2);
+});
+
 it('another log behind the same URL is said once', async () => {
   const other = position(3, 'aa', '02');
-  const { said, saved } = await watch([position(10), other, position(11), other]);
+  const { said, saved } = await watch([position(10), other, other, other]);
   expect(said).toEqual([expect.stringMatching(/^warn: .* has begun another audit log; the last one had 10 records$/)]);
   expect(saved).toHaveLength(2);
 });

@@ -41,6 +41,31 @@ it('asks nobody else when the request is malformed', async () => {
   expect(asked).toEqual(['a']);
 });
 
+it('retries transient failures, and less often until an outage of all has ended', async () => {
+  const failures: Record<string, Error> = { a: away, b: refused('INTERNAL_ERROR'), c: refused('NOT_READY') };
+  const { asked, ask } = replicas(failures);
+  const attempts = (): Promise<number> =>
+    ask()
+      .catch(() => null)
+      .then(() => asked.splice(0).length);
+  expect([await attempts(), await attempts()]).toEqual([30, 6]);
+  delete failures['a'];
+  expect(await attempts()).toBe(1);
+  failures['a'] = away;
+  expect(await attempts()).toBe(30);
+});
+
+it.each([
+  refused('MEASUREMENT_NOT_FOUND'),
+  refused('RESOURCE_EXHAUSTED'),
+  new KmsClientError('KMS_NOT_TRUSTED', 'another root'),
+  new KmsClientError('KMS_UNREACHABLE', 'late', { cause: new DOMException('', 'TimeoutError') }),
+])('does not retry after $code $kmsCode', async (error) => {
+  const { asked, ask } = replicas({ a: away, b: error, c: away });
+  await expect(ask()).rejects.toThrow(KmsClientError);
+  expect(asked.join('')).toBe('abc');
+});
+
 it('says what a KMS refused rather than that others are away', async () => {
   await expect(replicas({ a: away, b: refused(null), c: away }).ask()).rejects.toMatchObject({ code: 'KMS_REFUSED' });
   await expect(replicas({ a: away, b: away, c: away }).ask()).rejects.toMatchObject({
