@@ -46,8 +46,3 @@ describe.each(PAGES)('docs/%s', (name) => {
     expect(run.filter((script = '') => !(script in scripts))).toEqual([]);
   });
 });
-
-it('the README has no command that is not run on the page of the first key', () => {
-  const known = commandsOf('docs/guides/first-key.md', false);
-  expect(commandsOf('README.md', false).filter((command) => !known.includes(command))).toEqual([]);
-});

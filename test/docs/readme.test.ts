@@ -1,0 +1,16 @@
+import { copyFileSync, symlinkSync } from 'node:fs';
+import { join } from 'node:path';
+import { it, onTestFinished } from 'vitest';
+import { scratch } from '../support/native/addon.js';
+import { follow } from '../support/page.js';
+
+const checkout = join(import.meta.dirname, '../..');
+
+it('the README leads to a key with curl and with the generated client', async () => {
+  // Imports resolve here as in a clone, and the example is not written into the checkout.
+  const folder = await scratch();
+  copyFileSync(join(checkout, 'package.json'), join(folder, 'package.json'));
+  for (const name of ['dist', 'node_modules']) symlinkSync(join(checkout, name), join(folder, name));
+  const own = { 'npm start': `npm --prefix ${checkout} start -- --kms-port 0 --agent-port 0` };
+  onTestFinished(await follow('README.md', { folder, env: { HOME: folder }, own }));
+}, 180_000);
