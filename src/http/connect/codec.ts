@@ -1,9 +1,18 @@
-import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
-import { create, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
+import type { DescFile, DescMessage, MessageInitShape, MessageShape, Registry } from '@bufbuild/protobuf';
+import { create, createRegistry, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
 import { checkJsonLimits } from '../../encoding/json-limits.js';
 import { invalidArgument } from '../../errors/service-error.js';
 import { jsonFieldNames, jsonText } from '../json-request.js';
 import type { UnreadData } from '../unread-data.js';
+
+const registries = new WeakMap<DescFile, Registry>();
+
+/** The types that a `google.protobuf.Any` in JSON can hold: those of the message's own file. */
+export function registryOf({ file }: DescMessage): Registry {
+  let registry = registries.get(file);
+  if (registry === undefined) registries.set(file, (registry = createRegistry(file)));
+  return registry;
+}
 
 /** Decodes a request in canonical protobuf JSON. @throws ServiceError INVALID_ARGUMENT */
 export function decodeJson(input: DescMessage, body: Uint8Array, unread: UnreadData): MessageShape<DescMessage> {
@@ -13,7 +22,7 @@ export function decodeJson(input: DescMessage, body: Uint8Array, unread: UnreadD
     const text = jsonText(body);
     checkJsonLimits(text);
     sent = jsonFieldNames(text);
-    message = fromJsonString(input, text, { ignoreUnknownFields: true });
+    message = fromJsonString(input, text, { ignoreUnknownFields: true, registry: registryOf(input) });
   } catch (error) {
     throw invalidArgument(`failed to decode JSON message: ${error instanceof Error ? error.message : String(error)}`);
   }
@@ -23,5 +32,5 @@ export function decodeJson(input: DescMessage, body: Uint8Array, unread: UnreadD
 
 export function encode(output: DescMessage, answer: MessageInitShape<DescMessage>, json: boolean): Uint8Array {
   const message = create(output, answer);
-  return json ? Buffer.from(toJsonString(output, message)) : toBinary(output, message);
+  return json ? Buffer.from(toJsonString(output, message, { registry: registryOf(output) })) : toBinary(output, message);
 }

@@ -16,29 +16,45 @@ export const GRPC_STATUS: Readonly<Record<ConnectCode, number>> = {
   unauthenticated: 16,
 };
 
+/** An encoded message, with the name of its type. */
+interface Detail {
+  readonly type: string;
+  readonly value: Uint8Array;
+  /** The message in JSON. */
+  readonly debug?: Readonly<Record<string, string>>;
+}
+
+export interface RpcError extends WireError {
+  /** Default: one `ErrorDetail` with the code. */
+  readonly details?: readonly Detail[];
+}
+
 /** The body of a failed unary Connect call (https://connectrpc.com/docs/protocol#error-end-stream), UTF-8. */
-export function connectErrorBody(wire: WireError): Buffer {
-  const value = base64Encode(detailOf(wire), 'std_raw');
-  const details = [{ type: ErrorDetailSchema.typeName, value, debug: { code: wire.code } }];
+export function connectErrorBody(wire: RpcError): Buffer {
+  const details = errorDetails(wire).map(({ type, value, debug }) => ({ type, value: base64Encode(value, 'std_raw'), debug }));
   return Buffer.from(JSON.stringify({ code: wire.connectCode, message: wire.message, details }));
 }
 
-/** The trailers of a failed gRPC call. The details are a `google.rpc.Status` with one `Any`. */
-export function grpcErrorStatus(wire: WireError): Record<string, string> {
+/** The trailers of a failed gRPC call. The details are a `google.rpc.Status`. */
+export function grpcErrorStatus(wire: RpcError): Record<string, string> {
   const code = GRPC_STATUS[wire.connectCode];
   const status = new BinaryWriter();
   status.tag(1, WireType.Varint).int32(code);
   status.tag(2, WireType.LengthDelimited).string(wire.message);
+  for (const { type, value } of errorDetails(wire)) {
   status.tag(3, WireType.LengthDelimited).fork();
-  status.tag(1, WireType.LengthDelimited).string(`type.googleapis.com/${ErrorDetailSchema.typeName}`);
-  status.tag(2, WireType.LengthDelimited).bytes(detailOf(wire));
+  status.tag(1, WireType.LengthDelimited).string(`type.googleapis.com/${type}`);
+  status.tag(2, WireType.LengthDelimited).bytes(value).join();
+}
   return {
     'grpc-status': String(code),
     'grpc-message': encodeURIComponent(wire.message),
-    'grpc-status-details-bin': base64Encode(status.join().finish(), 'std_raw'),
+    'grpc-status-details-bin': base64Encode(status.finish(), 'std_raw'),
   };
 }
 
-function detailOf({ code }: WireError): Uint8Array {
-  return toBinary(ErrorDetailSchema, create(ErrorDetailSchema, { code }));
+export function errorDetails({ code, details }: RpcError): readonly Detail[] {
+  if (details !== undefined) return details;
+  const value = toBinary(ErrorDetailSchema, create(ErrorDetailSchema, { code }));
+  return [{ type: ErrorDetailSchema.typeName, value, debug: { code } }];
 }

@@ -17,6 +17,7 @@ import type { Pipeline } from '../pipeline.js';
 import type { Responder } from '../respond.js';
 import type { StreamContext } from '../server-stream.js';
 import { settleAuthority } from './authority.js';
+import { registryOf } from './codec.js';
 import { toConnectError } from './library-error.js';
 import { callUnary, COMPRESSIONS, emptyMessage, protocolOf } from './library-unary.js';
 import { StreamCalls } from './stream-call.js';
@@ -88,7 +89,7 @@ export class ConnectFallback {
       readMaxBytes: bodies.size,
     });
     const run: RunCall = (procedure, context, work) => this.#run(procedure, context, work);
-    for (const unary of methods) router.rpc(unary.method, (_, context) => callUnary(unary, called(context)));
+    for (const unary of methods) router.rpc(unary.method, (_, context) => callUnary(unary, called(context)), { jsonOptions: { registry: registryOf(unary.method.output) } });
     this.#unary = new Set(methods.map(({ procedure }) => `/${procedure}`));
     const streams = new StreamCalls(pipeline, streamShares);
     const runStream: RunStream = (context, work) =>
