@@ -10,6 +10,7 @@ import { bringUp, type RunningSystem } from '../src/dev/bring-up.js';
 import { freePort } from '../src/dev/free-port.js';
 import { createWorkspace, type Workspace } from '../src/dev/workspace.js';
 import { recordedAgent } from './recorded-agent.js';
+import { compare } from './rpc/comparisons.js';
 import { agentTargets, bareTarget, kmsTargets } from './targets.js';
 import { type Figure, measure, type Target } from './measure.js';
 import { serverPid } from './server-pid.js';
@@ -19,8 +20,12 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     peer: { type: 'string', description: 'socket of another guest agent to put under the same load' },
-    seconds: { type: 'string', description: 'for each figure, 5 unless given; with --fleet 600' },
+    seconds: { type: 'string', description: 'for each figure, 5 unless given; with --fleet 600, with --memory 60' },
     json: { type: 'boolean', default: false },
+    grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
+    handshake: { type: 'boolean', default: false, description: 'only: a new KMS connection beside a bare mTLS server' },
+    memory: { type: 'boolean', default: false, description: 'instead: agent memory after mixed prpc and gRPC' },
+    against: { type: 'string', description: 'instead: prpc beside that of another built checkout' },
     'quote-storm': {
       type: 'boolean',
       default: false,
@@ -96,9 +101,9 @@ async function targets(
   ];
 }
 
-async function newWorkspace(): Promise<Workspace> {
+async function newWorkspace(name = 'system'): Promise<Workspace> {
   return createWorkspace(
-    join(directory, 'system'),
+    join(directory, name),
     { kms: await freePort(0), agent: await freePort(0) },
     Date.now() / 1000,
   );
@@ -132,7 +137,14 @@ else if (values.strangers) await (await import('./strangers.js')).benchStrangers
 else if (values['verify-storm']) {
   await (await import('./verify-storm.js')).benchVerificationStorm();
   await (await import('./kms-storm.js')).benchKmsStorm(await newWorkspace());
+} else if (values.grpc || values.handshake || values.memory || values.against !== undefined) {
+  const { grpc, handshake, against = null } = values;
+  const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
+  await compare(await newWorkspace(), { grpc, handshake, against, memorySeconds });
 } else {
   await main();
-  if (!values.json) process.stdout.write(await recordedAgent(directory));
+  if (!values.json) {
+    process.stdout.write(await recordedAgent(directory));
+    await compare(await newWorkspace('rpc'), { grpc: true, handshake: true, against: null, memorySeconds: null });
+  }
 }

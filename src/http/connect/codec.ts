@@ -32,5 +32,7 @@ export function decodeJson(input: DescMessage, body: Uint8Array, unread: UnreadD
 
 export function encode(output: DescMessage, answer: MessageInitShape<DescMessage>, json: boolean): Uint8Array {
   const message = create(output, answer);
-  return json ? Buffer.from(toJsonString(output, message, { registry: registryOf(output) })) : toBinary(output, message);
+  return json
+    ? Buffer.from(toJsonString(output, message, { registry: registryOf(output) }))
+    : toBinary(output, message);
 }

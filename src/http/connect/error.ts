@@ -31,7 +31,11 @@ export interface RpcError extends WireError {
 
 /** The body of a failed unary Connect call (https://connectrpc.com/docs/protocol#error-end-stream), UTF-8. */
 export function connectErrorBody(wire: RpcError): Buffer {
-  const details = errorDetails(wire).map(({ type, value, debug }) => ({ type, value: base64Encode(value, 'std_raw'), debug }));
+  const details = errorDetails(wire).map(({ type, value, debug }) => ({
+    type,
+    value: base64Encode(value, 'std_raw'),
+    debug,
+  }));
   return Buffer.from(JSON.stringify({ code: wire.connectCode, message: wire.message, details }));
 }
 
@@ -42,10 +46,10 @@ export function grpcErrorStatus(wire: RpcError): Record<string, string> {
   status.tag(1, WireType.Varint).int32(code);
   status.tag(2, WireType.LengthDelimited).string(wire.message);
   for (const { type, value } of errorDetails(wire)) {
-  status.tag(3, WireType.LengthDelimited).fork();
-  status.tag(1, WireType.LengthDelimited).string(`type.googleapis.com/${type}`);
-  status.tag(2, WireType.LengthDelimited).bytes(value).join();
-}
+    status.tag(3, WireType.LengthDelimited).fork();
+    status.tag(1, WireType.LengthDelimited).string(`type.googleapis.com/${type}`);
+    status.tag(2, WireType.LengthDelimited).bytes(value).join();
+  }
   return {
     'grpc-status': String(code),
     'grpc-message': encodeURIComponent(wire.message),

@@ -89,7 +89,10 @@ export class ConnectFallback {
       readMaxBytes: bodies.size,
     });
     const run: RunCall = (procedure, context, work) => this.#run(procedure, context, work);
-    for (const unary of methods) router.rpc(unary.method, (_, context) => callUnary(unary, called(context)), { jsonOptions: { registry: registryOf(unary.method.output) } });
+    for (const unary of methods)
+      router.rpc(unary.method, (_, context) => callUnary(unary, called(context)), {
+        jsonOptions: { registry: registryOf(unary.method.output) },
+      });
     this.#unary = new Set(methods.map(({ procedure }) => `/${procedure}`));
     const streams = new StreamCalls(pipeline, streamShares);
     const runStream: RunStream = (context, work) =>

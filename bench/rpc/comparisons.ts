@@ -1,0 +1,125 @@
+// Part of `npm run bench`: the figures of gRPC, prpc, handshakes and memory that have a bound.
+import { closeSync, openSync, readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { createSecureContext } from 'node:tls';
+import { bringUp, type RunningSystem } from '../../src/dev/bring-up.js';
+import { freePort } from '../../src/dev/free-port.js';
+import type { Workspace } from '../../src/dev/workspace.js';
+import { residentMiB } from '../resident-memory.js';
+import { handshakeLoad, http2Load, PRPC, prpcLoad } from './loads.js';
+import { alternate, type Contender, type Result } from './rounds.js';
+import { type Server, Servers } from './servers.js';
+
+export interface Comparisons {
+  readonly grpc: boolean;
+  readonly handshake: boolean;
+  /** Seconds of load before memory is read; null to leave that out. */
+  readonly memorySeconds: number | null;
+  /** A built checkout of another version, to compare prpc with. */
+  readonly against: string | null;
+}
+
+const CALLS = 3_000;
+const HANDSHAKES = 160;
+
+/** Prints the figures. A missed bound sets the exit code. */
+export async function compare(
+  workspace: Workspace,
+  { grpc, handshake, memorySeconds, against }: Comparisons,
+): Promise<void> {
+  const servers = new Servers(workspace.directory);
+  const report = async (results: Promise<readonly Result[]>): Promise<void> => {
+    for (const result of await results.finally(() => servers.stop())) print(result);
+  };
+  if (grpc) await report(grpcCost(servers));
+  if (against !== null) await report(prpcCost(servers, resolve(against)));
+  if (!handshake && memorySeconds === null) return;
+  const log = openSync(join(workspace.directory, 'log'), 'w');
+  const running = await bringUp(workspace, () => undefined, log);
+  try {
+    if (handshake) await report(handshakeCost(servers, running));
+    if (memorySeconds === null) return;
+    const agent = { pid: running.processes[1]?.pid ?? -1, socket: running.system.agentSocket };
+    await report(memory('dstack simulator', await servers.agent(), memorySeconds));
+    await report(memory('dstack agent with a KMS', agent, memorySeconds));
+  } finally {
+    await running.stop();
+    closeSync(log);
+  }
+}
+
+function print({ name, value, atMost, detail }: Result): void {
+  const met = atMost === null || value <= atMost;
+  const bound = atMost === null ? '' : `${met ? 'within' : 'ABOVE'} ${atMost}`;
+  process.stdout.write(`${name.padEnd(52)} ${value.toFixed(2).padStart(6)}  ${bound.padEnd(10)}  ${detail}\n`);
+  if (!met) process.exitCode = 1;
+}
+
+async function grpcCost(servers: Servers): Promise<Result[]> {
+  const over = (protocol: 'grpc' | 'connect', { pid, socket }: Server): Contender => ({
+    pid,
+    load: http2Load(socket, protocol),
+  });
+  const agent = await servers.agent();
+  const ratio = await alternate(
+    {
+      'bare node:http2': over('grpc', await servers.baseline('http2')),
+      'gRPC GetKey': over('grpc', agent),
+      '@grpc/grpc-js': over('grpc', await servers.baseline('grpc-js')),
+      'Connect GetKey with a deadline': over('connect', agent),
+    },
+    CALLS,
+  );
+  return [
+    ratio('gRPC GetKey', 'bare node:http2', 2),
+    ratio('gRPC GetKey', '@grpc/grpc-js', 1),
+    ratio('Connect GetKey with a deadline', 'bare node:http2', null),
+  ];
+}
+
+async function prpcCost(servers: Servers, checkout: string): Promise<Result[]> {
+  const [ours, other] = await Promise.all([servers.agent(), servers.agent(checkout)]);
+  const results: Result[] = [];
+  for (const method of Object.keys(PRPC) as (keyof typeof PRPC)[]) {
+    const of = ({ pid, socket }: Server): Contender => ({ pid, load: prpcLoad(socket, [method]) });
+    const name = `prpc ${method}`;
+    const calls = method === 'GetKey' || method === 'Version' ? CALLS : CALLS / 5;
+    const ratio = await alternate<string>({ [name]: of(ours), 'the other checkout': of(other) }, calls);
+    results.push(ratio(name, 'the other checkout', 1.1));
+  }
+  return results;
+}
+
+async function handshakeCost(servers: Servers, { system, processes }: RunningSystem): Promise<Result[]> {
+  const { cert, key } = system.clients.app;
+  const context = createSecureContext({
+    ca: readFileSync(system.kmsCa),
+    cert: readFileSync(cert),
+    key: readFileSync(key),
+  });
+  const port = await freePort(0);
+  const ratio = await alternate(
+    {
+      'KMS GetAppKey, new connection': { pid: processes[0]?.pid ?? -1, load: handshakeLoad(system.kmsUrl, context) },
+      'bare mTLS': {
+        pid: await servers.mtls(port, system.kmsKeys),
+        load: handshakeLoad(`https://localhost:${port}`, context),
+      },
+    },
+    HANDSHAKES,
+  );
+  return [ratio('KMS GetAppKey, new connection', 'bare mTLS', 1.5)];
+}
+
+/** Resident memory right after calls of six prpc methods and of gRPC, over 32 connections each. */
+export async function memory(name: string, { pid, socket }: Server, seconds: number): Promise<Result[]> {
+  const loads = [prpcLoad(socket, Object.keys(PRPC) as (keyof typeof PRPC)[]), http2Load(socket, 'grpc')];
+  const before = residentMiB(pid);
+  let [calls, peak] = [0, 0];
+  for (const end = performance.now() + seconds * 1000; performance.now() < end; calls += 500 * loads.length) {
+    await Promise.all(loads.map((load) => load(500)));
+    peak = Math.max(peak, residentMiB(pid));
+  }
+  const detail = `${before.toFixed(0)} before, ${peak.toFixed(0)} at most, ${calls} calls in ${seconds} s`;
+  return [{ name: `MiB after mixed load, ${name}`, value: residentMiB(pid), atMost: 150, detail }];
+}
