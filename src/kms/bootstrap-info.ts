@@ -21,7 +21,11 @@ export interface BootstrapInfo {
 export const caFingerprint = ({ caPublicKey }: BootstrapInfo): Uint8Array => sha256(caPublicKey);
 
 /** Content of `bootstrap-info.json`: compact JSON of the three keys existing tools read (spec/kms.md section 3). */
-export function bootstrapInfoJson({ caPublicKey, k256PublicKey, attestation }: BootstrapInfo): string {
+export function bootstrapInfoJson({
+  caPublicKey,
+  k256PublicKey,
+  attestation,
+}: Omit<BootstrapInfo, 'measurement'>): string {
   return JSON.stringify({
     ca_pubkey: hex(caPublicKey),
     k256_pubkey: hex(k256PublicKey),

@@ -4,6 +4,8 @@ export interface StoredRoot {
   readonly rootCaCert: string;
   /** 32 bytes. */
   readonly rootK256Key: Uint8Array;
+  /** Evidence of the machine that made the keys, if known. A `StoredKeySet` has that of its newest root in `bootstrapInfo`. */
+  readonly attestation?: Uint8Array | undefined;
 }
 
 /**
@@ -19,7 +21,7 @@ export interface StoredKeySet extends StoredRoot {
   readonly earlierRoots: readonly StoredRoot[];
   /** Domain name of this KMS; null in a directory that never recorded it. */
   readonly rpcDomain: string | null;
-  /** Compact JSON of the bootstrap answer; null after auto-bootstrap or onboarding. */
+  /** Compact JSON of the bootstrap answer; null where no evidence of the newest root is known. */
   readonly bootstrapInfo: string | null;
 }
 
@@ -40,6 +42,11 @@ export interface KeyStore {
   load(): Promise<StoredKeySet>;
   /** Stores the first set of keys. @throws KeyStoreError STORE_NOT_EMPTY, STORE_FAILED */
   create(keys: StoredKeySet): Promise<void>;
+  /**
+   * Stores the root of the next epoch, or another one for the newest epoch. A replaced root is set aside, not deleted.
+   * @throws KeyStoreError STORE_NOT_EMPTY for any other epoch, STORE_FAILED
+   */
+  addRoot(epoch: number, root: StoredRoot): Promise<void>;
   /** Replaces one certificate; keys never change. @throws KeyStoreError STORE_FAILED */
   replaceCertificate(file: CertificateFile, pem: string): Promise<void>;
   /** Releases the store for other processes. */

@@ -31,12 +31,13 @@ export function loadEarlierRoots({ earlierRoots }: StoredKeySet): readonly RootE
   return earlierRoots.map((root, epoch) => loadRoot(root, `epochs/${epoch}/`));
 }
 
-export function loadRoot({ rootCaKey, rootCaCert, rootK256Key }: StoredRoot, folder: string): RootEpoch {
+export function loadRoot({ rootCaKey, rootCaCert, rootK256Key, attestation }: StoredRoot, folder: string): RootEpoch {
   const key = readable(`${folder}root-ca.key`, () => p256KeyFromPem(rootCaKey));
   return {
     rootCaKey: key,
     k256: readable(`${folder}root-k256.key`, () => new K256Key(rootK256Key)),
     rootCa: readable(`${folder}root-ca.crt`, () => loadCertificateAuthority(rootCaCert, key)),
+    attestation,
   };
 }
 

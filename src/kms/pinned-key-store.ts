@@ -21,6 +21,7 @@ export function pinnedKeyStore(store: KeyStore, expected: readonly string[]): Ke
     state: () => store.state(),
     load: async () => checked(await store.load()),
     create: async (keys) => store.create(checked(keys)),
+    addRoot: (epoch, root) => store.addRoot(epoch, root),
     replaceCertificate: (file, pem) => store.replaceCertificate(file, pem),
     close: () => store.close(),
   };

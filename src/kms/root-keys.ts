@@ -8,6 +8,8 @@ export interface RootEpoch {
   readonly k256: K256Key;
   /** The CA with the certificate that GetTempCaCert and GetAppKey return. */
   readonly rootCa: CertificateAuthority;
+  /** Evidence of the machine that made the keys, if known. */
+  readonly attestation?: Uint8Array | undefined;
 }
 
 /** The keys and certificates of a running KMS. Certificates may be renewed, keys never change. */

@@ -22,6 +22,8 @@ export interface PrpcCall {
   /** snake_case JSON with hex bytes. */
   readonly body: Readonly<Record<string, unknown>>;
   readonly signal: AbortSignal;
+  /** Bearer token; "" or missing for none. */
+  readonly token?: string | undefined;
 }
 
 /**
@@ -39,6 +41,10 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
       return answer;
     }
     if (answer !== null && typeof answer['error'] === 'string') throw refusal(status, answer);
+    if (status === 401)
+      throw new KmsClientError('KMS_REFUSED', `${call.host} ${call.token ? 'refused the' : 'needs an'} admin token`, {
+        kmsCode: 'UNAUTHORIZED',
+      });
     throw new KmsClientError('KMS_ANSWER_INVALID', `${call.path} answered ${status} without a JSON object`);
   } finally {
     stream.destroy();
@@ -69,12 +75,16 @@ function borrow(socket: TLSSocket): Duplex {
 
 async function exchange(
   stream: Duplex,
-  { keepOpen, host, path, body, signal }: PrpcCall,
+  { keepOpen, host, path, body, signal, token }: PrpcCall,
 ): Promise<{ readonly status: number; readonly text: string }> {
   try {
     const response = await requestOver(stream, new URL(`https://${host}${path}?json`), {
       body: JSON.stringify(body),
-      headers: { 'Content-Type': 'application/json', Connection: keepOpen ? 'keep-alive' : 'close' },
+      headers: {
+        'Content-Type': 'application/json',
+        Connection: keepOpen ? 'keep-alive' : 'close',
+        ...(token ? { Authorization: `Bearer ${token}` } : {}),
+      },
       maxBytes: MAX_ANSWER,
       signal,
     });

@@ -5,6 +5,7 @@ import type { TlsIdentity, TlsListener } from '../http/listen/tls.js';
 import type { Metric } from '../metrics/metric.js';
 import { certificateEnd } from '../x509/certificate-end.js';
 import { parsePemChain } from '../x509/pem.js';
+import { MAX_ROOT_LINKS } from '../x509/root-links.js';
 import type { Log } from '../log/log.js';
 
 /**
@@ -16,8 +17,8 @@ const RENEW_AFTER_SECONDS = { nitro: 30 * 60, others: 86_400 };
 const RETRY_SECONDS = 60;
 /** Milliseconds between checks of the clock, which may jump: a machine can be suspended for days. */
 const TICK_MS = 1_000;
-/** Certificates in the chain of a listener: leaf, application CA, root. */
-const MAX_CHAIN = 3;
+/** Certificates in the chain of a listener: the leaf, then application CA and root, or the links of a KMS. */
+const MAX_CHAIN = 1 + MAX_ROOT_LINKS;
 
 /** A listener whose certificate is looked after. */
 export type ServingListener = Omit<TlsListener, 'replaceIdentity'>;

@@ -1,5 +1,6 @@
 import { DerError, readDer, TAG } from '../encoding/der.js';
 import { octetString } from '../encoding/der-write.js';
+import { MsgpackWriter } from '../encoding/msgpack-write.js';
 import { utf8 } from '../encoding/utf8.js';
 import { VerificationError } from '../errors/verification-error.js';
 import { decodeAppInfo, encodeAppInfo } from './app-info-extension.js';
@@ -9,7 +10,12 @@ import { DSTACK_OID } from './oids.js';
 import type { ExtensionToWrite } from './standard-extensions.js';
 
 /** Values of the special usage extension (spec/attestation.md section 9.3). */
-export const SPECIAL_USAGE = { kmsRpc: 'kms:rpc', appCa: 'app:ca', appCustom: 'app:custom' } as const;
+export const SPECIAL_USAGE = {
+  kmsRpc: 'kms:rpc',
+  appCa: 'app:ca',
+  appCustom: 'app:custom',
+  rootLink: 'kms:root-link',
+} as const;
 
 /** dstack's extensions of a certificate, which describe the workload that holds its key. An absent one is null. */
 export interface DstackExtensions {
@@ -19,6 +25,8 @@ export interface DstackExtensions {
   readonly specialUsage: string | null;
   /** Versioned attestation, already stripped. */
   readonly attestation: Uint8Array | null;
+  /** The epochs of the CA that a KMS signed with (spec/epochs.md section 7). */
+  readonly keyEpochs?: { readonly rootEpoch: number; readonly appEpoch: number } | undefined;
 }
 
 export const NO_DSTACK_EXTENSIONS: DstackExtensions = {
@@ -28,13 +36,23 @@ export const NO_DSTACK_EXTENSIONS: DstackExtensions = {
   attestation: null,
 };
 
-/** The extensions in the order of spec/kms.md section 5: app id, app info, usage, attestation; none is critical. */
-export function dstackExtensions({ appId, appInfo, specialUsage, attestation }: DstackExtensions): ExtensionToWrite[] {
+/** The extensions in the order of spec/kms.md section 5: app id, app info, usage, attestation, epochs; none is critical. */
+export function dstackExtensions({
+  appId,
+  appInfo,
+  specialUsage,
+  attestation,
+  keyEpochs,
+}: DstackExtensions): ExtensionToWrite[] {
+  const epochs =
+    keyEpochs &&
+    new MsgpackWriter().map(2).text('root_epoch').uint(keyEpochs.rootEpoch).text('app_epoch').uint(keyEpochs.appEpoch);
   const payloads: readonly (readonly [oid: string, content: Uint8Array | null])[] = [
     [DSTACK_OID.appId, appId],
     [DSTACK_OID.appInfo, appInfo === null ? null : encodeAppInfo(appInfo)],
     [DSTACK_OID.specialUsage, specialUsage === null ? null : Buffer.from(specialUsage, 'utf8')],
     [DSTACK_OID.attestation, attestation],
+    [DSTACK_OID.keyEpochs, epochs?.finish() ?? null],
   ];
   return payloads.flatMap(([oid, content]) =>
     content === null ? [] : [{ oid, critical: false, value: octetString(content) }],

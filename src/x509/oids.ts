@@ -6,6 +6,7 @@ export const DSTACK_OID = {
   specialUsage: '1.3.6.1.4.1.62397.1.4',
   attestation: '1.3.6.1.4.1.62397.1.8',
   appInfo: '1.3.6.1.4.1.62397.1.9',
+  keyEpochs: '1.3.6.1.4.1.62397.1.10',
 } as const;
 
 /** Extensions of RFC 5280 section 4.2 and 5.2. */

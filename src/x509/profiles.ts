@@ -2,7 +2,7 @@ import type { P256Key } from '../crypto/p256.js';
 import type { AppInfo } from './app-info-extension.js';
 import { issuerOf } from './certificate-authority.js';
 import type { CertificateAuthority } from './certificate-authority.js';
-import { NO_DSTACK_EXTENSIONS, SPECIAL_USAGE } from './dstack-extensions.js';
+import { type DstackExtensions, NO_DSTACK_EXTENSIONS, SPECIAL_USAGE } from './dstack-extensions.js';
 import { issueCertificate } from './issue.js';
 import type { CertificateIssuer } from './issue.js';
 import type { SubjectName } from './name.js';
@@ -15,7 +15,8 @@ import type { Validity } from './validity.js';
  * SubjectPublicKeyInfo of 91 bytes; `attestation` is stripped and bound to it.
  */
 
-const ROOT_CA_NAME: SubjectName = { organization: 'Dstack', commonName: 'Dstack KMS CA' };
+export const RA_CLIENT_NAME: SubjectName = { organization: null, commonName: 'RA-TLS TEMP Cert' };
+export const ROOT_CA_NAME: SubjectName = { organization: 'Dstack', commonName: 'Dstack KMS CA' };
 const TEMP_CA_NAME: SubjectName = { organization: 'Dstack', commonName: 'Dstack Client Temp CA' };
 const APP_CA_NAME: SubjectName = { organization: 'Dstack', commonName: 'Dstack App CA' };
 
@@ -87,7 +88,7 @@ export function issueRaClient(
 ): Uint8Array {
   return issueCertificate(
     {
-      subject: { organization: null, commonName: 'RA-TLS TEMP Cert' },
+      subject: RA_CLIENT_NAME,
       spki,
       validity,
       subjectAltNames: [],
@@ -126,7 +127,7 @@ export function issueAppCa(
   return { ...issuerOf(APP_CA_NAME, key), certificatePem: certificatePem(der), key };
 }
 
-export interface AppLeafCertificate {
+export interface AppLeafCertificate extends Pick<DstackExtensions, 'keyEpochs'> {
   readonly subject: SubjectName;
   readonly spki: Uint8Array;
   readonly subjectAltNames: readonly string[];
@@ -151,7 +152,7 @@ export function issueAppLeaf(leaf: AppLeafCertificate, ca: CertificateIssuer): U
       subjectAltNames,
       extendedKeyUsage: [...(serverAuth ? [PKIX_OID.serverAuth] : []), ...(clientAuth ? [PKIX_OID.clientAuth] : [])],
       caPathLength: null,
-      dstack: { appId, appInfo, specialUsage: SPECIAL_USAGE.appCustom, attestation },
+      dstack: { appId, appInfo, specialUsage: SPECIAL_USAGE.appCustom, attestation, keyEpochs: leaf.keyEpochs },
     },
     ca,
   );

@@ -11,6 +11,9 @@ import { makeRpcCertificate } from '../rpc-certificate.js';
 import { loadCertificateAuthority } from '../../x509/certificate-authority.js';
 import { certificatePem } from '../../x509/pem.js';
 import { defaultValidity } from '../../x509/validity.js';
+import { encodeAttestation } from '../../attestation/wire/decode.js';
+import { bootstrapReportData } from '../../crypto/report-data.js';
+import { asNewest } from '../epochs/stored-roots.js';
 
 const MAX_DRAWS = 8;
 
@@ -39,9 +42,20 @@ export function certifiedRootKeys(keys: Omit<RootKeys, 'tmpCa' | 'rootCa'>, now:
 export type UncertifiedRoot = Omit<RootEpoch, 'rootCa'>;
 
 /** Adds a new certificate to the root keys of an epoch. @param now unix seconds */
-export function certifiedRoot({ rootCaKey, k256 }: UncertifiedRoot, now: number): RootEpoch {
+export function certifiedRoot({ rootCaKey, k256, attestation }: UncertifiedRoot, now: number): RootEpoch {
   const rootCa = certificatePem(issueRootCa(rootCaKey, defaultValidity(now)));
-  return { rootCaKey, k256, rootCa: loadCertificateAuthority(rootCa, rootCaKey) };
+  return { rootCaKey, k256, attestation, rootCa: loadCertificateAuthority(rootCa, rootCaKey) };
+}
+
+/** The root of a later epoch, with evidence for whoever registers it (spec/epochs.md section 4). @throws EvidenceSourceError */
+export async function generateNextRoot(
+  evidence: OwnEvidence,
+  random: (length: number) => Uint8Array,
+  now: number,
+): Promise<RootEpoch & { readonly attestation: Uint8Array }> {
+  const root = certifiedRoot({ rootCaKey: randomP256Key(random), k256: randomK256Key(random) }, now);
+  const reportData = bootstrapReportData(root.rootCaKey.spki, root.k256.publicKey);
+  return { ...root, attestation: encodeAttestation(await evidence.attest(reportData)) };
 }
 
 /** Draws again when a value is outside the group; eight such values in a row mean a broken source. */
@@ -69,17 +83,22 @@ export async function storedKeySet(
   { domain, evidence, info, earlier = [], now }: KeySetOptions,
 ): Promise<StoredKeySet> {
   return {
-    ...storedRoot(keys),
+    ...asNewest(storedRoot(keys)),
     tmpCaKey: p256KeyToPem(keys.tmpCaKey),
     tmpCaCert: keys.tmpCa.certificatePem,
     rpcKey: p256KeyToPem(keys.rpcKey),
     rpcCert: await makeRpcCertificate({ domain, key: keys.rpcKey, rootCa: keys.rootCa, evidence, now }),
     earlierRoots: earlier.map(storedRoot),
     rpcDomain: domain,
-    bootstrapInfo: info === null ? null : bootstrapInfoJson(info),
+    ...(info === null ? {} : { bootstrapInfo: bootstrapInfoJson(info) }),
   };
 }
 
-function storedRoot({ rootCaKey, rootCa, k256 }: RootEpoch): StoredRoot {
-  return { rootCaKey: p256KeyToPem(rootCaKey), rootCaCert: rootCa.certificatePem, rootK256Key: k256.scalar };
+export function storedRoot({ rootCaKey, rootCa, k256, attestation }: RootEpoch): StoredRoot {
+  return {
+    rootCaKey: p256KeyToPem(rootCaKey),
+    rootCaCert: rootCa.certificatePem,
+    rootK256Key: k256.scalar,
+    attestation,
+  };
 }

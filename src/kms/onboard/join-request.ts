@@ -24,3 +24,9 @@ export function rootsToExpect(requested: Uint8Array, configured: readonly string
     throw invalidArgument('expected_k256_pubkey is not among the roots that core.expected_root names');
   return [root];
 }
+
+/** @throws ServiceError INVALID_ARGUMENT unless the token can be sent in a header */
+export function checkSourceToken(token: string): void {
+  if (!/^[ -~]{0,4096}$/.test(token))
+    throw invalidArgument('source_token must be at most 4096 printable ASCII characters');
+}

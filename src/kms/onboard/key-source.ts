@@ -5,6 +5,7 @@ export interface HandedRoot {
   readonly caKey: string;
   /** 32 bytes. */
   readonly k256Key: Uint8Array;
+  readonly attestation?: Uint8Array | undefined;
 }
 
 /** Root keys from another KMS, with its public certificates. */
@@ -13,10 +14,10 @@ export interface HandedKeys {
   readonly tempCaKey: string;
   /** By epoch, from 0 on; not empty. */
   readonly roots: readonly HandedRoot[];
-  /** PEM. */
-  readonly tempCaCert: string;
+  /** PEM. An admin listener publishes no certificates. */
+  readonly tempCaCert: string | null;
   /** PEM; of the current epoch. */
-  readonly rootCaCert: string;
+  readonly rootCaCert: string | null;
 }
 
 /** A KMS to join, and how it is judged. */
@@ -26,6 +27,10 @@ export interface KeySourceTarget {
   readonly admit: (verified: VerifiedAttestation) => Promise<void>;
   /** For a source whose policy asks for one; "" or missing for none. */
   readonly launchTicket?: string | undefined;
+  /** Token of the admin listener at `url`; "" or missing for the main listener. */
+  readonly token?: string | undefined;
+  /** Chain hash of the wanted roots, hex. A source without them refuses instead of sending its other keys. */
+  readonly rootEpochHash?: string | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 

@@ -20,12 +20,10 @@ import type { RootEpoch, RootKeys } from '../root-keys.js';
 import type { HandedKeys, KeySource, KeySourceTarget } from './key-source.js';
 import { certifiedRoot, certifiedRootKeys, type UncertifiedRoot } from './generate-keys.js';
 
-export interface ReceiveKeysRequest {
+export interface ReceiveKeysRequest extends Omit<KeySourceTarget, 'url' | 'admit'> {
   readonly sourceUrl: string;
   /** secp256k1 root public keys, lower-case hex; null to accept the one that the source publishes. */
   readonly expectedRoots: readonly string[] | null;
-  readonly launchTicket?: string | undefined;
-  readonly signal?: AbortSignal | undefined;
 }
 
 export interface ReceiveKeysDependencies {
@@ -42,6 +40,8 @@ export interface ReceivedKeys {
   readonly keys: RootKeys;
   /** The roots before it, from epoch 0 on. */
   readonly earlier: readonly RootEpoch[];
+  /** What the policy has registered; undefined where it knows no epochs. */
+  readonly registry: Admission['epochs'];
 }
 
 /**
@@ -52,7 +52,7 @@ export interface ReceivedKeys {
  *   EvidenceSourceError
  */
 export async function receiveRootKeys(
-  { sourceUrl, expectedRoots, launchTicket, signal }: ReceiveKeysRequest,
+  { sourceUrl, expectedRoots, ...presented }: ReceiveKeysRequest,
   { source, rules, random, now }: ReceiveKeysDependencies,
 ): Promise<ReceivedKeys> {
   const judge = (verified: VerifiedAttestation, rootEpoch: number | null): Promise<Admission> => {
@@ -61,18 +61,18 @@ export async function receiveRootKeys(
   };
   const judged: VerifiedAttestation[] = [];
   const target: KeySourceTarget = {
+    ...presented,
     url: sourceUrl,
-    launchTicket,
-    signal,
     admit: async (verified) => {
       await judge(verified, null);
       judged.push(verified);
     },
   };
-  const expected = expectedRoots ?? [hex(await source.publicRoot(target))];
+  // An admin listener has no GetMeta.
+  const expected = expectedRoots ?? (presented.token ? null : [hex(await source.publicRoot(target))]);
   const { tmpCaKey, roots, newest } = readKeys(await source.rootKeys(target));
   const found = roots.map(({ k256 }) => hex(k256.publicKey));
-  if (!found.some((root) => expected.includes(root)))
+  if (expected !== null && !found.some((root) => expected.includes(root)))
     throw new KmsClientError(
       'KMS_NOT_TRUSTED',
       `the source has keys of root ${found.join(', ')}, not of ${expected.join(' or ')}`,
@@ -85,6 +85,7 @@ export async function receiveRootKeys(
   return {
     keys: certifiedRootKeys({ ...newest, tmpCaKey, rpcKey: randomP256Key(random) }, now),
     earlier: roots.slice(0, -1).map((root) => certifiedRoot(root, now)),
+    registry: epochs,
   };
 }
 
@@ -104,15 +105,17 @@ interface ReadKeys {
 /** Reads the keys, and checks those of both CAs against the certificates that the source publishes. */
 function readKeys({ tempCaKey, tempCaCert, rootCaCert, roots: handed }: HandedKeys): ReadKeys {
   try {
-    const tmpCaKey = loadCertificateAuthority(tempCaCert, p256KeyFromPem(tempCaKey)).key;
-    const roots = handed.map(({ caKey, k256Key }) => ({
+    const tmpCaKey = p256KeyFromPem(tempCaKey);
+    if (tempCaCert !== null) loadCertificateAuthority(tempCaCert, tmpCaKey);
+    const roots = handed.map(({ caKey, k256Key, attestation }) => ({
+      attestation,
       rootCaKey: p256KeyFromPem(caKey),
       k256: new K256Key(k256Key),
     }));
-    const [published] = parsePemChain(rootCaCert, 1);
-    const { spki } = parseCertificate(published ?? new Uint8Array());
+    const [published] = rootCaCert === null ? [] : parsePemChain(rootCaCert, 1);
+    const spki = rootCaCert === null ? null : parseCertificate(published ?? new Uint8Array()).spki;
     const newest = roots.at(-1);
-    if (newest === undefined || !roots.some(({ rootCaKey }) => equalBytes(rootCaKey.spki, spki)))
+    if (newest === undefined || !roots.some(({ rootCaKey }) => spki === null || equalBytes(rootCaKey.spki, spki)))
       throw new ConfigError('CONFIG_INVALID', 'no key is that of the CA certificate');
     return { tmpCaKey, roots, newest };
   } catch (cause) {

@@ -6,9 +6,9 @@ import { p256KeyFromPem, p256KeyToPem } from '../../crypto/p256-pem.js';
 import { certificateReportData } from '../../crypto/report-data.js';
 import type { JsonFields } from '../../encoding/json-fields.js';
 import { KmsClientError } from '../../errors/kms-client-error.js';
-import { type CertificateAuthority, loadCertificateAuthority } from '../../x509/certificate-authority.js';
+import { type CertificateAuthority, issuerOf, loadCertificateAuthority } from '../../x509/certificate-authority.js';
 import { certificatePem } from '../../x509/pem.js';
-import { issueRaClient, type RaClientCertificate } from '../../x509/profiles.js';
+import { issueRaClient, RA_CLIENT_NAME, type RaClientCertificate } from '../../x509/profiles.js';
 import { defaultValidity } from '../../x509/validity.js';
 import { onlyRoot } from './kms-server-trust.js';
 
@@ -47,15 +47,19 @@ export interface ClientCertificateOptions {
   readonly random: (length: number) => Uint8Array;
 }
 
-/** Makes a client certificate with fresh evidence, signed by the temporary CA. */
+/** Makes a client certificate with fresh evidence, signed by the temporary CA, or by itself without one. */
 export async function makeClientCertificate(
-  tempCa: TempCa,
+  tempCa: TempCa | null,
   { evidence, issueCertificate = issueUnderTempCa, clock, random }: ClientCertificateOptions,
 ): Promise<ClientCertificate> {
   const validity = defaultValidity(clock());
   const key = randomP256Key(random);
   const attestation = encodeAttestation(stripForCertificate(await evidence.attest(certificateReportData(key.spki))));
-  const cert = await issueCertificate({ spki: key.spki, attestation, validity }, tempCa);
+  const request = { spki: key.spki, attestation, validity };
+  const cert =
+    tempCa === null
+      ? certificatePem(issueRaClient(request, issuerOf(RA_CLIENT_NAME, key)))
+      : await issueCertificate(request, tempCa);
   return { key: p256KeyToPem(key), cert, spki: key.spki };
 }
 

@@ -24,6 +24,8 @@ export interface KmsCallSession extends Pick<RaTlsTarget, 'trust'> {
   readonly client: ClientCertificate | null;
   /** True to bind the session before the call. */
   readonly bind: boolean;
+  /** Bearer token, sent once `trust` has accepted the server. */
+  readonly token?: string | undefined;
 }
 
 /** One call on a connection of its own; `body` is snake_case JSON with hex bytes. */
@@ -41,7 +43,7 @@ export type KmsCall = (
 export function createKmsCall(options: KmsCallOptions): KmsCall {
   const { host, hostname, port, pathname } = baseUrl(options.url);
   const { openTransport = defaultRoute() } = options;
-  const call: KmsCall = async (method, body, { trust, client, bind }, signal) => {
+  const call: KmsCall = async (method, body, { trust, client, bind, token }, signal) => {
     const { socket, server } = await raTlsConnect({
       host: hostname.replace(/^\[|\]$/g, ''),
       port: port === '' ? 443 : Number(port),
@@ -57,7 +59,7 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
       keepOpen: boolean,
     ): Promise<JsonFields> =>
       new JsonFields(
-        await prpcCall({ socket, keepOpen, host, path: `${pathname}/${name}`, body: message, signal }),
+        await prpcCall({ socket, keepOpen, host, path: `${pathname}/${name}`, body: message, signal, token }),
         name,
         (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail),
       );

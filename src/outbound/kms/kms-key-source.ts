@@ -24,7 +24,7 @@ export interface KmsKeySourceOptions extends ClientCertificateOptions {
  * host name prove nothing before its root is known: it is trusted for its evidence, which is judged on every connection.
  */
 export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
-  const open = ({ url, admit, signal, launchTicket = '' }: KeySourceTarget): Opened => {
+  const open = ({ url, admit, signal, launchTicket = '', token, rootEpochHash }: KeySourceTarget): Opened => {
     const timeout = AbortSignal.timeout(TOTAL_TIMEOUT_MS);
     const trust: KmsCallSession['trust'] = {
       rootPem: null,
@@ -36,8 +36,9 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
     };
     return {
       call: createKmsCall({ ...options, url }),
-      anonymous: { trust, client: null, bind: false },
-      launchTicket,
+      anonymous: { trust, client: null, bind: false, token },
+      // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
+      request: { vm_config: '', launch_ticket: launchTicket || undefined, root_epoch_hash: rootEpochHash },
       signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),
     };
   };
@@ -49,16 +50,20 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
     async rootKeys(target) {
       const opened = open(target);
       const { call, anonymous, signal } = opened;
-      const tempCa = readTempCa(await call('GetTempCaCert', {}, anonymous, signal));
+      const tempCa = target.token ? null : readTempCa(await call('GetTempCaCert', {}, anonymous, signal));
       const client = await makeClientCertificate(tempCa, options);
       const answer = await getKmsKey(opened, { ...anonymous, client }, options.requireSessionBinding);
       const roots = answer.objects('keys', MAX_EPOCHS);
       if (roots.length === 0) throw answer.refusal('keys', 'is empty');
       return {
         tempCaKey: answer.string('temp_ca_key'),
-        roots: roots.map((root) => ({ caKey: root.string('ca_key'), k256Key: root.hex('k256_key', 32) })),
-        tempCaCert: tempCa.tempCaCert,
-        rootCaCert: tempCa.caCert,
+        roots: roots.map((root) => ({
+          caKey: root.string('ca_key'),
+          k256Key: root.hex('k256_key', 32),
+          attestation: root.optionalString('attestation') ? root.hex('attestation', null) : undefined,
+        })),
+        tempCaCert: tempCa?.tempCaCert ?? null,
+        rootCaCert: tempCa?.caCert ?? null,
       };
     },
   };
@@ -67,23 +72,22 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
 interface Opened {
   readonly call: KmsCall;
   readonly anonymous: KmsCallSession;
-  readonly launchTicket: string;
+  readonly request: Readonly<Record<string, unknown>>;
   readonly signal: AbortSignal;
 }
 
 /** On a bound session; on an unbound one where the source does not know such sessions and none is required. */
 async function getKmsKey(
-  { call, launchTicket, signal }: Opened,
+  { call, request, signal }: Opened,
   session: KmsCallSession,
   requireSessionBinding: boolean,
 ): Promise<JsonFields> {
-  // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
-  const request = { vm_config: '', ...(launchTicket === '' ? {} : { launch_ticket: launchTicket }) };
+  const method = session.token ? 'Admin.GetKmsKey' : 'GetKmsKey';
   try {
-    return await call('GetKmsKey', request, { ...session, bind: true }, signal);
+    return await call(method, request, { ...session, bind: true }, signal);
   } catch (error) {
     if (requireSessionBinding || !isWithoutCodes(error)) throw error;
-    return call('GetKmsKey', request, session, signal);
+    return call(method, request, session, signal);
   }
 }
 

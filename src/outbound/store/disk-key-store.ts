@@ -1,7 +1,9 @@
 import { lstat, mkdir, readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { oneAtATime } from '../../cache/one-at-a-time.js';
 import { KeyStoreError } from '../../errors/key-store-error.js';
 import type { KeyStore, StoredKeySet } from '../../kms/key-store.js';
+import { addRoot, assertNoRootHalfAdded, finishAddingRoot } from './add-root.js';
 import { DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
 import { DurableFiles, isTemporary, type StepObserver } from './durable-files.js';
 import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.js';
@@ -56,12 +58,17 @@ export interface DiskKeyStoreOptions extends DirectoryLockOptions {
 export function createDiskKeyStore(path: string, { observe, ...options }: DiskKeyStoreOptions): KeyStore {
   const directory = resolve(path);
   const files = new DurableFiles(observe);
+  const alone = oneAtATime();
   const lock = new DirectoryLock(directory, options);
   /** `unlocked` is the reason why there is no lock, or null. */
   const use = async <T>(action: (unlocked: string | null) => Promise<T>): Promise<T> => {
     try {
       await mkdir(directory, { recursive: true, mode: 0o700 });
-      return await action(await lock.hold());
+      const unlocked = await lock.hold();
+      return await alone(async () => {
+        if (unlocked === null) await finishAddingRoot(directory, files);
+        return action(unlocked);
+      });
     } catch (cause) {
       if (cause instanceof KeyStoreError) throw cause;
       throw new KeyStoreError('STORE_FAILED', `key directory ${directory} is not usable`, { cause });
@@ -80,8 +87,18 @@ export function createDiskKeyStore(path: string, { observe, ...options }: DiskKe
           );
         await create(directory, files, keys);
       }),
+    addRoot: (epoch, root) =>
+      use(async (unlocked) =>
+        addRoot(directory, files, {
+          layout: 'single',
+          before: await load(directory, options.warn),
+          epoch,
+          root,
+          unlocked,
+        }),
+      ),
     replaceCertificate: (file, pem) => use(() => files.replace(join(directory, file), pem, 0o644)),
-    close: () => lock.close(),
+    close: () => alone(() => lock.close()),
   };
 }
 
@@ -109,6 +126,7 @@ async function inspectOnly(directory: string, unlocked: string): Promise<'empty'
  */
 export async function inspectKeyDirectory(directory: string): Promise<'empty' | 'complete'> {
   const entries = new Set(await readdir(directory));
+  assertNoRootHalfAdded(directory, [...entries]);
   const required = FILES.filter((file) => file.required);
   const missing = required.filter((file) => !entries.has(file.name));
   if (missing.length === 0) return 'complete';
@@ -187,7 +205,7 @@ async function load(directory: string, warn: (text: string) => void): Promise<St
     rootK256Key: await readK256Key(join(directory, 'root-k256.key'), warn),
     earlierRoots: await readEarlierRoots(directory, await newestEpoch(directory), warn),
     rpcDomain: (await readOptionalText(directory, 'rpc-domain'))?.trim() ?? null,
-    bootstrapInfo: await readOptionalText(directory, 'bootstrap-info.json'),
+    bootstrapInfo: (await readOptionalText(directory, 'bootstrap-info.json')) || null,
   };
 }
 async function exists(path: string): Promise<boolean> {

@@ -10,6 +10,8 @@ import { readK256Key, readOptionalText, readPublicFile, readSecretFile } from '.
 export const EARLIER = 'epochs';
 /** The file that says which epoch the roots beside it are of. */
 export const NEWEST = 'root-epoch';
+/** Versioned attestation over the root keys beside it; optional. */
+export const ATTESTATION = 'root-attestation';
 
 /**
  * The epoch of the newest root in a key directory.
@@ -54,7 +56,9 @@ export async function readRoot(folder: string, warn: (text: string) => void): Pr
       'STORE_INCOMPLETE',
       `root keys are missing: ${missing.join(', ')} in ${folder}; restore them from a backup or another KMS`,
     );
+  const attestation = new Uint8Array(present.has(ATTESTATION) ? await readPublicFile(join(folder, ATTESTATION)) : []);
   return {
+    ...(attestation.length === 0 ? {} : { attestation }),
     rootCaKey: (await readSecretFile(join(folder, 'root-ca.key'), warn)).toString('utf8'),
     rootCaCert: (await readPublicFile(join(folder, 'root-ca.crt'))).toString('utf8'),
     rootK256Key: await readK256Key(join(folder, 'root-k256.key'), warn),
@@ -70,12 +74,13 @@ export async function writeEarlierRoots(
   if (roots.length === 0) return;
   const earlier = join(directory, EARLIER);
   await files.makeDirectory(earlier, directory);
-  for (const [epoch, { rootCaCert, rootCaKey, rootK256Key }] of roots.entries()) {
+  for (const [epoch, { rootCaCert, rootCaKey, rootK256Key, attestation }] of roots.entries()) {
     const folder = join(earlier, String(epoch));
     await files.makeDirectory(folder, earlier);
     await files.writeNew(join(folder, 'root-ca.crt'), rootCaCert, 0o644);
     await files.writeNew(join(folder, 'root-ca.key'), rootCaKey, 0o600);
     await files.writeNew(join(folder, 'root-k256.key'), rootK256Key, 0o600);
+    if (attestation !== undefined) await files.writeNew(join(folder, ATTESTATION), attestation, 0o644);
     await files.syncDirectory(folder);
   }
 }

@@ -1,7 +1,10 @@
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { oneAtATime } from '../../cache/one-at-a-time.js';
 import { KeyStoreError } from '../../errors/key-store-error.js';
+import { allRoots, asNewest } from '../../kms/epochs/stored-roots.js';
 import type { KeyStore, StoredKeySet } from '../../kms/key-store.js';
+import { addRoot, assertNoRootHalfAdded, finishAddingRoot } from './add-root.js';
 import { DirectoryLock } from './directory-lock.js';
 import { COMMITTED, type DiskKeyStoreOptions, STAGING } from './disk-key-store.js';
 import { DurableFiles } from './durable-files.js';
@@ -21,6 +24,7 @@ export interface KeyDirectories {
 export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreOptions & TlsFileOptions): KeyStore {
   const [keyringDir, certDir] = [resolve(paths.keyringDir), resolve(paths.certDir)];
   const files = new DurableFiles(options.observe);
+  const alone = oneAtATime();
   const lock = new DirectoryLock(keyringDir, options);
   const folderOf = (epoch: number): string => join(keyringDir, EARLIER, String(epoch));
 
@@ -28,7 +32,11 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
   async function use<T>(action: (unlocked: string | null) => Promise<T>): Promise<T> {
     try {
       for (const directory of [keyringDir, certDir]) await mkdir(directory, { recursive: true, mode: 0o700 });
-      return await action(await lock.hold());
+      const unlocked = await lock.hold();
+      return await alone(async () => {
+        if (unlocked === null) await finishAddingRoot(keyringDir, files);
+        return action(unlocked);
+      });
     } catch (cause) {
       if (cause instanceof KeyStoreError) throw cause;
       throw new KeyStoreError('STORE_FAILED', `keyring ${keyringDir} with ${certDir} is not usable`, { cause });
@@ -45,7 +53,7 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
       throw new KeyStoreError('STORE_INCOMPLETE', `${keyringDir} holds no keys`);
     await warnOfOpenDirectory(keyringDir, options.warn);
     const newest = await readEpochMarker(keyringDir);
-    const root = await readRoot(folderOf(newest), options.warn);
+    const root = asNewest(await readRoot(folderOf(newest), options.warn));
     const domain =
       (await readOptionalText(certDir, 'rpc-domain')) ?? (await readOptionalText(keyringDir, 'rpc-domain'));
     const rpcDomain = domain?.trim() ?? null;
@@ -54,7 +62,7 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
       earlierRoots: await readEarlierRoots(keyringDir, newest, options.warn),
       ...(await loadTlsFiles(certDir, root, files, { ...options, domain: options.domain || (rpcDomain ?? '') })),
       rpcDomain,
-      bootstrapInfo: await readOptionalText(keyringDir, 'bootstrap-info.json'),
+      bootstrapInfo: root.bootstrapInfo ?? ((await readOptionalText(keyringDir, 'bootstrap-info.json')) || null),
     };
   }
 
@@ -76,12 +84,16 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
         await recover(keyringDir, files);
         await writeTlsFiles(certDir, keys, files);
       }),
+    addRoot: (epoch, root) =>
+      use(async (unlocked) =>
+        addRoot(keyringDir, files, { layout: 'keyring', before: await load(), epoch, root, unlocked }),
+      ),
     replaceCertificate: (file, pem) =>
       use(async () => {
         const folder = file === 'root-ca.crt' ? folderOf(await readEpochMarker(keyringDir)) : certDir;
         await files.replace(join(folder, file), pem, 0o644);
       }),
-    close: () => lock.close(),
+    close: () => alone(() => lock.close()),
   };
 }
 
@@ -91,6 +103,7 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
  */
 export async function inspectKeyring({ keyringDir, certDir }: KeyDirectories): Promise<'empty' | 'complete'> {
   const [keyring, certs] = [await entriesOf(keyringDir), await entriesOf(certDir)];
+  assertNoRootHalfAdded(keyringDir, keyring);
   const incomplete = (message: string): KeyStoreError => new KeyStoreError('STORE_INCOMPLETE', message);
   const hasRoots = (names: readonly string[]): boolean =>
     names.includes('root-k256.key') || names.includes('root-ca.key');
@@ -111,7 +124,7 @@ export async function inspectKeyring({ keyringDir, certDir }: KeyDirectories): P
 async function commit(directory: string, files: DurableFiles, keys: StoredKeySet): Promise<void> {
   const staging = join(directory, STAGING);
   await files.makeDirectory(staging, directory);
-  await writeEarlierRoots(staging, files, [...keys.earlierRoots, keys]);
+  await writeEarlierRoots(staging, files, allRoots(keys));
   // Upstream dstack has only the last of these here. The others could not be made again either.
   const texts = {
     'rpc-domain': keys.rpcDomain,

@@ -1,4 +1,5 @@
 import { KeyStoreError } from '../../errors/key-store-error.js';
+import { withRoot } from '../../kms/epochs/stored-roots.js';
 import type { CertificateFile, KeyStore, StoredKeySet } from '../../kms/key-store.js';
 
 const FIELDS: Readonly<Record<CertificateFile, keyof StoredKeySet>> = {
@@ -20,6 +21,9 @@ export function createMemoryKeyStore(): KeyStore {
     create: async (keys) => {
       if (stored !== null) throw new KeyStoreError('STORE_NOT_EMPTY', 'there are keys already');
       stored = keys;
+    },
+    addRoot: async (epoch, root) => {
+      stored = withRoot(await load(), epoch, root);
     },
     replaceCertificate: async (file, pem) => {
       stored = { ...(await load()), [FIELDS[file]]: pem };

@@ -34,6 +34,7 @@ function memoryStore(fail: (taken: boolean) => void = () => undefined): KeyStore
       this.kept = keys;
       fail(true);
     },
+    addRoot: () => Promise.reject(new Error('not used')),
     async replaceCertificate() {
       throw new KeyStoreError('STORE_FAILED', 'not here');
     },

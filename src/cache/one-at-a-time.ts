@@ -1,0 +1,9 @@
+/** A mutex: each task starts when the previous one has settled. */
+export function oneAtATime(): <T>(task: () => Promise<T>) => Promise<T> {
+  let previous: Promise<unknown> = Promise.resolve();
+  return (task) => {
+    const result = previous.then(task);
+    previous = result.catch(() => undefined);
+    return result;
+  };
+}

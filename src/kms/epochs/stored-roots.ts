@@ -1,0 +1,36 @@
+import { K256Key } from '../../crypto/sign-message.js';
+import { equalBytes } from '../../encoding/bytes.js';
+import { KeyStoreError } from '../../errors/key-store-error.js';
+import { bootstrapInfoJson, parseBootstrapInfo } from '../bootstrap-info.js';
+import type { StoredKeySet, StoredRoot } from '../key-store.js';
+import { loadRoot } from '../load-root-keys.js';
+
+/** The largest number that the file `root-epoch` may hold. */
+const LAST_EPOCH = 999;
+
+export function newestRoot({ rootCaKey, rootCaCert, rootK256Key, bootstrapInfo }: StoredKeySet): StoredRoot {
+  const info = bootstrapInfo === null ? null : parseBootstrapInfo(bootstrapInfo);
+  const isOwn = info !== null && equalBytes(info.k256PublicKey, new K256Key(rootK256Key).publicKey);
+  return { rootCaKey, rootCaCert, rootK256Key, ...(isOwn ? { attestation: info.attestation } : {}) };
+}
+
+/** The roots from epoch 0 on, each with its evidence. */
+export function allRoots(stored: StoredKeySet): readonly StoredRoot[] {
+  return [...stored.earlierRoots, newestRoot(stored)];
+}
+
+/** A root in the form of the newest one of a key set. */
+export function asNewest({ attestation, ...root }: StoredRoot): StoredRoot & Pick<StoredKeySet, 'bootstrapInfo'> {
+  if (attestation === undefined) return { ...root, bootstrapInfo: null };
+  const { rootCaKey, k256 } = loadRoot(root, '');
+  const info = { caPublicKey: rootCaKey.spki, k256PublicKey: k256.publicKey, attestation };
+  return { ...root, bootstrapInfo: bootstrapInfoJson(info) };
+}
+
+/** The key set after `KeyStore.addRoot`. @throws KeyStoreError STORE_NOT_EMPTY */
+export function withRoot(stored: StoredKeySet, epoch: number, root: StoredRoot): StoredKeySet {
+  const newest = stored.earlierRoots.length;
+  if (epoch < Math.max(1, newest) || epoch > Math.min(LAST_EPOCH, newest + 1))
+    throw new KeyStoreError('STORE_NOT_EMPTY', `root epoch ${epoch} cannot be added to epochs 0 to ${newest}`);
+  return { ...stored, ...asNewest(root), earlierRoots: allRoots(stored).slice(0, epoch) };
+}
