@@ -39,6 +39,8 @@ export const EXAMPLES = {
   'dstack.kms.v1.Admin/Drain': { undo: false },
   'dstack.kms.v1.Admin/SetHandoverWindow': { seconds: 600 },
   'dstack.kms.v1.Onboard/Bootstrap': { domain: 'kms.example.com' },
+  'dstack.kms.v1.Onboard/GetRestoreKey': { challenge: '00'.repeat(32) },
+  'dstack.kms.v1.Onboard/SubmitShare': { backup: '', encrypted_share: '' },
   'dstack.kms.v1.Onboard/Onboard': {
     source_url: 'https://kms-a.example.com:8000',
     domain: 'kms-b.example.com',

@@ -7,6 +7,7 @@ import { attestationTable, type TrustConfig, trustOf } from './attestation-confi
 import { type AdminConfig, adminOf, adminProblem, adminTable, certDirKey } from './admin-config.js';
 import { type AuditConfig, auditOf, auditTable } from './audit-config.js';
 import { type AuthApiConfig, authApiOf, authApiTable } from './auth-api-config.js';
+import { type BackupConfig, backupTable } from './backup-config.js';
 import { type ConfigDocument, readConfigFiles } from './config-files.js';
 import { evidenceQueueTable, quoteLimitsOf } from './evidence-queue-config.js';
 import { type ImageConfig, imageOf, imageTable } from './image-config.js';
@@ -51,6 +52,8 @@ export interface KmsConfig {
   readonly metricsEnabled: boolean;
   readonly admin: AdminConfig;
   readonly audit: AuditConfig;
+  /** null when backups are off. */
+  readonly backup: BackupConfig | null;
   readonly authApi: AuthApiConfig;
   readonly attestation: TrustConfig;
   readonly appraisal: AppraisalPolicy;
@@ -101,6 +104,7 @@ const core = z.strictObject({
   metrics: z.strictObject({ enabled: z.boolean().default(true) }).prefault({}),
   admin: adminTable.prefault({}),
   audit: auditTable(kmsUrl).prefault({}),
+  backup: backupTable.optional(),
   auth_api: authApiTable.prefault({}),
   onboard: onboardTable.prefault({}),
   evidence: kmsEvidenceTable.prefault({}),
@@ -217,6 +221,7 @@ export function parseKmsConfig(
     metricsEnabled: raw.metrics.enabled,
     admin,
     audit: auditOf(raw.audit, raw.join),
+    backup: raw.backup ?? null,
     authApi: authApiOf(raw.auth_api),
     attestation: trustOf(raw.attestation),
     appraisal: appraisalPolicyOf(raw.appraisal),

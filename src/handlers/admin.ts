@@ -1,4 +1,5 @@
 import { Admin } from '../../gen/dstack/kms/v1/admin_pb.js';
+import { peerText } from '../caller/caller.js';
 import { healthRoute } from '../http/health-route.js';
 import { type ClearableImages, clearImageCache } from '../kms/clear-image-cache.js';
 import type { Handover } from '../kms/handover.js';
@@ -27,13 +28,23 @@ export interface AdminDependencies {
   /** Takes the KMS out of service, or puts it back. */
   readonly setInService: (inService: boolean) => void;
   readonly handover: Handover;
+  /** Resolves to the text of the backup file. */
+  readonly createBackup: (peer: string) => Promise<string>;
   readonly refusals: RefusalList;
   /** null when no OS images are verified. */
   readonly images: ClearableImages | null;
 }
 
 /** Whoever gets to a row is an administrator: the listener has asked for the credential. */
-export function adminService({ status, reload, setInService, handover, refusals, images }: AdminDependencies): Served {
+export function adminService({
+  status,
+  reload,
+  setInService,
+  handover,
+  refusals,
+  images,
+  createBackup,
+}: AdminDependencies): Served {
   return rpcs(
     Admin,
     {
@@ -71,6 +82,10 @@ export function adminService({ status, reload, setInService, handover, refusals,
         },
         { postOnly: true },
       ),
+
+      createBackup: anonymous(async (_, { caller }) => ({ backup: await createBackup(peerText(caller.peer)) }), {
+        postOnly: true,
+      }),
 
       listRefusals: anonymous(() => refusalsResponse(refusals.entries)),
 

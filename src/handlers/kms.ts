@@ -209,6 +209,7 @@ function metaResponse(meta: Meta): MessageInitShape<typeof GetMetaResponseSchema
     ...(chainId === null ? {} : { chainId }),
     ...(appImplementation === null ? {} : { appAuthImplementation: appImplementation }),
     ...(audit.own === null ? {} : { auditCheckpoint: checkpointMessage(audit.own) }),
+    ...(meta.backup === null ? {} : { backup: { ...meta.backup, holders: [...meta.backup.holders] } }),
     peerAuditCheckpoints: audit.peers.map(checkpointMessage),
   };
 }

@@ -8,8 +8,11 @@ import {
   type AttestationInfoDependencies,
   attestationInfo,
 } from '../kms/onboard/attestation-info.js';
+import { MAX_BACKUP_BYTES } from '../kms/backup/backup-file.js';
+import type { Restore } from '../kms/backup/restore.js';
 import type { Onboarding } from '../kms/onboard/onboarding.js';
 import { bootstrapResponse } from './bootstrap-response.js';
+import { evidenceOptions } from './evidence-options.js';
 import { finishUrl } from './plain/finish-url.js';
 import { readyUrl } from './plain/ready-url.js';
 import type { ReadinessReport } from '../kms/readiness/readiness.js';
@@ -18,6 +21,7 @@ import { anonymous, rpcs, type Served } from './rpcs.js';
 
 export interface OnboardDependencies {
   readonly onboarding: Onboarding;
+  readonly restore: Restore;
   readonly info: AttestationInfoDependencies;
   /** Ends onboarding once all answers in progress, the one to Finish included, have been delivered. */
   readonly requestSwitch: () => void;
@@ -31,7 +35,7 @@ const NO_TOKEN =
 /**
  * There is no authentication before there are keys (spec/kms.md section 8): the listener belongs on a private network.
  */
-export function onboardService({ onboarding, info, requestSwitch, readiness }: OnboardDependencies): Served {
+export function onboardService({ onboarding, restore, info, requestSwitch, readiness }: OnboardDependencies): Served {
   return rpcs(
     Onboard,
     {
@@ -51,6 +55,13 @@ export function onboardService({ onboarding, info, requestSwitch, readiness }: O
       ),
 
       getAttestationInfo: anonymous(async () => attestationInfoResponse(await attestationInfo(info))),
+
+      getRestoreKey: anonymous(({ challenge }, call) => restore.attestedKey(challenge, evidenceOptions(call))),
+
+      submitShare: anonymous(
+        ({ backup, encryptedShare }) => restore.submit(backup, encryptedShare).catch(explainStore),
+        { postOnly: true, maxBody: MAX_BACKUP_BYTES },
+      ),
 
       finish: anonymous(() => {
         onboarding.assertFinishable();

@@ -1,5 +1,6 @@
 import { Recent } from '../cache/recent.js';
 import type { AppAuthorizer, AuthorizerInfo } from './app-authorizer.js';
+import type { BackupPolicy } from './backup/holders.js';
 import { type BootstrapInfo, parseBootstrapInfo } from './bootstrap-info.js';
 import type { LogCheckpoint } from './log-checkpoint.js';
 import type { RootKeys } from './root-keys.js';
@@ -15,6 +16,8 @@ export interface Meta {
   readonly bootstrapInfo: BootstrapInfo | null;
   readonly authorizer: AuthorizerInfo;
   readonly audit: AuditPositions;
+  /** null when backups are off. */
+  readonly backup: BackupPolicy | null;
 }
 
 /** How far audit logs have got, for everybody to keep and compare. */
@@ -36,8 +39,10 @@ export function createMeta(
   bootstrapInfo: string | null,
   authorizer: AppAuthorizer,
   audit: () => AuditPositions,
+  backup: BackupPolicy | null,
 ): () => Promise<Meta> {
   const fixed = {
+    backup,
     rootCaCert: keys.rootCa.certificatePem,
     k256PublicKey: keys.k256.publicKey,
     development: authorizer.development,

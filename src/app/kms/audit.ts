@@ -40,7 +40,7 @@ export async function startAudit(
     directory === null
       ? processLogStore(records)
       : new SegmentFiles({ directory, segmentBytes: config.audit.segmentBytes, lockFile: lockIfPossible });
-  const audit = new AuditLog({ store, keys: new AuditKeys(k256), root, random, log });
+  const audit = new AuditLog({ store, keys: new AuditKeys(k256), root, backup: config.backup, random, log });
   const peers = new PeerLogs({
     peers: config.audit.peers,
     root,

@@ -2,6 +2,8 @@ import type { KmsConfig } from '../../config/kms-config.js';
 import type { ListenAddress, Listener } from '../../http/listen/listener.js';
 import type { TcpPlace } from '../../http/listen/tcp.js';
 import type { ReloadReport } from '../../handlers/admin.js';
+import { invalidArgument } from '../../errors/service-error.js';
+import { checkHolders } from '../../kms/backup/holders.js';
 import type { Onboarding } from '../../kms/onboard/onboarding.js';
 import { joinInTurn } from '../../outbound/kms/join-in-turn.js';
 import { type AdminListeners, openAdminListeners } from './admin-listeners.js';
@@ -58,6 +60,7 @@ class KmsProcess implements KmsApp {
   #adminListeners: AdminListeners | null = null;
   #rootPublicKey: Uint8Array | null = null;
   #isInService = true;
+  #createBackup: ServingLife['createBackup'] = () => Promise.reject(invalidArgument('this KMS serves no keys yet'));
   #services: KmsServices | null = null;
   #switching: Promise<void> | null = null;
   #joining: Promise<void> | null = null;
@@ -100,6 +103,7 @@ class KmsProcess implements KmsApp {
   }
 
   async #begin(services: KmsServices): Promise<void> {
+    await checkHolders(this.#config.backup);
     const state = await services.store.state();
     const { build, readiness, handover, log } = services;
     readiness.set('root keys', () =>
@@ -120,6 +124,7 @@ class KmsProcess implements KmsApp {
         reload: () => this.reload(),
         setInService: (inService) => this.#setInService(inService, services),
         handover,
+        createBackup: (peer) => this.#createBackup(peer),
         refusals: services.refusals,
         images: services.policy.imageCache,
       },
@@ -129,9 +134,10 @@ class KmsProcess implements KmsApp {
     const { enabled, autoBootstrapDomain } = onboard;
     const missing = state === 'empty' && join.length === 0 ? noNewRoot(this.#config) : null;
     if (missing !== null) services.log.error({ directory: this.#config.certDir }, `no keys: ${missing}`);
+    const awaitsRestore = missing !== null && this.#config.backup !== null;
     if (state === 'complete' || !enabled) await this.#serve(services, this.#config.rpc);
     else if (join.length > 0) this.#joining = this.#join(services, await this.#onboard(services));
-    else if (autoBootstrapDomain === '') await this.#onboard(services);
+    else if (autoBootstrapDomain === '' || awaitsRestore) await this.#onboard(services);
     else {
       await createOnboarding(services).autoBootstrap(autoBootstrapDomain);
       await this.#serve(services, this.#config.rpc);
@@ -234,6 +240,7 @@ class KmsProcess implements KmsApp {
   async #open(life: ServingLife, place: TcpPlace, { log }: KmsServices): Promise<void> {
     this.#served = await life.open(place, this.#adminListeners);
     this.#listener = this.#served;
+    this.#createBackup = life.createBackup;
     this.#rootPublicKey = life.rootPublicKey;
     if (!this.#isInService) this.#served.sendClientsAway(true);
     this.life = 'serving';

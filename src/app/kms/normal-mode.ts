@@ -11,6 +11,7 @@ import type { TcpPlace } from '../../http/listen/tcp.js';
 import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
 import { loadConnectLibrary } from '../../http/connect/library-door.js';
 import { createRequestHandler } from '../../http/request-handler.js';
+import { createBackup } from '../../kms/backup/create-backup.js';
 import { ReservedNames } from '../../kms/certificate-names.js';
 import { EnvEncryptKeys } from '../../kms/env-encrypt-key.js';
 import type { StoredKeySet } from '../../kms/key-store.js';
@@ -51,6 +52,7 @@ const BODY_PAUSE = 31;
 export interface ServingLife {
   /** secp256k1, 33 bytes. */
   readonly rootPublicKey: Uint8Array;
+  readonly createBackup: (peer: string) => Promise<string>;
   open(place: TcpPlace, admin: AdminListeners | null): Promise<ServingListener>;
 }
 
@@ -102,6 +104,8 @@ export async function prepareServingLife(
   const age = { clock: services.clock, maxAgeSeconds: services.config.callerEvidenceMaxAgeSeconds };
   return {
     rootPublicKey: keys.k256.publicKey,
+    createBackup: (peer) =>
+      createBackup(peer, { ...services, ...decisions.release, backup: services.config.backup, audit: audit.log }),
     open: async (place, admin) => {
       services.verifier.start();
       await loadConnectLibrary();
@@ -193,7 +197,7 @@ function dependencies(
     },
     environment: new EnvEncryptKeys({ self, authorizer, keyring, clock }),
     tempCa: createTempCa(keys, self),
-    meta: createMeta(keys, stored.bootstrapInfo, authorizer, audit.positions),
+    meta: createMeta(keys, stored.bootstrapInfo, authorizer, audit.positions, config.backup),
     sessions: new SessionBindings({
       evidence,
       verifier,

@@ -6,6 +6,7 @@ import { together, urls } from '../../handlers/rpcs.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { createRequestHandler } from '../../http/request-handler.js';
+import { Restore } from '../../kms/backup/restore.js';
 import { type KeyOrigin, Onboarding } from '../../kms/onboard/onboarding.js';
 import { createKmsKeySource } from '../../outbound/kms/kms-key-source.js';
 import { createProgress } from '../../kms/onboard/progress.js';
@@ -40,6 +41,7 @@ export function createOnboarding({
         { root, directory },
         `made a new root, ${root}, in ${directory}: name it in core.expected_root before applications have keys`,
       );
+    else if ('backupId' in from) log.warn({ root, directory, ...from }, `restored root ${root} from a backup`);
     else log.info({ root, directory, ...from }, `joined ${from.sourceUrl}: has keys of root ${root}, in ${directory}`);
   };
   return new Onboarding({
@@ -88,10 +90,11 @@ export async function openOnboardLife(
     siteName,
     kmsPort: rpc.port === onboard.port ? null : rpc.port,
   });
+  const restore = new Restore({ ...config, ...info, onboarding, domain: onboard.autoBootstrapDomain, log });
   const page = pageUrls('onboard');
   const handler = createRequestHandler({
     ...together(
-      onboardService({ onboarding, info, requestSwitch, readiness: () => readiness.report() }),
+      onboardService({ onboarding, restore, info, requestSwitch, readiness: () => readiness.report() }),
       urls(openapiUrl('onboard'), status, ...page),
     ),
     prpc: ONBOARD_MOUNTS,

@@ -3,6 +3,7 @@ import { assertDevelopmentApart } from '../../app/kms/services.js';
 import { trustRoots } from '../../config/trust.js';
 import { readAdminTls } from '../../config/admin-tls.js';
 import type { KmsConfig } from '../../config/kms-config.js';
+import { checkHolders } from '../../kms/backup/holders.js';
 import { checkDomain } from '../../kms/onboard/domain.js';
 import { SILENT } from '../../log/log.js';
 import { CollateralFile } from '../../outbound/collateral/collateral-file.js';
@@ -21,6 +22,7 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
   } = config;
   await rehearsal.step(null, () => assertDevelopmentApart(config));
   await rehearsal.step('core.attestation.root_ca', () => trustRoots(rootCa, SILENT));
+  await rehearsal.step(null, () => checkHolders(config.backup));
   if (collateralFile !== null)
     await rehearsal.step('core.attestation.collateral_file', () => new CollateralFile(collateralFile, () => {}));
   if (evidence.source !== 'device')

@@ -1,6 +1,7 @@
 import { Command } from 'commander';
 import { logLevelOption } from '../option-values.js';
 import { kmsAdminCommands } from './admin-definition.js';
+import { kmsBackupCommands } from './backup/definition.js';
 import { limitNursery } from '../../process/nursery.js';
 import { terminalIo } from '../terminal-io.js';
 
@@ -21,6 +22,7 @@ export function kmsCommand(): Command {
       await runKms(config ?? null, logLevel);
     });
   for (const admin of kmsAdminCommands()) command.addCommand(admin);
+  for (const backup of kmsBackupCommands()) command.addCommand(backup);
   return command;
 }
 

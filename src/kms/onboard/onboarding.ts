@@ -1,15 +1,17 @@
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
+import { randomP256Key } from '../../crypto/p256.js';
 import { bootstrapReportData } from '../../crypto/report-data.js';
 import { invalidArgument, ServiceError } from '../../errors/service-error.js';
 import type { AdmissionRules } from '../admit.js';
+import type { BackedUpKeys } from '../backup/seal.js';
 import { aggregatedMeasurement, type BootstrapInfo } from '../bootstrap-info.js';
 import type { KeyStore, StoredKeySet } from '../key-store.js';
 import type { OwnEvidence } from '../own-evidence.js';
 import type { RootKeys } from '../root-keys.js';
 import { authorizeBootstrap } from './authorize-bootstrap.js';
 import { checkDomain } from './domain.js';
-import { generateRootKeys, storedKeySet } from './generate-keys.js';
+import { certifiedRoot, certifiedRootKeys, generateRootKeys, storedKeySet } from './generate-keys.js';
 import type { KeySource } from './key-source.js';
 import { receiveRootKeys } from './receive-keys.js';
 import { checkSourceUrl, rootsToExpect } from './join-request.js';
@@ -43,8 +45,8 @@ export interface MadeKeys {
   readonly info: BootstrapInfo | null;
 }
 
-/** "new", or the URL of the KMS that had the keys. */
-export type KeyOrigin = 'new' | { readonly sourceUrl: string };
+/** "new", the URL of the KMS that had the keys, or the backup. */
+export type KeyOrigin = 'new' | { readonly sourceUrl: string } | { readonly backupId: string };
 
 export interface JoinRequest {
   /** https, with or without a trailing `/prpc`. */
@@ -119,6 +121,29 @@ export class Onboarding {
       const stored = await storedKeySet(keys, { domain, evidence: own, info: null, earlier, now });
       await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info: null }, { sourceUrl });
       return keys.k256.publicKey;
+    });
+  }
+
+  /** Stores the keys of a backup that `Restore` has verified. @throws ServiceError INVALID_ARGUMENT; KeyStoreError */
+  restore(
+    { tmpCaKey, roots }: BackedUpKeys,
+    { backupId, domain }: { readonly backupId: string; readonly domain: string },
+  ): Promise<void> {
+    return this.#alone(async () => {
+      if (this.#made !== null) throw invalidArgument('this KMS already has root keys');
+      const { evidence, attestRpcCert, random, clock } = this.#options;
+      const [now, newest] = [clock(), roots.at(-1)];
+      if (newest === undefined) throw new TypeError('a backup has at least one root');
+      const keys = certifiedRootKeys({ ...newest, tmpCaKey, rpcKey: randomP256Key(random) }, now);
+      const earlier = roots.slice(0, -1).map((root) => certifiedRoot(root, now));
+      const stored = await storedKeySet(keys, {
+        domain,
+        evidence: attestRpcCert ? evidence : null,
+        info: null,
+        earlier,
+        now,
+      });
+      await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info: null }, { backupId });
     });
   }
 

@@ -2,6 +2,8 @@ import { hex } from '../../encoding/hex.js';
 import { AuditLogError } from '../../errors/audit-log-error.js';
 import { messageChain } from '../../errors/base.js';
 import { ServiceError } from '../../errors/service-error.js';
+import type { BackupRecord } from '../../kms/backup/create-backup.js';
+import type { BackupPolicy } from '../../kms/backup/holders.js';
 import type { AuditKeys, LogCheckpoint } from '../../kms/log-checkpoint.js';
 import type { Release, ReleaseLog } from '../../kms/release-log.js';
 import { type Batch, batchAfter, CHECKPOINT_RECORDS, timeMember } from './batch.js';
@@ -24,6 +26,8 @@ export interface AuditLogOptions {
   readonly keys: AuditKeys;
   /** secp256k1 root public key, hex. */
   readonly root: string;
+  /** Recorded at every start; null or missing when backups are off. */
+  readonly backup?: BackupPolicy | null;
   readonly random: (length: number) => Uint8Array;
   readonly log: ProcessLog;
 }
@@ -76,10 +80,17 @@ export class AuditLog implements ReleaseLog {
   }
 
   append(release: Release): Promise<void> {
+    return this.#append(releaseMembers(release, this.#options.keys), release.admission.bootInfo.appId);
+  }
+
+  appendBackup(peer: string, backup: BackupRecord): Promise<void> {
+    return this.#append({ release: 'CreateBackup', peer, backup }, '');
+  }
+
+  #append(record: object, appId: string): Promise<void> {
     const failure = this.#failure;
     if (failure !== null && performance.now() - failure.at < PAUSE_MS) return Promise.reject(refusal(failure.error));
-    const members = `${timeMember()},${JSON.stringify(releaseMembers(release, this.#options.keys)).slice(1, -1)}`;
-    const { appId } = release.admission.bootInfo;
+    const members = `${timeMember()},${JSON.stringify(record).slice(1, -1)}`;
     if (this.#nextProblem !== null && !this.#lastRoom.admits(appId, members.length, this.#options.store.room))
       return Promise.reject(
         new ServiceError('RESOURCE_EXHAUSTED', 'the disk of the audit log is full, and what is left is for others'),
@@ -187,6 +198,7 @@ export class AuditLog implements ReleaseLog {
         'the last write of the audit log was interrupted; what there is of it is cut off',
       );
     this.#start = `${timeMember()},"event":"start"${cut === 0 ? '' : `,"cut":${cut}`}${kept === '' ? '' : `,"kept":${JSON.stringify(kept)}`}`;
+    if (this.#options.backup) this.#start += `,"backup":${JSON.stringify(this.#options.backup)}`;
     this.#end = end;
     this.#name = name ?? hex(random(16));
   }

@@ -4,6 +4,8 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
+import type { GetRestoreKeyRequestSchema, GetRestoreKeyResponseSchema, SubmitShareRequestSchema, SubmitShareResponseSchema } from "./backup_pb.js";
+import { file_dstack_kms_v1_backup } from "./backup_pb.js";
 import { file_dstack_options_v1_options } from "../../options/v1/options_pb.js";
 import type { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_empty } from "@bufbuild/protobuf/wkt";
@@ -13,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/onboard.proto.
  */
 export const file_dstack_kms_v1_onboard: GenFile = /*@__PURE__*/
-  fileDesc("Chtkc3RhY2sva21zL3YxL29uYm9hcmQucHJvdG8SDWRzdGFjay5rbXMudjEiIgoQQm9vdHN0cmFwUmVxdWVzdBIOCgZkb21haW4YASABKAkiigEKEUJvb3RzdHJhcFJlc3BvbnNlEhEKCWNhX3B1YmtleRgBIAEoDBITCgtrMjU2X3B1YmtleRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIiCgpwdWJsaWNfa2V5GOgHIAEoDEINirUYCXB1YmxpY0tleRIUCgttZWFzdXJlbWVudBjpByABKAwikAEKDk9uYm9hcmRSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSDgoGZG9tYWluGAIgASgJEhQKDHNvdXJjZV90b2tlbhgDIAEoCRIOCgZyb3RhdGUYBCABKAgSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIdChRleHBlY3RlZF9rMjU2X3B1YmtleRjoByABKAwiJgoPT25ib2FyZFJlc3BvbnNlEhMKC2syNTZfcHVia2V5GAEgASgMIvgCChdBdHRlc3RhdGlvbkluZm9SZXNwb25zZRIRCglkZXZpY2VfaWQYASABKAwSFQoNbXJfYWdncmVnYXRlZBgCIAEoDBIVCg1vc19pbWFnZV9oYXNoGAMgASgMEhMKC3RlZV92YXJpYW50GAQgASgJEhEKCXNpdGVfbmFtZRgFIAEoCRITCgtldGhfcnBjX3VybBgGIAEoCRIcChRrbXNfY29udHJhY3RfYWRkcmVzcxgHIAEoCRIMCgRwcGlkGAggASgMEhkKEGF0dGVzdGF0aW9uX21vZGUY6AcgASgJEhIKCW1yX3N5c3RlbRjpByABKAwSDwoGYXBwX2lkGOoHIAEoDBIVCgxjb21wb3NlX2hhc2gY6wcgASgMEhQKC2luc3RhbmNlX2lkGOwHIAEoDBIaChFrZXlfcHJvdmlkZXJfaW5mbxjtByABKAwSEwoKdGNiX3N0YXR1cxjuByABKAkSFQoMYWR2aXNvcnlfaWRzGO8HIAMoCTKzAgoHT25ib2FyZBJOCglCb290c3RyYXASHy5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlcXVlc3QaIC5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlc3BvbnNlEkgKB09uYm9hcmQSHS5kc3RhY2sua21zLnYxLk9uYm9hcmRSZXF1ZXN0Gh4uZHN0YWNrLmttcy52MS5PbmJvYXJkUmVzcG9uc2USVAoSR2V0QXR0ZXN0YXRpb25JbmZvEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiYuZHN0YWNrLmttcy52MS5BdHRlc3RhdGlvbkluZm9SZXNwb25zZRI4CgZGaW5pc2gSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaFi5nb29nbGUucHJvdG9idWYuRW1wdHlCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chtkc3RhY2sva21zL3YxL29uYm9hcmQucHJvdG8SDWRzdGFjay5rbXMudjEiIgoQQm9vdHN0cmFwUmVxdWVzdBIOCgZkb21haW4YASABKAkiigEKEUJvb3RzdHJhcFJlc3BvbnNlEhEKCWNhX3B1YmtleRgBIAEoDBITCgtrMjU2X3B1YmtleRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIiCgpwdWJsaWNfa2V5GOgHIAEoDEINirUYCXB1YmxpY0tleRIUCgttZWFzdXJlbWVudBjpByABKAwikAEKDk9uYm9hcmRSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSDgoGZG9tYWluGAIgASgJEhQKDHNvdXJjZV90b2tlbhgDIAEoCRIOCgZyb3RhdGUYBCABKAgSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIdChRleHBlY3RlZF9rMjU2X3B1YmtleRjoByABKAwiJgoPT25ib2FyZFJlc3BvbnNlEhMKC2syNTZfcHVia2V5GAEgASgMIvgCChdBdHRlc3RhdGlvbkluZm9SZXNwb25zZRIRCglkZXZpY2VfaWQYASABKAwSFQoNbXJfYWdncmVnYXRlZBgCIAEoDBIVCg1vc19pbWFnZV9oYXNoGAMgASgMEhMKC3RlZV92YXJpYW50GAQgASgJEhEKCXNpdGVfbmFtZRgFIAEoCRITCgtldGhfcnBjX3VybBgGIAEoCRIcChRrbXNfY29udHJhY3RfYWRkcmVzcxgHIAEoCRIMCgRwcGlkGAggASgMEhkKEGF0dGVzdGF0aW9uX21vZGUY6AcgASgJEhIKCW1yX3N5c3RlbRjpByABKAwSDwoGYXBwX2lkGOoHIAEoDBIVCgxjb21wb3NlX2hhc2gY6wcgASgMEhQKC2luc3RhbmNlX2lkGOwHIAEoDBIaChFrZXlfcHJvdmlkZXJfaW5mbxjtByABKAwSEwoKdGNiX3N0YXR1cxjuByABKAkSFQoMYWR2aXNvcnlfaWRzGO8HIAMoCTLlAwoHT25ib2FyZBJOCglCb290c3RyYXASHy5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlcXVlc3QaIC5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlc3BvbnNlEkgKB09uYm9hcmQSHS5kc3RhY2sua21zLnYxLk9uYm9hcmRSZXF1ZXN0Gh4uZHN0YWNrLmttcy52MS5PbmJvYXJkUmVzcG9uc2USVAoSR2V0QXR0ZXN0YXRpb25JbmZvEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiYuZHN0YWNrLmttcy52MS5BdHRlc3RhdGlvbkluZm9SZXNwb25zZRJaCg1HZXRSZXN0b3JlS2V5EiMuZHN0YWNrLmttcy52MS5HZXRSZXN0b3JlS2V5UmVxdWVzdBokLmRzdGFjay5rbXMudjEuR2V0UmVzdG9yZUtleVJlc3BvbnNlElQKC1N1Ym1pdFNoYXJlEiEuZHN0YWNrLmttcy52MS5TdWJtaXRTaGFyZVJlcXVlc3QaIi5kc3RhY2sua21zLnYxLlN1Ym1pdFNoYXJlUmVzcG9uc2USOAoGRmluaXNoEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5QhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_kms_v1_backup, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * BootstrapRequest tells where the KMS will be reachable.
@@ -327,6 +329,26 @@ export const Onboard: GenService<{
     methodKind: "unary";
     input: typeof EmptySchema;
     output: typeof AttestationInfoResponseSchema;
+  },
+  /**
+   * GetRestoreKey returns the attested key to which holders encrypt their shares of a backup.
+   *
+   * @generated from rpc dstack.kms.v1.Onboard.GetRestoreKey
+   */
+  getRestoreKey: {
+    methodKind: "unary";
+    input: typeof GetRestoreKeyRequestSchema;
+    output: typeof GetRestoreKeyResponseSchema;
+  },
+  /**
+   * SubmitShare takes one share of a backup. With the last one needed, the root keys are restored.
+   *
+   * @generated from rpc dstack.kms.v1.Onboard.SubmitShare
+   */
+  submitShare: {
+    methodKind: "unary";
+    input: typeof SubmitShareRequestSchema;
+    output: typeof SubmitShareResponseSchema;
   },
   /**
    * Finish ends onboarding: the process goes on as a KMS on the same port.

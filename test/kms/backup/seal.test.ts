@@ -1,0 +1,92 @@
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { expect, it } from 'vitest';
+import { parseKmsConfig } from '../../../src/config/kms-config.js';
+import { hex } from '../../../src/encoding/hex.js';
+import { FormatError, tryRead } from '../../../src/errors/format-error.js';
+import { ageDecrypt, type AgeKey, generateAgeKey, readAgeKey } from '../../../src/kms/backup/age.js';
+import { type Backup, readBackup } from '../../../src/kms/backup/backup-file.js';
+import { checkHolders } from '../../../src/kms/backup/holders.js';
+import { type BackedUpKeys, openBackup, sealBackup } from '../../../src/kms/backup/seal.js';
+import { verifyBackup } from '../../../src/kms/backup/signatures.js';
+import { requireAge } from '../../support/kms/age-program.js';
+
+const vector = (name: string): string => readFileSync(new URL(`../../vectors/backup/${name}`, import.meta.url), 'utf8');
+const text = vector('version-1.json');
+const stored = readBackup(text);
+const keys: AgeKey[] = [...vector('identities.txt').matchAll(/(age1\w+)\n(.+)/g)].map(
+  ([, recipient = '', identity = '']) => ({ recipient, identity }),
+);
+const SCALARS = ['01', '02', '03', '04', '05'].map((byte) => byte.repeat(32));
+
+const scalarsOf = ({ tmpCaKey, roots }: BackedUpKeys): string[] =>
+  [tmpCaKey, ...roots.flatMap(({ rootCaKey, k256 }) => [rootCaKey, k256])].map(({ scalar }) => hex(scalar));
+const sharesOf = ({ holders }: Backup, all: readonly AgeKey[]): Promise<Uint8Array[]> =>
+  Promise.all(all.map(async (key, at) => (await ageDecrypt(key, holders[at]?.share ?? '')) ?? new Uint8Array()));
+const shares = await sharesOf(stored, keys);
+
+it('opens a stored backup of version 1', async () => {
+  verifyBackup(stored, null);
+  expect(scalarsOf(await openBackup(stored, shares.slice(1)))).toEqual(SCALARS);
+});
+
+it('opens with every set of at least 3 of 5 shares, and with no other', async () => {
+  const five = [...keys, await generateAgeKey(), await generateAgeKey()];
+  const policy = { threshold: 3, holders: five.map(({ recipient }, at) => ({ name: `${at}`, recipient })) };
+  const backup = await sealBackup(await openBackup(stored, shares), policy, { random: randomBytes, now: 0 });
+  const all = await sharesOf(backup, five);
+  for (let set = 0; set < 32; set++) {
+    const some = all.filter((_, at) => set & (1 << at));
+    const result = await openBackup(backup, some).then(scalarsOf, (error: Error) => error.message);
+    expect(result).toEqual(some.length >= 3 ? SCALARS : 'the shares do not open this backup');
+  }
+  await expect(openBackup(backup, [...all.slice(3), ...shares.slice(2)])).rejects.toThrow('do not open');
+});
+
+it('finds a changed bit in any byte of the file', () => {
+  const accepted = [...Buffer.from(text).keys()].filter((at) => {
+    const changed = Buffer.from(text);
+    changed.writeUInt8(changed.readUInt8(at) ^ 1, at);
+    return !(tryRead(() => verifyBackup(readBackup(changed), null)) instanceof FormatError);
+  });
+  expect(accepted).toEqual([]);
+});
+
+it.each([
+  ['format version 2', text.replace('"version": 1', '"version": 2')],
+  ['is not a KMS backup', '{}'],
+  ['is larger than', ' '.repeat(2 ** 20 + 1)],
+])('says of a file: %s', (reason, content) => {
+  expect(() => readBackup(content)).toThrow(reason);
+});
+
+it('reads keys and files of the age program', async (context) => {
+  requireAge(context);
+  const made = execFileSync('age-keygen', { encoding: 'utf8', stdio: 'pipe' });
+  const [, recipient = '', identity = ''] = /(age1\w+)\n(.+)/.exec(made) ?? [];
+  expect(await readAgeKey(identity)).toEqual({ recipient, identity });
+  const armored = execFileSync('age', ['--armor', '-r', recipient], { input: shares[0], encoding: 'utf8' });
+  expect(await ageDecrypt({ recipient, identity }, armored)).toEqual(shares[0]);
+});
+
+it.each([
+  ['core.backup.threshold', 1, keys[1]?.recipient],
+  ['exceeds the 2 holders', 3, keys[1]?.recipient],
+  ['is also that of an earlier holder', 2, keys[0]?.recipient],
+  ['is a secret key', 2, keys[1]?.identity],
+  ['SSH and plugin keys', 2, 'ssh-ed25519 AAAA'],
+  ['the recipient of b is not a valid', 2, `${keys[1]?.recipient.slice(0, -4)}qqqq`],
+  // The point 0, for which anybody could compute the shared secret.
+  ['the recipient of b is not a valid', 2, `age1${'q'.repeat(52)}5cu47z`],
+])('refuses a configuration: %s', async (reason, threshold, recipient) => {
+  const holders = [
+    { name: 'a', recipient: keys[0]?.recipient },
+    { name: 'b', recipient },
+  ];
+  const core = { auth_api: { type: 'file', file: { path: 'policy.json' } }, backup: { threshold, holders } };
+  const check = async (): Promise<void> => checkHolders(parseKmsConfig({ core }, 'kms.toml').backup);
+  const error = await check().catch(String);
+  expect(error).toContain(reason);
+  expect(error).not.toContain(recipient);
+});
