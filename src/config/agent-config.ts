@@ -12,6 +12,7 @@ import {
   proxyProtocolKeys,
   proxyProtocolOf,
 } from './proxy-protocol-config.js';
+import { agentIdentityTable } from './identity-config.js';
 import { type ListenerConfig, listenerSchema, type BindAddress, parseBindAddress } from './listener-config.js';
 import { parseConfig } from './load-file.js';
 import { readLogLevel } from './log-level.js';
@@ -56,6 +57,8 @@ export interface AgentConfig {
   readonly guestApi: GuestApiListener | null;
   /** Further sockets of applications. */
   readonly sockets: readonly LimitedSocket[];
+  /** Where the SPIFFE identity is kept as PEM files; null for nowhere. */
+  readonly identity: { readonly directory: string | null };
 }
 
 /** The listener for the host. */
@@ -164,6 +167,7 @@ const schema = z.strictObject({
     .prefault({}),
   'guest-api': listenerSchema({}).prefault({}),
   sockets: socketsList,
+  identity: agentIdentityTable.prefault({}),
 });
 
 /** A contradiction between settings; null when there is none. */
@@ -213,6 +217,7 @@ export function parseAgentConfig(value: unknown, source: string): AgentConfig {
     external: externalOf(external),
     guestApi: guestApiOf(parsed['guest-api']),
     sockets: parsed.sockets,
+    identity: parsed.identity,
   };
 }
 

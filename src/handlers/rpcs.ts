@@ -11,6 +11,7 @@ import {
   type UnaryHandler,
 } from '../http/method.js';
 import type { PlainRoute } from '../http/plain-route.js';
+import type { StreamBinding } from '../http/server-stream.js';
 
 export interface RpcOptions<O extends DescMessage> extends MethodOptions<O> {
   /** Counted in the metrics as an attestation request: it gives away a key or a certificate. */
@@ -66,6 +67,7 @@ export function attested<I extends DescMessage, O extends DescMessage>(
 /** One service as a listener serves it: the part of `HandlerOptions` that comes from its rows. */
 export interface Served {
   readonly bindings: readonly MethodBinding[];
+  readonly streams?: readonly StreamBinding[];
   readonly plain: readonly PlainRoute[];
   readonly access: AccessTable;
   /** Procedures whose rows set `releases`. */
@@ -89,10 +91,17 @@ export function rpcs<S extends DescService>(service: S, rows: Rpcs<S>, openUrls:
   return { bindings, plain: openUrls, access, releasing };
 }
 
+/** Server streams that anybody who reaches the listener may open. */
+export function anonymousStreams(...streams: readonly StreamBinding[]): Served {
+  const access = new Map(streams.map(({ method }): [string, Access] => [procedureName(method), ANONYMOUS]));
+  return { bindings: [], streams, plain: [], access, releasing: new Set() };
+}
+
 /** Several services on one listener. */
 export function together(...services: readonly Served[]): Served {
   return {
     bindings: services.flatMap(({ bindings }) => bindings),
+    streams: services.flatMap(({ streams = [] }) => streams),
     plain: services.flatMap(({ plain }) => plain),
     access: new Map(services.flatMap(({ access }) => [...access])),
     releasing: new Set(services.flatMap(({ releasing }) => [...releasing])),
@@ -105,14 +114,15 @@ export function together(...services: readonly Served[]): Served {
  */
 export function only(
   methods: ReadonlySet<string>,
-  { bindings, plain, access, releasing }: Served,
+  { bindings, streams = [], plain, access, releasing }: Served,
   refusal: (method: string) => string,
 ): Served {
-  const closed = bindings
+  const closed = [...bindings, ...streams]
     .filter(({ method }) => !methods.has(method.name))
     .map(({ method }): [string, Access] => [procedureName(method), { kind: 'closed', refusal: refusal(method.name) }]);
   return {
     bindings,
+    streams,
     // Without its plain URL, a method is found on its prpc path, and refused there.
     plain: plain.filter(({ procedure }) => methods.has(procedure.replace('plain/', ''))),
     access: new Map([...access, ...closed]),

@@ -134,7 +134,11 @@ export function keysOfEpochsFor(keys: AppKeys, inputs: KeyInputs): KeysOfEpochs 
 }
 
 /** The KMS that the keys came from, then the other configured ones. @param failure logged for each that fails */
-function replicasOf({ keyProvider, caCert }: AppKeys, inputs: KeyInputs, failure: string): KmsReplicas<KmsClient> {
+export function replicasOf(
+  { keyProvider, caCert }: AppKeys,
+  inputs: KeyInputs,
+  failure: string,
+): KmsReplicas<KmsClient> {
   const first = keyProvider.kind === 'kms' ? [keyProvider.url] : [];
   const others = kmsUrlsOf(inputs)
     .filter((url) => URL.canParse(url) && new URL(url).protocol === 'https:')
@@ -150,7 +154,7 @@ function replicasOf({ keyProvider, caCert }: AppKeys, inputs: KeyInputs, failure
  * The VM configuration the KMS checks the measurements against. An enclave sends none: its evidence names its image
  * (spec/guest-agent.md section 16). Nor does a simulated SEV-SNP guest: only the copy in its evidence has `mr_config`.
  */
-function kmsVmConfig({ evidence, sys }: Pick<KeyInputs, 'evidence' | 'sys'>): string {
+export function kmsVmConfig({ evidence, sys }: Pick<KeyInputs, 'evidence' | 'sys'>): string {
   if (evidence.development && evidence.variant === 'dstack-amd-sev-snp') return '';
   return evidence.variant === 'dstack-nitro-enclave' ? '' : sys.vmConfig;
 }

@@ -10,6 +10,7 @@ import { DstackGuest } from '../../gen/dstack/guest/v1/guest_pb.js';
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { ServerReflection } from '../../gen/grpc/reflection/v1/reflection_pb.js';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
+import { SpiffeWorkloadAPI } from '../../gen/spiffe/workload/workload_pb.js';
 import { GUEST_METHODS } from '../../src/config/sockets-config.js';
 import { P256Key } from '../../src/crypto/p256.js';
 import { certificateReportData } from '../../src/crypto/report-data.js';
@@ -153,12 +154,14 @@ describe('the configuration', () => {
     agentDirectory().config({ sockets: [{ address: 'unix:/run/a.sock', methods }] });
 
   it('knows every method of both generations', () => {
-    const served = [...GuestAgent.methods, ...DstackGuest.methods].map(({ name }) => name);
+    const served = [...GuestAgent.methods, ...DstackGuest.methods, ...SpiffeWorkloadAPI.methods].map(
+      ({ name }) => name,
+    );
     expect([...GUEST_METHODS].toSorted()).toEqual([...new Set(served)].toSorted());
   });
 
   it('refuses a misspelt method, and names its place', () => {
-    expect(configured(['evidence', 'GetQoute'])).toThrow(/sockets\.0\.methods\.1: .*"GetQuote"/);
+    expect(configured(['evidence', 'GetQoute'])).toThrow(/sockets\.0\.methods\.1: .*GetQuote/);
     expect(configured([])).toThrow(/sockets\.0\.methods/);
   });
 });

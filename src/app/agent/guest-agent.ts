@@ -46,6 +46,8 @@ import { shutdownOf } from './shutdown.js';
 import { siteServices } from '../../provisioning/site-services.js';
 import { trustRoots } from '../../config/trust.js';
 import { type KeyAttempts, untilKeysCome } from '../../provisioning/until-keys-come.js';
+import type { IdentitySource } from '../../guest-agent/identity/workload-identity.js';
+import { identityFor } from '../../provisioning/agent-identity.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface AgentOverrides {
@@ -147,7 +149,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
       refuse(error);
     };
     const attempts = { onFailure, signal: stopping.signal };
-    const { services, sources } = await prepare(config, log, overrides, attempts, closing, shown);
+    const { services, sources, identity } = await prepare(config, log, overrides, attempts, closing, shown);
     await Promise.race([
       services.demoCertificate.request(),
       delay(DEMO_CERTIFICATE_WAIT_MS, undefined, { ref: false }),
@@ -155,7 +157,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     const renewal = { clock: clockOf(overrides), recovery: () => sources.recovery(), log };
     external = await openExternalListener({ ...common, services, renewal, shown });
     guestApi = await openHostListener({ ...common, services, log });
-    sockets.serve(services);
+    sockets.serve(services, identity);
     log.info({ listeners: Object.fromEntries(open().map(([name, { address }]) => [name, address])) }, 'serving');
   }
 
@@ -191,8 +193,8 @@ async function prepare(
   overrides: AgentOverrides,
   attempts: KeyAttempts,
   closing: (() => Promise<void>)[],
-  shown: ReadonlyMap<string, string>,
-): Promise<{ readonly services: AgentServices; readonly sources: CollateralSources }> {
+  shown: Map<string, string>,
+): Promise<{ services: AgentServices; sources: CollateralSources; identity: IdentitySource }> {
   const { core } = config;
   warnOfOldNode(log);
   const clock = clockOf(overrides);
@@ -298,7 +300,9 @@ async function prepare(
     publicGpus: config.external?.gpuEvidence ?? false,
     onDemoCertificateError: (error) => log.warn({ error: messageChain(error) }, 'no demonstration certificate yet'),
   });
-  return { services, sources };
+  const identity = identityFor(provisioned.keys, keyInputs, shown);
+  closing.push(() => identity.close());
+  return { services, sources, identity };
 }
 
 function clockOf({ clock }: AgentOverrides): () => number {

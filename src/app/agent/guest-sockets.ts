@@ -24,6 +24,8 @@ import type { AgentServices } from './services.js';
 import { listenCleartext, type Transports } from './listen-cleartext.js';
 import { GUEST_MOUNTS, mountsOn, TAPPD_MOUNTS } from '../../handlers/mounts.js';
 import { openapiUrl } from '../../handlers/plain/openapi-url.js';
+import { type IdentitySource, noIdentity } from '../../guest-agent/identity/workload-identity.js';
+import { workloadApiService } from '../../handlers/workload-api.js';
 
 /**
  * Largest request in bytes on the sockets of applications (spec/sdk-contract.md section 2): they sign and measure data
@@ -85,12 +87,13 @@ export class GuestSockets {
   }
 
   /** Answers every call. */
-  serve({ guestAgent, guestV1, tappd }: AgentServices): void {
+  serve({ guestAgent, guestV1, tappd }: AgentServices, identity: IdentitySource): void {
     const { getQuoteEncoding } = this.#inputs.config;
     const guest = (makers: EvidenceMakers): Served =>
       together(
         guestAgentService({ ...guestAgent, ...makers }, getQuoteEncoding),
         guestV1Service({ ...guestV1, ...makers }),
+        workloadApiService(identity),
       );
     this.#answer(
       guest(guestAgent),
@@ -105,7 +108,8 @@ export class GuestSockets {
     const { build } = this.#inputs;
     const refusal = (): ServiceError =>
       new ServiceError('NOT_READY', `this agent has no application keys yet: ${messageChain(reason)}`);
-    const guest = together(withoutKeys(GuestAgent, build, refusal), withoutKeys(DstackGuest, build, refusal));
+    const apis = [GuestAgent, DstackGuest].map((service) => withoutKeys(service, build, refusal));
+    const guest = together(...apis, workloadApiService(noIdentity(refusal)));
     this.#answer(guest, guest, withoutKeys(Tappd, build, refusal), GUEST_MOUNTS);
   }
 

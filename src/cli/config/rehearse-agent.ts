@@ -1,4 +1,4 @@
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { choosePlatform } from '../../app/agent/choose-platform.js';
 import { externalAccess } from '../../provisioning/external-access.js';
@@ -10,6 +10,7 @@ import { NO_SYS_CONFIG } from '../../guest-agent/sys-config.js';
 import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.js';
 import { SILENT } from '../../log/log.js';
 import { CollateralFile } from '../../outbound/collateral/collateral-file.js';
+import { IDENTITY_NEEDS_KMS } from '../../provisioning/agent-identity.js';
 import { kmsUrlsOf, localKeys } from '../../provisioning/agent-keys.js';
 import { isEnclave, readCompose, readSysConfig } from '../../provisioning/machine-files.js';
 import { hostsOverlap, Rehearsal } from './rehearsal.js';
@@ -27,6 +28,11 @@ export async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
   await rehearsal.step('external.access', () => externalAccess(config, NO_SYS_CONFIG, SILENT));
   if (collateralFile !== null)
     await rehearsal.step('default.core.collateral_file', () => new CollateralFile(collateralFile, () => {}));
+  const { directory } = config.identity;
+  await rehearsal.step('identity.directory', () => {
+    if (directory !== null && statSync(directory, { throwIfNoEntry: false })?.isDirectory() === false)
+      throw new Error(`${directory} is not a directory`);
+  });
 
   const read = async <T>(path: string, what: string, reader: () => T): Promise<T | null> => {
     if (isEnclave(core) || !path.startsWith(HOST_SHARED) || existsSync(HOST_SHARED))
@@ -42,6 +48,8 @@ export async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
   await rehearsal.step(null, () => {
     const log = { ...SILENT, warn: (_fields: object, text: string) => void rehearsal.notes.push(`warning: ${text}`) };
     const keys = localKeys({ config, compose, runtimeEventLog: RUNTIME_EVENT_PATHS.log, log });
+    if (directory !== null && keys !== null && keys.keyProvider.kind !== 'kms')
+      rehearsal.problems.push(`identity.directory: ${IDENTITY_NEEDS_KMS}`);
     if (keys === null && sys !== null && !kmsUrlsOf({ config, sys }).some((url) => /^https:/i.test(url)))
       rehearsal.problems.push(
         'default.core.provisioning.kms_urls: needed, since the system configuration names no https KMS',

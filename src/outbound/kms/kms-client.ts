@@ -22,6 +22,9 @@ export interface KmsClient extends KmsKeySource {
    * PEM chain, leaf first (spec/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
    */
   signCert(csr: Uint8Array, signature: Uint8Array, vmConfig: string, signal?: AbortSignal): Promise<readonly string[]>;
+  /** These two trust the KMS as `signCert` does. Their messages are written and read by kms-svid-issuer.ts. */
+  getIdentityBundle(signal: AbortSignal): Promise<JsonFields>;
+  issueSvid(request: Readonly<Record<string, string>>, signal: AbortSignal): Promise<JsonFields>;
 }
 
 export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptions {
@@ -86,8 +89,28 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     };
     return call(method, body, session, deadline());
   };
+  // Where nothing secret is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
+  // certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md section 1.7).
+  const publicSession = async (bind: boolean): Promise<KmsCallSession> => ({
+    trust:
+      options.rootPem === null || bind
+        ? trustOf(options.rootPem ?? (await tempCa.get()).caCert)
+        : { rootPem: options.rootPem, check: async (certificate) => (checkKmsUsage(certificate), null) },
+    client: bind ? await clientCertificate.get() : null,
+    bind,
+  });
+  // The evidence in the request authorizes it (spec/kms.md section 13.6).
+  const certify = async (method: string, body: object, signal?: AbortSignal): Promise<JsonFields> =>
+    call(
+      method,
+      { ...body, ...(await presented(options)) },
+      await publicSession(options.bindSession),
+      deadline(signal),
+    );
   return {
     getTempCaCert: () => tempCa.get(),
+    getIdentityBundle: async (signal) => call('GetIdentityBundle', {}, await publicSession(false), deadline(signal)),
+    issueSvid: (request, signal) => certify('IssueSvid', request, signal),
     async getAppKey(vmConfig, epochs = {}) {
       const fields = await attested('GetAppKey', {
         api_version: 1,
@@ -109,24 +132,8 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       return { key: answer.hex('key', 32), ...checkEpochs(answer, epochs) };
     },
     async signCert(csr, signature, vmConfig, signal) {
-      // Nothing secret is sent or received, so a root known beforehand is enough to trust the KMS. Applications then
-      // get certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md
-      // section 1.7).
-      const trust =
-        options.rootPem === null || options.bindSession
-          ? trustOf(options.rootPem ?? (await tempCa.get()).caCert)
-          : { rootPem: options.rootPem, check: async (certificate: Uint8Array) => (checkKmsUsage(certificate), null) };
-      const body = {
-        api_version: 2,
-        csr: hex(csr),
-        signature: hex(signature),
-        vm_config: vmConfig,
-        ...(await presented(options)),
-      };
-      // The evidence in the request authorizes it (spec/kms.md section 13.6). A client certificate is only needed to
-      // bind the session.
-      const client = options.bindSession ? await clientCertificate.get() : null;
-      const answer = await call('SignCert', body, { trust, client, bind: options.bindSession }, deadline(signal));
+      const body = { api_version: 2, csr: hex(csr), signature: hex(signature), vm_config: vmConfig };
+      const answer = await certify('SignCert', body, signal);
       const chain = answer.strings('certificate_chain', MAX_CHAIN);
       if (chain.length === 0) throw answer.refusal('certificate_chain', 'is empty');
       return chain;

@@ -6,6 +6,11 @@ import { basename, dirname, join } from 'node:path';
 /** Called before and after every step that changes the disk; tests kill the process there. */
 export type StepObserver = (step: string) => void;
 
+export interface FileOwner {
+  readonly uid: number;
+  readonly gid: number;
+}
+
 /** Names of the temporary files of `replace`. */
 const TEMPORARY = /^\..+\.[0-9a-f]{1,16}\.new$/;
 
@@ -25,7 +30,7 @@ export class DurableFiles {
   /**
    * Creates `path` with `mode`, writes and fsyncs it. Fails if it exists, so that nothing is ever overwritten in place.
    */
-  async writeNew(path: string, content: string | Uint8Array, mode: number): Promise<void> {
+  async writeNew(path: string, content: string | Uint8Array, mode: number, owner?: FileOwner): Promise<void> {
     this.#observe(`open ${path}`);
     const file = await open(
       path,
@@ -33,6 +38,7 @@ export class DurableFiles {
       mode,
     );
     try {
+      if (owner !== undefined) await file.chown(owner.uid, owner.gid);
       // No chmod is needed: the umask can remove bits of the mode but never add any.
       this.#observe(`write ${path}`);
       await file.writeFile(content);
@@ -50,11 +56,11 @@ export class DurableFiles {
    * Replaces the content of `path` atomically: after a crash it has the old content or the new, after an error (e.g. a
    * full disk) the old.
    */
-  async replace(path: string, content: string | Uint8Array, mode: number): Promise<void> {
+  async replace(path: string, content: string | Uint8Array, mode: number, owner?: FileOwner): Promise<void> {
     // The process id would not be unique: containers that share a volume can each have the id 1.
     const temporary = join(dirname(path), `.${basename(path)}.${randomBytes(8).toString('hex')}.new`);
     try {
-      await this.writeNew(temporary, content, mode);
+      await this.writeNew(temporary, content, mode, owner);
       await this.rename(temporary, path, [dirname(path)]);
     } catch (error) {
       // A partial file would only keep the disk full.

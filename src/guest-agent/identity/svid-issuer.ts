@@ -1,0 +1,33 @@
+import type { P256Key } from '../../crypto/p256.js';
+
+/** The trust domain as a KMS publishes it. */
+export interface PublishedBundle {
+  readonly trustDomain: string;
+  /** Certificates are DER. */
+  readonly authorities: readonly { readonly rootEpoch: number; readonly certificate: Uint8Array }[];
+  /** Of the authority that signs now. */
+  readonly rootEpoch: number;
+  /** Seconds. */
+  readonly svidLifetime: number;
+  /** Time of the KMS, unix seconds. */
+  readonly timestamp: number;
+  readonly challenge: Uint8Array;
+}
+
+export interface Svid {
+  readonly spiffeId: string;
+  /** DER. */
+  readonly certificate: Uint8Array;
+  readonly key: P256Key;
+  /** Unix seconds. */
+  readonly notAfter: number;
+  /** As it was when this was issued. */
+  readonly bundle: PublishedBundle;
+}
+
+/** Port: the KMS as issuer of identities. Rejects with errors that applications may see. */
+export interface SvidIssuer {
+  bundle(signal: AbortSignal): Promise<PublishedBundle>;
+  /** For a new key, with new evidence. */
+  issue(challenge: Uint8Array, signal: AbortSignal): Promise<Svid>;
+}

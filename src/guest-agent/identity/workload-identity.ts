@@ -1,0 +1,135 @@
+import { messageChain } from '../../errors/base.js';
+import { ServiceError } from '../../errors/service-error.js';
+import type { Log } from '../../log/log.js';
+import type { Svid, SvidIssuer } from './svid-issuer.js';
+import { SvidRenewal } from './svid-renewal.js';
+import type { TrustBundle } from './trusted-authorities.js';
+
+export interface Credentials {
+  readonly svid: Svid;
+  readonly bundle: TrustBundle;
+}
+
+/** Each yields the present value and then every change, until the signal aborts. It throws when there is none. */
+export interface IdentitySource {
+  credentials(signal: AbortSignal): AsyncIterable<Credentials>;
+  bundles(signal: AbortSignal): AsyncIterable<TrustBundle>;
+}
+
+export interface WorkloadIdentityOptions {
+  readonly issuer: SvidIssuer;
+  /** Called after every refresh, also when nothing has changed. `svid` is null when there is no valid one. */
+  readonly store: (bundle: TrustBundle, svid: Svid | null) => Promise<void>;
+  readonly timing: {
+    /** Milliseconds, monotonic. */
+    now(): number;
+    random(): number;
+    sleep(ms: number, signal: AbortSignal): Promise<void>;
+  };
+  readonly log: Log;
+}
+
+/** The one identity of this machine, shared by all watchers. The KMS is not asked before somebody wants it. */
+export class WorkloadIdentity implements IdentitySource {
+  readonly #options: WorkloadIdentityOptions;
+  readonly #renewal: SvidRenewal;
+  readonly #closing = new AbortController();
+  readonly #waiting = new Set<() => void>();
+  #running: Promise<void> | null = null;
+  #refreshes = 0;
+  #failure: unknown = null;
+  #credentials: Credentials | null = null;
+
+  constructor(options: WorkloadIdentityOptions) {
+    this.#options = options;
+    this.#renewal = new SvidRenewal(options.issuer, () => options.timing.now());
+  }
+
+  start(): void {
+    this.#running ??= this.#run(this.#closing.signal);
+  }
+
+  async close(): Promise<void> {
+    this.#closing.abort();
+    await this.#running;
+  }
+
+  credentials(signal: AbortSignal): AsyncIterable<Credentials> {
+    return this.#watch(signal, () => {
+      const { svid, bundle } = this.#renewal;
+      if (svid === null || bundle === null) return null;
+      if (this.#credentials?.svid !== svid || this.#credentials.bundle !== bundle) this.#credentials = { svid, bundle };
+      return this.#credentials;
+    });
+  }
+
+  bundles(signal: AbortSignal): AsyncIterable<TrustBundle> {
+    return this.#watch(signal, () => this.#renewal.bundle);
+  }
+
+  /** Nothing is queued: a slow reader gets the latest value. */
+  async *#watch<T>(signal: AbortSignal, read: () => T | null): AsyncIterable<T> {
+    this.start();
+    let sent: T | null = null;
+    while (!signal.aborted) {
+      const value = read();
+      if (value === null && this.#refreshes > 0)
+        throw this.#failure ?? new ServiceError('NOT_READY', 'the SVID has expired, and the KMS has not answered yet');
+      if (value === null || value === sent) await this.#nextRefresh(signal);
+      else yield (sent = value);
+    }
+  }
+
+  #nextRefresh(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve) => {
+      const wake = (): void => {
+        this.#waiting.delete(wake);
+        signal.removeEventListener('abort', wake);
+        resolve();
+      };
+      this.#waiting.add(wake);
+      signal.addEventListener('abort', wake);
+    });
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    const { timing } = this.#options;
+    while (!signal.aborted) {
+      await this.#refresh(signal);
+      await timing.sleep(this.#renewal.pause(timing.random()) * 1000, signal).catch(() => undefined);
+    }
+  }
+
+  async #refresh(signal: AbortSignal): Promise<void> {
+    const { store, log } = this.#options;
+    const before = this.#renewal.svid;
+    try {
+      await this.#renewal.refresh(signal);
+      this.#failure = null;
+    } catch (error) {
+      if (signal.aborted) return;
+      this.#failure = error;
+      log.warn({ error: messageChain(error), ...described(before) }, 'the SPIFFE identity could not be refreshed');
+    }
+    this.#refreshes++;
+    for (const wake of this.#waiting) wake();
+    const { svid, bundle } = this.#renewal;
+    if (svid !== null && svid !== before) log.info(described(svid), 'SVID received');
+    if (bundle === null) return;
+    await store(bundle, svid).catch((error: unknown) =>
+      log.warn({ error: messageChain(error) }, 'the files of the SPIFFE identity could not be written'),
+    );
+  }
+}
+
+function described(svid: Svid | null): Record<string, string> {
+  return svid === null ? {} : { spiffeId: svid.spiffeId, notAfter: new Date(svid.notAfter * 1000).toISOString() };
+}
+
+/** For an agent that cannot have an identity. */
+export function noIdentity(refusal: () => ServiceError): IdentitySource {
+  const refuse = (): never => {
+    throw refusal();
+  };
+  return { credentials: refuse, bundles: refuse };
+}

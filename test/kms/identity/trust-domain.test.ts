@@ -1,0 +1,52 @@
+import { createECDH, hkdfSync, X509Certificate } from 'node:crypto';
+import { secp256k1 } from '@noble/curves/secp256k1.js';
+import { keccak_256 } from '@noble/hashes/sha3.js';
+import { expect, it } from 'vitest';
+import { P256Key } from '../../../src/crypto/p256.js';
+import { checkChallenge } from '../../../src/kms/identity/challenge.js';
+import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
+import { Keyring } from '../../../src/kms/keyring.js';
+import { keys } from '../../support/kms/root-keys.js';
+
+const roots = [keys, { ...keys, rootCaKey: new P256Key(Buffer.alloc(32, 7)) }];
+const [single, pending, rotated] = [new Keyring([keys], 0), new Keyring(roots, 0), new Keyring(roots, 1)];
+const replica = (): TrustDomain => new TrustDomain({ trustDomain: null, svidLifetime: 3600 });
+
+it('derives and endorses the CA as specified', () => {
+  const { ca, signature } = replica().authority(single);
+  const spki = new X509Certificate(ca.certificate).publicKey.export({ type: 'spki', format: 'der' });
+  const expected = createECDH('prime256v1');
+  expected.setPrivateKey(Buffer.from(hkdfSync('sha256', keys.rootCaKey.scalar, 'dstack-identity-v1', 'ca', 32)));
+  expect(spki.subarray(-65)).toEqual(expected.getPublicKey());
+  const { trustDomain } = replica().bundle(single, 0);
+  const digest = keccak_256(Buffer.concat([Buffer.from('dstack-identity-ca-v1:'), spki, Buffer.from(trustDomain)]));
+  expect(secp256k1.verify(signature.subarray(0, 64), digest, keys.k256.publicKey, { prehash: false })).toBe(true);
+});
+
+it('is the same on every replica, and keeps its name over a rotation', () => {
+  const { authorities, trustDomain } = replica().bundle(single, 0);
+  expect(replica().bundle(single, 9999).authorities).toEqual(authorities);
+  expect(trustDomain).toMatch(/^[0-9a-f]{32}\.dstack\.internal$/);
+  expect(replica().bundle(rotated, 0).trustDomain).toBe(trustDomain);
+});
+
+it('accepts the challenge of another replica within two minutes, under the same root', () => {
+  const { challenge } = replica().bundle(single, 1000);
+  const check = (now: number, keyring = single) =>
+    checkChallenge(replica().authority(keyring).challengeKey, challenge, now);
+  expect([check(880), check(1120)]).toEqual([1000, 1000]);
+  expect(() => check(1121)).toThrow('expired');
+  expect(() => check(879)).toThrow('clocks');
+  expect(() => check(1000, rotated)).toThrow('current root');
+});
+
+it('lists a pending CA, and a retired one for one lifetime, but not again after a restart', () => {
+  const running = replica();
+  const listed = (keyring: Keyring, now: number, of = running) =>
+    of.bundle(keyring, now).authorities.map(({ rootEpoch }) => rootEpoch);
+  expect(listed(single, 0)).toEqual([0]);
+  expect(listed(pending, 100)).toEqual([0, 1]);
+  expect(listed(rotated, 3700)).toEqual([0, 1]);
+  expect(listed(rotated, 3701)).toEqual([1]);
+  expect(listed(rotated, 3702, replica())).toEqual([1]);
+});

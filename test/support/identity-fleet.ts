@@ -1,0 +1,112 @@
+import { X509Certificate } from 'node:crypto';
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.js';
+import { createAgentDirectory } from './agent-directory.js';
+import { configOf, createWorkspace, IMAGE, SEED, type TestApp, testApp } from './development-kms.js';
+import { portOf } from './recorded-kms.js';
+
+export interface FleetMember {
+  readonly app: TestApp;
+  readonly spiffeId: string;
+  readonly dnsName: string;
+  readonly dstackSock: string;
+  /** Sockets of the groups `identity` and `evidence`. */
+  readonly identitySock: string;
+  readonly evidenceSock: string;
+  /** Of the PEM files. */
+  readonly directory: string;
+}
+
+export const TRUST_DOMAIN = 'fleet.test';
+
+/** A KMS with a policy file, and agents that get their identities from it, all in this process. */
+export class IdentityFleet {
+  readonly workspace = createWorkspace();
+  readonly #apps = new Map<string, object>();
+  readonly #closing: (() => unknown)[] = [() => rmSync(this.workspace.directory, { recursive: true })];
+  port = 0;
+  /** Seconds by which the clock of the KMS is ahead. */
+  skew = 0;
+
+  async start(svidLifetime: number): Promise<void> {
+    this.#writePolicy();
+    const config = configOf(this.workspace, {
+      enforce_self_authorization: false,
+      onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
+      identity: { trust_domain: TRUST_DOMAIN, svid_lifetime: svidLifetime },
+    });
+    const kms = createKmsApp(config, { clock: () => Date.now() / 1000 + this.skew });
+    this.#closing.push(() => kms.stop(500));
+    await kms.start();
+    this.port = portOf(kms);
+  }
+
+  allow({ appId, composeHash }: TestApp, rules: object = {}): void {
+    const entry = { composeHashes: [composeHash.toString('hex')], allowAnyDevice: true, ...rules };
+    this.#apps.set(appId.toString('hex'), entry);
+    this.#writePolicy();
+  }
+
+  revoke({ appId }: TestApp): void {
+    this.#apps.delete(appId.toString('hex'));
+    this.#writePolicy();
+  }
+
+  async add(
+    name: string,
+    rules: { identityNames?: string[]; requireSessionBinding?: boolean } = {},
+  ): Promise<FleetMember> {
+    const { publicKey } = new X509Certificate(readFileSync(join(this.workspace.keys, 'root-ca.crt')));
+    const pin = publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
+    const files = createAgentDirectory({
+      kmsUrls: [`https://localhost:${this.port}`],
+      withKeys: false,
+      compose: { name, key_provider: 'kms', key_provider_id: pin },
+      sysConfig: { vm_config: JSON.stringify({ os_image_hash: IMAGE.toString('hex') }) },
+    });
+    const at = (file: string): string => join(files.path, file);
+    const app = testApp(readFileSync(at('app-compose.json'), 'utf8'));
+    this.allow(app, rules);
+    const core = {
+      simulator: { mock_attestation_seed: SEED.toString('hex') },
+      provisioning: { bind_session: rules.requireSessionBinding ?? false },
+      insecure_allow_external_trust_anchors: true,
+      collateral_file: join(this.workspace.directory, 'collateral.json'),
+      root_ca: { tdx: join(this.workspace.directory, DEVELOPMENT_ROOT_FILES.tdx) },
+    };
+    const config = files.config({
+      default: { core },
+      external: { enabled: false },
+      'guest-api': { enabled: false },
+      sockets: ['identity', 'evidence'].map((group) => ({ address: `unix:${at(`${group}.sock`)}`, methods: [group] })),
+      identity: { directory: at('svid') },
+    });
+    const agent = createGuestAgentApp(config, { engineSocket: at('docker.sock') });
+    this.#closing.push(files.remove, () => agent.stop(500));
+    await agent.start();
+    const id = app.appId.toString('hex');
+    return {
+      app,
+      spiffeId: `spiffe://${TRUST_DOMAIN}/app/${id}`,
+      dnsName: `${id}.app.${TRUST_DOMAIN}`,
+      dstackSock: files.dstackSock,
+      identitySock: at('identity.sock'),
+      evidenceSock: at('evidence.sock'),
+      directory: at('svid'),
+    };
+  }
+
+  async stop(): Promise<void> {
+    for (const close of this.#closing.toReversed()) await close();
+  }
+
+  #writePolicy(): void {
+    const { policyFile } = this.workspace;
+    const policy = { osImages: [IMAGE.toString('hex')], apps: Object.fromEntries(this.#apps) };
+    writeFileSync(`${policyFile}.new`, JSON.stringify(policy));
+    renameSync(`${policyFile}.new`, policyFile);
+  }
+}
