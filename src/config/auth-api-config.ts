@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { type ChainConfig, chainOf, chainTable } from './chain-config.js';
 import { duration } from './duration.js';
 import { pathOrBlank } from './values.js';
 
@@ -12,13 +13,15 @@ export type AuthApiConfig =
       readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
       readonly timeoutMs: number;
     }
+  | ({ readonly type: 'chain' } & ChainConfig)
   | { readonly type: 'dev'; readonly gatewayAppId: string; readonly insecureAllowVendorRoots: boolean }
   | { readonly type: 'file'; readonly path: string; readonly gracePeriodSeconds: number };
 
 /** `core.auth_api` of the KMS. */
 export const authApiTable = z
   .strictObject({
-    type: z.enum(['webhook', 'dev', 'file']).default('webhook'),
+    type: z.enum(['webhook', 'dev', 'file', 'chain']).default('webhook'),
+    chain: chainTable.optional(),
     webhook: z
       .strictObject({
         url: z.url({ protocol: /^https?$/ }).default('http://auth-api:8000'),
@@ -37,7 +40,13 @@ export const authApiTable = z
       .strictObject({ path: pathOrBlank.default(''), grace_period: z.number().int().min(0).max(86_400).default(600) })
       .prefault({}),
   })
-  .superRefine(({ type, file }, context) => {
+  .superRefine(({ type, file, chain }, context) => {
+    if (type === 'chain' && chain === undefined)
+      context.addIssue({
+        code: 'custom',
+        path: ['chain'],
+        message: 'needed by core.auth_api.type = "chain", with rpc_urls, kms_contract and chain_id',
+      });
     if (type === 'file' && file.path === '')
       context.addIssue({ code: 'custom', path: ['file', 'path'], message: 'needed by core.auth_api.type = "file"' });
   });
@@ -52,6 +61,8 @@ export function authApiOf(raw: z.infer<typeof authApiTable>): AuthApiConfig {
         nitroDeviceId: raw.webhook.nitro_device_id === 'auto' ? undefined : raw.webhook.nitro_device_id,
         timeoutMs: Math.round(raw.webhook.timeout * 1000),
       };
+    case 'chain':
+      return { type: 'chain', ...chainOf(raw.chain as z.infer<typeof chainTable>) };
     case 'dev':
       return {
         type: 'dev',

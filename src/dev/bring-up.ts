@@ -24,6 +24,8 @@ export interface System {
   readonly appId: string;
   readonly composeHash: string;
   readonly policyFile: string;
+  /** With `--chain`: the JSON-RPC endpoint. The policy file is then not used. */
+  readonly chainUrl?: string | undefined;
   readonly kmsKeys: string;
   readonly clients: Readonly<Record<'app' | keyof typeof OTHER_APPS, ClientPair>>;
 }
@@ -47,8 +49,8 @@ export async function bringUp(
   say: (line: string) => void,
   log: number | 'inherit' = 'inherit',
 ): Promise<RunningSystem> {
-  const { paths } = workspace;
-  const processes: DstackProcess[] = [];
+  const { paths, chain } = workspace;
+  const processes: DstackProcess[] = chain === undefined ? [] : [chain.node];
   const start = (name: string, command: string, config: string): DstackProcess => {
     say(`starting the ${name} …`);
     const process = startDstack(name, [command, '--config', config], log, workspace.directory);
@@ -60,18 +62,20 @@ export async function bringUp(
   };
   try {
     const computed = await computeKmsMeasurement(workspace);
-    const register = (): Application => {
+    const allow = async (own: Application | null): Promise<void> =>
+      chain === undefined ? writePolicy(workspace, computed, own) : chain.register(workspace, computed, own);
+    const register = async (): Promise<Application> => {
       const own = writeApplication(workspace, caPublicKey(workspace));
-      writePolicy(workspace, computed, own);
+      await allow(own);
       return own;
     };
-    let app = hasRootKeys(workspace) ? register() : null;
-    if (app === null) writePolicy(workspace, computed, null);
+    let app = hasRootKeys(workspace) ? await register() : null;
+    if (app === null) await allow(null);
     const kms = start('KMS', 'kms', paths.kmsConfig);
     if (app === null) {
       say('making its root keys …');
       await bootstrap(workspace, kms, computed);
-      app = register();
+      app = await register();
     }
     await kmsUp(workspace, kms);
     const agent = start('guest agent', 'agent', paths.agentConfig);
@@ -114,6 +118,7 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
     kmsCa,
     ...app,
     policyFile: paths.policy,
+    chainUrl: workspace.chain?.node.url,
     kmsKeys: paths.keys,
     clients: {
       app: await writeClient(workspace, 'app', app, tempCa),

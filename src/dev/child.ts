@@ -8,7 +8,7 @@ export const DSTACK = fileURLToPath(new URL('../bin/dstack.js', import.meta.url)
 const END_WITH_PARENT =
   "data:text/javascript,process.stdin.on('end', () => process.exit()).on('error', () => process.exit()).resume().unref()";
 
-/** A `dstack` process of the development system. */
+/** A process of the development system. */
 export interface DstackProcess {
   readonly name: string;
   readonly pid: number;
@@ -34,6 +34,10 @@ export function startDstack(
     cwd,
     detached: true,
   });
+  return supervise(name, child);
+}
+
+export function supervise(name: string, child: ChildProcess): DstackProcess {
   let stopping = false;
   const failed = new Promise<never>((_resolve, reject) => {
     child.once('error', reject);

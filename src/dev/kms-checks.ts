@@ -42,12 +42,16 @@ export function kmsChecks(system: System): { readonly checks: readonly Check[]; 
       name: 'MEASUREMENT_NOT_FOUND for genuine evidence the policy does not list',
       run: () => refused(unlisted, NAME, 'permission_denied', 'MEASUREMENT_NOT_FOUND'),
     },
-    { name: 'KEY_NOT_FOUND for an undeclared name', run: () => undeclared(declared) },
-    {
-      name: 'INTERNAL_ERROR for an application whose policy entry is malformed, and nobody else',
-      run: () => mistypedEntry(app, other, system),
-    },
-    { name: 'keys while somebody writes the policy', run: () => halfPolicy(app, system) },
+    ...(system.chainUrl === undefined
+      ? [
+          { name: 'KEY_NOT_FOUND for an undeclared name', run: () => undeclared(declared) },
+          {
+            name: 'INTERNAL_ERROR for an application whose policy entry is malformed, and nobody else',
+            run: () => mistypedEntry(app, other, system),
+          },
+          { name: 'keys while somebody writes the policy', run: () => halfPolicy(app, system) },
+        ]
+      : []),
     {
       name: 'no Onboard route after Finish',
       run: async () => expectEqual((await anonymous.get('/finish')).status, 404, 'GET /finish'),

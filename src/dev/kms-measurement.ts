@@ -4,7 +4,6 @@ import { hex } from '../encoding/hex.js';
 import { OWN_VIEW } from '../kms/own-evidence.js';
 import { developmentEvidence } from '../simulator/kms-evidence.js';
 import { SILENT } from '../log/log.js';
-import type { Workspace } from './workspace.js';
 
 /** Measurements of a KMS as a policy lists them; hex. */
 export interface KmsMeasurement {
@@ -16,7 +15,7 @@ export interface KmsMeasurement {
  * Computes the measurement of the workspace's KMS from its files before it runs, as an operator does from image and
  * compose file.
  */
-export async function computeKmsMeasurement({ directory }: Workspace): Promise<KmsMeasurement> {
+export async function computeKmsMeasurement({ directory }: { readonly directory: string }): Promise<KmsMeasurement> {
   const machine = developmentEvidence(
     { source: 'development', seedFile: join(directory, 'seed'), appId: '' },
     { clock: () => Date.now() / 1000, log: SILENT },

@@ -5,7 +5,7 @@ import type { Workspace } from './workspace.js';
 
 /** Commands for a new user to try next. Each works as printed, in any folder. */
 export function newcomerLines(
-  { agentSocket, agentUrl, kmsUrl, kmsCa, clients }: System,
+  { agentSocket, agentUrl, kmsUrl, kmsCa, clients, chainUrl, appId }: System,
   { platform, gpus, directory, paths, image }: Workspace,
   logFile: string,
 ): readonly string[] {
@@ -27,6 +27,7 @@ export function newcomerLines(
     `  . ${typed(environmentFile(directory))}`,
     '  dstack key get my-api-key',
     '  dstack info',
+    ...(chainUrl === undefined ? [] : [`  dstack chain check --config ${typed(paths.kmsConfig)} --app-id ${appId}`]),
     `  dstack verify ${agentUrl} ${expected}${withGpus} --collateral ${typed(paths.collateral)} ${roots}`,
     `  curl ${client} '${kmsUrl}/prpc/GetKey?json' -d '{"name":"my-api-key"}'`,
     `  dstack get-key my-api-key --json -k ${kmsUrl} --root-ca ${typed(kmsCa)} ${simulated}`,

@@ -6,19 +6,22 @@ import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
 import { assertNoTeeDevice } from '../simulator/refuse-real-tee.js';
 import { bringUp } from './bring-up.js';
 import { checkFixedSettings } from './fixed-settings.js';
+import { openFolder } from './folder.js';
 import { freePort } from './free-port.js';
 import { editedFiles, updateFile } from './generated-files.js';
 import { lastWords } from './last-words.js';
 import { newcomerLines } from './next-steps.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
-import { createWorkspace, type Workspace } from './workspace.js';
+import { createWorkspace, type SystemChain, type Workspace } from './workspace.js';
 
 export interface DevelopmentRun {
   readonly directory: string;
   readonly platform: DevelopmentPlatform;
   readonly gpus: number;
   readonly imageDocument?: Workspace['imageDocument'];
+  /** Keeps the policy on a local chain. */
+  readonly onChain?: boolean;
   /** 0 takes a free port. */
   readonly kmsPort: number;
   readonly agentPort: number;
@@ -76,6 +79,7 @@ async function prepare({
   platform,
   gpus,
   imageDocument,
+  onChain = false,
   kmsPort,
   agentPort,
   say,
@@ -86,11 +90,19 @@ async function prepare({
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
   say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
-  const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus, imageDocument });
+  const chain = onChain ? await startChain(directory, say) : undefined;
+  const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus, imageDocument, chain });
   checkFixedSettings(directory);
   const edited = editedFiles(directory);
   if (edited.length > 0) say(`Keeping your edits to ${edited.join(', ')}. Delete a file to reset it.`);
   return workspace;
+}
+
+async function startChain(directory: string, say: DevelopmentRun['say']): Promise<SystemChain> {
+  say('starting a local chain …');
+  openFolder(directory);
+  const { startSystemChain } = await import('./chain/system-chain.js');
+  return startSystemChain(directory);
 }
 
 async function listens(socketPath: string): Promise<boolean> {

@@ -1,6 +1,7 @@
 import { homedir } from 'node:os';
-import { join, relative } from 'node:path';
+import { dirname, join, relative } from 'node:path';
 import type { System } from './bring-up.js';
+import { foundryProgram } from './chain/anvil.js';
 import { DSTACK } from './child.js';
 
 /** A path as a person types it in a shell: below `~` if possible, quoted if necessary. */
@@ -11,13 +12,22 @@ export function typed(path: string): string {
 }
 
 /** Shell commands after which `dstack` and every dstack SDK use this system. */
-export function shellEnvironment({ agentSocket, tappdSocket }: System): string {
+export function shellEnvironment({ agentSocket, tappdSocket, chainUrl }: System): string {
   return [
     `export DSTACK_SIMULATOR_ENDPOINT=${quoted(agentSocket)}`,
     `export TAPPD_SIMULATOR_ENDPOINT=${quoted(tappdSocket)}`,
+    ...(chainUrl === undefined ? [] : castEnvironment(chainUrl)),
     `dstack() { ${quoted(process.execPath)} ${quoted(DSTACK)} "$@"; }`,
     '',
   ].join('\n');
+}
+
+function castEnvironment(chainUrl: string): readonly string[] {
+  const folder = dirname(foundryProgram('cast'));
+  return [
+    `export ETH_RPC_URL=${quoted(chainUrl)}`,
+    ...(folder === '.' ? [] : [`export PATH=${quoted(folder)}:"$PATH"`]),
+  ];
 }
 
 /** Path of the file with these commands. */

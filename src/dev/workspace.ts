@@ -11,8 +11,10 @@ import { DEVELOPMENT_ROOT_FILES, type DevelopmentRootKey, writeDevelopmentRoots 
 import { recordingJson } from '../attestation/recording.js';
 import { vendorAnswers } from '../simulator/vendor-answers.js';
 import { certificatePem } from '../x509/pem.js';
+import type { Anvil } from './chain/anvil.js';
 import { openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
 import { readSettings, updateFile, updateSettings } from './generated-files.js';
+import type { KmsMeasurement } from './kms-measurement.js';
 import { type DevelopmentPlatform, type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
 
 /** Files and settings of one development system; every path is absolute. */
@@ -30,6 +32,8 @@ export interface Workspace extends ImageChoice {
   readonly vmConfig: string;
   readonly kmsPort: number;
   readonly agentPort: number;
+  /** The chain that holds the policy; missing for a policy file. */
+  readonly chain?: SystemChain | undefined;
   readonly paths: {
     readonly kmsConfig: string;
     readonly agentConfig: string;
@@ -48,6 +52,14 @@ export interface Workspace extends ImageChoice {
   };
 }
 
+export interface SystemChain {
+  readonly node: Anvil;
+  /** `core.auth_api.chain` of the KMS. */
+  readonly settings: Record<string, unknown>;
+  /** @param app null until the KMS has root keys */
+  register(workspace: Workspace, kms: KmsMeasurement, app: Application | null): Promise<void>;
+}
+
 /** An application as a policy lists it; hex. */
 export interface Application {
   readonly appId: string;
@@ -64,11 +76,11 @@ export function createWorkspace(
   directory: string,
   ports: { readonly kms: number; readonly agent: number },
   now: number,
-  machine: Pick<Workspace, 'platform' | 'gpus' | 'imageDocument'> = { platform: 'tdx', gpus: 0 },
+  machine: Pick<Workspace, 'platform' | 'gpus' | 'imageDocument' | 'chain'> = { platform: 'tdx', gpus: 0 },
 ): Workspace {
   const root = resolve(directory);
   openFolder(root);
-  const workspace = describe(root, machine, ports);
+  const workspace = { ...describe(root, machine, ports), chain: machine.chain };
   const { paths, seed } = workspace;
   for (const folder of [paths.clients, join(root, 'agent')]) mkdirSync(folder, { recursive: true, mode: 0o700 });
   if (!existsSync(join(root, 'seed'))) replaceFile(join(root, 'seed'), hex(seed), 0o600);
@@ -175,7 +187,7 @@ function systemConfig({ kmsPort, vmConfig }: Workspace): Record<string, unknown>
   return { kms_urls: [`https://localhost:${kmsPort}`], gateway_urls: [], vm_config: vmConfig };
 }
 
-function kmsConfig({ directory, platform, kmsPort, paths }: Workspace): Record<string, unknown> {
+function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): Record<string, unknown> {
   return {
     rpc: { address: '127.0.0.1', port: kmsPort },
     core: {
@@ -189,7 +201,8 @@ function kmsConfig({ directory, platform, kmsPort, paths }: Workspace): Record<s
       // Key release to SEV-SNP and NitroTPM is off by default.
       ...(platform === 'sev-snp' ? { sev_snp_key_release: true } : {}),
       ...(platform === 'nitro-tpm' ? { aws_nitro_tpm_key_release: true } : {}),
-      auth_api: { type: 'file', file: { path: paths.policy } },
+      auth_api:
+        chain === undefined ? { type: 'file', file: { path: paths.policy } } : { type: 'chain', chain: chain.settings },
       onboard: { address: '127.0.0.1', port: kmsPort },
       // Applications on this machine are `localhost` too.
       evidence: { source: 'development', seed_file: join(directory, 'seed'), insecure_share_domain: true },

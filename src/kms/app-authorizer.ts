@@ -51,6 +51,8 @@ export interface AuthorizerInfo {
   readonly chainId: bigint | null;
   readonly appImplementation: string | null;
   readonly ethRpcUrl: string | null;
+  /** How the chain is read, as JSON text without secrets. */
+  readonly authApiInfo?: string | undefined;
 }
 
 /** A change of the policy that would allow a machine. */

@@ -54,7 +54,7 @@ function makePki(seed: Uint8Array): DevelopmentTdxPki {
     pck: seededKey(seed, 'p256', 'tdx-pck'),
     tcbSigner: seededKey(seed, 'p256', 'tdx-tcb-signer'),
   };
-  const ppid = seededBytes(seed, 'tdx-ppid', 16);
+  const ppid = developmentPpid(seed);
   const rootCa = { commonName: ROOT_NAME, key: keys.root, serial: SERIALS.root, isCa: true, extensions: [] };
   const pckCa = { commonName: PCK_CA_NAME, key: keys.pckCa, serial: SERIALS['pck-ca'], isCa: true, extensions: [] };
   const pck = {
@@ -94,4 +94,9 @@ export function rootCaCrl(pki: DevelopmentTdxPki, revoked: RevocableCertificate 
 export function pckCrl(pki: DevelopmentTdxPki, revoked: RevocableCertificate | null): Uint8Array {
   const issuer: DevelopmentAuthority = { commonName: PCK_CA_NAME, key: pki.keys.pckCa };
   return developmentCrl(issuer, revoked === 'pck' ? [SERIALS.pck] : []);
+}
+
+/** Identifies the simulated TDX machine; its SHA-256 is the device id. */
+export function developmentPpid(seed: Uint8Array): Uint8Array {
+  return seededBytes(seed, 'tdx-ppid', 16);
 }

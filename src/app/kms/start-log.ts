@@ -1,5 +1,6 @@
 import type { AuthApiConfig } from '../../config/auth-api-config.js';
 import type { KmsConfig } from '../../config/kms-config.js';
+import { describeChain } from '../../config/chain-config.js';
 import { hex } from '../../encoding/hex.js';
 import type { RootKeys } from '../../kms/root-keys.js';
 import { webhookAddress } from '../../outbound/policy/webhook-address.js';
@@ -41,6 +42,8 @@ function placeOf(authApi: AuthApiConfig): string {
   switch (authApi.type) {
     case 'webhook':
       return `webhook ${webhookAddress(authApi.url).place('')}`;
+    case 'chain':
+      return describeChain(authApi);
     case 'file':
       return `file ${authApi.path}`;
     case 'dev':

@@ -25,6 +25,7 @@ export function devCommand(): Command {
       documentVersion,
     )
     .addOption(directoryOption())
+    .option('--chain', "keep the policy in contracts on a local chain; needs Foundry's anvil", false)
     .option('--kms-port <port>', 'port of the KMS; 0 takes a free one (default: 12001)', port)
     .option('--agent-port <port>', 'port of the external HTTPS listener of the guest agent (default: 8090)', port)
     .option('--once', 'exercise every documented call in a folder of its own, then exit', false)

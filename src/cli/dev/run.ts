@@ -8,6 +8,7 @@ import { messageChain } from '../../errors/base.js';
 
 export interface DevOptions {
   readonly once: boolean;
+  readonly chain: boolean;
   readonly platform: string;
   readonly gpus?: number;
   readonly imageDocument?: 3 | 4;
@@ -34,6 +35,7 @@ export async function runDev(options: DevOptions, usualDirectory: string): Promi
     platform: developmentPlatform(options.platform),
     gpus: options.gpus ?? 0,
     imageDocument: options.imageDocument,
+    onChain: options.chain,
     kmsPort: options.kmsPort ?? ports.kms,
     agentPort: options.agentPort ?? ports.agent,
     say,

@@ -31,13 +31,41 @@ export function contractAdvice(
   const steps = (as === 'app' ? appSteps : kmsSteps)(info, epochs === null ? null : rowsOf(epochs, reason));
   const failed = steps.findIndex(({ check }) => check.test(reason));
   const image = steps.findIndex(({ check }) => check === IMAGE);
-  // Neither is changed by registering what the machine shows.
-  const isNoEntry = /\btcb\b|launch ticket|tee variant|\bepoch\b/i.test(reason);
-  return {
-    reasons: reason === '' ? [] : [refusal],
-    changes: isNoEntry ? [] : steps.slice(Math.max(failed, 0)).map(({ change }) => change),
-    allowsImage: failed > image,
-  };
+  const advice = { reasons: reason === '' ? [] : [refusal], allowsImage: failed > image };
+  const changes = steps.map(({ change }) => change);
+  if (as === 'app' && hasNoContract(info, reason))
+    return {
+      ...advice,
+      changes: [...(NOT_DEPLOYED.test(reason) ? [] : changes.slice(image, image + 1)), ...deployment(info)],
+    };
+  return { ...advice, changes: reason !== '' && !isAboutEntry(reason) ? [] : changes.slice(Math.max(failed, 0)) };
+}
+
+/** True for the reasons that registering the machine removes. An unknown one is an application's own rule. */
+export function isAboutEntry(reason: string): boolean {
+  return /^(app not (registered|deployed)|os image|compose hash|aggregated mr|device not)|boot on this device$/i.test(
+    reason,
+  );
+}
+
+const NOT_DEPLOYED = /^app not deployed/i;
+
+/** The default id is the start of the compose hash, and no contract can be deployed at a chosen address. */
+function hasNoContract({ appId, composeHash }: BootInfo, reason: string): boolean {
+  return NOT_DEPLOYED.test(reason) || (composeHash.startsWith(appId) && /^($|app not registered)/i.test(reason));
+}
+
+function deployment({ deviceId, composeHash }: BootInfo): readonly PolicyChange[] {
+  return [
+    {
+      place: KMS_CONTRACT,
+      text: `deployAndRegisterApp(<its owner>, false, false, false, 0x${deviceId}, 0x${composeHash})`,
+    },
+    {
+      place: 'the deployment',
+      text: 'deploy the machine again, with the address of the new contract as its application id',
+    },
+  ];
 }
 
 /** A function that registers something, and the check of the contract that needs it. */
@@ -66,7 +94,13 @@ function appSteps({ appId, osImageHash, composeHash, deviceId }: BootInfo, rows:
   const add = (what: string, hash: string): string =>
     rows === null ? `add${what}(0x${hash})` : `add${what}AtEpoch(${rows.app}, 0x${hash})`;
   return [
-    { check: /app not registered/i, change: { place: KMS_CONTRACT, text: `registerApp(0x${appId})` } },
+    {
+      check: /app not registered/i,
+      change: {
+        place: `${KMS_CONTRACT}, if the id is the address of a DstackApp (else see deployAndRegisterApp)`,
+        text: `registerApp(0x${appId})`,
+      },
+    },
     { check: IMAGE, change: { place: KMS_CONTRACT, text: addToKms('OsImageHash', `0x${osImageHash}`, rows) } },
     { check: /compose hash/i, change: { place, text: add('ComposeHash', composeHash) } },
     { check: /device/i, change: { place, text: add('Device', deviceId) } },

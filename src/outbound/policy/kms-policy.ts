@@ -1,4 +1,5 @@
 import type { AuthApiConfig } from '../../config/auth-api-config.js';
+import { isOpenToOthers } from '../../config/chain-config.js';
 import type { KmsConfig } from '../../config/kms-config.js';
 import { Recent } from '../../cache/recent.js';
 import { PUBLIC_ANSWER_MS } from '../../kms/self-authorization.js';
@@ -8,6 +9,7 @@ import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { gauge, type Metric } from '../../metrics/metric.js';
 import { ImageCache } from '../images/image-cache.js';
+import { chainMetrics, startChainPolicy } from './chain/start.js';
 import { createDevPolicy } from './dev-policy.js';
 import { FilePolicy } from './file-policy.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from './known-images-file.js';
@@ -80,9 +82,10 @@ export function createKmsPolicy(
   return {
     ...policy,
     reload,
-    metrics: () => [unusableFor(files.map((file) => file.missingSeconds))],
+    metrics: () => [unusableFor(files.map((file) => file.missingSeconds)), ...(deciding.metrics?.() ?? [])],
     close: () => {
       clearInterval(timer);
+      deciding.close?.();
       imageCache?.close();
     },
   };
@@ -92,7 +95,7 @@ function whoDecides(
   config: AuthApiConfig,
   peerShare: number,
   { version, watch, log }: { readonly version: string; readonly watch: Watch; readonly log: Log },
-): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> {
+): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> & Partial<Pick<KmsPolicy, 'metrics' | 'close'>> {
   switch (config.type) {
     case 'webhook': {
       const probe = new Recent(() => probeWebhook(config.url), { maxAgeMs: PUBLIC_ANSWER_MS });
@@ -112,6 +115,16 @@ function whoDecides(
         assertUsable: () => probe.get(),
       };
     }
+    case 'chain': {
+      const chain = startChainPolicy(config, peerShare, log);
+      return {
+        authorizer: chain,
+        names: ANY_KEY_NAME,
+        assertUsable: () => chain.assertUsable(),
+        metrics: () => chainMetrics(chain),
+        close: () => void chain.close(),
+      };
+    }
     case 'dev':
       return {
         authorizer: createDevPolicy(config.gatewayAppId),
@@ -123,12 +136,6 @@ function whoDecides(
       return { authorizer: file, names: file, assertUsable: async () => void (await file.info()) };
     }
   }
-}
-
-/** True when requests to `url` leave this machine unencrypted. */
-function isOpenToOthers(url: string): boolean {
-  const { protocol, hostname } = new URL(url);
-  return protocol === 'http:' && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
 }
 
 function imageCacheOf(

@@ -24,16 +24,21 @@ export function publishedSnpMinimum(
     const answer = await exchange('sevSnpTcbRequirements', null);
     // A proxy's 404 during a deployment must not lift a minimum.
     if (!hasMinimum && lacksRoute(answer)) return null;
-    const { requirements: text } = answer.read(published);
-    const list = readOrThrow(
-      () => (text.trim() === '' ? [] : readSnpTcbRequirements(readJson(text))),
-      (reason) => new PolicyError('BACKEND_ANSWER_INVALID', `sevSnpTcbRequirements of the auth api ${reason}`),
-    );
-    hasMinimum = list.length > 0;
-    return hasMinimum ? list : null;
+    const list = readPublishedMinimum(answer.read(published).requirements);
+    hasMinimum = list !== null;
+    return list;
   };
   const recent = new Recent(ask, { maxAgeMs: KEPT_MS, now });
   return () => recent.get();
+}
+
+/** @param text as DstackKms stores it. @throws PolicyError BACKEND_ANSWER_INVALID */
+export function readPublishedMinimum(text: string): SnpTcbRequirements {
+  const list = readOrThrow(
+    () => (text.trim() === '' ? [] : readSnpTcbRequirements(readJson(text))),
+    (reason) => new PolicyError('BACKEND_ANSWER_INVALID', `sevSnpTcbRequirements of the auth api ${reason}`),
+  );
+  return list.length > 0 ? list : null;
 }
 
 /** Older services refuse the path, or answer every GET with their description. */

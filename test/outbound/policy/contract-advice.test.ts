@@ -6,7 +6,8 @@ import { contractAdvice } from '../../../src/outbound/policy/contract-advice.js'
 
 const info = { appId: 'ab', composeHash: 'c0', osImageHash: '05', deviceId: 'dd' } as BootInfo;
 const denied = (reason: string) => new PolicyError('NOT_REGISTERED', reason);
-const register = 'contract DstackKms: registerApp(0xab)';
+const register =
+  'contract DstackKms, if the id is the address of a DstackApp (else see deployAndRegisterApp): registerApp(0xab)';
 const image = 'contract DstackKms: addOsImageHash(0x05)';
 const compose = 'contract DstackApp 0xab: addComposeHash(0xc0)';
 const device = 'contract DstackApp 0xab: addDevice(0xdd)';
@@ -20,11 +21,22 @@ it.each([
   ['TCB status is not up to date', [], false],
   ['Invalid launch ticket', [], false],
   ['TEE variant not allowed', [], false],
-  ['a reason of its own', [register, image, compose, device], false],
+  ['a reason of its own', [], false],
 ])('an application refused with "%s" may need these calls', (reason, calls, allowsImage) => {
   const advice = contractAdvice('app', info, denied(reason), null);
   expect(advice.changes.map(({ place, text }) => `${place}: ${text}`)).toEqual(calls);
   expect(advice).toMatchObject({ allowsImage, reasons: [{ message: reason }] });
+});
+
+it.each([
+  ['App not registered', 'c0', ['addOsImageHash(0x05)']],
+  ['App not deployed or invalid address', 'ab', []],
+])('"%s" for an id without a contract leads to a new contract and a new id', (reason, appId, before) => {
+  expect(contractAdvice('app', { ...info, appId }, denied(reason), null).changes.map(({ text }) => text)).toEqual([
+    ...before,
+    'deployAndRegisterApp(<its owner>, false, false, false, 0xdd, 0xc0)',
+    expect.stringContaining('deploy the machine again'),
+  ]);
 });
 
 it('a machine that the policy was not asked about may need all of them', () => {

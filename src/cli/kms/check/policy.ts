@@ -1,4 +1,6 @@
+import { describeChain } from '../../../config/chain-config.js';
 import type { KmsConfig } from '../../../config/kms-config.js';
+import { createChainPolicy } from '../../../outbound/policy/chain/chain-policy.js';
 import { IMAGES_FORMAT } from '../../../outbound/policy/known-images-file.js';
 import { readJsonFile } from '../../../outbound/policy/json-file.js';
 import { POLICY_FORMAT } from '../../../outbound/policy/policy-format.js';
@@ -14,6 +16,12 @@ export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Pro
       return trial('policy', `GET ${webhookAddress(authApi.url).place('')}`, async () => {
         await probeWebhook(authApi.url);
         return { says: 'answers' };
+      });
+    case 'chain':
+      return trial('policy', describeChain(authApi), async () => {
+        const policy = createChainPolicy(authApi);
+        const { summary, warnings } = await policy.review().finally(() => policy.close());
+        return { status: warnings.length > 0 ? 'warning' : 'ok', says: [summary, ...warnings].join('; ') };
       });
     case 'dev':
       return trial('policy', 'core.auth_api.type = "dev"', async () => ({

@@ -1,6 +1,7 @@
 import { NO_SNP_MINIMUM, type SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import type { KmsConfig } from '../../../config/kms-config.js';
 import { PolicyError } from '../../../errors/policy-error.js';
+import { createChainPolicy } from '../../../outbound/policy/chain/chain-policy.js';
 import { readJsonFile } from '../../../outbound/policy/json-file.js';
 import { POLICY_FORMAT } from '../../../outbound/policy/policy-format.js';
 import { createWebhookPolicy } from '../../../outbound/policy/webhook-policy.js';
@@ -22,6 +23,10 @@ export function trySnpMinimum({ sevSnpKeyRelease, authApi, attestation }: KmsCon
 
 async function published(authApi: KmsConfig['authApi']): Promise<SnpTcbRequirements> {
   switch (authApi.type) {
+    case 'chain': {
+      const policy = createChainPolicy(authApi);
+      return (await policy.sevSnpTcbRequirements?.().finally(() => policy.close())) ?? null;
+    }
     case 'dev':
       return null;
     case 'webhook':

@@ -1,0 +1,21 @@
+import { DEVELOPMENT_CHAIN_ID, startAnvil } from '../../../src/dev/chain/anvil.js';
+import { type ContractGeneration, DevelopmentChain } from '../../../src/dev/chain/development-chain.js';
+import type { Hex } from '../../../src/outbound/policy/chain/abi.js';
+
+export interface TestChain {
+  readonly chain: DevelopmentChain;
+  /** The proxy of an empty DstackKms. */
+  readonly kms: Hex;
+  /** `[core.auth_api.chain]`. A KMS sees a transaction a second after it at the latest. */
+  readonly settings: Record<string, unknown>;
+  stop(): Promise<void>;
+}
+
+/** Anvil with the development contracts. It mines a block for each transaction, and no others. */
+export async function startTestChain(generation: ContractGeneration = 'epochs'): Promise<TestChain> {
+  const anvil = await startAnvil();
+  const chain = new DevelopmentChain(anvil.url);
+  const kms = await chain.deployKms(generation);
+  const settings = { rpc_urls: [anvil.url], kms_contract: kms, chain_id: DEVELOPMENT_CHAIN_ID, block_tag: 'latest' };
+  return { chain, kms, settings, stop: () => anvil.stop(1000) };
+}
