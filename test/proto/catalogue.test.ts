@@ -9,6 +9,7 @@ import { file_dstack_guestagent_v1_guest_api } from '../../gen/dstack/guestagent
 import { file_dstack_guestagent_v1_tappd } from '../../gen/dstack/guestagent/v1/tappd_pb.js';
 import { file_dstack_guestagent_v1_worker } from '../../gen/dstack/guestagent/v1/worker_pb.js';
 import { file_dstack_kms_v1_admin } from '../../gen/dstack/kms/v1/admin_pb.js';
+import { file_dstack_kms_v1_backup } from '../../gen/dstack/kms/v1/backup_pb.js';
 import { file_dstack_kms_v1_kms } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { file_dstack_kms_v1_onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
 import { omit_empty, prpc_name } from '../../gen/dstack/options/v1/options_pb.js';
@@ -31,6 +32,7 @@ const FILES = [
   file_dstack_kms_v1_kms,
   file_dstack_kms_v1_onboard,
   file_dstack_kms_v1_admin,
+  file_dstack_kms_v1_backup,
   file_dstack_guest_v1_guest,
   file_dstack_guest_v1_worker,
 ];
