@@ -4,6 +4,17 @@
  */
 const TOGETHER = 0.75;
 
+export interface SharesUsage {
+  readonly limit: number;
+  readonly attested: number;
+  readonly unattested: number;
+  /** Times that an amount did not fit the total or a share. */
+  readonly refused: number;
+}
+
+/** Is shown the shares of a listener when they are made, for metrics. */
+export type WatchShares = (resource: 'connections' | 'calls' | 'streams' | 'body_bytes', shares: Shares) => void;
+
 /**
  * Divides a limited resource among peers: connections, calls, bytes of requests. Unattested callers of one peer get at
  * most `peerShare` of it, its attested callers twice that. So no peer can take everything, and an unattested client
@@ -13,6 +24,7 @@ export class Shares {
   readonly #total: number;
   readonly #strangers: Pool;
   readonly #attested: Pool;
+  #refused = 0;
 
   /** @param peerShare more than 0, at most 1 */
   constructor(total: number, peerShare: number) {
@@ -23,8 +35,19 @@ export class Shares {
 
   /** Takes all of `amount` or nothing, and returns whether it did. @param peer see peer-key.ts */
   take(peer: string, attested: boolean, amount: number): boolean {
-    if (this.#strangers.held + this.#attested.held + amount > this.#total) return false;
-    return (attested ? this.#attested : this.#strangers).take(peer, amount);
+    const fits = this.#strangers.held + this.#attested.held + amount <= this.#total;
+    if (fits && (attested ? this.#attested : this.#strangers).take(peer, amount)) return true;
+    this.#refused++;
+    return false;
+  }
+
+  get usage(): SharesUsage {
+    return {
+      limit: this.#total,
+      attested: this.#attested.held,
+      unattested: this.#strangers.held,
+      refused: this.#refused,
+    };
   }
 
   /** Returns an amount taken with the same `peer` and `attested`. */

@@ -13,6 +13,11 @@ export interface AuditRecord {
   readonly appId: string | null;
   /** Platform of an attested caller, such as `dstack-tdx`, or null. */
   readonly platform: string | null;
+  /** The client's `x-request-id`; a failed call without one gets a new one. */
+  readonly requestId?: string | undefined;
+  readonly traceId?: string | undefined;
+  /** Our span where traces are exported, else the client's. */
+  readonly spanId?: string | undefined;
 }
 
 /** Keeps the record of a call. `error` is what really went wrong, for the log only; null on success. */

@@ -2,12 +2,10 @@ import { unattested } from '../caller/caller.js';
 import type { Caller, CallerEvidence } from '../caller/caller.js';
 import type { TlsSession } from '../caller/tls-session.js';
 import { ServiceError } from '../errors/service-error.js';
+import { Trace } from '../log/trace.js';
 import type { BodyClaim } from './body-claim.js';
 import type { Connection, HttpResponse } from './connection.js';
 import type { CallContext, Door } from './method.js';
-
-/** Tells a call that its client has gone: the response it will be answered on, or an abort signal. */
-export type ClientPresence = HttpResponse | AbortSignal;
 
 /**
  * One call on its way through the pipeline. The abort signal is created only when a handler asks for it: most do not,
@@ -17,6 +15,8 @@ export class Call implements CallContext {
   readonly procedure: string;
   readonly door: Door;
   readonly connection: Connection;
+  readonly response: HttpResponse;
+  readonly trace: Trace | null;
   /** Milliseconds of the pipeline's clock. */
   readonly startedAt: number;
   /** Set by the pipeline before any handler can see the call. */
@@ -28,21 +28,31 @@ export class Call implements CallContext {
   /** Bytes its body holds of the buffer budget, until the call is settled. */
   claim: BodyClaim | null = null;
 
-  readonly #presence: ClientPresence;
+  /** Tells the call that its client has gone. */
+  readonly #presence: HttpResponse | AbortSignal;
   readonly #now: () => number;
   /** Deadline, in milliseconds of the pipeline's clock. */
   #answerBy = 0;
   #controller: AbortController | null = null;
   #abortReason: ServiceError | null = null;
 
-  constructor(procedure: string, door: Door, connection: Connection, presence: ClientPresence, now: () => number) {
+  constructor(
+    procedure: string,
+    door: Door,
+    connection: Connection,
+    response: HttpResponse,
+    now: () => number,
+    gone?: AbortSignal,
+  ) {
     this.procedure = procedure;
     this.door = door;
     this.connection = connection;
     this.startedAt = now();
     this.#now = now;
     this.caller = unattested(connection.peer);
-    this.#presence = presence;
+    this.response = response;
+    this.trace = Trace.ofCall(procedure, response.req.headers);
+    this.#presence = gone ?? response;
   }
 
   /** True when the caller's evidence was verified. */

@@ -1,5 +1,6 @@
 import type { DescService } from '@bufbuild/protobuf';
 import type { Caller } from '../caller/caller.js';
+import type { WatchShares } from '../caller/shares.js';
 import type { ServiceCode } from '../errors/service-error.js';
 import type { AccessTable } from './access.js';
 import type { Audit } from './audit-record.js';
@@ -62,6 +63,7 @@ export interface HandlerOptions {
   /** Lower-case hex app id of an attested caller, for the audit record (default null for everybody). */
   readonly appIdOf?: (caller: Caller) => string | null;
   readonly limits?: Partial<HandlerLimits>;
+  readonly watchShares?: WatchShares;
   /** Runs expensive work, such as decoding a large body, when it is the sender's turn (default: at once). */
   readonly inTurn?: (sender: string, work: () => void) => void;
   /** Added to every response, e.g. `X-App-Version`. */

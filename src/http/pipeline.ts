@@ -1,12 +1,13 @@
+import { randomUUID } from 'node:crypto';
 import { peerText } from '../caller/caller.js';
 import type { Caller } from '../caller/caller.js';
 import type { Shares } from '../caller/shares.js';
 import { ServiceError } from '../errors/service-error.js';
 import { withContext } from '../errors/with-context.js';
+import { REQUEST_ID } from '../log/trace.js';
 import type { AccessTable } from './access.js';
 import { Call } from './call.js';
-import type { ClientPresence } from './call.js';
-import type { Connection } from './connection.js';
+import type { Connection, HttpResponse } from './connection.js';
 import { toWireError } from './error-map.js';
 import type { WireError } from './error-map.js';
 import type { Audit } from './audit-record.js';
@@ -39,9 +40,14 @@ export class Pipeline {
     this.#options = options;
   }
 
-  /** Creates a call and starts its clock. Every call must be settled. */
-  open(procedure: string, door: Door, connection: Connection, presence: ClientPresence): Call {
-    return new Call(procedure, door, connection, presence, this.#options.monotonicNow);
+  /**
+   * Creates a call and starts its clock. Every call must be settled.
+   * @param gone aborts when the client has gone (default: when the response closes)
+   */
+  open(procedure: string, door: Door, connection: Connection, response: HttpResponse, gone?: AbortSignal): Call {
+    const call = new Call(procedure, door, connection, response, this.#options.monotonicNow, gone);
+    if (call.trace?.requestId !== undefined) answerWithId(call, call.trace.requestId);
+    return call;
   }
 
   /** Identifies the caller and checks access. Exactly one of the two continuations is called. */
@@ -100,7 +106,7 @@ export class Pipeline {
     call.waitFor(waitMs);
     let result: T | Promise<T>;
     try {
-      result = work();
+      result = call.trace === null ? work() : call.trace.run(work);
     } catch (error) {
       ended();
       fail(error);
@@ -167,7 +173,7 @@ export class Pipeline {
 
   #record(call: Call, error: unknown, wire: WireError | null): void {
     const { appIdOf, audit, monotonicNow } = this.#options;
-    const { subject } = call;
+    const { subject, trace } = call;
     const { evidence } = subject;
     const record = {
       procedure: call.procedure,
@@ -178,8 +184,23 @@ export class Pipeline {
       appId: evidence.status === 'verified' ? appIdOf(subject) : null,
       platform: evidence.status === 'verified' ? evidence.verified.variant : null,
     };
-    audit(record, error === null ? null : asError(error));
+    if (trace === null && wire === null) return audit(record, null);
+    const requestId = trace?.requestId ?? (wire === null ? undefined : answerWithId(call, randomUUID()));
+    trace?.end(wire?.code ?? null, {
+      'rpc.system.name': call.door === 'connect' ? 'connectrpc' : call.door,
+      'rpc.method': call.procedure,
+      'dstack.request_id': requestId,
+      'dstack.app_id': record.appId ?? undefined,
+      'dstack.platform': record.platform ?? undefined,
+    });
+    const { traceId, spanId } = trace?.context ?? {};
+    audit({ ...record, requestId, traceId, spanId }, error === null ? null : asError(error));
   }
+}
+
+function answerWithId({ response }: Call, requestId: string): string {
+  if (!response.headersSent) response.setHeader(REQUEST_ID, requestId);
+  return requestId;
 }
 
 function asError(error: unknown): Error {

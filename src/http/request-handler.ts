@@ -33,13 +33,16 @@ interface RequestDoor {
 export function createRequestHandler(options: HandlerOptions): RequestHandler {
   const limits: HandlerLimits = { ...DEFAULT_HANDLER_LIMITS, ...options.limits };
   const bytes = new Shares(limits.bufferedBodies, limits.peerShare);
+  const calls = new Shares(limits.concurrentCalls, limits.peerShare);
+  options.watchShares?.('body_bytes', bytes);
+  options.watchShares?.('calls', calls);
   const responder = new Responder(options.headers ?? {}, bytes);
   const pipeline = new Pipeline({
     access: withOwnProcedures(options.access),
     audit: options.audit,
     appIdOf: options.appIdOf ?? (() => null),
     callMs: limits.callMs,
-    calls: new Shares(limits.concurrentCalls, limits.peerShare),
+    calls,
     monotonicNow: options.monotonicNow ?? (() => performance.now()),
     showCauses: options.showCauses ?? false,
   });
@@ -81,6 +84,7 @@ function createDoors(
   if (options.connect === false) return [...guard, plain, prpc];
   const { access, streams = [], serving = () => true } = options;
   const streamShares = new Shares(concurrentCalls, peerShare);
+  options.watchShares?.('streams', streamShares);
   const methods = bindings.map((binding) => new UnaryMethod(binding, pipeline, bodies));
   return [
     ...guard,

@@ -3,6 +3,7 @@ import type { ServerHttp2Stream } from 'node:http2';
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
 import { pipeline, type Readable } from 'node:stream';
 import type { Shares } from '../caller/shares.js';
+import { REQUEST_ID } from '../log/trace.js';
 import { BodyClaim } from './body-claim.js';
 import type { HttpRequest } from './connection.js';
 import type { Exchange } from './exchange.js';
@@ -99,7 +100,7 @@ export class Responder {
     if (stream.destroyed || !this.#claim(exchange, stream, message.length)) return;
     try {
       response.addTrailers(GRPC_OK);
-      stream.respond(this.#grpc, { waitForTrailers: true });
+      stream.respond(this.#grpcHeaders(exchange), { waitForTrailers: true });
       stream.end(message);
     } catch {
       response.destroy();
@@ -112,11 +113,17 @@ export class Responder {
     const { stream } = response as Http2ServerResponse;
     if (stream.destroyed || !this.#claim(exchange, stream, Object.values(status).join('').length)) return;
     try {
-      stream.respond({ ...this.#grpc, ...status }, { endStream: true });
+      stream.respond({ ...this.#grpcHeaders(exchange), ...status }, { endStream: true });
       stopUpload(stream, request);
     } catch {
       response.destroy();
     }
+  }
+
+  /** Answers written to the stream itself bypass the headers that the pipeline has set on the response. */
+  #grpcHeaders({ response }: Exchange): OutgoingHttpHeaders {
+    const id = response.getHeader(REQUEST_ID);
+    return id === undefined ? this.#grpc : { ...this.#grpc, [REQUEST_ID]: id };
   }
 
   /** Sets the common headers on a response that other code writes. */

@@ -3,6 +3,7 @@ import { ServiceError } from '../errors/service-error.js';
 
 /** The logger interface this project uses; pino implements it. */
 export interface Log {
+  debug?(fields: object, message: string): void;
   info(fields: object, message: string): void;
   warn(fields: object, message: string): void;
   error(fields: object, message: string): void;

@@ -2,8 +2,8 @@
 export type Labels = Readonly<Record<string, string>>;
 
 export interface Sample {
-  /** Part of a summary. */
-  readonly suffix?: '_sum' | '_count';
+  /** Part of a summary or a histogram. */
+  readonly suffix?: '_sum' | '_count' | '_bucket';
   readonly labels?: Labels;
   readonly value: number;
 }
@@ -12,7 +12,7 @@ export interface Sample {
 export interface Metric {
   readonly name: string;
   readonly help: string;
-  readonly type: 'counter' | 'gauge' | 'summary';
+  readonly type: 'counter' | 'gauge' | 'summary' | 'histogram';
   readonly samples: readonly Sample[];
 }
 

@@ -1,3 +1,4 @@
+import type { WatchShares } from '../../caller/shares.js';
 import type { AgentConfig, ExternalListener } from '../../config/agent-config.js';
 import { ConfigError } from '../../errors/config-error.js';
 import { agentStatusUrl } from '../../handlers/plain/agent-status-url.js';
@@ -23,6 +24,7 @@ export interface ListenerInputs extends Transports {
   readonly config: AgentConfig;
   readonly services: AgentServices;
   readonly audit: Audit;
+  readonly watchShares: WatchShares;
   /** Options for renewing the certificate of the external listener. */
   readonly renewal: Omit<CertificateRenewalOptions, 'makeIdentity'>;
   /** Receives the PEM certificate each listener presents. */

@@ -48,6 +48,8 @@ import { trustRoots } from '../../config/trust.js';
 import { type KeyAttempts, untilKeysCome } from '../../provisioning/until-keys-come.js';
 import type { IdentitySource } from '../../guest-agent/identity/workload-identity.js';
 import { identityFor } from '../../provisioning/agent-identity.js';
+import { basicProcessMetrics } from '../../telemetry/process-metrics.js';
+import { ServerMetrics } from '../../telemetry/server-metrics.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface AgentOverrides {
@@ -104,17 +106,17 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
   const ended = new Promise<void>((_, reject) => (fail = reject));
   // Callers need not handle `ended`: an unhandled rejection would end the process.
   ended.catch(() => undefined);
+  const build = overrides.build ?? buildVersion();
+  const server = new ServerMetrics('agent', build);
+  const ownMetrics = (): Metric[] => [certificateEnds(shown), ...server.metrics(), ...basicProcessMetrics()];
   const common = {
     config,
-    audit: auditTo(log),
+    audit: server.counting(auditTo(log)),
+    watchShares: server.watchShares,
     peerCredentials: peerCredentials(log),
     openVsock: (request, accepted) => listenOnVsock(loadNative(), request, accepted),
   } satisfies Partial<ListenerInputs>;
-  const sockets = new GuestSockets({
-    ...common,
-    passed: overrides.sockets ?? [],
-    build: overrides.build ?? buildVersion(),
-  });
+  const sockets = new GuestSockets({ ...common, passed: overrides.sockets ?? [], build });
   let external: Listener | null = null;
   let guestApi: Listener | null = null;
   const listeners = (): AgentListeners => ({
@@ -149,7 +151,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
       refuse(error);
     };
     const attempts = { onFailure, signal: stopping.signal };
-    const { services, sources, identity } = await prepare(config, log, overrides, attempts, closing, shown);
+    const { services, sources, identity } = await prepare(config, log, overrides, attempts, closing, ownMetrics);
     await Promise.race([
       services.demoCertificate.request(),
       delay(DEMO_CERTIFICATE_WAIT_MS, undefined, { ref: false }),
@@ -185,7 +187,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
 
 /**
  * @param closing collects what must be closed in the end, also when this function throws
- * @param shown PEM of the certificates whose expiry is in the metrics
+ * @param ownMetrics of the listeners and the process
  */
 async function prepare(
   config: AgentConfig,
@@ -291,7 +293,7 @@ async function prepare(
         metricsText([
           ...metrics.metrics(),
           ...gpuMetrics.metrics(),
-          certificateEnds(shown),
+          ...ownMetrics(),
           ...(overrides.processMetrics?.() ?? []),
         ]),
     },

@@ -8,6 +8,7 @@ import { rustLogLevel } from '../../process/rust-log.js';
 import { serve } from '../../process/serve.js';
 import { becomeService } from '../../process/service-process.js';
 import { feedWatchdog } from '../../process/watchdog.js';
+import { startTracing } from '../../telemetry/tracing.js';
 
 export interface AgentOptions {
   /** Configuration beside the default files, or null. */
@@ -31,12 +32,13 @@ export async function runAgent({ file, watchdog }: AgentOptions): Promise<void> 
   const app = createGuestAgentApp(config, { log, processMetrics, environment: process.env, sockets });
   const live = { 'default.log_level': ({ logLevel }: typeof config) => void (log.level = logLevel) };
   const reload = configReload({ log, started, read, check, live });
+  const stopTracing = await startTracing('dstack-agent', log);
   await serve(service, {
     async start() {
       const { internal } = await app.start();
       if (watchdog) feedWatchdog(manager, internal?.address, log);
     },
-    stop: (graceMs) => app.stop(graceMs),
+    stop: (graceMs) => app.stop(graceMs).finally(stopTracing),
     reload,
     ended: app.ended,
   });

@@ -6,6 +6,7 @@ import { useNativeP256 } from '../../verifier-pool/native-p256.js';
 import { configReload } from '../../process/config-reload.js';
 import { serve } from '../../process/serve.js';
 import { becomeService } from '../../process/service-process.js';
+import { startTracing } from '../../telemetry/tracing.js';
 
 /**
  * Runs the KMS until it is stopped.
@@ -29,9 +30,10 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
     environment: process.env,
     reloadConfig,
   });
+  const stopTracing = await startTracing('dstack-kms', log);
   await serve(service, {
     start: async () => void (await app.start()),
-    stop: (graceMs) => app.stop(graceMs),
+    stop: (graceMs) => app.stop(graceMs).finally(stopTracing),
     reload: () => void app.reload(),
     ended: app.ended,
   });

@@ -197,12 +197,8 @@ export class ConnectFallback {
   }
 
   #run<T extends object>(procedure: string, context: HandlerContext, work: (call: Call) => T | Promise<T>): Promise<T> {
-    const call = this.#pipeline.open(
-      procedure,
-      context.protocolName as Door,
-      called(context).connection,
-      context.signal,
-    );
+    const { connection, response } = called(context);
+    const call = this.#pipeline.open(procedure, context.protocolName as Door, connection, response, context.signal);
     return new Promise((resolve, reject) => {
       const fail = (error: unknown): void => {
         const wire = this.#pipeline.settle(call, error);

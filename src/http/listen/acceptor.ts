@@ -47,7 +47,7 @@ export class Acceptor {
       identify: options.identify ?? (({ peer }) => unattested(peer)),
       isCurrent: options.isCurrent ?? null,
     };
-    this.#places = new Places(this.limits.maxConnections, this.limits.peerShare);
+    this.#places = new Places(this.limits.maxConnections, this.limits.peerShare, options.watchShares);
     this.#wire = new WireServers(options.handler, this.limits);
     this.#cleartextHttp2 = options.cleartextHttp2 ?? cleartextHttp2Refusal() === null;
   }

@@ -1,6 +1,7 @@
 import type { CallerIdentification } from '../../caller/peer-info.js';
 import type { Subnet } from '../../encoding/subnet.js';
 import type { Log } from '../../log/log.js';
+import type { WatchShares } from '../../caller/shares.js';
 import type { RequestHandler } from '../connection.js';
 
 export type ListenAddress =
@@ -69,6 +70,7 @@ export const DEFAULT_LISTEN_LIMITS: ListenLimits = {
 export interface ListenOptions extends Partial<CallerIdentification> {
   readonly handler: RequestHandler;
   readonly limits?: Partial<ListenLimits>;
+  readonly watchShares?: WatchShares;
   /** TCP connections from these addresses begin with a PROXY protocol header (default: none). */
   readonly trustedProxies?: readonly Subnet[] | undefined;
   /** Warned of missing and unexpected PROXY protocol headers. */

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { Shares } from '../../caller/shares.js';
+import { Shares, type WatchShares } from '../../caller/shares.js';
 
 /**
  * The connections of a listener. When it is full, a new connection is still accepted: the unattested peer with the most
@@ -11,8 +11,9 @@ export class Places {
   /** Places of unattested connections by peer, least recently used first. */
   readonly #strangers = new Map<string, Set<Place>>();
 
-  constructor(limit: number, peerShare: number) {
+  constructor(limit: number, peerShare: number, watch?: WatchShares) {
     this.#shares = new Shares(limit, peerShare);
+    watch?.('connections', this.#shares);
   }
 
   /**

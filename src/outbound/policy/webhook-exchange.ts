@@ -2,6 +2,7 @@ import type { z } from 'zod';
 import { PolicyError } from '../../errors/policy-error.js';
 import { HttpClient } from '../http/client.js';
 import { webhookAddress } from './webhook-address.js';
+import { traceHeaders } from '../../log/trace.js';
 
 const MAX_ANSWER_BYTES = 64 * 1024;
 /** Characters of a bad answer that are kept for the log. */
@@ -28,7 +29,7 @@ export function createWebhookExchange(configured: string, version: string, timeo
   const http = new HttpClient();
   return async (path, body) => {
     const place = address.place(path);
-    const headers = body === null ? common : { ...common, 'content-type': 'application/json' };
+    const headers = body === null ? common : { ...common, ...traceHeaders(), 'content-type': 'application/json' };
     const { status, body: bytes } = await http
       .request(address.url(path), { headers, body, timeoutMs, maxBytes: MAX_ANSWER_BYTES, retry: true })
       .catch((cause: unknown) => {
