@@ -83,6 +83,16 @@ export function isSignedBy(root: string, checkpoint: LogCheckpoint): boolean {
   }
 }
 
+/** The root that the checkpoint claims as its signer, hex; "" for a malformed signature. */
+export function rootOf({ publicKey, keySignature }: LogCheckpoint): string {
+  try {
+    return hex(recoverSecp256k1(bytesOf(keySignature), messageDigest(KEY_PREFIX, NO_APP, bytesOf(publicKey))));
+  } catch (error) {
+    if (error instanceof DstackError) return '';
+    throw error;
+  }
+}
+
 function countAndHead(count: number, head: string): Uint8Array {
   const bytes = Buffer.alloc(8);
   bytes.writeBigUInt64BE(BigInt(count));

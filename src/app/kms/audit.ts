@@ -12,6 +12,7 @@ import { logDirectory } from '../../outbound/audit/epoch-logs.js';
 import { PeerLogs, type PeerLogsOptions } from '../../outbound/audit/peer-logs.js';
 import { processLogStore } from '../../outbound/audit/process-log-store.js';
 import { readCheckpoint } from '../../outbound/audit/read-checkpoint.js';
+import { startRetention } from '../../outbound/audit/retention.js';
 import { SegmentFiles } from '../../outbound/audit/segment-files.js';
 import { createKmsCall } from '../../outbound/kms/kms-call.js';
 import { withCertificateLog } from '../../kms/certificate-log.js';
@@ -48,11 +49,14 @@ export async function startAudit(
     memory: directory === null ? NO_CHECKPOINT_FILE : checkpointFile(directory),
     log,
   });
+  await audit.start();
+  const days = config.audit.retentionDays;
+  const stopRetention = directory && days ? startRetention({ directory, days, audit, log }) : null;
   services.closeToo(async () => {
     peers.close();
+    await stopRetention?.();
     await audit.close();
   });
-  await audit.start();
   await peers.start();
   if (directory !== null && audit.problem === null)
     log.info({ directory, records: audit.count }, `audit log: ${directory}, ${audit.count} records so far`);

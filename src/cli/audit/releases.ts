@@ -8,10 +8,11 @@ import { logDirectories } from '../../outbound/audit/epoch-logs.js';
 import { LogReader } from '../../outbound/audit/log-reader.js';
 import { lastReleases, releasesIn } from '../../outbound/audit/read-log.js';
 import { segmentNames } from '../../outbound/audit/segment-files.js';
-import { type LogReport, verifyLog } from '../../outbound/audit/verify-log.js';
+import { type LogReport, verifyLog, type VerifyLogOptions } from '../../outbound/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { onLog } from './log-directory.js';
 import { option } from './option.js';
+import { isProcessLog, processLogsIn } from './process-log-file.js';
 
 export interface TailOptions {
   readonly lines: string;
@@ -55,6 +56,11 @@ export async function tailAudit(
   };
   return printing(output, async (warn) => {
     if (!/^\d{1,9}$/.test(lines)) throw new CommandError('USAGE', '--lines is no number');
+    if (await isProcessLog(directory)) {
+      if (follow) throw new CommandError('USAGE', '--follow needs the folder of a log');
+      const all = await processReleases(directory, { isPartial: true, needsSignature: false }, warn);
+      return print(all.slice(Math.max(0, all.length - Number(lines))));
+    }
     const seen = new Map<string, Position>();
     let found: readonly Release[] = [];
     await onLog(directory, async (logs) => {
@@ -108,6 +114,8 @@ export async function exportAudit(
       if (textOf(release['appId']).startsWith(app) && (from === null || time >= from) && (to === null || time < to))
         output.out(printableJson(release));
     };
+    if (await isProcessLog(directory))
+      return (await processReleases(directory, { isPartial: partial, since: from }, warn)).forEach(onRelease);
     await onLog(directory, async (logs) => {
       for (const log of logs) {
         const report = await verifyLog({
@@ -122,6 +130,20 @@ export async function exportAudit(
       }
     });
   });
+}
+
+/** The releases of all processes whose output is in `path`, by time. */
+async function processReleases(
+  path: string,
+  options: Pick<VerifyLogOptions, 'isPartial' | 'since' | 'needsSignature'>,
+  warn: Warn,
+): Promise<readonly Release[]> {
+  const found: Release[] = [];
+  for (const log of await processLogsIn(path)) {
+    const report = log.verify({ ...options, root: null, checkpoints: [], onRelease: (release) => found.push(release) });
+    warn(log.source, report, report.last);
+  }
+  return found.toSorted((a, b) => Date.parse(textOf(a['time'])) - Date.parse(textOf(b['time'])));
 }
 
 /** For commands that print while they run. Each problem is printed once, and makes the exit status 1. */

@@ -7,6 +7,7 @@ import { table } from '../table.js';
 import { type Checkpoint, checkpointsFrom } from './checkpoints.js';
 import { onLog } from './log-directory.js';
 import { option } from './option.js';
+import { isProcessLog, processLogsIn } from './process-log-file.js';
 
 export interface VerifyAuditOptions {
   /** One for each log, oldest first; empty for any. */
@@ -15,6 +16,15 @@ export interface VerifyAuditOptions {
   readonly partial: boolean;
   readonly json: boolean;
 }
+
+interface Expected {
+  readonly roots: readonly string[];
+  readonly checkpoints: readonly Checkpoint[];
+  readonly partial: boolean;
+}
+
+/** With the process that wrote it, for a log that has no folder. */
+type Report = LogReport & { readonly source?: string };
 
 /** `dstack audit verify`: 0 when the logs of all root epochs are whole, 1 when one is not. */
 export async function verifyAudit(
@@ -28,7 +38,19 @@ export async function verifyAudit(
     if (!roots.every((key) => /^0[23]/.test(key)))
       throw new CommandError('USAGE', '--root must be a compressed secp256k1 public key, which begins with 02 or 03');
     const checkpoints = (await Promise.all(checkpoint.map(checkpointsFrom))).flat();
-    const reports = await onLog(directory, (logs) => {
+    const verify = (await isProcessLog(directory)) ? verifyProcessLogs : verifyFolder;
+    const reports = await verify(directory, { roots, checkpoints, partial });
+    isWhole = reports.every(({ problems }) => problems.length === 0);
+    return {
+      text: reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
+      json: { whole: isWhole, ...reports.at(-1), ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}) },
+    };
+  });
+  return isWhole ? status : 1;
+}
+
+function verifyFolder(directory: string, { roots, checkpoints, partial }: Expected): Promise<readonly Report[]> {
+    return onLog(directory, (logs) => {
       if (roots.length > 0 && roots.length !== logs.length)
         throw new CommandError('USAGE', `give one --root for each log, in this order: ${logs.join(', ')}`);
       return Promise.all(
@@ -43,13 +65,17 @@ export async function verifyAudit(
         ),
       );
     });
-    isWhole = reports.every(({ problems }) => problems.length === 0);
-    return {
-      text: reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
-      json: { whole: isWhole, ...reports.at(-1), ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}) },
-    };
-  });
-  return isWhole ? status : 1;
+}
+
+/** Each start of a process begins a log. Each must be of one of the roots, and one must have a checkpoint. */
+async function verifyProcessLogs(path: string, { roots, checkpoints, partial }: Expected): Promise<readonly Report[]> {
+  const logs = await processLogsIn(path);
+  const isRetired = logs.some(({ identity }) => checkpoints.some(({ log }) => log === identity.log));
+  const verify = (log: (typeof logs)[number]): Report => {
+    const root = roots.find((key) => key === log.identity.root) ?? roots[0] ?? null;
+    return { ...log.verify({ root, checkpoints, isPartial: partial, isRetired }), source: log.source };
+  };
+  return logs.map(verify);
 }
 
 /** What was verified, and then each thing that was not. */
@@ -61,6 +87,8 @@ function* verdict(report: LogReport, hasRoot: boolean, checkpoints: readonly Che
     return;
   }
   yield `The log is whole ${first > 1 ? `from record ${first} ` : ''}up to record ${signedThrough.record}, signed at ${signedThrough.time}.`;
+  if (report.expired !== null)
+    yield `  - the KMS deleted ${recordRange(1, report.expired.through)}, all from before ${report.expired.before}, and signed that`;
   if (unsigned !== null)
     yield `  - no signature covers ${recordRange(unsigned.first, unsigned.last)}: changes there cannot be detected`;
   for (const range of signedAfterRestart)
@@ -73,12 +101,13 @@ function* verdict(report: LogReport, hasRoot: boolean, checkpoints: readonly Che
   if (!hasRoot) yield '  - the root is the one that the log itself names: check it with --root';
 }
 
-function textOf(report: LogReport, hasRoot: boolean, checkpoints: readonly Checkpoint[]): readonly string[] {
+function textOf(report: Report, hasRoot: boolean, checkpoints: readonly Checkpoint[]): readonly string[] {
   const { log, root, first, last, head, releases, signatures } = report;
   return [
     ...verdict(report, hasRoot, checkpoints),
     '',
     ...table([
+      ...(report.source === undefined ? [] : [['process', report.source] as const]),
       ['log', log],
       ['root', root],
       ['records', `${first} to ${last}`],

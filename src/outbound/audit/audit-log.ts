@@ -42,6 +42,8 @@ export interface ProcessLog {
 interface Waiting {
   /** Members of the record, JSON without braces. */
   readonly members: string;
+  /** True when a checkpoint must follow in the same write. */
+  readonly sign?: boolean;
   readonly done: () => void;
   readonly failed: (error: unknown) => void;
 }
@@ -101,6 +103,15 @@ export class AuditLog implements ReleaseLog {
     });
   }
 
+  /** Records an act of the KMS itself. Resolves when it is on the disk with a signature. */
+  appendSigned(record: object): Promise<void> {
+    const members = `${timeMember()},${JSON.stringify(record).slice(1, -1)}`;
+    return new Promise((done, failed) => {
+      this.#waiting.push({ members, sign: true, done, failed });
+      this.#writing ??= this.#writeAll();
+    });
+  }
+
   /** Signed position of the log; null until it could be written. */
   get checkpoint(): LogCheckpoint | null {
     return this.#checkpoint;
@@ -142,6 +153,7 @@ export class AuditLog implements ReleaseLog {
   async #writeAll(): Promise<void> {
     while (this.#waiting.length > 0 || this.#mustSign) {
       const batch = this.#take();
+      this.#mustSign ||= batch.some(({ sign }) => sign === true);
       try {
         await this.#write(batch.map(({ members }) => members));
         for (const { done } of batch) done();

@@ -6,7 +6,8 @@ import type { ChainEnd } from './chain.js';
 import { type LinkedRecord, LogReader, recordRange } from './log-reader.js';
 import { readCheckpoint } from './read-checkpoint.js';
 import { readLogFile } from './read-log.js';
-import type { LogRecord } from './segment.js';
+import { type Expiry, expiryIn } from './retention.js';
+import type { LogRecord, SegmentHeader } from './segment.js';
 import { segmentNames } from './segment-files.js';
 
 /** A KMS signs at the end of the write that passes its interval, and one write has some hundred records at most. */
@@ -24,6 +25,8 @@ export interface VerifyLogOptions {
   readonly isRetired?: boolean;
   /** ISO 8601: files that end before this time may have been moved away. */
   readonly since?: string | null;
+  /** False to check the hashes of an excerpt that may be too short for a signature. */
+  readonly needsSignature?: boolean;
   /** Called with every release that can be read, before any signature covers it. */
   readonly onRelease?: (record: LogRecord) => void;
 }
@@ -51,6 +54,8 @@ export interface LogReport {
   readonly unsigned: RecordRange | null;
   /** Records with releases that a starting KMS found unsigned, and then signed as it found them. */
   readonly signedAfterRestart: readonly RecordRange[];
+  /** Set when the records before `first` are gone, and a signed retention record accounts for them. */
+  readonly expired: Expiry | null;
   /** As `LogReader` has them. */
   readonly incompleteBytes: number;
   readonly isCutShort: boolean;
@@ -76,12 +81,22 @@ export class LogCheck {
   /** Number of the first record after the last signature. */
   #unsignedFrom = 1;
   #hasUnsignedRelease = false;
+  #unsignedExpiry: Expiry | null = null;
+  #expired: Expiry | null = null;
+  /** Number of the last record before the first file, if those records are needed; else 0. */
+  #missingThrough = 0;
   #releases = 0;
   #signatures = 0;
 
   constructor(options: Omit<VerifyLogOptions, 'directory'>) {
     this.#options = options;
     this.#unseen = new Set(options.checkpoints);
+  }
+
+  /** For lines without a header: they follow `end`. */
+  resume(header: SegmentHeader, end: ChainEnd): void {
+    this.#reader.header = header;
+    this.#reader.end = end;
   }
 
   file(name: string, bytes: Buffer, isLast: boolean): void {
@@ -96,9 +111,12 @@ export class LogCheck {
     const reader = this.#reader;
     const { header, first, end, incompleteBytes, isCutShort, problems } = reader;
     const { log = '', root = '' } = header ?? {};
-    const signed = this.#signed;
-    if (first === null && problems.length === 0) reader.report('there is no record');
-    else if (first !== null && this.#signatures === 0 && signed === null) reader.report('no record is signed');
+    const { needsSignature = true } = this.#options;
+    const missingStart = this.#missingStart();
+    if (missingStart !== null) problems.unshift(missingStart);
+    const signed = missingStart === null ? this.#signed : null;
+    if (first === null && problems.length === 0 && needsSignature) reader.report('there is no record');
+    else if (first !== null && this.#signatures === 0 && signed === null && needsSignature) reader.report('no record is signed');
     else this.#checkInterval(end.count);
     const { checkpoints, isRetired = false } = this.#options;
     if (!isRetired && checkpoints.length > 0 && !checkpoints.some((checkpoint) => checkpoint.log === log))
@@ -115,6 +133,7 @@ export class LogCheck {
       signedThrough: signed === null ? null : { record: signed.count, time: new Date(signed.time * 1000).toJSON() },
       unsigned: this.#unsignedFrom > end.count ? null : { first: this.#unsignedFrom, last: end.count },
       signedAfterRestart: this.#signedAfterRestart.filter(({ last }) => last < this.#unsignedFrom),
+      expired: this.#expired,
       incompleteBytes,
       isCutShort,
       problems,
@@ -129,8 +148,23 @@ export class LogCheck {
     if (header === null) return;
     if (root !== null && header.root !== root) this.#reader.report(`the log is of a KMS with root ${header.root}`);
     const isEarlyEnough = since !== null && typeof time === 'string' && time < since;
-    if (before.count > 0 && !isPartial && !isEarlyEnough)
-      this.#reader.report(`records 1 to ${before.count} are missing; if they were moved away, use --partial`);
+    if (!isPartial && !isEarlyEnough) this.#missingThrough = before.count;
+  }
+
+  #missingStart(): string | null {
+    if (this.#missingThrough === 0) return null;
+    const records = `records 1 to ${this.#missingThrough}`;
+    if (this.#expired === null) return `${records} are missing; if they were moved away, use --partial`;
+    // The log is whole without them, but a list of its releases is not.
+    if (this.#options.onRelease === undefined) return null;
+    return `${records} were deleted by retention; use --since ${this.#expired.before}, or --partial`;
+  }
+
+  /** The KMS took the age of its files from the disk, so the signed time of the first record must agree. */
+  #acceptExpiry({ through, before }: Expiry): void {
+    const { first } = this.#reader;
+    const [count, time] = [first?.before.count ?? 0, first?.record['time']];
+    if (count > 0 && count <= through && typeof time === 'string' && time < before) this.#expired ??= { through: count, before };
   }
 
   #record(name: string, { record, before, end }: LinkedRecord): void {
@@ -143,6 +177,8 @@ export class LogCheck {
       this.#signedAfterRestart.push({ first: this.#unsignedFrom, last: before.count });
       this.#hasUnsignedRelease = false;
     }
+    // A KMS signs its own retention record at once. One that it found at its start is anybody's.
+    this.#unsignedExpiry = record['event'] === 'start' ? null : (expiryIn(record) ?? this.#unsignedExpiry);
     if (record['checkpoint'] === undefined) return;
     this.#signatures++;
     const checkpoint = checkpointIn(record);
@@ -174,6 +210,7 @@ export class LogCheck {
     this.#checkInterval(checkpoint.count);
     // Beyond a break in the chain, a signature says nothing about the records before the break.
     if (this.#reader.problems.length === 0) this.#signed = checkpoint;
+    if (this.#unsignedExpiry !== null) this.#acceptExpiry(this.#unsignedExpiry);
     this.#unsignedFrom = end.count + 1;
     this.#hasUnsignedRelease = false;
   }
@@ -199,7 +236,7 @@ export class LogCheck {
 }
 
 /** null if it is malformed. A signature does not cover its own record, so that record may hold nothing else. */
-function checkpointIn(record: LogRecord): LogCheckpoint | null {
+export function checkpointIn(record: LogRecord): LogCheckpoint | null {
   if (Object.keys(record).join() !== 'n,time,checkpoint,hash') return null;
   const checkpoint = tryRead(() =>
     readCheckpoint(new JsonFields(record['checkpoint'], 'checkpoint', (detail) => new FormatError(detail))),
