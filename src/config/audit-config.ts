@@ -17,15 +17,25 @@ const MIB = 1024 * 1024;
 
 /** `core.audit` of the KMS. @param url schema for the URL of a KMS */
 export function auditTable(url: z.ZodType<string>) {
-  return z.strictObject({
-    directory: pathOrBlank.nullable().default(null),
-    segment_mib: z.number().int().min(1).max(64).default(4),
-    retention_days: z.number().int().min(1).max(36_500).optional(),
-    peers: z.array(url).max(16).nullable().default(null),
-  }).refine((raw) => raw.retention_days === undefined || raw.directory !== '', { path: ['retention_days'], error: 'needs a directory: with directory = "" the KMS keeps no files' });
+  return z
+    .strictObject({
+      directory: pathOrBlank.nullable().default(null),
+      segment_mib: z.number().int().min(1).max(64).default(4),
+      retention_days: z.number().int().min(1).max(36_500).optional(),
+      peers: z.array(url).max(16).nullable().default(null),
+    })
+    .refine((raw) => raw.retention_days === undefined || raw.directory !== '', {
+      path: ['retention_days'],
+      error: 'needs a directory: with directory = "" the KMS keeps no files',
+    });
 }
 
 /** @param join the KMSs that are watched unless others are named */
 export function auditOf(raw: z.infer<ReturnType<typeof auditTable>>, join: readonly string[]): AuditConfig {
-  return { directory: raw.directory, segmentBytes: raw.segment_mib * MIB, retentionDays: raw.retention_days, peers: raw.peers ?? join };
+  return {
+    directory: raw.directory,
+    segmentBytes: raw.segment_mib * MIB,
+    retentionDays: raw.retention_days,
+    peers: raw.peers ?? join,
+  };
 }

@@ -5,6 +5,7 @@ import { parseBoundedJson } from '../encoding/json-limits.js';
 import { KmsClientError } from '../errors/kms-client-error.js';
 import { BodyTooLarge } from './bounded-body.js';
 import { requestOver } from './http/unpooled.js';
+import { traceHeaders } from '../log/trace.js';
 
 /** Bytes. Certificate chains with evidence are the largest answers. */
 const MAX_ANSWER = 4 * 1024 * 1024;
@@ -81,6 +82,7 @@ async function exchange(
     const response = await requestOver(stream, new URL(`https://${host}${path}?json`), {
       body: JSON.stringify(body),
       headers: {
+        ...traceHeaders(),
         'Content-Type': 'application/json',
         Connection: keepOpen ? 'keep-alive' : 'close',
         ...(token ? { Authorization: `Bearer ${token}` } : {}),

@@ -75,13 +75,14 @@ function workerHandler({ config, services, audit }: ListenerInputs): HandlerOpti
 }
 
 function listenOptions(
-  { config, renewal }: ListenerInputs,
+  { config, renewal, watchShares }: ListenerInputs,
   place: ExternalListener,
   options: HandlerOptions,
 ): ListenOptions {
   const { peerShare, trustedProxies } = place;
   const limits = { peerShare, keepAliveTimeout: Math.round(config.keepAlive * 1000) };
-  return { handler: createRequestHandler({ ...options, limits }), limits, trustedProxies, log: renewal.log };
+  const handler = createRequestHandler({ ...options, limits, watchShares });
+  return { handler, limits, watchShares, trustedProxies, log: renewal.log };
 }
 
 type MakeIdentity = () => Promise<TlsIdentity>;

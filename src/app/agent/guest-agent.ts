@@ -108,7 +108,6 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
   ended.catch(() => undefined);
   const build = overrides.build ?? buildVersion();
   const server = new ServerMetrics('agent', build);
-  const ownMetrics = (): Metric[] => [certificateEnds(shown), ...server.metrics(), ...basicProcessMetrics()];
   const common = {
     config,
     audit: server.counting(auditTo(log)),
@@ -151,7 +150,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
       refuse(error);
     };
     const attempts = { onFailure, signal: stopping.signal };
-    const { services, sources, identity } = await prepare(config, log, overrides, attempts, closing, ownMetrics);
+    const { services, sources, identity } = await prepare(config, log, overrides, attempts, closing, shown, server);
     await Promise.race([
       services.demoCertificate.request(),
       delay(DEMO_CERTIFICATE_WAIT_MS, undefined, { ref: false }),
@@ -187,7 +186,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
 
 /**
  * @param closing collects what must be closed in the end, also when this function throws
- * @param ownMetrics of the listeners and the process
+ * @param shown PEM of the certificates whose expiry is in the metrics
  */
 async function prepare(
   config: AgentConfig,
@@ -196,6 +195,7 @@ async function prepare(
   attempts: KeyAttempts,
   closing: (() => Promise<void>)[],
   shown: Map<string, string>,
+  server: ServerMetrics,
 ): Promise<{ services: AgentServices; sources: CollateralSources; identity: IdentitySource }> {
   const { core } = config;
   warnOfOldNode(log);
@@ -293,7 +293,9 @@ async function prepare(
         metricsText([
           ...metrics.metrics(),
           ...gpuMetrics.metrics(),
-          ...ownMetrics(),
+          certificateEnds(shown),
+          ...server.metrics(),
+          ...basicProcessMetrics(),
           ...(overrides.processMetrics?.() ?? []),
         ]),
     },

@@ -25,7 +25,7 @@ import { type ServedKeySet, servedKeySet } from '../../kms/served-key-set.js';
 import { createSelfAuthorization, rootCheckOnly } from '../../kms/self-authorization.js';
 import { SessionBindings } from '../../kms/session-binding.js';
 import { createTempCa } from '../../kms/temp-ca.js';
-import { type Metric, metricsText } from '../../metrics/metric.js';
+import type { Metric } from '../../metrics/metric.js';
 import { appVersionHeader } from '../../files/build-version.js';
 import { certificateEnds, CertificateRenewal, type ServingListener } from '../../ra-tls/certificate-renewal.js';
 import { callerIdentification } from '../../caller/identify-caller.js';
@@ -41,6 +41,7 @@ import { KMS_MOUNTS } from '../../handlers/mounts.js';
 import { openapiUrl } from '../../handlers/plain/openapi-url.js';
 import { pageUrls } from '../../handlers/plain/page-urls.js';
 import { senderTurns } from '../../scheduling/sender-turns.js';
+import { kmsExposition } from '../../telemetry/kms-exposition.js';
 
 /**
  * The pause after decoding a large body, as a multiple of the time it took. Reading the body before, judging it
@@ -86,14 +87,15 @@ export async function prepareServingLife(
   const metrics = services.config.metricsEnabled ? new KmsMetrics() : null;
   const { peerShare, trustedProxies } = services.config.rpc;
   const text =
-    metrics === null ? null : { text: () => metricsText([...metricsOf(services, metrics, shown), ...audit.metrics()]) };
+    metrics && kmsExposition(() => [...metricsOf(services, metrics, shown), ...audit.metrics()], services.readiness);
   const decisions = dependencies(services, { keys, keyring, outdated, stored: keySet.stored, audit });
   watchServingKms(services, { self: decisions.release.self, shown, earlierCert: all.rpcCert, audit: audit.log });
   const { releasing, ...served } = together(kmsService(decisions, text), urls(openapiUrl('kms'), ...pageUrls('kms')));
   const handler = createRequestHandler({
     ...served,
     prpc: KMS_MOUNTS,
-    audit: auditAndCount(auditTo(services.log), releasing, metrics),
+    audit: auditAndCount(services.server.counting(auditTo(services.log)), releasing, metrics),
+    watchShares: services.server.watchShares,
     appIdOf,
     limits: { peerShare },
     inTurn: senderTurns(BODY_PAUSE),
@@ -113,6 +115,7 @@ export async function prepareServingLife(
       const listener = await listenTls(place, identity, {
         handler,
         limits: { peerShare },
+        watchShares: services.server.watchShares,
         trustedProxies,
         log: services.log,
         inTurn: senderTurns(0),
@@ -258,6 +261,7 @@ function metricsOf(services: KmsServices, metrics: KmsMetrics, shown: ReadonlyMa
     certificateEnds(shown),
     ...services.quoteMetrics.metrics(),
     ...services.processMetrics(),
+    ...services.server.metrics(),
   ];
 }
 

@@ -32,6 +32,8 @@ import type { Timing } from '../../outbound/timing.js';
 import { Readiness } from '../../kms/readiness/readiness.js';
 import { trustRoots } from '../../config/trust.js';
 import { TrustDomain } from '../../kms/identity/trust-domain.js';
+import { observedPolicy } from '../../telemetry/observed-policy.js';
+import { ServerMetrics } from '../../telemetry/server-metrics.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface KmsOverrides {
@@ -70,6 +72,7 @@ export interface KmsServices {
   readonly evidence: OwnEvidence;
   /** Sources of the verifier; started and closed by the KMS process. */
   readonly sources: CollateralSources;
+  readonly server: ServerMetrics;
   readonly quoteMetrics: QuoteMetrics;
   readonly processMetrics: () => readonly Metric[];
   readonly verifier: ThreadedVerifier;
@@ -109,7 +112,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   });
   const evidence = overrides.evidence ?? (await chooseKmsEvidence(config.evidence, { clock, environment, log }));
   const quoteMetrics = new QuoteMetrics();
-  const policy = createKmsPolicy(config, build.version, log);
+  const policy = observedPolicy(createKmsPolicy(config, build.version, log));
   const forecast = new TcbForecast({ early: sources.early, root: roots.tdx, appraisal: config.appraisal, clock, log });
   const rules: AdmissionRules = {
     authorizer: policy.authorizer,
@@ -141,6 +144,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
       evidence,
       new QuoteService({ ...config.evidenceQueue, now: () => performance.now(), metrics: quoteMetrics }),
     ),
+    server: new ServerMetrics('kms', build),
     quoteMetrics,
     processMetrics: overrides.processMetrics ?? (() => []),
     sources: {

@@ -3,7 +3,8 @@ import type { ExportOptions, TailOptions } from './releases.js';
 import type { VerifyAuditOptions } from './verify.js';
 import { terminalIo } from '../terminal-io.js';
 
-const DIRECTORY = 'folder of the log: core.audit.directory of the KMS, or `audit` in its key directory. Or a saved pod log; - for standard input';
+const DIRECTORY =
+  'folder of the log: core.audit.directory of the KMS, or `audit` in its key directory. Or a saved pod log; - for standard input';
 const EXIT_STATUS =
   '\nExit status: 0 done, 1 records are damaged or missing (named on standard error), 2 unreadable or used wrongly.';
 

@@ -50,21 +50,21 @@ export async function verifyAudit(
 }
 
 function verifyFolder(directory: string, { roots, checkpoints, partial }: Expected): Promise<readonly Report[]> {
-    return onLog(directory, (logs) => {
-      if (roots.length > 0 && roots.length !== logs.length)
-        throw new CommandError('USAGE', `give one --root for each log, in this order: ${logs.join(', ')}`);
-      return Promise.all(
-        logs.map((log, at) =>
-          verifyLog({
-            directory: log,
-            root: roots[at] ?? null,
-            checkpoints,
-            isPartial: partial,
-            isRetired: at < logs.length - 1,
-          }),
-        ),
-      );
-    });
+  return onLog(directory, (logs) => {
+    if (roots.length > 0 && roots.length !== logs.length)
+      throw new CommandError('USAGE', `give one --root for each log, in this order: ${logs.join(', ')}`);
+    return Promise.all(
+      logs.map((log, at) =>
+        verifyLog({
+          directory: log,
+          root: roots[at] ?? null,
+          checkpoints,
+          isPartial: partial,
+          isRetired: at < logs.length - 1,
+        }),
+      ),
+    );
+  });
 }
 
 /** Each start of a process begins a log. Each must be of one of the roots, and one must have a checkpoint. */

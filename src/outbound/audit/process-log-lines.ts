@@ -10,7 +10,9 @@ const RECORD_MEMBER = '"record":';
  * The lines of a process's log that hold audit records; null for one that is damaged. Reads the output of `kubectl
  * logs`, `docker logs` and `journalctl` with their prefixes, and the files of CRI runtimes and Docker.
  */
-export async function* auditLines(input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): AsyncGenerator<LogRecord | null> {
+export async function* auditLines(
+  input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>,
+): AsyncGenerator<LogRecord | null> {
   let line = '';
   for await (const stored of lines(input)) {
     const { text, continues } = unwrap(stored);
@@ -29,7 +31,9 @@ function unwrap(stored: string): { readonly text: string; readonly continues: bo
   const cri = CRI_LINE.exec(stored);
   if (cri !== null) return { text: stored.slice(cri[0].length), continues: cri[1] === 'P' };
   const docker = stored.startsWith('{"log":') ? parseRecord(stored)?.['log'] : null;
-  return typeof docker === 'string' ? { text: docker, continues: !docker.endsWith('\n') } : { text: stored, continues: false };
+  return typeof docker === 'string'
+    ? { text: docker, continues: !docker.endsWith('\n') }
+    : { text: stored, continues: false };
 }
 
 async function* lines(input: AsyncIterable<Uint8Array> | Iterable<Uint8Array>): AsyncGenerator<string> {

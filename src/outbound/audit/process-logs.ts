@@ -83,7 +83,9 @@ export async function readProcessLogs(input: Parameters<typeof auditLines>[0]): 
     const source = `${typeof hostname === 'string' ? hostname.slice(0, 253) : '?'}[${typeof pid === 'number' ? pid : '?'}]`;
     // Newest first. While a root is rotated, a process writes two logs.
     const open = bySource.get(source) ?? [];
-    log = line.startsWith('{"n":1,') ? undefined : (open.slice(1).find((older) => older.isContinuedBy(line)) ?? open[0]);
+    log = line.startsWith('{"n":1,')
+      ? undefined
+      : (open.slice(1).find((older) => older.isContinuedBy(line)) ?? open[0]);
     if (log === undefined) {
       logs.push((log = new ProcessAuditLog(source)));
       bySource.set(source, [log, ...open.slice(0, 1)]);

@@ -26,7 +26,9 @@ export interface RetentionOptions {
 
 /** null for any other record. */
 export function expiryIn({ event, through, before }: LogRecord): Expiry | null {
-  return event === 'retention' && typeof through === 'number' && typeof before === 'string' ? { through, before } : null;
+  return event === 'retention' && typeof through === 'number' && typeof before === 'string'
+    ? { through, before }
+    : null;
 }
 
 /** Deletes expired files now and every hour. Returns a function that stops it. */
@@ -35,7 +37,9 @@ export function startRetention(options: RetentionOptions): () => Promise<void> {
   const run = (): void => {
     running = running
       .then(() => deleteExpired(options, Date.now()))
-      .catch((error: unknown) => options.log.warn({ error: messageChain(error) }, 'expired audit files were not deleted'));
+      .catch((error: unknown) =>
+        options.log.warn({ error: messageChain(error) }, 'expired audit files were not deleted'),
+      );
   };
   run();
   const timer = setInterval(run, HOUR_MS).unref();

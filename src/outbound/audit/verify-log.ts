@@ -116,7 +116,8 @@ export class LogCheck {
     if (missingStart !== null) problems.unshift(missingStart);
     const signed = missingStart === null ? this.#signed : null;
     if (first === null && problems.length === 0 && needsSignature) reader.report('there is no record');
-    else if (first !== null && this.#signatures === 0 && signed === null && needsSignature) reader.report('no record is signed');
+    else if (first !== null && this.#signatures === 0 && signed === null && needsSignature)
+      reader.report('no record is signed');
     else this.#checkInterval(end.count);
     const { checkpoints, isRetired = false } = this.#options;
     if (!isRetired && checkpoints.length > 0 && !checkpoints.some((checkpoint) => checkpoint.log === log))
@@ -164,7 +165,8 @@ export class LogCheck {
   #acceptExpiry({ through, before }: Expiry): void {
     const { first } = this.#reader;
     const [count, time] = [first?.before.count ?? 0, first?.record['time']];
-    if (count > 0 && count <= through && typeof time === 'string' && time < before) this.#expired ??= { through: count, before };
+    if (count > 0 && count <= through && typeof time === 'string' && time < before)
+      this.#expired ??= { through: count, before };
   }
 
   #record(name: string, { record, before, end }: LinkedRecord): void {
