@@ -14,7 +14,7 @@ const COMMON = ['Info', 'Version'] as const;
 const GROUPS = {
   evidence: [...COMMON, 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
   certificates: [...COMMON, 'GetTlsKey', 'IssueCert'],
-  identity: ['FetchX509SVID', 'FetchX509Bundles'],
+  identity: [...COMMON, 'FetchX509SVID', 'FetchX509Bundles'],
   keys: [...COMMON, 'GetKey'],
   signatures: [...COMMON, 'Sign', 'Verify'],
 } as const;

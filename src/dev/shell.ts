@@ -1,5 +1,6 @@
 import { homedir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import type { System } from './bring-up.js';
 import { foundryProgram } from './chain/anvil.js';
 import { DSTACK } from './child.js';
@@ -11,12 +12,13 @@ export function typed(path: string): string {
   return /^[\w./~-]+$/.test(short) ? short : quoted(path);
 }
 
-/** Shell commands after which `dstack` and every dstack SDK use this system. */
+/** Shell commands after which `dstack`, every dstack SDK and SPIFFE libraries use this system. */
 export function shellEnvironment({ agentSocket, tappdSocket, chainUrl }: System): string {
   return [
     `export DSTACK_SIMULATOR_ENDPOINT=${quoted(agentSocket)}`,
     `export TAPPD_SIMULATOR_ENDPOINT=${quoted(tappdSocket)}`,
     ...(chainUrl === undefined ? [] : castEnvironment(chainUrl)),
+    `export SPIFFE_ENDPOINT_SOCKET=${quoted(`unix://${pathToFileURL(agentSocket).pathname}`)}`,
     `dstack() { ${quoted(process.execPath)} ${quoted(DSTACK)} "$@"; }`,
     '',
   ].join('\n');

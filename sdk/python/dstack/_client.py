@@ -69,7 +69,8 @@ class DstackClient:
 
         :param subject: common name of the certificate
         :param alt_names: DNS names and IP addresses
-        :param usage_ra_tls: puts the attestation of this instance, bound to the key, into the certificate
+        :param usage_ra_tls: puts the attestation of this instance, bound to the key, into the certificate.
+            That key can fetch all of the application's keys, unless the KMS requires session binding.
         :param not_before: Unix seconds, as is ``not_after``
         :param with_app_info: puts application id and the like into the certificate
         """

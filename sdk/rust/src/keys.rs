@@ -78,6 +78,7 @@ pub struct TlsKeyOptions {
     /// DNS names and IP addresses.
     pub alt_names: Vec<String>,
     /// Puts the attestation of this instance, bound to the key, into the certificate. Default: false.
+    /// That key can fetch all of the application's keys, unless the KMS requires session binding.
     pub usage_ra_tls: bool,
     /// Default: true.
     pub usage_server_auth: bool,

@@ -8,7 +8,10 @@ export interface TlsKeyOptions {
   readonly subject?: string;
   /** DNS names and IP addresses. */
   readonly altNames?: readonly string[];
-  /** Puts the attestation of this instance, bound to the key, into the certificate. Default: false. */
+  /**
+   * Puts the attestation of this instance, bound to the key, into the certificate. Default: false.
+   * That key can fetch all of the application's keys, unless the KMS requires session binding.
+   */
   readonly usageRaTls?: boolean;
   /** Default: true. */
   readonly usageServerAuth?: boolean;
