@@ -5,6 +5,7 @@ import { run } from './process.mjs';
 
 const NODE = { command: 'node', args: ['--version'], least: [20, 19] };
 const PYTHON = { command: 'python3', args: ['--version'], least: [3, 11] };
+const PYTHON313 = { command: process.env.PYTHON313 ?? 'python3.13', args: ['--version'], least: [3, 13] };
 const GO = { command: 'go', args: ['version'], least: [1, 24] };
 const CARGO = { command: 'cargo', args: ['--version'], least: [1, 91] };
 
@@ -37,6 +38,11 @@ export function clients(root, work) {
       name: 'Go: generated Connect, gRPC, gRPC-Web',
       needs: GO,
       prepare: () => go(root, join(source, 'go'), join(work, 'go')),
+    },
+    {
+      name: 'SPIFFE: go-spiffe and Python 3.13',
+      needs: PYTHON313,
+      prepare: () => spiffe(root, join(source, 'spiffe'), join(work, 'spiffe')),
     },
     { name: 'sdk/python, packed', needs: PYTHON, prepare: () => ownPythonSdk(root, join(work, 'own-python')) },
     { name: 'sdk/rust, packed', needs: CARGO, prepare: () => ownRustSdk(root, join(work, 'own-rust')) },
@@ -80,6 +86,20 @@ async function go(root, source, work) {
   await run('go', ['vet', './...'], { cwd: work, env });
   await run('go', ['test', '-c', '-o', join(bin, 'interop.test'), '.'], { cwd: work, env });
   return [join(bin, 'interop.test'), '-test.v', '-test.failfast'];
+}
+
+/** The scenario needs three applications, so it starts a system of its own. */
+async function spiffe(root, source, work) {
+  const options = { cwd: source, env: { GOWORK: 'off' } };
+  await run('go', ['vet', '.'], options);
+  await run('go', ['build', '-buildvcs=false', '-o', join(work, 'service'), '.'], options);
+  return [
+    process.execPath,
+    join(root, 'node_modules/vitest/vitest.mjs'),
+    'run',
+    '-c',
+    join(source, 'vitest.config.ts'),
+  ];
 }
 
 async function rust(source, work) {
