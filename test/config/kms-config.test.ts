@@ -13,6 +13,8 @@ describe('KMS configuration', () => {
     expect(parseKmsConfig({}, 'built-in')).toEqual({
       rpc: { address: '0.0.0.0', port: 8000, peerShare: 0.25, altNames: [] },
       admin: { socket: '/etc/kms/certs/admin.sock', tcp: null },
+      identity: { svidLifetime: 3600, trustDomain: null },
+      backup: null,
       handover: 'policy',
       onboard: { enabled: true, autoBootstrapDomain: '', address: '0.0.0.0', port: 8000, allowedHosts: [] },
       certDir: '/etc/kms/certs',
