@@ -4,6 +4,7 @@ import { agentCommand } from './agent/definition.js';
 import { imageCommand } from './image/definition.js';
 import { auditCommand } from './audit/definition.js';
 import { infoCommand, keyCommand, quoteCommand, statusCommand } from './agent-client/definition.js';
+import { chainCommand } from './chain/definition.js';
 import { collateralCommand } from './collateral/definition.js';
 import { applyHabits } from './command-habits.js';
 import { completionCommand } from './completion/definition.js';
@@ -43,6 +44,7 @@ export function createProgram(): Command {
     .addCommand(getKeyCommand())
     .commandsGroup('Services:')
     .addCommand(kmsCommand())
+    .addCommand(chainCommand())
     .addCommand(auditCommand())
     .addCommand(agentCommand())
     .addCommand(relayCommand())

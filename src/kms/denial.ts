@@ -1,10 +1,20 @@
 import { AppraisalError } from '../errors/appraisal-error.js';
 import { PolicyError } from '../errors/policy-error.js';
+import { ServiceError } from '../errors/service-error.js';
 import { withContext } from '../errors/with-context.js';
 
 /** True when the policy clearly refused, as opposed to not answering. */
 export function isDenial(error: unknown): error is AppraisalError | PolicyError {
   return error instanceof AppraisalError || (error instanceof PolicyError && error.code === 'NOT_REGISTERED');
+}
+
+/** For `catch`: tells callers what failed where they would see only "internal error". The cause stays in the log. */
+export function explainOutage(message: string): (cause: unknown) => never {
+  return (cause) => {
+    const isHidden =
+      cause instanceof PolicyError && ['BACKEND_UNAVAILABLE', 'BACKEND_ANSWER_INVALID'].includes(cause.code);
+    throw isHidden ? new ServiceError('INTERNAL_ERROR', message, { cause }) : cause;
+  };
 }
 
 /**

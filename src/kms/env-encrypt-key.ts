@@ -4,6 +4,7 @@ import { uint32 } from '../encoding/bytes.js';
 import { hex } from '../encoding/hex.js';
 import { invalidArgument } from '../errors/service-error.js';
 import type { AppAuthorizer, KeyEpochs } from './app-authorizer.js';
+import { explainOutage } from './denial.js';
 import type { Keyring } from './keyring.js';
 import type { SelfAuthorization } from './self-authorization.js';
 
@@ -30,6 +31,8 @@ export interface EnvEncryptKeyDependencies {
   readonly clock: () => number;
 }
 
+/** Upstream's auth service gives the same answer in both cases. */
+const NO_EPOCH = 'the policy gave no epoch for this application: it is not registered, or the policy is unavailable';
 const REMEMBERED_APPS = { capacity: 1024, maxKeyLength: 20 };
 
 /** GetAppEnvEncryptPubKey and GetSealedEnvPubKey, open to everybody (spec/kms.md section 13.3, spec/epochs.md section 6.3). */
@@ -80,7 +83,7 @@ export class EnvEncryptKeys {
     const { self, authorizer } = this.#dependencies;
     await self.checkRecent();
     if (appId.length !== 20) throw invalidArgument('app_id must be 20 bytes');
-    return authorizer.appEpoch(hex(appId), sender);
+    return authorizer.appEpoch(hex(appId), sender).catch(explainOutage(NO_EPOCH));
   }
 
   #now(): bigint {

@@ -2,6 +2,7 @@ import { Recent } from '../cache/recent.js';
 import type { AppAuthorizer, AuthorizerInfo } from './app-authorizer.js';
 import type { BackupPolicy } from './backup/holders.js';
 import { type BootstrapInfo, parseBootstrapInfo } from './bootstrap-info.js';
+import { explainOutage } from './denial.js';
 import type { LogCheckpoint } from './log-checkpoint.js';
 import type { RootKeys } from './root-keys.js';
 import { PUBLIC_ANSWER_MS } from './self-authorization.js';
@@ -48,6 +49,9 @@ export function createMeta(
     development: authorizer.development,
     bootstrapInfo: bootstrapInfo === null ? null : parseBootstrapInfo(bootstrapInfo),
   };
-  const info = new Recent(() => authorizer.info(), { maxAgeMs: PUBLIC_ANSWER_MS });
+  const info = new Recent(
+    () => authorizer.info().catch(explainOutage('could not ask the policy; see the log of the KMS')),
+    { maxAgeMs: PUBLIC_ANSWER_MS },
+  );
   return async () => ({ ...fixed, authorizer: await info.get(), audit: audit() });
 }

@@ -3,9 +3,10 @@ import type { AttestationVerifier } from '../../attestation/evidence/attestation
 import { PolicyError } from '../../errors/policy-error.js';
 import { ServiceError } from '../../errors/service-error.js';
 import { withContext } from '../../errors/with-context.js';
+import type { AdmissionRules } from '../admit.js';
 import type { AppAuthorizer } from '../app-authorizer.js';
 import { isDenial } from '../denial.js';
-import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
+import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
 
 /**
  * Onboard is plain HTTP: an attacker on the path may have shown the operator another machine's values. Once registered,
@@ -27,21 +28,25 @@ export async function authorizeBootstrap(
     verifier,
     appraisal,
     authorizer,
+    refused,
   }: {
     readonly evidence: OwnEvidence;
     readonly verifier: AttestationVerifier;
     readonly appraisal: AppraisalPolicy;
     readonly authorizer: AppAuthorizer;
+    readonly refused?: AdmissionRules['refused'];
   },
 ): Promise<void> {
-  const info = await verifyOwnEvidence(evidence, verifier)
-    .then((own) => ownBootInfo(own, appraisal, authorizer))
+  const { verified, info } = await verifyOwnEvidence(evidence, verifier)
+    .then(async (own) => ({ verified: own, info: await ownBootInfo(own, appraisal, authorizer) }))
     .catch((cause: unknown) => {
       throw undecided(`${refusal}: failed to build local KMS boot info`, cause);
     });
   try {
     await authorizer.authorizeKms(info, 'kms_bootstrap');
   } catch (cause) {
+    if (isDenial(cause))
+      refused?.({ verified, vmConfig: '', view: OWN_VIEW.view, operation: 'kms_bootstrap' }, info, cause);
     throw isDenial(cause)
       ? withContext(withContext(advised(cause), 'boot denied'), refusal)
       : undecided(`${refusal}: failed to call KMS auth check`, cause);

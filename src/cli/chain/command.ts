@@ -1,0 +1,107 @@
+import { CommandError } from '../../errors/command-error.js';
+import { PolicyError } from '../../errors/policy-error.js';
+import { ZERO_ADDRESS } from '../../outbound/policy/chain/abi.js';
+import { Chain } from '../../outbound/policy/chain/chain.js';
+import { KMS } from '../../outbound/policy/chain/functions.js';
+import { reviewChain } from '../../outbound/policy/chain/review.js';
+import type { CommandResult } from '../command-result.js';
+import { table } from '../table.js';
+import { NO_IMPLEMENTATION, registerApp, revokeApp } from './application.js';
+import { castScript } from './cast-script.js';
+import { type Inputs, readInputs } from './inputs.js';
+import { addEntries, kmsRows, removeEntries } from './lists.js';
+import type { ChainAction, ChainOptions } from './options.js';
+import { checkOwner } from './owners.js';
+import { Plan } from './plan.js';
+import { activateRoot, compareRoots, registerRoots } from './roots.js';
+import { writeSafeBatches } from './safe-batch.js';
+import { transactionsOf } from './transactions.js';
+
+/** `dstack chain check | register | revoke`. Only reads the chain. */
+export async function runChainCommand(
+  action: ChainAction,
+  options: ChainOptions,
+  environment: NodeJS.ProcessEnv,
+): Promise<CommandResult> {
+  const inputs = await readInputs(action, options, environment);
+  const chain = new Chain(inputs.config);
+  try {
+    const review = action === 'check' ? await reviewChain(chain) : null;
+    return await chain.with(async (view) => {
+      const plan = new Plan(view);
+      if (review !== null) plan.note('ok', 'contract', review.summary);
+      for (const warning of review?.warnings ?? []) plan.note('warning', 'endpoint', warning);
+      await { check, register, revoke }[action](plan, options, inputs);
+      return report(action, plan, options);
+    });
+  } catch (error) {
+    throw error instanceof PolicyError ? new CommandError('UNAVAILABLE', error.message) : error;
+  } finally {
+    await chain.close();
+  }
+}
+
+async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise<void> {
+  const { head, config } = plan.view;
+  if (inputs.roots === null) await compareRoots(plan, inputs.localCa);
+  if ((await head.probe(config.kmsContract, KMS.appImplementation)) === ZERO_ADDRESS)
+    plan.note('warning', 'applications', NO_IMPLEMENTATION);
+  await register(plan, options, inputs);
+  // Last, since the steps before are those of the present owners.
+  await checkOwner(plan, 'owner', config.kmsContract);
+  if (options.appId !== undefined && (await head.hasCode(options.appId)))
+    await checkOwner(plan, 'app owner', options.appId);
+}
+
+async function register(plan: Plan, options: ChainOptions, { roots }: Inputs): Promise<void> {
+  const { appId, composeHash, device, anyDevice, activate, rootEpoch } = options;
+  const kms = await kmsRows(plan);
+  if (roots !== null) await registerRoots(plan, kms, roots, options);
+  await addEntries(plan, kms, options, roots !== null);
+  if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options);
+  if ((appId ?? composeHash ?? device ?? anyDevice) !== undefined) await registerApp(plan, kms, options);
+}
+
+async function revoke(plan: Plan, options: ChainOptions): Promise<void> {
+  await removeEntries(plan, await kmsRows(plan), options);
+  if (options.appId !== undefined) await revokeApp(plan, options.appId, options);
+}
+
+async function report(action: ChainAction, plan: Plan, { safe }: ChainOptions): Promise<CommandResult> {
+  const { findings } = plan;
+  const { chainId } = plan.view.config;
+  const planned = await transactionsOf(plan);
+  const hasFailed = findings.some(({ status }) => status === 'failed');
+  // Part of a revocation is worth sending. Part of a registration is not.
+  const transactions = hasFailed && action !== 'revoke' ? [] : planned;
+  if (action === 'revoke' && transactions.some(({ inner }) => inner.length > 0))
+    plan.note(
+      'warning',
+      'timelock',
+      'keys are released until the execution; run this again afterwards, in case an epoch was added',
+    );
+  const batches = safe === undefined ? [] : writeSafeBatches(safe, transactions, chainId);
+  const ok = action === 'check' ? findings.every(({ status }) => status === 'ok' || status === 'warning') : !hasFailed;
+  return {
+    text: [
+      ...table(findings.map(({ status, subject, says }) => [status, subject, says])).map((line) => `#${line.slice(1)}`),
+      ...batches.map(({ file, sender }) => `# Wrote ${file} for ${sender}.`),
+      ...castScript(transactions, chainId),
+    ],
+    json: {
+      ok,
+      chainId,
+      checks: findings,
+      transactions: transactions.map(({ from, sender, to, call, waitSeconds }) => ({
+        from,
+        sender,
+        to,
+        function: call.signature,
+        data: call.data,
+        waitSeconds,
+      })),
+      batches,
+    },
+    status: ok ? 0 : 1,
+  };
+}

@@ -1,0 +1,87 @@
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { hex, readHex } from '../../encoding/hex.js';
+import { optionValue } from '../option-values.js';
+import { terminalIo } from '../terminal-io.js';
+import type { ChainAction, ChainOptions } from './options.js';
+
+const HELP = `
+Nothing is sent or signed. The output is a shell script; its arguments go to Foundry's cast:
+  dstack chain register -c kms.toml --os-image <hash> > send.sh && sh send.sh --rpc-url <url> --ledger
+
+Exit status: 0 done, 1 something failed (check: or is missing or pending), 2 used wrongly, 3 the chain could not be asked.`;
+
+const bytes = (length: number) => optionValue((text) => `0x${hex(readHex(text, length))}`);
+const hashes = (text: string, before: readonly string[] = []) => [...new Set([...before, bytes(32)(text)])];
+
+function address(text: string, before?: string): string {
+  if (before !== undefined) throw new InvalidArgumentError('it may be given only once');
+  return bytes(20)(text);
+}
+
+function wholeNumber(text: string): number {
+  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('not a whole number');
+  return Number(text);
+}
+
+export function chainCommand(): Command {
+  return new Command('chain')
+    .description('the policy contracts: what is missing, and the transactions to send')
+    .addCommand(withAdditions(subcommand('check', 'check endpoints, owners, root keys and the given entries')))
+    .addCommand(
+      withAdditions(subcommand('register', 'print the transactions that add the missing entries')).option(
+        '--activate',
+        'also make --root-epoch or --app-epoch the current one',
+      ),
+    )
+    .addCommand(subcommand('revoke', 'print the transactions that remove the entries from every epoch'));
+}
+
+function subcommand(action: ChainAction, description: string): Command {
+  return new Command(action)
+    .description(description)
+    .addOption(
+      new Option('-c, --config <file>', 'take the chain from this KMS configuration').conflicts([
+        'rpcUrl',
+        'contract',
+        'chainId',
+        'blockTag',
+      ]),
+    )
+    .option(
+      '--rpc-url <url>',
+      'without --config: an endpoint; may be repeated (default: $ETH_RPC_URL)',
+      (url, before: readonly string[] = []) => [...before, url],
+    )
+    .option('--contract <address>', 'without --config: the proxy of DstackKms', address)
+    .option('--chain-id <n>', 'without --config: the id of its chain', wholeNumber)
+    .option('--block-tag <tag>', 'without --config: finalized (default), safe or latest')
+    .option('--safe <file>', "also write a batch for Safe's Transaction Builder; further batches get -2, -3, …")
+    .option('--json', 'print the result as JSON', false)
+    .optionsGroup('Entries (hashes may be repeated):')
+    .option('--os-image <hash>', 'an OS image, for KMSs and all applications', hashes)
+    .option('--mr-aggregated <hash>', 'the measurement of a KMS, which gets the root keys', hashes)
+    .option('--kms-device <hash>', 'the device id of a KMS', hashes)
+    .option('--app-id <address>', 'an application: the address of its contract', address)
+    .option('--compose-hash <hash>', 'a version of the application', hashes)
+    .option('--device <hash>', 'a device id of the application', hashes)
+    .option('--any-device', 'the permission of the application to run on any device')
+    .addHelpText('after', HELP)
+    .action(async (options: ChainOptions) => {
+      const [{ printResult }, { runChainCommand }] = await Promise.all([
+        import('../command-result.js'),
+        import('./command.js'),
+      ]);
+      process.exitCode = await printResult(terminalIo(), options.json === true, () =>
+        runChainCommand(action, options, process.env),
+      );
+    });
+}
+
+function withAdditions(command: Command): Command {
+  return command
+    .option('--owner <address>', 'of a new application (default: the owner of DstackKms)', address)
+    .option('--roots <file>', 'public root keys: the output of `dstack kms bootstrap --json`, or the answer to GetMeta')
+    .option('--evidence-url <url>', 'where you publish the evidence for these root keys')
+    .option('--root-epoch <n>', 'for the entries of DstackKms (default: the current one)', wholeNumber)
+    .option('--app-epoch <n>', 'for the entries of the application (default: the current one)', wholeNumber);
+}

@@ -1,0 +1,110 @@
+import { X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type ChainConfig, chainOf, chainTable } from '../../config/chain-config.js';
+import { sourceOf } from '../../config/config-files.js';
+import { parseKmsConfig, readKmsConfig } from '../../config/kms-config.js';
+import { hex, readHex } from '../../encoding/hex.js';
+import { readJson } from '../../encoding/json.js';
+import { isJsonObject } from '../../encoding/json-fields.js';
+import { messageChain } from '../../errors/base.js';
+import { CommandError } from '../../errors/command-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
+import type { Hex } from '../../outbound/policy/chain/abi.js';
+import { readInputText } from '../command-io.js';
+import { terminalIo } from '../terminal-io.js';
+import type { ChainAction, ChainOptions } from './options.js';
+import type { Roots } from './roots.js';
+
+export interface Inputs {
+  readonly config: ChainConfig;
+  /** The root CA's public key in the key directory, where that can be read. */
+  readonly localCa: Hex | null;
+  readonly roots: Roots | null;
+}
+
+/** @throws CommandError USAGE */
+export async function readInputs(
+  action: ChainAction,
+  options: ChainOptions,
+  environment: NodeJS.ProcessEnv,
+): Promise<Inputs> {
+  const mistake = usageMistake(action, options);
+  if (mistake !== null) throw new CommandError('USAGE', mistake);
+  try {
+    const roots = options.roots === undefined ? null : await readRoots(options.roots);
+    if (options.config === undefined) return { config: fromOptions(options, environment), localCa: null, roots };
+    const document = readKmsConfig(options.config);
+    const { authApi, certDir } = parseKmsConfig(document.value, sourceOf(document), environment);
+    if (authApi.type !== 'chain')
+      throw new Error(`${options.config}: core.auth_api.type is "${authApi.type}", not "chain"`);
+    return { config: authApi, localCa: localCa(certDir), roots };
+  } catch (error) {
+    throw new CommandError('USAGE', messageChain(error));
+  }
+}
+
+function usageMistake(action: ChainAction, options: ChainOptions): string | null {
+  const has = (...names: (keyof ChainOptions)[]): boolean => names.some((name) => options[name] !== undefined);
+  const isOfApp = has('composeHash', 'device', 'anyDevice');
+  if (action !== 'check' && !isOfApp && !has('osImage', 'mrAggregated', 'kmsDevice', 'appId', 'roots', 'activate'))
+    return `name what to ${action}, such as --os-image, or --app-id with --compose-hash`;
+  if (action === 'revoke' && isOfApp !== has('appId'))
+    return '--app-id goes together with --compose-hash, --device or --any-device';
+  if (has('appEpoch') && !has('appId')) return '--app-epoch needs --app-id';
+  if (has('activate') && !has('rootEpoch', 'appEpoch')) return '--activate needs --root-epoch or --app-epoch';
+  return options.evidenceUrl === undefined || URL.canParse(options.evidenceUrl) ? null : '--evidence-url is not a URL';
+}
+
+function fromOptions(
+  { rpcUrl, contract, chainId, blockTag }: ChainOptions,
+  environment: NodeJS.ProcessEnv,
+): ChainConfig {
+  const urls = rpcUrl ?? environment['ETH_RPC_URL']?.split(',');
+  if (urls === undefined || contract === undefined || chainId === undefined)
+    throw new Error('give --config, or --contract, --chain-id and --rpc-url');
+  const parsed = chainTable.safeParse({
+    rpc_urls: urls,
+    kms_contract: contract,
+    chain_id: chainId,
+    block_tag: blockTag,
+  });
+  if (!parsed.success)
+    throw new Error(parsed.error.issues.map(({ path, message }) => `${path.join('.')}: ${message}`).join('; '));
+  return chainOf(parsed.data);
+}
+
+async function readRoots(path: string): Promise<Roots> {
+  const text = await readInputText(path, terminalIo());
+  const json = readOrThrow(
+    () => readJson(text),
+    (reason) => new Error(`${path} ${reason}`),
+  );
+  const fields = isJsonObject(json) ? json : {};
+  const key = (name: string, bytes: number): Hex => {
+    const value = fields[name];
+    if (typeof value !== 'string') throw new Error(`${path} has no ${name}`);
+    return `0x${hex(
+      readOrThrow(
+        () => readHex(value, bytes),
+        (reason) => new Error(`${path}: ${name} ${reason}`),
+      ),
+    )}`;
+  };
+  return {
+    k256: key('k256_pubkey', 33),
+    ca: typeof fields['ca_cert'] === 'string' ? publicKeyOf(fields['ca_cert']) : key('ca_pubkey', 91),
+  };
+}
+
+function localCa(directory: string): Hex | null {
+  try {
+    return publicKeyOf(readFileSync(join(directory, 'root-ca.crt'), 'utf8'));
+  } catch {
+    return null;
+  }
+}
+
+function publicKeyOf(pem: string): Hex {
+  return `0x${hex(new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' }))}`;
+}

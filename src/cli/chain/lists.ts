@@ -1,0 +1,106 @@
+import { CommandError } from '../../errors/command-error.js';
+import { type Call, contractFunction, type Hex } from '../../outbound/policy/chain/abi.js';
+import { APP } from '../../outbound/policy/chain/functions.js';
+import { currentRoot, verifyContract } from '../../outbound/policy/chain/kms-contract.js';
+import type { ChainOptions } from './options.js';
+import { ownRules, type Plan } from './plan.js';
+
+/** The allowlists, with the stems of their functions (spec/epochs.md section 9.5). */
+const LISTS = [
+  { kind: 'root', option: 'osImage', name: 'OS image', getter: 'allowedOsImages', setter: 'OsImageHash' },
+  {
+    kind: 'root',
+    option: 'mrAggregated',
+    name: 'KMS measurement',
+    getter: 'kmsAllowedAggregatedMrs',
+    setter: 'KmsAggregatedMr',
+  },
+  { kind: 'root', option: 'kmsDevice', name: 'KMS device', getter: 'kmsAllowedDeviceIds', setter: 'KmsDevice' },
+  { kind: 'app', option: 'composeHash', name: 'compose hash', getter: 'allowedComposeHashes', setter: 'ComposeHash' },
+  { kind: 'app', option: 'device', name: 'device', getter: 'allowedDeviceIds', setter: 'Device' },
+] as const;
+
+const RANGE = 'AtEpochs(uint256,uint256,bytes32)';
+const MAX_ROWS = 1024n;
+
+/** A contract with lists: DstackKms has a row for each root epoch, DstackApp for each app epoch. */
+export interface Rows {
+  readonly kind: 'root' | 'app';
+  readonly contract: Hex;
+  readonly hasEpochs: boolean;
+  readonly current: bigint;
+  /** The last row that can be written. */
+  readonly last: bigint;
+}
+
+export async function kmsRows({ view }: Plan): Promise<Rows> {
+  const { hasEpochs } = await verifyContract(view, view.head);
+  const { rootEpoch = 0, latestRootEpoch = 0 } = (await currentRoot(view, view.head)) ?? {};
+  return {
+    kind: 'root',
+    contract: view.config.kmsContract,
+    hasEpochs,
+    current: BigInt(rootEpoch),
+    last: BigInt(latestRootEpoch),
+  };
+}
+
+/** An application is upgraded by itself, so its generation may differ from that of DstackKms. */
+export async function appRows({ view }: Plan, contract: Hex): Promise<Rows> {
+  const epoch = await view.head.probe(contract, APP.currentAppEpoch);
+  return {
+    kind: 'app',
+    contract,
+    hasEpochs: epoch !== null,
+    current: epoch ?? 0n,
+    last: epoch === null ? 0n : epoch + 1n,
+  };
+}
+
+/** @param isNewRow an earlier step of the plan creates the row */
+export async function addEntries(plan: Plan, rows: Rows, options: ChainOptions, isNewRow = false): Promise<void> {
+  const { kind, contract, hasEpochs, last } = rows;
+  const row = BigInt(options[`${kind}Epoch`] ?? rows.current);
+  if (row > last && !isNewRow)
+    throw new CommandError('REFUSED', `--${kind}-epoch ${row}: ${contract} takes entries up to epoch ${last}`);
+  for (const { name, getter, setter, value } of entries(rows, options)) {
+    const entry = hasEpochs ? `${value} in ${kind} epoch ${row}` : value;
+    if (row > last) plan.note('missing', name, entry);
+    else if (!(await plan.lacks(contract, isListed(getter, row, value), name, entry))) continue;
+    if (!hasEpochs) plan.add('owner', contract, `add${setter}(bytes32)`, value);
+    else if (kind === 'app') plan.add('owner', contract, `add${setter}AtEpoch(uint256,bytes32)`, row, value);
+    else plan.add('owner', contract, `add${setter}${RANGE}`, row, row, value);
+  }
+}
+
+/** Clears every row: callers may ask for earlier epochs, and a prepared one becomes current later. */
+export async function removeEntries(plan: Plan, rows: Rows, options: ChainOptions): Promise<void> {
+  const { kind, contract, hasEpochs, last } = rows;
+  if (last > MAX_ROWS) throw new CommandError('REFUSED', `${contract} has more than ${MAX_ROWS} epochs`);
+  for (const { name, getter, setter, value } of entries(rows, options)) {
+    const found: (boolean | null)[] = [];
+    for (let row = 0n; row <= last; row++)
+      found.push(await plan.view.head.probe(contract, isListed(getter, row, value)));
+    const epochs = found.flatMap((isThere, row) => (isThere === true ? [row] : []));
+    if (found.includes(null)) plan.note('failed', name, ownRules(contract));
+    else if (epochs.length === 0) plan.note('ok', name, `${value} is not listed in any epoch`);
+    else {
+      plan.note('listed', name, `${value} in ${kind} epoch ${epochs.join(', ')}`);
+      if (hasEpochs) plan.add('owner', contract, `remove${setter}${RANGE}`, 0n, last, value);
+      else plan.add('owner', contract, `remove${setter}(bytes32)`, value);
+    }
+  }
+}
+
+function entries({ kind }: Rows, options: ChainOptions) {
+  return LISTS.filter((list) => list.kind === kind).flatMap((list) =>
+    (options[list.option] ?? []).map((value) => ({ ...list, value })),
+  );
+}
+
+/** Both generations have the getters of row 0. */
+function isListed(getter: string, row: bigint, value: Hex): Call<boolean> {
+  return row === 0n
+    ? contractFunction<[Hex], boolean>(`${getter}(bytes32)`, 'bool')(value)
+    : contractFunction<[bigint, Hex], boolean>(`${getter}AtEpoch(uint256,bytes32)`, 'bool')(row, value);
+}

@@ -1,0 +1,26 @@
+import type { Hex } from '../../outbound/policy/chain/abi.js';
+
+export type ChainAction = 'check' | 'register' | 'revoke';
+
+export interface ChainOptions {
+  readonly config?: string;
+  readonly rpcUrl?: readonly string[];
+  readonly contract?: Hex;
+  readonly chainId?: number;
+  readonly blockTag?: string;
+  readonly osImage?: readonly Hex[];
+  readonly mrAggregated?: readonly Hex[];
+  readonly kmsDevice?: readonly Hex[];
+  readonly appId?: Hex;
+  readonly composeHash?: readonly Hex[];
+  readonly device?: readonly Hex[];
+  readonly anyDevice?: boolean;
+  readonly owner?: Hex;
+  readonly rootEpoch?: number;
+  readonly appEpoch?: number;
+  readonly roots?: string;
+  readonly evidenceUrl?: string;
+  readonly activate?: boolean;
+  readonly safe?: string;
+  readonly json?: boolean;
+}

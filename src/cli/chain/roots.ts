@@ -1,0 +1,98 @@
+import { CommandError } from '../../errors/command-error.js';
+import type { Hex } from '../../outbound/policy/chain/abi.js';
+import { KMS } from '../../outbound/policy/chain/functions.js';
+import { generationAt } from '../../outbound/policy/chain/kms-contract.js';
+import type { Rows } from './lists.js';
+import type { ChainOptions } from './options.js';
+import type { Plan } from './plan.js';
+
+/** Public keys: SubjectPublicKeyInfo of the CA, and the compressed secp256k1 point. */
+export interface Roots {
+  readonly ca: Hex;
+  readonly k256: Hex;
+}
+
+const SUBJECT = 'root keys';
+
+/** Never replaces published keys: applications have pinned them. */
+export async function registerRoots(
+  plan: Plan,
+  kms: Rows,
+  own: Roots,
+  { rootEpoch, evidenceUrl }: ChainOptions,
+): Promise<void> {
+  const { rootCount } = await generationAt(plan.view, plan.view.head);
+  const epoch = rootEpoch ?? Number(kms.current);
+  const published = await publishedRoots(plan);
+  const found = published.findIndex(({ ca, k256 }) => ca === own.ca && k256 === own.k256);
+  const fail = (reason: string): void => plan.note('failed', SUBJECT, reason);
+  if (found >= 0 && found !== epoch) fail(`${own.k256} is registered as root epoch ${found}, not ${epoch}`);
+  else if (found < 0 && epoch < published.length)
+    fail(`those of the KMS (${own.k256}) differ from those of the contract (${published[epoch]?.k256})`);
+  else if (found >= 0 && (rootCount > 0 || !kms.hasEpochs))
+    plan.note('ok', SUBJECT, `${own.k256} in root epoch ${epoch}`);
+  else if (epoch !== rootCount) fail(`the next root epoch is ${rootCount}, not ${epoch}`);
+  else if (!kms.hasEpochs) {
+    plan.note('missing', SUBJECT, own.k256);
+    plan.add('owner', kms.contract, 'setKmsInfo((bytes,bytes,bytes,bytes))', [own.k256, own.ca, '0x', '0x']);
+  } else if (evidenceUrl === undefined) fail(`${own.k256} is not registered; that needs --evidence-url`);
+  else {
+    plan.note('missing', SUBJECT, `${own.k256} in root epoch ${epoch}`);
+    plan.add(
+      'owner',
+      kms.contract,
+      'registerRootEpoch(bytes,bytes,string)',
+      own.ca,
+      own.k256,
+      new URL(evidenceUrl).href,
+    );
+  }
+}
+
+/** Without `--roots`. @param ca from the key directory of the configuration; null where that is not on this machine */
+export async function compareRoots(plan: Plan, ca: Hex | null): Promise<void> {
+  const published = await publishedRoots(plan);
+  const epoch = published.findIndex((roots) => roots.ca === ca);
+  if (published.length === 0)
+    plan.note('warning', SUBJECT, 'none are published; after the bootstrap, register them with --roots');
+  else if (ca === null) plan.note('warning', SUBJECT, 'not compared with those of the KMS; give --roots');
+  else if (epoch < 0)
+    plan.note('failed', SUBJECT, 'the root CA in the key directory differs from those of the contract');
+  else plan.note('ok', SUBJECT, `the root CA in the key directory is that of root epoch ${epoch}`);
+}
+
+export async function activateRoot(
+  plan: Plan,
+  { contract, current, last }: Rows,
+  epoch: bigint,
+  options: ChainOptions,
+): Promise<void> {
+  if (epoch === current) return plan.note('ok', SUBJECT, `root epoch ${epoch} is current`);
+  if (epoch !== current + 1n || epoch > last)
+    throw new CommandError(
+      'REFUSED',
+      `only root epoch ${current + 1n} can be activated, once it is registered and the replicas hold it`,
+    );
+  // A new row is empty, and there is no way back.
+  if ([options.osImage, options.mrAggregated, options.kmsDevice].includes(undefined))
+    throw new CommandError(
+      'USAGE',
+      '--activate needs the --os-image, --mr-aggregated and --kms-device that serve the new epoch',
+    );
+  const [, , , hash] = await plan.view.head.read(contract, KMS.rootEpoch(epoch));
+  plan.add('owner', contract, 'activateRootEpoch(uint256,bytes32)', epoch, hash);
+}
+
+/** By epoch. Before any is registered, `kmsInfo` stands for epoch 0. */
+async function publishedRoots({ view }: Plan): Promise<readonly Roots[]> {
+  const { head, config } = view;
+  const { rootCount } = await generationAt(view, head);
+  const roots: Roots[] = [];
+  for (let epoch = 0n; epoch < rootCount; epoch++) {
+    const [ca, k256] = await head.read(config.kmsContract, KMS.rootEpoch(epoch));
+    roots.push({ ca, k256 });
+  }
+  if (rootCount > 0) return roots;
+  const [k256, ca] = await head.read(config.kmsContract, KMS.kmsInfo);
+  return k256 === '0x' ? [] : [{ ca, k256 }];
+}
