@@ -118,3 +118,8 @@ export function adminProblem({ tcp }: AdminConfig, insecureNoAuth: boolean): str
   if (tcp === null || insecureNoAuth || !isOpenToAll(tcp)) return null;
   return 'core.admin.enabled: admin API is enabled but neither auth_token nor htpasswd_file is configured; set one, or auth_token_hash, or insecure_no_auth = true, or use the unix socket, which needs neither';
 }
+
+/** True when replicas can get the root keys on the admin port: it asks for a token, and shows the attested certificate. */
+export function hasTokenHandover({ tcp }: AdminConfig): boolean {
+  return tcp?.tls === 'rpc' && (tcp.token !== null || tcp.tokenHash !== null);
+}

@@ -32,9 +32,12 @@ export function adminTlsOf(raw: z.infer<typeof adminTlsTable> | undefined, certD
 }
 
 /** @throws ConfigError unless the files are a key and its certificate chain */
-export function readAdminTls(files: Exclude<AdminTls, 'rpc'>): { readonly key: string; readonly cert: string } {
+export function readAdminTls(
+  files: Exclude<AdminTls, 'rpc'>,
+  listener = 'admin',
+): { readonly key: string; readonly cert: string } {
   const [key, cert] = [readConfiguredText(files.key, MAX_PEM_BYTES), readConfiguredText(files.certs, MAX_PEM_BYTES)];
-  const message = `tls of the admin listener: ${files.key} and ${files.certs} are not a key and its certificate in PEM`;
+  const message = `tls of the ${listener} listener: ${files.key} and ${files.certs} are not a key and its certificate in PEM`;
   try {
     if (new X509Certificate(cert).checkPrivateKey(createPrivateKey(key))) return { key, cert };
   } catch (cause) {

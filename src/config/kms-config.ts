@@ -4,7 +4,7 @@ import type { QuoteLimits } from '../attester/quote-admission.js';
 import { ConfigError } from '../errors/config-error.js';
 import { appraisalPolicyOf, appraisalTable } from './appraisal-config.js';
 import { attestationTable, type TrustConfig, trustOf } from './attestation-config.js';
-import { type AdminConfig, adminOf, adminProblem, adminTable, certDirKey } from './admin-config.js';
+import { type AdminConfig, adminOf, adminProblem, adminTable, certDirKey, hasTokenHandover } from './admin-config.js';
 import { type AuditConfig, auditOf, auditTable } from './audit-config.js';
 import { type AuthApiConfig, authApiOf, authApiTable } from './auth-api-config.js';
 import { type BackupConfig, backupTable } from './backup-config.js';
@@ -21,6 +21,7 @@ import { ignored } from './unsupported.js';
 import { hexText, pathOrBlank, pathValue } from './values.js';
 import { keysWithoutEffect } from './without-effect.js';
 import { type KmsIdentityConfig, kmsIdentityTable } from './identity-config.js';
+import { type ReadOnlyConfig, readOnlyOf, readOnlyTable } from './read-only-config.js';
 
 /** The checked configuration of the KMS; the names of durations end in their unit. */
 export interface KmsConfig {
@@ -37,6 +38,10 @@ export interface KmsConfig {
   readonly join: readonly string[];
   /** File with a launch ticket for them; null for none. */
   readonly joinTicketFile: string | null;
+  /** File with their admin token, if `join` names admin listeners; null otherwise. */
+  readonly joinTokenFile: string | null;
+  /** False to hand over root keys on the admin port only. */
+  readonly publicHandover: boolean;
   /** When other KMSs get the root keys: whenever the policy allows it, only in a window opened for it, or never. */
   readonly handover: 'policy' | 'window' | 'off';
   readonly siteName: string;
@@ -51,6 +56,8 @@ export interface KmsConfig {
   readonly nitroTpmKeyRelease: boolean;
   readonly metricsEnabled: boolean;
   readonly admin: AdminConfig;
+  /** null when it is switched off. */
+  readonly readOnly: ReadOnlyConfig | null;
   readonly audit: AuditConfig;
   /** null when backups are off. */
   readonly backup: BackupConfig | null;
@@ -88,6 +95,7 @@ const core = z.strictObject({
     .default(null),
   join: z.array(kmsUrl).max(16).default([]),
   join_ticket_file: pathOrBlank.default(''),
+  join_token_file: pathOrBlank.default(''),
   handover: z.enum(['policy', 'window', 'off']).optional(),
   subject_postfix: ignored,
   site_name: z.string().default(''),
@@ -103,6 +111,7 @@ const core = z.strictObject({
   image: imageTable.prefault({}),
   metrics: z.strictObject({ enabled: z.boolean().default(true) }).prefault({}),
   admin: adminTable.prefault({}),
+  read_only: readOnlyTable.prefault({}),
   audit: auditTable(kmsUrl).prefault({}),
   backup: backupTable.optional(),
   auth_api: authApiTable.prefault({}),
@@ -131,16 +140,6 @@ const schema = z
       context.addIssue({ code: 'custom', message });
     for (const message of joinProblems(value.core))
       context.addIssue({ code: 'custom', path: ['core', 'join'], message });
-    const {
-      handover,
-      onboard: { public_key_handover: isPublic },
-    } = value.core;
-    if (handover !== undefined && isPublic === (handover === 'off'))
-      context.addIssue({
-        code: 'custom',
-        path: ['core', 'handover'],
-        message: `contradicts core.onboard.public_key_handover = ${isPublic}; keep one`,
-      });
     if (!value.core.persist && value.core.join.length === 0)
       context.addIssue({
         code: 'custom',
@@ -148,6 +147,25 @@ const schema = z
         message: 'needs core.join: keys that no other KMS has would be lost when this process ends',
       });
   });
+
+/** @throws ConfigError CONFIG_INVALID */
+function handoverOf(
+  { handover, onboard }: z.infer<typeof core>,
+  admin: AdminConfig,
+  hasListeners: boolean,
+  source: string,
+): Pick<KmsConfig, 'handover' | 'publicHandover'> {
+  const { public_key_handover: isPublic } = onboard;
+  const byToken = hasTokenHandover(admin);
+  if (handover === 'off' ? isPublic === true : handover !== undefined && isPublic === false && !byToken)
+    throw new ConfigError(
+      'CONFIG_INVALID',
+      `${source}: core.handover: contradicts core.onboard.public_key_handover = ${isPublic}; keep one`,
+    );
+  // The versions of upstream dstack that have `[listeners]` hand over no root keys on the public port by default.
+  const publicHandover = isPublic ?? (!hasListeners || (handover !== undefined && !byToken));
+  return { publicHandover, handover: handover ?? (publicHandover || byToken ? 'policy' : 'off') };
+}
 
 function joinProblems({ join, expected_root: root, onboard }: z.infer<typeof core>): string[] {
   if (join.length === 0) return [];
@@ -195,8 +213,6 @@ export function parseKmsConfig(
 ): KmsConfig {
   const folded = foldListeners(value, source);
   const { rpc, core: raw } = parseConfig(schema, folded.value, source, folded.asWritten);
-  // The versions of upstream dstack that have `[listeners]` hand over no root keys on the public port by default.
-  const isHandoverPublic = raw.onboard.public_key_handover ?? valueAt(value, 'listeners') === undefined;
   const admin = adminOf(raw.admin, raw.cert_dir, environment);
   const problem = adminProblem(admin, raw.admin.insecure_no_auth);
   if (problem !== null) throw new ConfigError('CONFIG_INVALID', `${source}: ${folded.asWritten(problem)}`);
@@ -209,7 +225,8 @@ export function parseKmsConfig(
     expectedRoots: raw.expected_root,
     join: raw.join,
     joinTicketFile: raw.join_ticket_file || null,
-    handover: raw.handover ?? (isHandoverPublic ? 'policy' : 'off'),
+    joinTokenFile: raw.join_token_file || null,
+    ...handoverOf(raw, admin, valueAt(value, 'listeners') !== undefined, source),
     siteName: raw.site_name,
     reservedNames: raw.reserved_names,
     enforceSelfAuthorization: raw.enforce_self_authorization,
@@ -220,7 +237,9 @@ export function parseKmsConfig(
     nitroTpmKeyRelease: raw.aws_nitro_tpm_key_release,
     metricsEnabled: raw.metrics.enabled,
     admin,
-    audit: auditOf(raw.audit, raw.join),
+    readOnly: readOnlyOf(raw.read_only, raw.cert_dir),
+    // Admin listeners have no GetMeta.
+    audit: auditOf(raw.audit, raw.join_token_file === '' ? raw.join : []),
     backup: raw.backup ?? null,
     authApi: authApiOf(raw.auth_api),
     attestation: trustOf(raw.attestation),

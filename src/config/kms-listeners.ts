@@ -2,7 +2,6 @@ import { z } from 'zod';
 import { ConfigError } from '../errors/config-error.js';
 import { parseConfig } from './load-file.js';
 import { isTable, mergeDocuments, valueAt } from './merge.js';
-import { alwaysOff } from './unsupported.js';
 
 const PROXY_KEYS = ['proxy_protocol', 'trusted_proxies'] as const;
 
@@ -10,6 +9,8 @@ const PROXY_KEYS = ['proxy_protocol', 'trusted_proxies'] as const;
 const LISTENERS = [
   { name: 'guest', table: 'rpc', inherits: ['address', 'port', 'tls', ...PROXY_KEYS] },
   { name: 'onboard', table: 'core.onboard', inherits: ['address', 'port', ...PROXY_KEYS] },
+  { name: 'public', table: 'core.read_only', inherits: ['address', 'tls', ...PROXY_KEYS] },
+  { name: 'readonly', table: 'core.read_only', inherits: ['address', 'tls', ...PROXY_KEYS] },
   // The admin port leaves loopback only if its own table says so.
   { name: 'admin', table: 'core.admin', inherits: ['tls', ...PROXY_KEYS] },
 ] as const;
@@ -30,10 +31,6 @@ const FRAMEWORK_KEYS = new Map([
 
 const listener = z.looseObject({});
 
-const readOnly = z.looseObject({
-  enabled: alwaysOff('the read-only listener is not supported yet: listeners.guest serves the same public methods'),
-});
-
 const schema = z.looseObject({
   listeners: z
     .strictObject({
@@ -41,8 +38,8 @@ const schema = z.looseObject({
       guest: listener,
       onboard: listener,
       admin: listener,
-      public: readOnly,
-      readonly: readOnly,
+      public: listener,
+      readonly: listener,
     })
     .partial()
     .prefault({}),
@@ -69,6 +66,7 @@ export function foldListeners(document: unknown, source: string): FoldedListener
   const renamed: (readonly [RegExp, string])[] = [];
   let value: Record<string, unknown> = rest;
   for (const { name, table, inherits } of LISTENERS) {
+    if (table === 'core.read_only' && listeners[name] === undefined) continue;
     const own = Object.entries(listeners[name] ?? {}).filter(([key]) => !FRAMEWORK_KEYS.has(key));
     const inherited = shared.filter(([key]) => inherits.some((each) => each === key));
     const old = valueAt(rest, table) ?? {};

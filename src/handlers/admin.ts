@@ -7,6 +7,9 @@ import type { RefusalList } from '../kms/refusals/refusal-list.js';
 import type { ReadinessReport } from '../kms/readiness/readiness.js';
 import { refusalsResponse } from './refusals-response.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
+import type { RootRotation } from '../kms/epochs/root-rotation.js';
+import { type HandoverDependencies, handoverRows } from './handover.js';
+import { explainJoin, explainStore } from './onboard-errors.js';
 
 /** What has changed in the files that can be read again. */
 export interface ReloadReport {
@@ -22,14 +25,23 @@ export interface KmsStatus extends ReadinessReport {
   readonly rootPublicKey: Uint8Array | null;
 }
 
+/** What administrators use of a KMS in normal mode. */
+export interface ServingKms {
+  readonly rotation: RootRotation;
+  /** Those of the root that is current now. */
+  readonly decisions: () => HandoverDependencies;
+  /** Resolves to the text of the backup file. */
+  readonly createBackup: (peer: string) => Promise<string>;
+}
+
 export interface AdminDependencies {
   readonly status: () => Promise<KmsStatus>;
   readonly reload: () => ReloadReport;
   /** Takes the KMS out of service, or puts it back. */
   readonly setInService: (inService: boolean) => void;
   readonly handover: Handover;
-  /** Resolves to the text of the backup file. */
-  readonly createBackup: (peer: string) => Promise<string>;
+  /** @throws ServiceError before there are keys */
+  readonly serving: () => ServingKms;
   readonly refusals: RefusalList;
   /** null when no OS images are verified. */
   readonly images: ClearableImages | null;
@@ -43,7 +55,7 @@ export function adminService({
   handover,
   refusals,
   images,
-  createBackup,
+  serving,
 }: AdminDependencies): Served {
   return rpcs(
     Admin,
@@ -83,9 +95,36 @@ export function adminService({
         { postOnly: true },
       ),
 
-      createBackup: anonymous(async (_, { caller }) => ({ backup: await createBackup(peerText(caller.peer)) }), {
-        postOnly: true,
-      }),
+      createBackup: anonymous(
+        async (_, { caller }) => ({ backup: await serving().createBackup(peerText(caller.peer)) }),
+        {
+          postOnly: true,
+        },
+      ),
+
+      listRootEpochs: anonymous(() => serving().rotation.report()),
+
+      createRootEpoch: anonymous(
+        async ({ replace }) => {
+          const { rotation } = serving();
+          await rotation.create(replace).catch(explainStore);
+          return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      fetchRootEpochs: anonymous(
+        async ({ sourceUrl, sourceToken: token, launchTicket }, { signal }) => {
+          const { rotation } = serving();
+          await rotation
+            .fetch({ sourceUrl, token, launchTicket, signal })
+            .catch((error: unknown) => explainJoin(error, 'Failed to fetch roots'));
+          return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      ...handoverRows('admin', () => serving().decisions()),
 
       listRefusals: anonymous(() => refusalsResponse(refusals.entries)),
 

@@ -1,5 +1,10 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
-import { type AuditCheckpointSchema, type GetMetaResponseSchema, KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
+import {
+  type AuditCheckpointSchema,
+  type GetMetaResponseSchema,
+  KMS,
+  ReadOnly,
+} from '../../gen/dstack/kms/v1/kms_pb.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { MAX_SENT_BOOT_RECORD } from '../attestation/gpu/boot-record.js';
 import { peerText } from '../caller/caller.js';
@@ -11,17 +16,18 @@ import { identityBundle, issueSvid, type SvidDependencies } from '../kms/identit
 import type { LogCheckpoint } from '../kms/log-checkpoint.js';
 import type { Meta } from '../kms/meta.js';
 import { type ReleaseDependencies, releaseAppKey } from '../kms/release-app-key.js';
-import { type KmsKeyDependencies, releaseKmsKeys } from '../kms/release-kms-keys.js';
+import type { KmsKeyDependencies } from '../kms/release-kms-keys.js';
 import { type NamedKeyDependencies, releaseNamedKey } from '../kms/release-named-key.js';
 import type { SessionBindings } from '../kms/session-binding.js';
 import { type SignCertificateDependencies, signCertificate } from '../kms/sign-certificate.js';
 import type { TempCa } from '../kms/temp-ca.js';
-import { evidenceOptions } from './evidence-options.js';
+import { EVIDENCE_BODY, handoverRows, VM_CONFIG_BODY } from './handover.js';
+import { epochsUnderPin } from '../kms/epochs/pinned-epoch.js';
 import { bootstrapResponse } from './bootstrap-response.js';
 import { metricsUrl, type MetricsText } from './plain/metrics-url.js';
 import { readyUrl } from './plain/ready-url.js';
 import type { ReadinessReport } from '../kms/readiness/readiness.js';
-import { anonymous, attested, rpcs, type Served } from './rpcs.js';
+import { anonymous, attested, type Rpcs, rpcs, type Served } from './rpcs.js';
 
 export interface KmsDependencies {
   readonly release: ReleaseDependencies &
@@ -36,37 +42,30 @@ export interface KmsDependencies {
   readonly readiness: () => Promise<ReadinessReport>;
 }
 
-/** Bytes of a request that carries evidence: half a MiB of it at most, in hex, and a quarter for the rest. */
-const EVIDENCE_BODY = 1280 * 1024;
-/** Bytes of a request with a `vm_config`, which may describe a whole image. Only attested callers send it. */
-const VM_CONFIG_BODY = 256 * 1024;
-/** The same with a boot record of GPUs, in hex. */
+/** Bytes of a request with a `vm_config` and a boot record of GPUs, in hex. */
 const APP_KEY_BODY = VM_CONFIG_BODY + 2 * MAX_SENT_BOOT_RECORD;
 
 const APP_NOT_ATTESTED = 'App not allowed: No attestation provided';
-const NOT_ATTESTED = 'No attestation provided';
 
 /**
  * Keys need evidence on the connection. Certificates are judged by that in the request; the rest is public.
  * @param metrics null: `/metrics` is not served
  */
-export function kmsService(
-  { release, environment, tempCa, meta, sessions, readiness }: KmsDependencies,
-  metrics: MetricsText | null,
-): Served {
+export function kmsService(dependencies: KmsDependencies, metrics: MetricsText | null): Served {
+  const { release, tempCa, sessions, readiness } = dependencies;
   const bound = attestedAndBound(sessions);
   return rpcs(
     KMS,
     {
       getKey: bound(
         APP_NOT_ATTESTED,
-        ({ name, launchTicket, gpuBootRecord, rootEpoch, appEpoch }, verified, { caller, session }) =>
+        ({ name, launchTicket, gpuBootRecord, rootEpoch, appEpoch, pinnedCaPubkey }, verified, { caller, session }) =>
           releaseNamedKey(
             {
               name,
               launchTicket,
               gpuBootRecord,
-              epochs: { rootEpoch, appEpoch },
+              epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
               sessionBound: sessions.boundMachine(session) !== null,
               verified,
               peer: peerText(caller.peer),
@@ -85,7 +84,7 @@ export function kmsService(
       getAppKey: bound(
         APP_NOT_ATTESTED,
         async (
-          { apiVersion, vmConfig, launchTicket, gpuBootRecord, rootEpoch, appEpoch },
+          { apiVersion, vmConfig, launchTicket, gpuBootRecord, rootEpoch, appEpoch, pinnedCaPubkey },
           verified,
           { caller, session },
         ) => {
@@ -95,7 +94,7 @@ export function kmsService(
               vmConfig,
               launchTicket,
               gpuBootRecord,
-              epochs: { rootEpoch, appEpoch },
+              epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
               sessionBound: sessions.boundMachine(session) !== null,
               verified,
               peer: peerText(caller.peer),
@@ -107,17 +106,7 @@ export function kmsService(
         { maxBody: APP_KEY_BODY, releases: true },
       ),
 
-      getKmsKey: bound(
-        NOT_ATTESTED,
-        async ({ vmConfig, launchTicket }, verified, { caller }) => {
-          const { tempCaKey, roots } = await releaseKmsKeys(
-            { vmConfig, launchTicket, verified, peer: peerText(caller.peer) },
-            release,
-          );
-          return { tempCaKey, keys: [...roots] };
-        },
-        { maxBody: VM_CONFIG_BODY, releases: true },
-      ),
+      ...handoverRows('rpc', () => dependencies),
 
       // No evidence is needed on the connection: `signCertificate` judges that in the request.
       signCert: anonymous(
@@ -143,35 +132,37 @@ export function kmsService(
 
       getIdentityBundle: anonymous(() => identityBundle(release)),
 
-      getAppEnvEncryptPubKey: anonymous(({ appId }, { caller }) => environment.get(appId, rateLimitKey(caller.peer))),
-
-      getSealedEnvPubKey: anonymous(({ appId }, { caller }) => environment.getSealed(appId, rateLimitKey(caller.peer))),
+      ...publicRows(() => dependencies),
 
       getTempCaCert: anonymous(async () => {
-        const { tempCaCert, tempCaKey, rootCaCert } = await tempCa();
-        return { tempCaCert, tempCaKey, caCert: rootCaCert };
+        const { tempCaCert, tempCaKey, rootCaCert, rootLinks } = await tempCa();
+        return { tempCaCert, tempCaKey, caCert: rootCaCert, rootLinks: [...rootLinks] };
       }),
-
-      getMeta: anonymous(async () => metaResponse(await meta())),
-
-      getSessionEvidence: anonymous(async ({ nonce }, call) => ({
-        attestation: await sessions.evidence(call.session, nonce, evidenceOptions(call)),
-      })),
-
-      getSessionChallenge: attested(NOT_ATTESTED, (_request, _verified, { session }) => ({
-        nonce: sessions.challenge(session),
-      })),
-
-      bindSession: attested(
-        NOT_ATTESTED,
-        async ({ attestation }, verified, { session, caller }) => ({
-          seconds: await sessions.bind(session, verified, { attestation, sender: rateLimitKey(caller.peer) }),
-        }),
-        { maxBody: EVIDENCE_BODY },
-      ),
     },
     [healthRoute(), readyUrl(readiness), ...(metrics === null ? [] : [metricsUrl(metrics)])],
   );
+}
+
+/** The read-only listener (spec/epochs.md section 5). */
+export function readOnlyService(current: () => KmsDependencies): Served {
+  return rpcs(ReadOnly, publicRows(current), [healthRoute()]);
+}
+
+function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {
+  return {
+    getAppEnvEncryptPubKey: anonymous(({ appId }, { caller }) =>
+      current().environment.get(appId, rateLimitKey(caller.peer)),
+    ),
+
+    getSealedEnvPubKey: anonymous(({ appId }, { caller }) =>
+      current().environment.getSealed(appId, rateLimitKey(caller.peer)),
+    ),
+
+    getMeta: anonymous(async () => {
+      const { meta, release } = current();
+      return metaResponse(await meta(), release);
+    }),
+  };
 }
 
 /** Where a request that carries its own evidence comes from. */
@@ -195,7 +186,10 @@ function attestedAndBound(sessions: SessionBindings): typeof attested {
   };
 }
 
-function metaResponse(meta: Meta): MessageInitShape<typeof GetMetaResponseSchema> {
+function metaResponse(
+  meta: Meta,
+  { keyring, rules }: ReleaseDependencies,
+): MessageInitShape<typeof GetMetaResponseSchema> {
   const { development, bootstrapInfo, audit } = meta;
   const { gatewayAppId, kmsContractAddress, chainId, appImplementation } = meta.authorizer;
   return {
@@ -204,6 +198,9 @@ function metaResponse(meta: Meta): MessageInitShape<typeof GetMetaResponseSchema
     k256Pubkey: meta.k256PublicKey,
     ...(bootstrapInfo === null ? {} : { bootstrapInfo: bootstrapResponse(bootstrapInfo) }),
     isDev: development,
+    osImageVerification: rules.images !== null,
+    authApiInfo: meta.authorizer.authApiInfo ?? '',
+    earlierK256Pubkeys: keyring.epochs.slice(0, keyring.currentEpoch).map(({ k256 }) => k256.publicKey),
     ...(gatewayAppId === null ? {} : { gatewayAppId }),
     ...(kmsContractAddress === null ? {} : { kmsContractAddress }),
     ...(chainId === null ? {} : { chainId }),

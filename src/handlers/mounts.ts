@@ -5,7 +5,7 @@ import { GuestApi } from '../../gen/dstack/guestagent/v1/guest_api_pb.js';
 import { Tappd } from '../../gen/dstack/guestagent/v1/tappd_pb.js';
 import { Worker } from '../../gen/dstack/guestagent/v1/worker_pb.js';
 import { Admin } from '../../gen/dstack/kms/v1/admin_pb.js';
-import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
+import { KMS, ReadOnly } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { Onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { hasTdx } from '../guest-agent/quote.js';
@@ -68,6 +68,10 @@ export function mountsOn(machine: Pick<EvidenceSource, 'variant'>, mounts: reado
 export const GUEST_API_MOUNTS: readonly PrpcMount[] = [{ mount: '/api', trimPrefix: null, service: GuestApi }];
 
 export const KMS_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'KMS.', service: KMS }];
+
+export const READ_ONLY_MOUNTS: readonly PrpcMount[] = [
+  { mount: '/prpc', trimPrefix: 'ReadOnly.', service: ReadOnly, statuses: { NOT_FOUND: 404 } },
+];
 
 export const ONBOARD_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Onboard.', service: Onboard }];
 

@@ -13,13 +13,11 @@ export function explainStore(error: unknown): never {
 }
 
 /** The same for the errors of joining another KMS. */
-export function explainJoin(error: unknown): never {
+export function explainJoin(error: unknown, context = 'Failed to onboard'): never {
   if (error instanceof KmsClientError || error instanceof CollateralError)
-    throw new ServiceError(codeOf(error), `Failed to onboard: ${messageChain(error)}`, { cause: error });
+    throw new ServiceError(codeOf(error), `${context}: ${messageChain(error)}`, { cause: error });
   if (error instanceof KeyStoreError) explainStore(error);
-  throw error instanceof ServiceError && error.code === 'INVALID_ARGUMENT'
-    ? error
-    : withContext(error, 'Failed to onboard');
+  throw error instanceof ServiceError && error.code === 'INVALID_ARGUMENT' ? error : withContext(error, context);
 }
 
 function codeOf(error: KmsClientError | CollateralError): ServiceCode {

@@ -1,6 +1,5 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import { type AttestationInfoResponseSchema, Onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
-import { invalidArgument } from '../errors/service-error.js';
 import type { BrowserRules } from '../http/browser-door.js';
 import { healthRoute } from '../http/health-route.js';
 import {
@@ -28,10 +27,6 @@ export interface OnboardDependencies {
   readonly readiness: () => Promise<ReadinessReport>;
 }
 
-const NO_ROTATION = 'rotate is not supported: let an existing KMS create the new root, and join that one';
-const NO_TOKEN =
-  'source_token is not supported: leave it out, and set core.onboard.public_key_handover = true at the source';
-
 /**
  * There is no authentication before there are keys (spec/kms.md section 8): the listener belongs on a private network.
  */
@@ -46,10 +41,17 @@ export function onboardService({ onboarding, restore, info, requestSwitch, readi
 
       onboard: anonymous(
         async ({ sourceUrl, domain, sourceToken, rotate, launchTicket, expectedK256Pubkey }, { signal }) => {
-          if (rotate) throw invalidArgument(NO_ROTATION);
-          if (sourceToken !== '') throw invalidArgument(NO_TOKEN);
-          const request = { sourceUrl, domain, expectedRoot: expectedK256Pubkey, launchTicket, signal };
-          return { k256Pubkey: await onboarding.join(request).catch(explainJoin) };
+          const request = {
+            sourceUrl,
+            domain,
+            token: sourceToken,
+            rotate,
+            expectedRoot: expectedK256Pubkey,
+            launchTicket,
+            signal,
+          };
+          await onboarding.join(request).catch(explainJoin);
+          return storedKeys(onboarding);
         },
         { postOnly: true },
       ),
@@ -62,6 +64,12 @@ export function onboardService({ onboarding, restore, info, requestSwitch, readi
         ({ backup, encryptedShare }) => restore.submit(backup, encryptedShare).catch(explainStore),
         { postOnly: true, maxBody: MAX_BACKUP_BYTES },
       ),
+
+      getSetupStatus: anonymous(async () => ({
+        provisioned: onboarding.made !== null,
+        ...storedKeys(onboarding),
+        ready: await onboarding.isServable(),
+      })),
 
       finish: anonymous(() => {
         onboarding.assertFinishable();
@@ -84,6 +92,15 @@ export function onboardBrowsers(allowedHosts: readonly string[], pagePaths: read
     openPaths: [...pagePaths, '/health', '/ready', '/openapi.json'],
     hostAdvice:
       'browsers are not served under this name: open this address by its IP address, as localhost, or by a name listed in core.onboard.allowed_hosts',
+  };
+}
+
+function storedKeys({ made }: Onboarding): Record<'k256Pubkey' | 'caPubkey' | 'attestation', Uint8Array> {
+  const none = new Uint8Array();
+  return {
+    k256Pubkey: made?.k256PublicKey ?? none,
+    caPubkey: made?.info?.caPublicKey ?? none,
+    attestation: made?.info?.attestation ?? none,
   };
 }
 

@@ -20,7 +20,8 @@ export interface CurrentEpochs extends KeyEpochs {
   readonly latestRootEpochHash: string;
 }
 
-export type CurrentRoot = Pick<CurrentEpochs, 'rootEpoch' | 'rootEpochHash'>;
+export type CurrentRoot = Pick<CurrentEpochs, 'rootEpoch' | 'rootEpochHash'> &
+  Partial<Pick<CurrentEpochs, 'latestRootEpoch' | 'latestRootEpochHash'>>;
 
 /** The epochs that a machine asks for; null, or missing, for the current one. */
 export interface WantedEpochs {

@@ -14,10 +14,13 @@ const MAX_SECONDS = 3600;
 export class Handover {
   readonly mode: HandoverMode;
   readonly #now: () => number;
+  /** False: only on the admin port. */
+  readonly #isPublic: boolean;
   #closesAt = Number.NEGATIVE_INFINITY;
 
   /** @param now monotonic clock, milliseconds: setting the time of day must not keep the window open */
-  constructor(mode: HandoverMode, now: () => number) {
+  constructor(mode: HandoverMode, now: () => number, isPublic = true) {
+    this.#isPublic = isPublic;
     this.mode = mode;
     this.#now = now;
   }
@@ -39,7 +42,12 @@ export class Handover {
   }
 
   /** @throws AppraisalError HANDOVER_CLOSED */
-  assertOpen(): void {
+  assertOpen(listener: 'rpc' | 'admin' = 'rpc'): void {
+    if (listener === 'rpc' && !this.#isPublic && this.mode !== 'off')
+      throw new AppraisalError(
+        'HANDOVER_CLOSED',
+        'public KMS key handover is disabled; use the admin listener with its token',
+      );
     if (this.mode === 'policy' || (this.mode === 'window' && this.secondsLeft > 0)) return;
     throw new AppraisalError(
       'HANDOVER_CLOSED',

@@ -30,14 +30,14 @@ export class Keyring {
   readonly current: HeldEpoch;
   readonly currentEpoch: number;
   readonly #epochs: readonly HeldEpoch[];
-  readonly #currentHash: string;
+  readonly #hashes: readonly string[];
 
   /** @param epochs from epoch 0 on, without a gap. @throws PolicyError EPOCH_NOT_HELD */
   constructor(epochs: readonly RootEpoch[], currentEpoch: number) {
     this.#epochs = epochs.map((keys) => ({ ...keys, deriver: new AppKeyDeriver(keys) }));
     this.currentEpoch = currentEpoch;
     this.current = this.at(currentEpoch);
-    this.#currentHash = rootEpochHash(epochs.slice(0, currentEpoch + 1));
+    this.#hashes = chainHashes(epochs);
   }
 
   get epochs(): readonly RootEpoch[] {
@@ -53,7 +53,24 @@ export class Keyring {
 
   /** True when later keys have become the current ones, and this KMS has them. */
   isOutdated(wanted: CurrentRoot | undefined): boolean {
-    return wanted !== undefined && wanted.rootEpoch > this.currentEpoch && wanted.rootEpoch < this.#epochs.length;
+    return (
+      wanted !== undefined &&
+      wanted.rootEpoch > this.currentEpoch &&
+      wanted.rootEpochHash === this.hashAt(wanted.rootEpoch)
+    );
+  }
+
+  /** The chain hash of the roots up to `epoch`, hex; undefined if it is not held. */
+  hashAt(epoch: number): string | undefined {
+    return this.#hashes[epoch];
+  }
+
+  /** The newest registered root, if it is later than the served one and this KMS does not have it. */
+  missing(registry: CurrentRoot | undefined): { readonly epoch: number; readonly hash: string } | null {
+    if (registry === undefined) return null;
+    const { latestRootEpoch: epoch = registry.rootEpoch, latestRootEpochHash: hash = registry.rootEpochHash } =
+      registry;
+    return epoch > this.currentEpoch && this.hashAt(epoch) !== hash ? { epoch, hash } : null;
   }
 
   /**
@@ -71,31 +88,37 @@ export class Keyring {
     if (rootEpoch >= this.#epochs.length)
       throw notHeld(`root epoch ${rootEpoch} is current, but the keyring holds only up to ${this.#epochs.length - 1}`);
     if (rootEpoch !== this.currentEpoch)
-      throw notHeld(`root epoch ${rootEpoch} is current now, and this KMS was started for ${this.currentEpoch}`);
-    if (hash !== this.#currentHash) throw notHeld(`the root keys up to epoch ${rootEpoch} are not the registered ones`);
+      throw notHeld(`root epoch ${rootEpoch} is current now, and this call was served under ${this.currentEpoch}`);
+    if (hash !== this.hashAt(rootEpoch))
+      throw notHeld(`the root keys up to epoch ${rootEpoch} are not the registered ones`);
   }
 }
 
 /** The hash that the registry of root keys has for the last of these epochs, hex (spec/epochs.md section 4). */
 export function rootEpochHash(epochs: readonly PublicRoots[]): string {
-  const chained = epochs.reduce<Uint8Array>(
-    (before, { rootCaKey, k256 }) =>
-      keccak_256(Buffer.concat([before, keccak_256(rootCaKey.spki), keccak_256(k256.publicKey)])),
-    new Uint8Array(32),
-  );
-  return hex(chained);
+  return chainHashes(epochs).at(-1) ?? '00'.repeat(32);
+}
+
+function chainHashes(epochs: readonly PublicRoots[]): readonly string[] {
+  let chained: Uint8Array = new Uint8Array(32);
+  return epochs.map(({ rootCaKey, k256 }) => {
+    chained = keccak_256(Buffer.concat([chained, keccak_256(rootCaKey.spki), keccak_256(k256.publicKey)]));
+    return hex(chained);
+  });
 }
 
 /**
- * The epoch that a KMS with roots up to `newest` serves.
+ * The epoch that a KMS with these roots starts with. One that lacks the current root starts with an earlier one, which
+ * releases nothing, so that it can fetch the rest. That is never its newest, which may have to be replaced.
  * @throws PolicyError BACKEND_…, EPOCH_NOT_HELD
  */
-export async function currentRootEpoch(authorizer: AppAuthorizer, newest: number): Promise<number> {
+export async function currentRootEpoch(authorizer: AppAuthorizer, roots: readonly PublicRoots[]): Promise<number> {
   // Starts without its policy service, as long as there is no choice.
-  if (newest === 0) return 0;
-  const { rootEpoch } = await authorizer.info();
-  if (rootEpoch === null) throw notHeld(UNKNOWN);
-  return rootEpoch;
+  if (roots.length === 1) return 0;
+  const wanted = await authorizer.currentRoot?.();
+  if (wanted === undefined) throw notHeld(UNKNOWN);
+  const { rootEpoch, rootEpochHash: hash } = wanted;
+  return chainHashes(roots)[rootEpoch] === hash ? rootEpoch : Math.min(rootEpoch, roots.length - 2);
 }
 
 /**
@@ -120,17 +143,21 @@ export function assertRegistered(roots: readonly PublicRoots[], registered: Curr
 
 /**
  * The same policy, which allows nothing while it wants other keys than those of `keyring`.
- * @param outdated called when those have become the current ones that follow in the keyring
+ * @param observe told what each answer says of the roots. The refusal waits for it, so that a retry finds a new root active
  */
-export function onlyCurrentKeys(authorizer: AppAuthorizer, keyring: Keyring, outdated: () => void): AppAuthorizer {
-  const check = (wanted: CurrentRoot | undefined): CurrentRoot | undefined => {
-    if (keyring.isOutdated(wanted)) outdated();
+export function onlyCurrentKeys(
+  authorizer: AppAuthorizer,
+  keyring: Keyring,
+  observe: (registry: CurrentRoot) => Promise<void> | void,
+): AppAuthorizer {
+  const check = async (wanted: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {
+    if (wanted !== undefined) await observe(wanted);
     keyring.assertCurrent(wanted);
     return wanted;
   };
   const checked = async (answer: Promise<Authorization>): Promise<Authorization> => {
     const authorization = await answer;
-    check(authorization.epochs);
+    await check(authorization.epochs);
     return authorization;
   };
   return {

@@ -4,6 +4,16 @@ import type { Metric } from '../metrics/metric.js';
 
 const PLATFORMS = Object.keys(PLATFORM_NAMES);
 
+/** The labels that upstream dstack gives to each release. */
+const OPERATIONS = new Map([
+  ['dstack.kms.v1.KMS/GetKmsKey', { listener: 'rpc', operation: 'kms_export_keys' }],
+  ['dstack.kms.v1.Admin/GetKmsKey', { listener: 'admin', operation: 'kms_export_keys' }],
+  ['dstack.kms.v1.KMS/GetAppKey', { listener: 'rpc', operation: 'app_get_key' }],
+  ['dstack.kms.v1.KMS/GetKey', { listener: 'rpc', operation: 'app_get_key' }],
+  ['dstack.kms.v1.KMS/SignCert', { listener: 'rpc', operation: 'app_get_cert' }],
+  ['dstack.kms.v1.KMS/IssueSvid', { listener: 'rpc', operation: 'app_get_cert' }],
+]);
+
 /** Counts calls that release keys or certificates, and how many were refused (spec/kms.md section 19). */
 export class KmsMetrics {
   readonly #requests = new Counter(
@@ -19,6 +29,11 @@ export class KmsMetrics {
     'Keys and certificates released, by method and platform. GetKmsKey releases the root keys.',
     // Alerts on the first release of root keys need the 0 before it.
     PLATFORMS.map((platform) => ({ method: 'GetKmsKey', platform })),
+  );
+  readonly #operations = new Counter<{ listener: string; operation: string }>(
+    'dstack_kms_key_releases_total',
+    'Keys and certificates released, by listener and operation.',
+    [...OPERATIONS.values()],
   );
   readonly #refusals = new Counter<{ reason: string; platform: string }>(
     'dstack_kms_refusals_total',
@@ -36,6 +51,8 @@ export class KmsMetrics {
     refusal: string | null,
   ): void {
     this.#requests.add();
+    const operation = OPERATIONS.get(procedure);
+    if (refusal === null && operation !== undefined) this.#operations.add(operation);
     if (refusal === null) this.#releases.add({ method: procedure.replace(/^.*\//, ''), platform: platform ?? '' });
     else {
       this.#failures.add();
@@ -44,6 +61,6 @@ export class KmsMetrics {
   }
 
   metrics(): readonly Metric[] {
-    return [this.#requests, this.#failures, this.#releases, this.#refusals];
+    return [this.#requests, this.#failures, this.#releases, this.#refusals, this.#operations];
   }
 }

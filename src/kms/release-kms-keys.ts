@@ -1,7 +1,8 @@
 import type { P256Key } from '../crypto/p256.js';
 import { p256KeyToPem } from '../crypto/p256-pem.js';
 import { PolicyError } from '../errors/policy-error.js';
-import { admit, type AdmissionRules } from './admit.js';
+import { invalidArgument } from '../errors/service-error.js';
+import { admit, type Admission, type AdmissionRules } from './admit.js';
 import type { Handover } from './handover.js';
 import type { Keyring } from './keyring.js';
 import type { AppKeyRequest } from './release-app-key.js';
@@ -18,8 +19,19 @@ export interface ReleasedKmsKeys {
     readonly caKey: string;
     /** 32 bytes. */
     readonly k256Key: Uint8Array;
+    /** Empty where none is known. */
+    readonly attestation: Uint8Array;
   }[];
 }
+
+export interface KmsKeyRequest extends Omit<AppKeyRequest, 'apiVersion' | 'epochs'> {
+  readonly listener: 'rpc' | 'admin';
+  /** Chain hash of the roots that the caller lacks, hex; "" for any. */
+  readonly rootEpochHash: string;
+}
+
+/** Bytes of evidence in one answer; that of the oldest roots is left out. */
+const MAX_EVIDENCE = 1024 * 1024;
 
 export interface KmsKeyDependencies {
   readonly self: SelfAuthorization;
@@ -39,22 +51,35 @@ export interface KmsKeyDependencies {
  *   `ReleaseLog` throw
  */
 export async function releaseKmsKeys(
-  { vmConfig, launchTicket, verified, peer }: Omit<AppKeyRequest, 'apiVersion' | 'epochs'>,
+  { vmConfig, launchTicket, verified, peer, listener, rootEpochHash }: KmsKeyRequest,
   { self, rules, keyring, tmpCaKey, releases, handover }: KmsKeyDependencies,
 ): Promise<ReleasedKmsKeys> {
   if (rules.authorizer.development)
     throw new PolicyError('NOT_REGISTERED', 'Boot denied: a development policy hands root keys to nobody');
   await self.check('kms_export_keys');
-  const { epochs: held } = keyring;
-  const epochs = { rootEpoch: held.length - 1 };
-  const admission = await admit(
-    { verified, vmConfig, launchTicket, epochs, view: 'runtime', operation: 'kms_import_keys' },
-    rules,
-  );
-  handover.assertOpen();
+  const admitFor = (rootEpoch: number): Promise<Admission> =>
+    admit(
+      { verified, vmConfig, launchTicket, epochs: { rootEpoch }, view: 'runtime', operation: 'kms_import_keys' },
+      rules,
+    );
+  const forCurrent = await admitFor(keyring.currentEpoch);
+  // A root that is not registered stays here, and does not keep replicas from joining meanwhile.
+  const { latestRootEpoch = 0, latestRootEpochHash = '' } = forCurrent.epochs ?? {};
+  const newest = keyring.hashAt(latestRootEpoch) === latestRootEpochHash ? latestRootEpoch : keyring.currentEpoch;
+  if (rootEpochHash !== '' && ![newest, keyring.currentEpoch].some((epoch) => keyring.hashAt(epoch) === rootEpochHash))
+    throw invalidArgument('this KMS does not hold the wanted root, or its policy has not registered it');
+  const admission = newest === keyring.currentEpoch ? forCurrent : await admitFor(newest);
+  handover.assertOpen(listener);
   await releases.append({ method: 'GetKmsKey', peer, verified, admission });
+  const held = keyring.epochs.slice(0, newest + 1);
+  const evidenceFrom = (epoch: number): number =>
+    held.slice(epoch).reduce((bytes, { attestation }) => bytes + (attestation?.length ?? 0), 0);
   return {
     tempCaKey: p256KeyToPem(tmpCaKey),
-    roots: held.map(({ rootCaKey, k256 }) => ({ caKey: p256KeyToPem(rootCaKey), k256Key: k256.scalar })),
+    roots: held.map(({ rootCaKey, k256, attestation }, epoch) => ({
+      caKey: p256KeyToPem(rootCaKey),
+      k256Key: k256.scalar,
+      attestation: attestation !== undefined && evidenceFrom(epoch) <= MAX_EVIDENCE ? attestation : new Uint8Array(),
+    })),
   };
 }

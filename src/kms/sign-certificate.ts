@@ -104,6 +104,7 @@ export async function signCertificate(
       appInfo: config.withAppInfo ? certificateAppInfo(attestation, bootInfo) : null,
       attestation: config.withAttestation ? encodeAttestation(stripForCertificate(attestation)) : null,
       validity,
+      keyEpochs,
     },
     appCa,
   );

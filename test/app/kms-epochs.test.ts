@@ -131,20 +131,16 @@ it('applications get the current keys of rotated ones, earlier ones on request, 
     error: expect.stringContaining('requested app epoch is not active'),
   });
 
-  // Made first: afterwards the KMS gives out no temporary CA either.
   const client = await attestedClient(portOf(kms), machine);
   // The governance makes the second root the current one.
   Object.assign(service, { rootEpoch: 1, rootEpochHash: HASHES[1], nextRootEpochHash: null });
-  expect((await client.call('GetAppKey', { api_version: 1 })).json()).toMatchObject({
-    error: expect.stringContaining('KMS self authorization failed'),
-  });
+  // The call that brings the news may be refused, but never gets the retired keys.
+  expect((await client.call('GetAppKey', { api_version: 1 })).json()).not.toMatchObject({ root_epoch: 0 });
+  const later = (await client.call('GetAppKey', { api_version: 1 })).json();
   client.close();
-  await expect(kms.ended).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
-  const again = await start();
-  const later = await getAppKey(again);
   expect(later).toMatchObject({ ...KEYS['root 1, app 1'], root_epoch: 1, app_epoch: 1 });
   expect(rootIn(later)).toBe(hex(ROOTS[1]?.rootCaKey.spki ?? new Uint8Array()));
-  const old = await getAppKey(again, { root_epoch: 0, app_epoch: 0 });
+  const old = await getAppKey(kms, { root_epoch: 0, app_epoch: 0 });
   expect(old).toMatchObject({ ...KEYS['root 0, app 0'], root_epoch: 0 });
   expect(rootIn(old)).toBe(hex(vectorKeys.rootCaKey.spki));
 });
@@ -174,9 +170,8 @@ it('a retired root signs no public keys, also where the KMS does not ask about i
   const [at, more, id] = [await rotated(), { enforce_self_authorization: false }, { app_id: hex(app.appId) }];
   const kms = await start(at, more);
   activate(1);
-  expect(await callAnonymously(kms, 'GetSealedEnvPubKey', id)).not.toHaveProperty('signature');
-  await expect(kms.ended).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
-  expect(await callAnonymously(await start(at, more), 'GetSealedEnvPubKey', id)).toMatchObject({ root_epoch: 1 });
+  expect(await callAnonymously(kms, 'GetSealedEnvPubKey', id)).not.toMatchObject({ root_epoch: 0 });
+  expect(await callAnonymously(kms, 'GetSealedEnvPubKey', id)).toMatchObject({ root_epoch: 1 });
 });
 
 it('a KMS with rotated roots waits for its policy service, and can be stopped meanwhile', async () => {

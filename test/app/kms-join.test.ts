@@ -95,7 +95,7 @@ describe('a KMS that joins another', () => {
     writeFileSync(join(replica.workspace.keys, 'bootstrap-info.json'), '{"of":"other keys"}');
     const request = { source_url: source.url, domain: 'localhost' };
     expect(await post(replica.port, 'Onboard', request)).toMatchObject({ status: 200 });
-    expect(readdirSync(replica.workspace.keys)).not.toContain('bootstrap-info.json');
+    expect(readFileSync(join(replica.workspace.keys, 'bootstrap-info.json'), 'utf8')).toContain(source.root);
     expect(await post(replica.port, 'Onboard', request)).toMatchObject({
       status: 400,
       body: { code: 'INVALID_ARGUMENT', error: 'KMS has already been onboarded' },
@@ -212,16 +212,16 @@ describe('a KMS refuses to join, and keeps nothing,', () => {
       /the attestation of the KMS was refused/,
     ],
     [
-      'when it is to rotate the root',
-      async () => ({ replica: await start(), request: { source_url: 'https://localhost:1', rotate: true } }),
+      'when it is to rotate a root that is not registered',
+      async () => ({ replica: await start(), request: { source_url: (await startSource()).url, rotate: true } }),
       'INVALID_ARGUMENT',
-      /^rotate is not supported/,
+      /^register root epoch 0 before rotating/,
     ],
     [
-      'with a token for the source',
-      async () => ({ replica: await start(), request: { source_url: 'https://localhost:1', source_token: 'a' } }),
+      'with a token of two lines',
+      async () => ({ replica: await start(), request: { source_url: 'https://localhost:1', source_token: 'a\nb' } }),
       'INVALID_ARGUMENT',
-      /^source_token is not supported/,
+      /^source_token must be/,
     ],
     [
       'an address without TLS',

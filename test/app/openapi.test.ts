@@ -123,7 +123,9 @@ describe('what the services answer is what openapi/ says', () => {
     const attested = sender(`https://localhost:${port}`, { connect: { rejectUnauthorized: false, ...identity } });
     await checkAll('kms', attested, ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/IssueSvid', '/prpc/SignCert']);
     const socketPath = join(workspace.directory, 'admin.sock');
-    await checkAll('admin', sender('http://localhost', { connect: { socketPath } }));
+    const needTls = ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/GetSessionChallenge', '/prpc/GetSessionEvidence'];
+    const needSetup = ['/prpc/CreateBackup', '/prpc/CreateRootEpoch', '/prpc/FetchRootEpochs'];
+    await checkAll('admin', sender('http://localhost', { connect: { socketPath } }), [...needTls, ...needSetup]);
   });
 });
 

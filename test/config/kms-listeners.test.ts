@@ -28,6 +28,8 @@ it.each([
   ['', 'policy'],
   ['core.onboard.public_key_handover = false', 'off'],
   ['listeners.guest.port = 1', 'off'],
+  ['listeners.admin.auth_token = "t"', 'policy'],
+  ['listeners.admin.insecure_no_auth = true', 'off'],
   ['listeners.guest.port = 1\ncore.onboard.public_key_handover = true', 'policy'],
   ['core.handover = "window"\ncore.onboard.public_key_handover = true', 'window'],
 ])('sets the handover of %j to %s', (toml, mode) => expect(read(toml).handover).toBe(mode));
@@ -42,7 +44,7 @@ it.each([
   ['listeners.guest.trusted_proxies = ["lb.example"]', 'must be an IP address or a range'],
   ['listeners.onboard.trusted_proxies = ["10.0.0.0/33"]', 'must be at most 32'],
   ['listeners.guest.alt_names = ["https://kms"]', 'listeners.guest.alt_names'],
-  ['listeners.public.enabled = true', 'listeners.guest serves the same'],
+  ['listeners.public.prot = 1', 'listeners.public: Unrecognized key: "prot"'],
   ['listeners.onboard.tls.key = "a"', 'listeners.onboard.tls: Onboard is served over plain HTTP'],
   ['listeners.admin.port = 1', 'listeners.admin.enabled: admin API is enabled but'],
   [`core.admin.auth_token_hash = "${createHash('sha256').digest('hex')}"`, 'hash of an empty token'],

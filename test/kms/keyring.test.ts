@@ -52,7 +52,7 @@ describe('a policy that allows everybody', () => {
 
   it.each<[what: string, keyring: Keyring, epochs?: CurrentEpochs]>([
     ['holds only up to 0', new Keyring([first], 0), registry(1)],
-    ['this KMS was started for 0', new Keyring([first, second], 0), registry(1)],
+    ['this call was served under 0', new Keyring([first, second], 0), registry(1)],
     ['not the registered ones', new Keyring([second], 0), registry(0)],
     ['not the registered ones', new Keyring([second, first], 1), registry(1)],
     ['does not say which are current', new Keyring([first, second], 1)],
@@ -66,33 +66,39 @@ describe('a policy that allows everybody', () => {
 
 it.each([
   [[first], 0],
+  [[first, first], 0],
   [[first, second], 1],
 ] as const)('tells when the keys after its own have become current, if it has them', async (roots, calls) => {
   let told = 0;
   const authorize = async () => ({ gatewayAppId: '', epochs: registry(1) });
   const policy = { ...createDevPolicy(''), authorizeApp: authorize };
-  const checked = onlyCurrentKeys(policy, new Keyring(roots, 0), () => void told++);
+  const keyring = new Keyring(roots, 0);
+  const checked = onlyCurrentKeys(policy, keyring, (wanted) => void (told += Number(keyring.isOutdated(wanted))));
   await expect(checked.authorizeApp({} as BootInfo, 'app_get_key')).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
   expect(told).toBe(calls);
 });
 
 describe('a KMS that starts', () => {
-  const saying = (rootEpoch: number | null) => ({
+  const saying = (rootEpoch: 0 | 1 | null) => ({
     ...createDevPolicy(''),
-    info: async () => ({ ...(await createDevPolicy('').info()), rootEpoch }),
+    currentRoot: async () => (rootEpoch === null ? undefined : registry(rootEpoch)),
   });
 
   it('serves the root that the policy names as current', async () => {
-    expect(await currentRootEpoch(saying(1), 2)).toBe(1);
+    expect(await currentRootEpoch(saying(1), [first, second, first])).toBe(1);
+  });
+
+  it('does not serve a pending root that lost to another', async () => {
+    expect(await currentRootEpoch(saying(1), [first, first])).toBe(0);
   });
 
   it('asks nobody while there is one root', async () => {
-    const away = { ...saying(null), info: () => Promise.reject(new Error('away')) };
-    expect(await currentRootEpoch(away, 0)).toBe(0);
+    const away = { ...saying(null), currentRoot: () => Promise.reject(new Error('away')) };
+    expect(await currentRootEpoch(away, [first])).toBe(0);
   });
 
   it('does not guess', async () => {
-    await expect(currentRootEpoch(saying(null), 1)).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
+    await expect(currentRootEpoch(saying(null), [first, second])).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
   });
 });
 

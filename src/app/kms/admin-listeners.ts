@@ -1,13 +1,13 @@
 import { isAdministrator } from '../../caller/admin-credentials.js';
 import { peerText } from '../../caller/caller.js';
-import { type AdminConfig, type AdminTcpConfig, isOpenToAll } from '../../config/admin-config.js';
+import { type AdminConfig, type AdminTcpConfig, hasTokenHandover, isOpenToAll } from '../../config/admin-config.js';
 import { readAdminTls } from '../../config/admin-tls.js';
 import { messageChain } from '../../errors/base.js';
 import { type AdminDependencies, adminService } from '../../handlers/admin.js';
 import { together, urls } from '../../handlers/rpcs.js';
 import { administratorsOnly } from '../../http/administrators-only.js';
 import type { RequestHandler } from '../../http/connection.js';
-import type { Listener } from '../../http/listen/listener.js';
+import type { Listener, ListenOptions } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
 import { listenUnix } from '../../http/listen/unix.js';
@@ -18,13 +18,15 @@ import { auditTo } from '../../http/call-log.js';
 import { ADMIN_MOUNTS } from '../../handlers/mounts.js';
 import { openapiUrl } from '../../handlers/plain/openapi-url.js';
 import { peerCredentials } from '../../process/peer-credentials.js';
+import { auditAndCount } from '../../handlers/release-audit.js';
+import type { KmsServices } from './services.js';
 
 /** Every client that can connect is an administrator. */
 const SOCKET_MODE = 0o600;
 
 export interface AdminListeners extends Pick<Listener, 'stop'> {
   /** Opens the port that waits for the root keys. Returns it if it shares the certificate of the main listener. */
-  openWithKeys(identity: TlsIdentity): Promise<TlsListener | null>;
+  openWithKeys(identity: TlsIdentity, callers: Partial<ListenOptions>): Promise<TlsListener | null>;
 }
 
 /**
@@ -34,14 +36,15 @@ export interface AdminListeners extends Pick<Listener, 'stop'> {
 export async function openAdminListeners(
   { socket, tcp }: AdminConfig,
   dependencies: AdminDependencies,
-  log: Log,
+  { log, releaseMetrics }: KmsServices,
 ): Promise<AdminListeners> {
+  const served = together(adminService(dependencies), urls(openapiUrl('admin')));
   const handler = createRequestHandler({
-    ...together(adminService(dependencies), urls(openapiUrl('admin'))),
+    ...served,
     prpc: ADMIN_MOUNTS,
     // A browser adds the password it knows to requests of any page.
     browsers: { hosts: [], openPaths: [], hostAdvice: 'open the admin API by an IP address, or as localhost' },
-    audit: auditTo(log),
+    audit: auditAndCount(auditTo(log), served.releasing, releaseMetrics),
   });
   // Files are read now, so that a mistake in them does not wait for the end of onboarding.
   const options = {
@@ -55,10 +58,13 @@ export async function openAdminListeners(
   let onTcp = tcp?.openBeforeKeys ? await openPort(tcp) : null;
   const onSocket = socket === null ? null : await openSocket(socket, handler, log);
   return {
-    async openWithKeys(identity) {
+    async openWithKeys(main, callers) {
       if (tcp === null || onTcp !== null) return null;
+      const identity = { ...main, askForCertificate: hasTokenHandover({ socket, tcp }) };
       const shared =
-        tcp.tls === 'rpc' ? await listenTls({ host: tcp.address, port: tcp.port }, identity, options) : null;
+        tcp.tls === 'rpc'
+          ? await listenTls({ host: tcp.address, port: tcp.port }, identity, { ...callers, ...options })
+          : null;
       onTcp = shared ?? (await openPort(tcp));
       return shared;
     },

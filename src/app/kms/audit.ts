@@ -24,6 +24,7 @@ export interface KmsAudit {
   readonly releases: ReleaseLog;
   readonly positions: () => AuditPositions;
   readonly log: AuditLog;
+  stopWatchingPeers(): void;
   metrics(): readonly Metric[];
 }
 
@@ -64,6 +65,7 @@ export async function startAudit(
     releases: withCertificateLog(audit, log),
     positions: () => ({ own: audit.checkpoint, peers: peers.checkpoints }),
     log: audit,
+    stopWatchingPeers: () => peers.close(),
     metrics: () => [...auditMetrics(audit), ...peers.metrics()],
   };
 }

@@ -7,7 +7,6 @@ import { checkHolders } from '../../kms/backup/holders.js';
 import type { Onboarding } from '../../kms/onboard/onboarding.js';
 import { joinInTurn } from '../../outbound/kms/join-in-turn.js';
 import { type AdminListeners, openAdminListeners } from './admin-listeners.js';
-import { PolicyError } from '../../errors/policy-error.js';
 import { appVersionHeader } from '../../files/build-version.js';
 import type { ServingListener } from '../../ra-tls/certificate-renewal.js';
 import { createOnboarding, noNewRoot, openOnboardLife } from './onboard-mode.js';
@@ -58,9 +57,8 @@ class KmsProcess implements KmsApp {
   /** The same listener in the second life; null before. */
   #served: ServingListener | null = null;
   #adminListeners: AdminListeners | null = null;
-  #rootPublicKey: Uint8Array | null = null;
+  #serving: ServingLife | null = null;
   #isInService = true;
-  #createBackup: ServingLife['createBackup'] = () => Promise.reject(invalidArgument('this KMS serves no keys yet'));
   #services: KmsServices | null = null;
   #switching: Promise<void> | null = null;
   #joining: Promise<void> | null = null;
@@ -105,7 +103,7 @@ class KmsProcess implements KmsApp {
   async #begin(services: KmsServices): Promise<void> {
     await checkHolders(this.#config.backup);
     const state = await services.store.state();
-    const { build, readiness, handover, log } = services;
+    const { build, readiness, handover } = services;
     readiness.set('root keys', () =>
       this.life === 'serving' ? null : { status: 'failed', reason: 'no root keys are in use yet', detail: '' },
     );
@@ -119,16 +117,19 @@ class KmsProcess implements KmsApp {
           ...(await readiness.report()),
           life: this.life === 'stopped' ? 'starting' : this.life,
           version: appVersionHeader(build),
-          rootPublicKey: this.#rootPublicKey,
+          rootPublicKey: this.#serving?.decisions().release.keyring.current.k256.publicKey ?? null,
         }),
         reload: () => this.reload(),
         setInService: (inService) => this.#setInService(inService, services),
         handover,
-        createBackup: (peer) => this.#createBackup(peer),
+        serving: () => {
+          if (this.#serving === null) throw invalidArgument('this KMS serves no keys yet');
+          return this.#serving;
+        },
         refusals: services.refusals,
         images: services.policy.imageCache,
       },
-      log,
+      services,
     );
     const { join, onboard } = this.#config;
     const { enabled, autoBootstrapDomain } = onboard;
@@ -202,12 +203,12 @@ class KmsProcess implements KmsApp {
       if (this.#stopping) return;
       await this.#open(life, place, services);
     } catch (error) {
-      if (!this.#stopping) await this.#fail(services, error, 0);
+      if (!this.#stopping) await this.#fail(services, error);
     }
   }
 
-  async #fail(services: KmsServices, error: unknown, graceMs: number): Promise<void> {
-    await this.#listener?.stop(graceMs);
+  async #fail(services: KmsServices, error: unknown): Promise<void> {
+    await this.#listener?.stop(0);
     this.#listener = null;
     await this.#closeShared(services);
     this.life = 'stopped';
@@ -215,15 +216,7 @@ class KmsProcess implements KmsApp {
   }
 
   async #prepare(services: KmsServices): Promise<ServingLife> {
-    return prepareServingLife(services, { signal: this.#stopped.signal, timing: this.#overrides.timing }, () => {
-      if (this.#stopping) return;
-      this.#stopping = true;
-      const error = new PolicyError(
-        'EPOCH_NOT_HELD',
-        'later root keys have become the current ones: this KMS ends, and serves them when it is started again',
-      );
-      void this.#fail(services, error, SWITCH_GRACE_MS);
-    });
+    return prepareServingLife(services, { signal: this.#stopped.signal, timing: this.#overrides.timing });
   }
 
   /** The KMS keeps Onboard's port, also one the system chose, unless the two are configured separately. */
@@ -240,8 +233,7 @@ class KmsProcess implements KmsApp {
   async #open(life: ServingLife, place: TcpPlace, { log }: KmsServices): Promise<void> {
     this.#served = await life.open(place, this.#adminListeners);
     this.#listener = this.#served;
-    this.#createBackup = life.createBackup;
-    this.#rootPublicKey = life.rootPublicKey;
+    this.#serving = life;
     if (!this.#isInService) this.#served.sendClientsAway(true);
     this.life = 'serving';
     log.info({ address: this.address }, 'serving the KMS over RA-TLS');

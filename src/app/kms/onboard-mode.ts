@@ -8,7 +8,6 @@ import { listenTcp } from '../../http/listen/tcp.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { Restore } from '../../kms/backup/restore.js';
 import { type KeyOrigin, Onboarding } from '../../kms/onboard/onboarding.js';
-import { createKmsKeySource } from '../../outbound/kms/kms-key-source.js';
 import { createProgress } from '../../kms/onboard/progress.js';
 import { appVersionHeader } from '../../files/build-version.js';
 import { placeOfKeys } from '../../outbound/store/open-key-store.js';
@@ -28,6 +27,7 @@ export function createOnboarding({
   evidence,
   verifier,
   rules,
+  keySource,
   random,
   clock,
   log,
@@ -49,14 +49,8 @@ export function createOnboarding({
     evidence,
     verifier,
     ...rules,
-    source: createKmsKeySource({
-      evidence,
-      verifier,
-      appraisal: rules.appraisal,
-      requireSessionBinding: config.requireSessionBinding,
-      clock,
-      random,
-    }),
+    source: keySource,
+    persist: config.persist,
     enforceSelfAuthorization,
     attestRpcCert,
     noNewRoot: noNewRoot(config),

@@ -34,6 +34,9 @@ import { trustRoots } from '../../config/trust.js';
 import { TrustDomain } from '../../kms/identity/trust-domain.js';
 import { observedPolicy } from '../../telemetry/observed-policy.js';
 import { ServerMetrics } from '../../telemetry/server-metrics.js';
+import { KmsMetrics } from '../../kms/metrics.js';
+import type { KeySource } from '../../kms/onboard/key-source.js';
+import { createKmsKeySource } from '../../outbound/kms/kms-key-source.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface KmsOverrides {
@@ -85,6 +88,8 @@ export interface KmsServices {
   readonly readiness: Readiness;
   readonly trustDomain: TrustDomain;
   readonly handover: Handover;
+  readonly keySource: KeySource;
+  readonly releaseMetrics: KmsMetrics;
 }
 
 /** @throws ConfigError, CollateralError, EvidenceSourceError when a configured file or device is not available */
@@ -131,6 +136,9 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     clock,
     log,
   });
+  const random = overrides.random ?? randomBytes;
+  const quotes = new QuoteService({ ...config.evidenceQueue, now: () => performance.now(), metrics: quoteMetrics });
+  const queued = queuedOwnEvidence(evidence, quotes);
   const more: (() => Promise<void>)[] = [];
   return {
     config,
@@ -138,12 +146,9 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     records: overrides.records ?? log,
     build,
     clock,
-    random: overrides.random ?? randomBytes,
+    random,
     store,
-    evidence: queuedOwnEvidence(
-      evidence,
-      new QuoteService({ ...config.evidenceQueue, now: () => performance.now(), metrics: quoteMetrics }),
-    ),
+    evidence: queued,
     server: new ServerMetrics('kms', build),
     quoteMetrics,
     processMetrics: overrides.processMetrics ?? (() => []),
@@ -153,7 +158,8 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
       close: async () => {
         policy.close();
         forecast.close();
-        await Promise.all(more.map((close) => close()));
+        // In turn: an activation in progress adds its audit log to the list.
+        for (const close of more) await close();
         await Promise.all([verifier.close(), sources.close(), store.close()]);
       },
     },
@@ -164,7 +170,9 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     refusals,
     readiness: new Readiness(),
     trustDomain: new TrustDomain(config.identity),
-    handover: new Handover(config.handover, () => performance.now()),
+    handover: new Handover(config.handover, () => performance.now(), config.publicHandover),
+    keySource: createKmsKeySource({ ...config, evidence: queued, verifier, clock, random }),
+    releaseMetrics: new KmsMetrics(),
   };
 }
 

@@ -9,6 +9,8 @@ import { SILENT } from '../../log/log.js';
 import { CollateralFile } from '../../outbound/collateral/collateral-file.js';
 import { htpasswdCheck } from '../../outbound/htpasswd.js';
 import { hostsOverlap, Rehearsal } from './rehearsal.js';
+import { checkSourceToken } from '../../kms/onboard/join-request.js';
+import { joinCredentials } from '../../outbound/kms/join-in-turn.js';
 
 /** What would keep a KMS from starting, apart from the state of its keys and of other services. */
 export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
@@ -39,5 +41,13 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
     if (port !== 0 && others.some((other) => other.port === port && hostsOverlap(other.address, address)))
       rehearsal.problems.push(`the admin listener needs a port of its own: ${port} is that of another listener`);
   }
+  if (config.readOnly !== null) {
+    const { address, port, tls } = config.readOnly;
+    if (tls !== null && tls !== 'rpc') await rehearsal.step(null, () => readAdminTls(tls, 'read-only'));
+    if (port !== 0 && [rpc, admin.tcp].some((other) => other?.port === port && hostsOverlap(other.address, address)))
+      rehearsal.problems.push(`the read-only listener needs a port of its own: ${port} is that of another listener`);
+  }
+  const { joinTokenFile } = config;
+  await rehearsal.step('core.join_token_file', () => checkSourceToken(joinCredentials({ joinTokenFile }).token));
   return rehearsal;
 }

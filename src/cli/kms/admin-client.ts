@@ -20,7 +20,11 @@ export interface AdminPlace {
 }
 
 /** One call of the Admin service. @throws CommandError */
-export type AdminCall = (method: string, message?: object) => Promise<Readonly<Record<string, unknown>>>;
+export type AdminCall = (
+  method: string,
+  message?: object,
+  timeoutMs?: number,
+) => Promise<Readonly<Record<string, unknown>>>;
 
 /** @throws CommandError USAGE when it is not known where the KMS listens */
 export function createAdminCall({ config, address, token }: AdminPlace): AdminCall {
@@ -29,12 +33,12 @@ export function createAdminCall({ config, address, token }: AdminPlace): AdminCa
   const origin = socket === null ? place : 'http://localhost';
   if (!/^https?:\/\//.test(origin) || !URL.canParse(origin))
     throw new CommandError('USAGE', `${place} is neither unix:<path> nor an http URL`);
-  return async (method, message = {}) => {
+  return async (method, message = {}, timeoutMs = CALL_MS) => {
     const answer = await callUrl(new URL(`/prpc/Admin.${method}?json`, origin), {
       message,
       socket,
       headers: token === null ? {} : { 'x-admin-token': token },
-      timeoutMs: CALL_MS,
+      timeoutMs,
       maxAnswer: MAX_ANSWER,
     });
     if (answer.status === 401)

@@ -38,7 +38,34 @@ export function kmsAdminCommands(): readonly Command[] {
       .action((options: AdminOptions & { minutes: number }) =>
         administer(options, async (call) => (await commands()).setHandoverWindow(call, options.minutes)),
       ),
+    epochsCommand(),
   ];
+}
+
+function epochsCommand(): Command {
+  const epochs = () => import('./epochs.js');
+  const exitStatus =
+    '\nExit status: 0 this KMS can serve every registered root, 1 it cannot or refused, 2 used wrongly, 3 no answer.';
+  const list = adminCommand('list', 'the roots of this KMS, and the next step of a rotation').action(
+    (options: AdminOptions) => administer(options, async (call) => (await epochs()).listEpochs(call)),
+  );
+  const create = adminCommand('create', 'make the next root; nothing uses it until the policy activates it')
+    .option('--replace', 'set aside a pending root that is not registered, and make another', false)
+    .action((options: AdminOptions & { replace: boolean }) =>
+      administer(options, async (call) => (await epochs()).createEpoch(call, options.replace)),
+    );
+  const get = adminCommand('fetch', 'get the registered roots that this KMS lacks from another replica')
+    .argument('<url>', 'https URL of that replica')
+    .option('--token-file <file>', 'its admin token, if the URL is that of its admin port')
+    .option('--ticket-file <file>', 'launch ticket, if the policy asks for one')
+    .action((url: string, options: AdminOptions & { tokenFile?: string; ticketFile?: string }) =>
+      administer(options, async (call) => (await epochs()).fetchEpochs(call, url, options)),
+    );
+  return new Command('epochs')
+    .description('rotate the root keys')
+    .addCommand(list.addHelpText('after', exitStatus), { isDefault: true })
+    .addCommand(create.addHelpText('after', exitStatus))
+    .addCommand(get.addHelpText('after', exitStatus));
 }
 
 const commands = () => import('./administer.js');

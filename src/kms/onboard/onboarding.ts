@@ -11,10 +11,13 @@ import type { OwnEvidence } from '../own-evidence.js';
 import type { RootKeys } from '../root-keys.js';
 import { authorizeBootstrap } from './authorize-bootstrap.js';
 import { checkDomain } from './domain.js';
-import { certifiedRoot, certifiedRootKeys, generateRootKeys, storedKeySet } from './generate-keys.js';
+import { certifiedRoot, certifiedRootKeys, generateNextRoot, generateRootKeys, storedKeySet } from './generate-keys.js';
 import type { KeySource } from './key-source.js';
-import { receiveRootKeys } from './receive-keys.js';
-import { checkSourceUrl, rootsToExpect } from './join-request.js';
+import { type ReceivedKeys, receiveRootKeys } from './receive-keys.js';
+import { checkSourceToken, checkSourceUrl, rootsToExpect } from './join-request.js';
+import { nextEpoch } from '../epochs/next-epoch.js';
+import { loadRoots } from '../epochs/served-roots.js';
+import { rootEpochHash } from '../keyring.js';
 
 export interface OnboardingOptions extends AdmissionRules {
   /** Empty when onboarding starts. */
@@ -25,6 +28,8 @@ export interface OnboardingOptions extends AdmissionRules {
   readonly source: KeySource;
   readonly enforceSelfAuthorization: boolean;
   readonly attestRpcCert: boolean;
+  /** False when the store is in memory. */
+  readonly persist?: boolean;
   /** The reason this KMS never creates root keys; null when it may. */
   readonly noNewRoot: string | null;
   /** secp256k1 root public keys, lower-case hex. Only their keys are accepted from another KMS; null for any. */
@@ -41,7 +46,7 @@ export interface MadeKeys {
   readonly domain: string;
   /** secp256k1 root public key, 33 bytes. */
   readonly k256PublicKey: Uint8Array;
-  /** null after an automatic bootstrap, and after joining another KMS. */
+  /** null after an automatic bootstrap, and after joining another KMS without a rotation. */
   readonly info: BootstrapInfo | null;
 }
 
@@ -56,6 +61,10 @@ export interface JoinRequest {
   readonly expectedRoot: Uint8Array;
   /** For a source whose policy asks for one; "" or missing for none. */
   readonly launchTicket?: string;
+  /** Token of the admin listener at `sourceUrl`; "" or missing for the main listener. */
+  readonly token?: string;
+  /** True to create the root of the next epoch too. */
+  readonly rotate?: boolean;
   readonly signal?: AbortSignal;
 }
 
@@ -107,19 +116,35 @@ export class Onboarding {
    * @returns the secp256k1 root public key, 33 bytes
    * @throws ServiceError INVALID_ARGUMENT; KeyStoreError; as `receiveRootKeys`
    */
-  async join({ sourceUrl, domain, expectedRoot, launchTicket, signal }: JoinRequest): Promise<Uint8Array> {
+  async join({
+    sourceUrl,
+    domain,
+    expectedRoot,
+    launchTicket,
+    token = '',
+    rotate,
+    signal,
+  }: JoinRequest): Promise<Uint8Array> {
     checkDomain(domain);
     checkSourceUrl(sourceUrl);
+    checkSourceToken(token);
     const { expectedRoots } = this.#options;
-    const wanted = { sourceUrl, expectedRoots: rootsToExpect(expectedRoot, expectedRoots), launchTicket, signal };
+    const wanted = {
+      sourceUrl,
+      expectedRoots: rootsToExpect(expectedRoot, expectedRoots),
+      launchTicket,
+      token,
+      signal,
+    };
     return this.#alone(async () => {
       if (this.#made !== null) throw invalidArgument('KMS has already been onboarded');
       const { source, evidence, attestRpcCert, random, clock } = this.#options;
       const now = clock();
-      const { keys, earlier } = await receiveRootKeys(wanted, { source, rules: this.#options, random, now });
+      const received = await receiveRootKeys(wanted, { source, rules: this.#options, random, now });
+      const { keys, earlier, info } = rotate ? await this.#rotated(received) : { ...received, info: null };
       const own = attestRpcCert ? evidence : null;
-      const stored = await storedKeySet(keys, { domain, evidence: own, info: null, earlier, now });
-      await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info: null }, { sourceUrl });
+      const stored = await storedKeySet(keys, { domain, evidence: own, info, earlier, now });
+      await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info }, { sourceUrl });
       return keys.k256.publicKey;
     });
   }
@@ -151,6 +176,33 @@ export class Onboarding {
   assertFinishable(): void {
     if (this.#made === null)
       throw new ServiceError('NOT_READY', 'KMS has no keys yet: call Bootstrap or Onboard first');
+  }
+
+  /** True when the policy accepts the stored roots, so that the KMS can serve them. Never rejects. */
+  async isServable(): Promise<boolean> {
+    if (this.#made === null) return false;
+    const { store, authorizer } = this.#options;
+    try {
+      const [roots, wanted] = [loadRoots(await store.load()), await authorizer.currentRoot?.()];
+      if (wanted === undefined) return roots.length === 1;
+      return rootEpochHash(roots.slice(0, wanted.rootEpoch + 1)) === wanted.rootEpochHash;
+    } catch {
+      return false;
+    }
+  }
+
+  async #rotated({ keys, earlier, registry }: ReceivedKeys): Promise<ReceivedKeys & { readonly info: BootstrapInfo }> {
+    const { evidence, persist = true, random, clock } = this.#options;
+    const epoch = nextEpoch(registry, persist);
+    const root = await generateNextRoot(evidence, random, clock());
+    const { rootCaKey, k256, attestation } = root;
+    const info = {
+      caPublicKey: rootCaKey.spki,
+      k256PublicKey: k256.publicKey,
+      attestation,
+      measurement: aggregatedMeasurement(attestation),
+    };
+    return { keys: { ...keys, ...root }, earlier: [...earlier, keys].slice(0, epoch), registry, info };
   }
 
   async #create<T extends BootstrapInfo | null>(

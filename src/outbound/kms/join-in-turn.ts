@@ -8,8 +8,10 @@ import type { Log } from '../../log/log.js';
 /** Milliseconds between two rounds through `core.join`. */
 const PAUSE = { first: 2_000, most: 60_000 };
 
-/** A ticket, and some white space around it. */
+/** A ticket or token, and some white space around it. */
 const MAX_TICKET_FILE_BYTES = 2048;
+
+type CredentialFiles = Partial<Pick<KmsConfig, 'joinTicketFile' | 'joinTokenFile'>>;
 
 export interface JoinInTurnOptions {
   readonly log: Log;
@@ -23,7 +25,7 @@ export interface JoinInTurnOptions {
  */
 export async function joinInTurn(
   onboarding: Pick<Onboarding, 'join' | 'made'>,
-  { join, joinTicketFile, onboard }: Pick<KmsConfig, 'join' | 'joinTicketFile' | 'onboard'>,
+  { join, onboard, ...files }: Pick<KmsConfig, 'join' | 'onboard'> & CredentialFiles,
   { log, signal, timing = SYSTEM_TIMING }: JoinInTurnOptions,
 ): Promise<void> {
   const isDone = (): boolean => onboarding.made !== null || signal.aborted;
@@ -32,8 +34,7 @@ export async function joinInTurn(
       if (isDone()) return;
       log.info({ sourceUrl }, `joining ${sourceUrl}`);
       const request = { sourceUrl, domain: onboard.autoBootstrapDomain, expectedRoot: new Uint8Array(), signal };
-      const attempt = async (): Promise<unknown> =>
-        onboarding.join({ ...request, launchTicket: ticketIn(joinTicketFile) });
+      const attempt = async (): Promise<unknown> => onboarding.join({ ...request, ...joinCredentials(files) });
       await attempt().catch((error: unknown) => {
         if (!isDone()) log.warn({ sourceUrl }, `cannot join ${sourceUrl}: ${messageChain(error)}`);
       });
@@ -46,6 +47,10 @@ export async function joinInTurn(
 }
 
 /** Read for each attempt, so that a forgotten ticket can be added. */
-function ticketIn(file: string | null): string {
+export function joinCredentials(files: CredentialFiles): { readonly launchTicket: string; readonly token: string } {
+  return { launchTicket: textOf(files.joinTicketFile), token: textOf(files.joinTokenFile) };
+}
+
+function textOf(file: string | null = null): string {
   return file === null ? '' : readConfiguredText(file, MAX_TICKET_FILE_BYTES).trim();
 }

@@ -9,7 +9,7 @@ import type { KmsAppKeys, KmsKeySource } from '../../guest-agent/provision.js';
 import { type ClientCertificateOptions, makeClientCertificate, readTempCa, type TempCa } from './client-certificate.js';
 import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
-import { checkKmsServer, checkKmsUsage, checkRootPin } from './kms-server-trust.js';
+import { checkKmsServer, checkKmsUsage, checkRootPin, successorOfPin } from './kms-server-trust.js';
 
 /** Client of a KMS for an attested instance. Every method may throw KmsClientError or EvidenceSourceError. */
 export interface KmsClient extends KmsKeySource {
@@ -75,8 +75,9 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   const reused = { maxAgeMs: REUSED_MS, now: () => options.clock() * 1000 };
   const tempCa = new Recent(async (): Promise<TempCa> => {
     const trust = options.rootPem === null ? { rootPem: null, check: async () => null } : trustOf(options.rootPem);
-    const found = readTempCa(await call('GetTempCaCert', {}, { trust, client: null, bind: false }, deadline()));
-    checkRootPin(found.caCert, options.rootSpki);
+    const answer = await call('GetTempCaCert', {}, { trust, client: null, bind: false }, deadline());
+    const found = readTempCa(answer);
+    checkRootPin(found.caCert, successorOfPin(options.rootSpki, answer));
     return found;
   }, reused);
   const clientCertificate = new Recent(async () => makeClientCertificate(await tempCa.get(), options), reused);
@@ -87,7 +88,8 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       client: await clientCertificate.get(),
       bind: options.bindSession,
     };
-    return call(method, body, session, deadline());
+    const pin = options.rootSpki === null ? {} : { pinned_ca_pubkey: hex(options.rootSpki) };
+    return call(method, { ...body, ...pin }, session, deadline());
   };
   // Where nothing secret is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
   // certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md section 1.7).
@@ -123,8 +125,8 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       const { caCert } = await tempCa.get();
       // The CA of an earlier root never replaces the trusted one (spec/epochs.md section 14).
       if (epochs.rootEpoch !== undefined) return { ...answer, caCert };
-      // The root the instance is about to trust must be the one this connection was verified against.
-      checkRootPin(answer.caCert, checkRootPin(caCert, options.rootSpki));
+      // The root the instance is about to trust must be its pin, or else the one this connection was verified against.
+      checkRootPin(answer.caCert, options.rootSpki ?? checkRootPin(caCert, null));
       return answer;
     },
     async getKey(name, epochs = {}) {

@@ -10,6 +10,8 @@ import { VerificationError } from '../../errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../x509/certificate.js';
 import { readSpecialUsage, SPECIAL_USAGE } from '../../x509/dstack-extensions.js';
 import { certificatePem, parsePemChain } from '../../x509/pem.js';
+import type { JsonFields } from '../../encoding/json-fields.js';
+import { followRootLinks, MAX_ROOT_LINKS } from '../../x509/root-links.js';
 
 export interface KmsServerPolicy {
   readonly verifier: AttestationVerifier;
@@ -73,6 +75,19 @@ export function checkRootPin(rootPem: string, pin: Uint8Array | null): Uint8Arra
   if (pin === null || Buffer.from(spki).equals(pin)) return Uint8Array.from(spki);
   const texts = [spki, pin].map((key) => hex(key));
   throw notTrusted(`Unexpected key provider id: ${texts[0]}, expected: ${texts[1]}`);
+}
+
+/**
+ * The root that a pinned one was rotated to, by the links in an answer to GetTempCaCert; without any, the pin.
+ * @throws KmsClientError KMS_ANSWER_INVALID
+ */
+export function successorOfPin(pin: Uint8Array | null, answer: JsonFields): Uint8Array | null {
+  if (pin === null || !answer.has('root_links')) return pin;
+  try {
+    return followRootLinks(pin, answer.strings('root_links', MAX_ROOT_LINKS));
+  } catch (cause) {
+    throw new KmsClientError('KMS_ANSWER_INVALID', 'the link certificates of the KMS cannot be read', { cause });
+  }
 }
 
 /**

@@ -1,6 +1,6 @@
 import { messageChain } from '../../errors/base.js';
 import { PolicyError } from '../../errors/policy-error.js';
-import { currentRootEpoch } from '../../kms/keyring.js';
+import { currentRootEpoch, type PublicRoots } from '../../kms/keyring.js';
 import { SYSTEM_TIMING, type Timing } from '../timing.js';
 import type { AppAuthorizer } from '../../kms/app-authorizer.js';
 import type { Log } from '../../log/log.js';
@@ -14,17 +14,17 @@ export interface Waiting {
 }
 
 /**
- * The epoch to serve, of roots up to `newest`. Asks the policy until it answers, or `signal` aborts.
+ * The epoch to serve, of `roots`. Asks the policy until it answers, or `signal` aborts.
  * @throws PolicyError EPOCH_NOT_HELD; AbortError
  */
 export async function awaitRootEpoch(
   { policy, log }: { readonly policy: { readonly authorizer: AppAuthorizer }; readonly log: Log },
-  newest: number,
+  roots: readonly PublicRoots[],
   { signal, timing = SYSTEM_TIMING }: Waiting,
 ): Promise<number> {
   for (; ; await timing.sleep(PAUSE_MS, signal)) {
     try {
-      const epoch = await currentRootEpoch(policy.authorizer, newest);
+      const epoch = await currentRootEpoch(policy.authorizer, roots);
       signal.throwIfAborted();
       return epoch;
     } catch (error) {

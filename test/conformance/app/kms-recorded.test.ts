@@ -102,6 +102,9 @@ describe('a KMS on the key directory of an existing one', () => {
  * `kms.test.local`.
  */
 function withConstraints(fields: Fields, at: number): Fields {
+  // The recording is older than the epochs of spec/epochs.md section 7.
+  const epochs = ['1.3.6.1.4.1.62397.1.10', false, '041882aa726f6f745f65706f636800a96170705f65706f636800'] as const;
+  if (at === 0) return { ...fields, extensions: [...fields.extensions, epochs] };
   if (at !== 1) return fields;
   const extensions = [...fields.extensions];
   extensions.splice(extensions.findIndex(([oid]) => oid === '2.5.29.19') + 1, 0, [

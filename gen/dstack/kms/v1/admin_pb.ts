@@ -6,6 +6,8 @@ import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegen
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
 import type { CreateBackupResponseSchema } from "./backup_pb.js";
 import { file_dstack_kms_v1_backup } from "./backup_pb.js";
+import type { BindSessionRequestSchema, BindSessionResponseSchema, GetKmsKeyRequestSchema, GetSessionEvidenceRequestSchema, KmsKeyResponseSchema, SessionChallengeSchema, SessionEvidenceSchema } from "./kms_pb.js";
+import { file_dstack_kms_v1_kms } from "./kms_pb.js";
 import type { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_empty } from "@bufbuild/protobuf/wkt";
 import type { Message } from "@bufbuild/protobuf";
@@ -14,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSK2AQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiSQoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJMo8ECgVBZG1pbhJQCg9DbGVhckltYWdlQ2FjaGUSJS5kc3RhY2sua21zLnYxLkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSRQoJR2V0U3RhdHVzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiAuZHN0YWNrLmttcy52MS5HZXRTdGF0dXNSZXNwb25zZRI/CgZSZWxvYWQSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLlJlbG9hZFJlc3BvbnNlEjwKBURyYWluEhsuZHN0YWNrLmttcy52MS5EcmFpblJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSSwoMTGlzdFJlZnVzYWxzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5MaXN0UmVmdXNhbHNSZXNwb25zZRJLCgxDcmVhdGVCYWNrdXASFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkNyZWF0ZUJhY2t1cFJlc3BvbnNlElQKEVNldEhhbmRvdmVyV2luZG93EicuZHN0YWNrLmttcy52MS5TZXRIYW5kb3ZlcldpbmRvd1JlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHlCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSK2AQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiSQoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIikKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCCJZChZGZXRjaFJvb3RFcG9jaHNSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSFAoMc291cmNlX3Rva2VuGAIgASgJEhUKDWxhdW5jaF90aWNrZXQYAyABKAkiUAoSUm9vdEVwb2Noc1Jlc3BvbnNlEigKBmVwb2NocxgBIAMoCzIYLmRzdGFjay5rbXMudjEuUm9vdEVwb2NoEhAKCHByb2JsZW1zGAIgAygJInoKCVJvb3RFcG9jaBINCgVlcG9jaBgBIAEoDRINCgVzdGF0ZRgCIAEoCRIRCgljYV9wdWJrZXkYAyABKAwSEwoLazI1Nl9wdWJrZXkYBCABKAwSEgoKY2hhaW5faGFzaBgFIAEoDBITCgthdHRlc3RhdGlvbhgGIAEoDDLpCAoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -402,6 +404,146 @@ export const PolicyEntrySchema: GenMessage<PolicyEntry> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_admin, 9);
 
 /**
+ * CreateRootEpochRequest asks for the next root.
+ *
+ * @generated from message dstack.kms.v1.CreateRootEpochRequest
+ */
+export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochRequest"> & {
+  /**
+   * Set aside a pending root that is not registered, and make another.
+   *
+   * @generated from field: bool replace = 1;
+   */
+  replace: boolean;
+};
+
+/**
+ * Describes the message dstack.kms.v1.CreateRootEpochRequest.
+ * Use `create(CreateRootEpochRequestSchema)` to create a new message.
+ */
+export const CreateRootEpochRequestSchema: GenMessage<CreateRootEpochRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 10);
+
+/**
+ * FetchRootEpochsRequest names a replica, as OnboardRequest does.
+ *
+ * @generated from message dstack.kms.v1.FetchRootEpochsRequest
+ */
+export type FetchRootEpochsRequest = Message<"dstack.kms.v1.FetchRootEpochsRequest"> & {
+  /**
+   * https URL of its main listener, or of its admin listener with source_token.
+   *
+   * @generated from field: string source_url = 1;
+   */
+  sourceUrl: string;
+
+  /**
+   * Its admin token; empty for none.
+   *
+   * @generated from field: string source_token = 2;
+   */
+  sourceToken: string;
+
+  /**
+   * Ticket that its policy may ask for; empty for none.
+   *
+   * @generated from field: string launch_ticket = 3;
+   */
+  launchTicket: string;
+};
+
+/**
+ * Describes the message dstack.kms.v1.FetchRootEpochsRequest.
+ * Use `create(FetchRootEpochsRequestSchema)` to create a new message.
+ */
+export const FetchRootEpochsRequestSchema: GenMessage<FetchRootEpochsRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 11);
+
+/**
+ * RootEpochsResponse lists the roots of a KMS.
+ *
+ * @generated from message dstack.kms.v1.RootEpochsResponse
+ */
+export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
+  /**
+   * From epoch 0 on.
+   *
+   * @generated from field: repeated dstack.kms.v1.RootEpoch epochs = 1;
+   */
+  epochs: RootEpoch[];
+
+  /**
+   * Why this KMS could not serve the newest registered root; empty if it could.
+   *
+   * @generated from field: repeated string problems = 2;
+   */
+  problems: string[];
+};
+
+/**
+ * Describes the message dstack.kms.v1.RootEpochsResponse.
+ * Use `create(RootEpochsResponseSchema)` to create a new message.
+ */
+export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 12);
+
+/**
+ * RootEpoch is the public part of one root.
+ *
+ * @generated from message dstack.kms.v1.RootEpoch
+ */
+export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
+  /**
+   * Its number.
+   *
+   * @generated from field: uint32 epoch = 1;
+   */
+  epoch: number;
+
+  /**
+   * `retired`, `current`, `registered` (awaits activation), `unregistered`, or `unknown` if the policy does not say.
+   *
+   * @generated from field: string state = 2;
+   */
+  state: string;
+
+  /**
+   * Public key of the CA, DER SubjectPublicKeyInfo.
+   *
+   * @generated from field: bytes ca_pubkey = 3;
+   */
+  caPubkey: Uint8Array;
+
+  /**
+   * secp256k1 public key, compressed, 33 bytes.
+   *
+   * @generated from field: bytes k256_pubkey = 4;
+   */
+  k256Pubkey: Uint8Array;
+
+  /**
+   * Hash over the roots up to this one, which `activateRootEpoch` takes; 32 bytes.
+   *
+   * @generated from field: bytes chain_hash = 5;
+   */
+  chainHash: Uint8Array;
+
+  /**
+   * Evidence of the machine that made it; empty for a retired root, and where none is known.
+   *
+   * @generated from field: bytes attestation = 6;
+   */
+  attestation: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.RootEpoch.
+ * Use `create(RootEpochSchema)` to create a new message.
+ */
+export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 13);
+
+/**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.
  *
  * @generated from service dstack.kms.v1.Admin
@@ -477,6 +619,77 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof SetHandoverWindowRequestSchema;
     output: typeof EmptySchema;
+  },
+  /**
+   * ListRootEpochs compares the roots that this KMS holds with those that the policy has registered.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.ListRootEpochs
+   */
+  listRootEpochs: {
+    methodKind: "unary";
+    input: typeof EmptySchema;
+    output: typeof RootEpochsResponseSchema;
+  },
+  /**
+   * CreateRootEpoch stores a new root for the next epoch. If one is pending already, it changes nothing.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.CreateRootEpoch
+   */
+  createRootEpoch: {
+    methodKind: "unary";
+    input: typeof CreateRootEpochRequestSchema;
+    output: typeof RootEpochsResponseSchema;
+  },
+  /**
+   * FetchRootEpochs gets the registered roots that this KMS lacks from another replica.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.FetchRootEpochs
+   */
+  fetchRootEpochs: {
+    methodKind: "unary";
+    input: typeof FetchRootEpochsRequestSchema;
+    output: typeof RootEpochsResponseSchema;
+  },
+  /**
+   * GetKmsKey is KMS.GetKmsKey behind the admin credential. It also needs an attested client certificate, so it works
+   * only on an admin port with the certificate of the main listener.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.GetKmsKey
+   */
+  getKmsKey: {
+    methodKind: "unary";
+    input: typeof GetKmsKeyRequestSchema;
+    output: typeof KmsKeyResponseSchema;
+  },
+  /**
+   * GetSessionEvidence is KMS.GetSessionEvidence, for the connection of GetKmsKey.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.GetSessionEvidence
+   */
+  getSessionEvidence: {
+    methodKind: "unary";
+    input: typeof GetSessionEvidenceRequestSchema;
+    output: typeof SessionEvidenceSchema;
+  },
+  /**
+   * GetSessionChallenge is KMS.GetSessionChallenge.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.GetSessionChallenge
+   */
+  getSessionChallenge: {
+    methodKind: "unary";
+    input: typeof EmptySchema;
+    output: typeof SessionChallengeSchema;
+  },
+  /**
+   * BindSession is KMS.BindSession.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.BindSession
+   */
+  bindSession: {
+    methodKind: "unary";
+    input: typeof BindSessionRequestSchema;
+    output: typeof BindSessionResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_dstack_kms_v1_admin, 0);

@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/kms.proto.
  */
 export const file_dstack_kms_v1_kms: GenFile = /*@__PURE__*/
-  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSKeAQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBAUINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBIrkBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi/wEKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0iPAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCSJLCg5LbXNLZXlSZXNwb25zZRITCgt0ZW1wX2NhX2tleRgBIAEoCRIkCgRrZXlzGAIgAygLMhYuZHN0YWNrLmttcy52MS5LbXNLZXlzIisKB0ttc0tleXMSDgoGY2Ffa2V5GAEgASgJEhAKCGsyNTZfa2V5GAIgASgMIhcKBUFwcElkEg4KBmFwcF9pZBgBIAEoDCJjChFQdWJsaWNLZXlSZXNwb25zZRISCgpwdWJsaWNfa2V5GAEgASgMEhEKCXNpZ25hdHVyZRgCIAEoDBIRCgl0aW1lc3RhbXAYAyABKAQSFAoMc2lnbmF0dXJlX3YxGAQgASgMInoKF1NlYWxlZEVudlB1YktleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEgoKcm9vdF9lcG9jaBgCIAEoDRIRCgl0aW1lc3RhbXAYAyABKAQSEQoJc2lnbmF0dXJlGAQgASgMEhEKCWFwcF9lcG9jaBgFIAEoDSKYBAoPR2V0TWV0YVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSGQoRYWxsb3dfYW55X3VwZ3JhZGUYAiABKAgSEwoLazI1Nl9wdWJrZXkYAyABKAwSOAoOYm9vdHN0cmFwX2luZm8YBCABKAsyIC5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlc3BvbnNlEg4KBmlzX2RldhgFIAEoCBIbCg5nYXRld2F5X2FwcF9pZBgGIAEoCUgAiAEBEiEKFGttc19jb250cmFjdF9hZGRyZXNzGAcgASgJSAGIAQESFQoIY2hhaW5faWQYCCABKARIAogBARIkChdhcHBfYXV0aF9pbXBsZW1lbnRhdGlvbhgJIAEoCUgDiAEBEjkKEGF1ZGl0X2NoZWNrcG9pbnQY6AcgASgLMh4uZHN0YWNrLmttcy52MS5BdWRpdENoZWNrcG9pbnQSPwoWcGVlcl9hdWRpdF9jaGVja3BvaW50cxjpByADKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludBIsCgZiYWNrdXAY6gcgASgLMhsuZHN0YWNrLmttcy52MS5CYWNrdXBQb2xpY3lCEQoPX2dhdGV3YXlfYXBwX2lkQhcKFV9rbXNfY29udHJhY3RfYWRkcmVzc0ILCglfY2hhaW5faWRCGgoYX2FwcF9hdXRoX2ltcGxlbWVudGF0aW9uIowBCg9BdWRpdENoZWNrcG9pbnQSCwoDbG9nGAEgASgMEg0KBWNvdW50GAIgASgEEgwKBGhlYWQYAyABKAwSEQoJdGltZXN0YW1wGAQgASgEEhEKCXNpZ25hdHVyZRgFIAEoDBISCgpwdWJsaWNfa2V5GAYgASgMEhUKDWtleV9zaWduYXR1cmUYByABKAwiUwoVR2V0VGVtcENhQ2VydFJlc3BvbnNlEhQKDHRlbXBfY2FfY2VydBgBIAEoCRITCgt0ZW1wX2NhX2tleRgCIAEoCRIPCgdjYV9jZXJ0GAMgASgJIooBCg9TaWduQ2VydFJlcXVlc3QSEwoLYXBpX3ZlcnNpb24YASABKA0SCwoDY3NyGAIgASgMEhEKCXNpZ25hdHVyZRgDIAEoDBIRCgl2bV9jb25maWcYBCABKAkSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMIi0KEFNpZ25DZXJ0UmVzcG9uc2USGQoRY2VydGlmaWNhdGVfY2hhaW4YASADKAkiKgoZR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBINCgVub25jZRgBIAEoDCImCg9TZXNzaW9uRXZpZGVuY2USEwoLYXR0ZXN0YXRpb24YASABKAwiIQoQU2Vzc2lvbkNoYWxsZW5nZRINCgVub25jZRgBIAEoDCIpChJCaW5kU2Vzc2lvblJlcXVlc3QSEwoLYXR0ZXN0YXRpb24YASABKAwiJgoTQmluZFNlc3Npb25SZXNwb25zZRIPCgdzZWNvbmRzGAEgASgNIq4BCg5JZGVudGl0eUJ1bmRsZRIUCgx0cnVzdF9kb21haW4YASABKAkSNQoLYXV0aG9yaXRpZXMYAiADKAsyIC5kc3RhY2sua21zLnYxLklkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYAyABKA0SFQoNc3ZpZF9saWZldGltZRgEIAEoDRIRCgl0aW1lc3RhbXAYBSABKAQSEQoJY2hhbGxlbmdlGAYgASgMIk8KEUlkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYASABKA0SEwoLY2VydGlmaWNhdGUYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIqQBChBJc3N1ZVN2aWRSZXF1ZXN0EhIKCnB1YmxpY19rZXkYASABKAwSEQoJY2hhbGxlbmdlGAIgASgMEhMKC2F0dGVzdGF0aW9uGAMgASgMEhEKCXNpZ25hdHVyZRgEIAEoDBIRCgl2bV9jb25maWcYBSABKAkSFQoNbGF1bmNoX3RpY2tldBgGIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYByABKAwiagoRSXNzdWVTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEhMKC2NlcnRpZmljYXRlGAIgASgMEi0KBmJ1bmRsZRgDIAEoCzIdLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUyjQgKA0tNUxJFCgZHZXRLZXkSHC5kc3RhY2sua21zLnYxLkdldEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkdldEtleVJlc3BvbnNlEksKCUdldEFwcEtleRIfLmRzdGFjay5rbXMudjEuR2V0QXBwS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuQXBwS2V5UmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJQChZHZXRBcHBFbnZFbmNyeXB0UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBogLmRzdGFjay5rbXMudjEuUHVibGljS2V5UmVzcG9uc2USUgoSR2V0U2VhbGVkRW52UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBomLmRzdGFjay5rbXMudjEuU2VhbGVkRW52UHViS2V5UmVzcG9uc2USQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlEk0KDUdldFRlbXBDYUNlcnQSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaJC5kc3RhY2sua21zLnYxLkdldFRlbXBDYUNlcnRSZXNwb25zZRJLCghTaWduQ2VydBIeLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXF1ZXN0Gh8uZHN0YWNrLmttcy52MS5TaWduQ2VydFJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZRJKChFHZXRJZGVudGl0eUJ1bmRsZRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUSTgoJSXNzdWVTdmlkEh8uZHN0YWNrLmttcy52MS5Jc3N1ZVN2aWRSZXF1ZXN0GiAuZHN0YWNrLmttcy52MS5Jc3N1ZVN2aWRSZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi/wEKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0iVgoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMIksKDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMiRwoHS21zS2V5cxIOCgZjYV9rZXkYASABKAkSEAoIazI1Nl9rZXkYAiABKAwSGgoLYXR0ZXN0YXRpb24Y/AcgASgMQgSQtRgBIhcKBUFwcElkEg4KBmFwcF9pZBgBIAEoDCJjChFQdWJsaWNLZXlSZXNwb25zZRISCgpwdWJsaWNfa2V5GAEgASgMEhEKCXNpZ25hdHVyZRgCIAEoDBIRCgl0aW1lc3RhbXAYAyABKAQSFAoMc2lnbmF0dXJlX3YxGAQgASgMInoKF1NlYWxlZEVudlB1YktleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEgoKcm9vdF9lcG9jaBgCIAEoDRIRCgl0aW1lc3RhbXAYAyABKAQSEQoJc2lnbmF0dXJlGAQgASgMEhEKCWFwcF9lcG9jaBgFIAEoDSKZBQoPR2V0TWV0YVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSGQoRYWxsb3dfYW55X3VwZ3JhZGUYAiABKAgSEwoLazI1Nl9wdWJrZXkYAyABKAwSOAoOYm9vdHN0cmFwX2luZm8YBCABKAsyIC5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlc3BvbnNlEg4KBmlzX2RldhgFIAEoCBIbCg5nYXRld2F5X2FwcF9pZBgGIAEoCUgAiAEBEiEKFGttc19jb250cmFjdF9hZGRyZXNzGAcgASgJSAGIAQESFQoIY2hhaW5faWQYCCABKARIAogBARIkChdhcHBfYXV0aF9pbXBsZW1lbnRhdGlvbhgJIAEoCUgDiAEBEjkKEGF1ZGl0X2NoZWNrcG9pbnQY6AcgASgLMh4uZHN0YWNrLmttcy52MS5BdWRpdENoZWNrcG9pbnQSPwoWcGVlcl9hdWRpdF9jaGVja3BvaW50cxjpByADKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludBIsCgZiYWNrdXAY6gcgASgLMhsuZHN0YWNrLmttcy52MS5CYWNrdXBQb2xpY3kSIgoVb3NfaW1hZ2VfdmVyaWZpY2F0aW9uGAogASgISASIAQESHAoNYXV0aF9hcGlfaW5mbxj8ByABKAlCBJC1GAESIwoUZWFybGllcl9rMjU2X3B1YmtleXMY/QcgAygMQgSQtRgBQhEKD19nYXRld2F5X2FwcF9pZEIXChVfa21zX2NvbnRyYWN0X2FkZHJlc3NCCwoJX2NoYWluX2lkQhoKGF9hcHBfYXV0aF9pbXBsZW1lbnRhdGlvbkIYChZfb3NfaW1hZ2VfdmVyaWZpY2F0aW9uIowBCg9BdWRpdENoZWNrcG9pbnQSCwoDbG9nGAEgASgMEg0KBWNvdW50GAIgASgEEgwKBGhlYWQYAyABKAwSEQoJdGltZXN0YW1wGAQgASgEEhEKCXNpZ25hdHVyZRgFIAEoDBISCgpwdWJsaWNfa2V5GAYgASgMEhUKDWtleV9zaWduYXR1cmUYByABKAwibgoVR2V0VGVtcENhQ2VydFJlc3BvbnNlEhQKDHRlbXBfY2FfY2VydBgBIAEoCRITCgt0ZW1wX2NhX2tleRgCIAEoCRIPCgdjYV9jZXJ0GAMgASgJEhkKCnJvb3RfbGlua3MY/AcgAygJQgSQtRgBIooBCg9TaWduQ2VydFJlcXVlc3QSEwoLYXBpX3ZlcnNpb24YASABKA0SCwoDY3NyGAIgASgMEhEKCXNpZ25hdHVyZRgDIAEoDBIRCgl2bV9jb25maWcYBCABKAkSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMIi0KEFNpZ25DZXJ0UmVzcG9uc2USGQoRY2VydGlmaWNhdGVfY2hhaW4YASADKAkiKgoZR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBINCgVub25jZRgBIAEoDCImCg9TZXNzaW9uRXZpZGVuY2USEwoLYXR0ZXN0YXRpb24YASABKAwiIQoQU2Vzc2lvbkNoYWxsZW5nZRINCgVub25jZRgBIAEoDCIpChJCaW5kU2Vzc2lvblJlcXVlc3QSEwoLYXR0ZXN0YXRpb24YASABKAwiJgoTQmluZFNlc3Npb25SZXNwb25zZRIPCgdzZWNvbmRzGAEgASgNIq4BCg5JZGVudGl0eUJ1bmRsZRIUCgx0cnVzdF9kb21haW4YASABKAkSNQoLYXV0aG9yaXRpZXMYAiADKAsyIC5kc3RhY2sua21zLnYxLklkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYAyABKA0SFQoNc3ZpZF9saWZldGltZRgEIAEoDRIRCgl0aW1lc3RhbXAYBSABKAQSEQoJY2hhbGxlbmdlGAYgASgMIk8KEUlkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYASABKA0SEwoLY2VydGlmaWNhdGUYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIqQBChBJc3N1ZVN2aWRSZXF1ZXN0EhIKCnB1YmxpY19rZXkYASABKAwSEQoJY2hhbGxlbmdlGAIgASgMEhMKC2F0dGVzdGF0aW9uGAMgASgMEhEKCXNpZ25hdHVyZRgEIAEoDBIRCgl2bV9jb25maWcYBSABKAkSFQoNbGF1bmNoX3RpY2tldBgGIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYByABKAwiagoRSXNzdWVTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEhMKC2NlcnRpZmljYXRlGAIgASgMEi0KBmJ1bmRsZRgDIAEoCzIdLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUyjQgKA0tNUxJFCgZHZXRLZXkSHC5kc3RhY2sua21zLnYxLkdldEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkdldEtleVJlc3BvbnNlEksKCUdldEFwcEtleRIfLmRzdGFjay5rbXMudjEuR2V0QXBwS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuQXBwS2V5UmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJQChZHZXRBcHBFbnZFbmNyeXB0UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBogLmRzdGFjay5rbXMudjEuUHVibGljS2V5UmVzcG9uc2USUgoSR2V0U2VhbGVkRW52UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBomLmRzdGFjay5rbXMudjEuU2VhbGVkRW52UHViS2V5UmVzcG9uc2USQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlEk0KDUdldFRlbXBDYUNlcnQSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaJC5kc3RhY2sua21zLnYxLkdldFRlbXBDYUNlcnRSZXNwb25zZRJLCghTaWduQ2VydBIeLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXF1ZXN0Gh8uZHN0YWNrLmttcy52MS5TaWduQ2VydFJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZRJKChFHZXRJZGVudGl0eUJ1bmRsZRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUSTgoJSXNzdWVTdmlkEh8uZHN0YWNrLmttcy52MS5Jc3N1ZVN2aWRSZXF1ZXN0GiAuZHN0YWNrLmttcy52MS5Jc3N1ZVN2aWRSZXNwb25zZTLzAQoIUmVhZE9ubHkSQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlElAKFkdldEFwcEVudkVuY3J5cHRQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiAuZHN0YWNrLmttcy52MS5QdWJsaWNLZXlSZXNwb25zZRJSChJHZXRTZWFsZWRFbnZQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiYuZHN0YWNrLmttcy52MS5TZWFsZWRFbnZQdWJLZXlSZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * GetKeyRequest names a key.
@@ -65,6 +65,14 @@ export type GetKeyRequest = Message<"dstack.kms.v1.GetKeyRequest"> & {
    * @generated from field: optional uint32 app_epoch = 1002;
    */
   appEpoch?: number | undefined;
+
+  /**
+   * Public key of the root CA that the caller pins, DER SubjectPublicKeyInfo; empty for none. Its epoch is the default
+   * and the maximum of root_epoch, so a rotation does not change the keys of a caller until it changes its pin.
+   *
+   * @generated from field: bytes pinned_ca_pubkey = 1020;
+   */
+  pinnedCaPubkey: Uint8Array;
 };
 
 /**
@@ -157,6 +165,14 @@ export type GetAppKeyRequest = Message<"dstack.kms.v1.GetAppKeyRequest"> & {
    * @generated from field: bytes gpu_boot_record = 1000;
    */
   gpuBootRecord: Uint8Array;
+
+  /**
+   * Public key of the root CA that the caller pins, DER SubjectPublicKeyInfo; empty for none. Its epoch is the default
+   * and the maximum of root_epoch, so a rotation does not change the keys of a caller until it changes its pin.
+   *
+   * @generated from field: bytes pinned_ca_pubkey = 1020;
+   */
+  pinnedCaPubkey: Uint8Array;
 };
 
 /**
@@ -276,6 +292,13 @@ export type GetKmsKeyRequest = Message<"dstack.kms.v1.GetKmsKeyRequest"> & {
    * @generated from field: string launch_ticket = 2;
    */
   launchTicket: string;
+
+  /**
+   * Chain hash of the wanted roots, 32 bytes; empty for any. A KMS that does not hold them sends no keys.
+   *
+   * @generated from field: bytes root_epoch_hash = 1020;
+   */
+  rootEpochHash: Uint8Array;
 };
 
 /**
@@ -332,6 +355,13 @@ export type KmsKeys = Message<"dstack.kms.v1.KmsKeys"> & {
    * @generated from field: bytes k256_key = 2;
    */
   k256Key: Uint8Array;
+
+  /**
+   * Evidence of the machine that made the keys, if known. Compatible with upstream dstack in JSON only.
+   *
+   * @generated from field: bytes attestation = 1020;
+   */
+  attestation: Uint8Array;
 };
 
 /**
@@ -481,7 +511,7 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
   k256Pubkey: Uint8Array;
 
   /**
-   * What was answered to Onboard.Bootstrap. Unset where this KMS joined as a replica.
+   * Public keys of the current root, with evidence of the machine that made them. Unset where none is known.
    *
    * @generated from field: dstack.kms.v1.BootstrapResponse bootstrap_info = 4;
    */
@@ -542,6 +572,27 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
    * @generated from field: dstack.kms.v1.BackupPolicy backup = 1002;
    */
   backup?: BackupPolicy | undefined;
+
+  /**
+   * Whether OS images of callers are verified. Unset in older versions, which does not mean true.
+   *
+   * @generated from field: optional bool os_image_verification = 10;
+   */
+  osImageVerification?: boolean | undefined;
+
+  /**
+   * How the policy reads its chain, JSON as text. Compatible with upstream dstack in JSON only.
+   *
+   * @generated from field: string auth_api_info = 1020;
+   */
+  authApiInfo: string;
+
+  /**
+   * secp256k1 public keys of the retired roots, from epoch 0 on. Their number is the current root epoch.
+   *
+   * @generated from field: repeated bytes earlier_k256_pubkeys = 1021;
+   */
+  earlierK256Pubkeys: Uint8Array[];
 };
 
 /**
@@ -641,6 +692,13 @@ export type GetTempCaCertResponse = Message<"dstack.kms.v1.GetTempCaCertResponse
    * @generated from field: string ca_cert = 3;
    */
   caCert: string;
+
+  /**
+   * After a rotation: the key of each root certified by the root before it, newest first, PEM.
+   *
+   * @generated from field: repeated string root_links = 1020;
+   */
+  rootLinks: string[];
 };
 
 /**
@@ -1173,4 +1231,43 @@ export const KMS: GenService<{
   },
 }> = /*@__PURE__*/
   serviceDesc(file_dstack_kms_v1_kms, 0);
+
+/**
+ * ReadOnly has the public methods of KMS on a listener of their own, for tenants who must not reach the others.
+ *
+ * @generated from service dstack.kms.v1.ReadOnly
+ */
+export const ReadOnly: GenService<{
+  /**
+   * GetMeta is KMS.GetMeta.
+   *
+   * @generated from rpc dstack.kms.v1.ReadOnly.GetMeta
+   */
+  getMeta: {
+    methodKind: "unary";
+    input: typeof EmptySchema;
+    output: typeof GetMetaResponseSchema;
+  },
+  /**
+   * GetAppEnvEncryptPubKey is KMS.GetAppEnvEncryptPubKey.
+   *
+   * @generated from rpc dstack.kms.v1.ReadOnly.GetAppEnvEncryptPubKey
+   */
+  getAppEnvEncryptPubKey: {
+    methodKind: "unary";
+    input: typeof AppIdSchema;
+    output: typeof PublicKeyResponseSchema;
+  },
+  /**
+   * GetSealedEnvPubKey is KMS.GetSealedEnvPubKey.
+   *
+   * @generated from rpc dstack.kms.v1.ReadOnly.GetSealedEnvPubKey
+   */
+  getSealedEnvPubKey: {
+    methodKind: "unary";
+    input: typeof AppIdSchema;
+    output: typeof SealedEnvPubKeyResponseSchema;
+  },
+}> = /*@__PURE__*/
+  serviceDesc(file_dstack_kms_v1_kms, 1);
 

@@ -15,7 +15,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/onboard.proto.
  */
 export const file_dstack_kms_v1_onboard: GenFile = /*@__PURE__*/
-  fileDesc("Chtkc3RhY2sva21zL3YxL29uYm9hcmQucHJvdG8SDWRzdGFjay5rbXMudjEiIgoQQm9vdHN0cmFwUmVxdWVzdBIOCgZkb21haW4YASABKAkiigEKEUJvb3RzdHJhcFJlc3BvbnNlEhEKCWNhX3B1YmtleRgBIAEoDBITCgtrMjU2X3B1YmtleRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIiCgpwdWJsaWNfa2V5GOgHIAEoDEINirUYCXB1YmxpY0tleRIUCgttZWFzdXJlbWVudBjpByABKAwikAEKDk9uYm9hcmRSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSDgoGZG9tYWluGAIgASgJEhQKDHNvdXJjZV90b2tlbhgDIAEoCRIOCgZyb3RhdGUYBCABKAgSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIdChRleHBlY3RlZF9rMjU2X3B1YmtleRjoByABKAwiJgoPT25ib2FyZFJlc3BvbnNlEhMKC2syNTZfcHVia2V5GAEgASgMIvgCChdBdHRlc3RhdGlvbkluZm9SZXNwb25zZRIRCglkZXZpY2VfaWQYASABKAwSFQoNbXJfYWdncmVnYXRlZBgCIAEoDBIVCg1vc19pbWFnZV9oYXNoGAMgASgMEhMKC3RlZV92YXJpYW50GAQgASgJEhEKCXNpdGVfbmFtZRgFIAEoCRITCgtldGhfcnBjX3VybBgGIAEoCRIcChRrbXNfY29udHJhY3RfYWRkcmVzcxgHIAEoCRIMCgRwcGlkGAggASgMEhkKEGF0dGVzdGF0aW9uX21vZGUY6AcgASgJEhIKCW1yX3N5c3RlbRjpByABKAwSDwoGYXBwX2lkGOoHIAEoDBIVCgxjb21wb3NlX2hhc2gY6wcgASgMEhQKC2luc3RhbmNlX2lkGOwHIAEoDBIaChFrZXlfcHJvdmlkZXJfaW5mbxjtByABKAwSEwoKdGNiX3N0YXR1cxjuByABKAkSFQoMYWR2aXNvcnlfaWRzGO8HIAMoCTLlAwoHT25ib2FyZBJOCglCb290c3RyYXASHy5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlcXVlc3QaIC5kc3RhY2sua21zLnYxLkJvb3RzdHJhcFJlc3BvbnNlEkgKB09uYm9hcmQSHS5kc3RhY2sua21zLnYxLk9uYm9hcmRSZXF1ZXN0Gh4uZHN0YWNrLmttcy52MS5PbmJvYXJkUmVzcG9uc2USVAoSR2V0QXR0ZXN0YXRpb25JbmZvEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiYuZHN0YWNrLmttcy52MS5BdHRlc3RhdGlvbkluZm9SZXNwb25zZRJaCg1HZXRSZXN0b3JlS2V5EiMuZHN0YWNrLmttcy52MS5HZXRSZXN0b3JlS2V5UmVxdWVzdBokLmRzdGFjay5rbXMudjEuR2V0UmVzdG9yZUtleVJlc3BvbnNlElQKC1N1Ym1pdFNoYXJlEiEuZHN0YWNrLmttcy52MS5TdWJtaXRTaGFyZVJlcXVlc3QaIi5kc3RhY2sua21zLnYxLlN1Ym1pdFNoYXJlUmVzcG9uc2USOAoGRmluaXNoEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5QhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_kms_v1_backup, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chtkc3RhY2sva21zL3YxL29uYm9hcmQucHJvdG8SDWRzdGFjay5rbXMudjEiIgoQQm9vdHN0cmFwUmVxdWVzdBIOCgZkb21haW4YASABKAkiigEKEUJvb3RzdHJhcFJlc3BvbnNlEhEKCWNhX3B1YmtleRgBIAEoDBITCgtrMjU2X3B1YmtleRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIiCgpwdWJsaWNfa2V5GOgHIAEoDEINirUYCXB1YmxpY0tleRIUCgttZWFzdXJlbWVudBjpByABKAwikAEKDk9uYm9hcmRSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSDgoGZG9tYWluGAIgASgJEhQKDHNvdXJjZV90b2tlbhgDIAEoCRIOCgZyb3RhdGUYBCABKAgSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIdChRleHBlY3RlZF9rMjU2X3B1YmtleRjoByABKAwiWgoPT25ib2FyZFJlc3BvbnNlEhMKC2syNTZfcHVia2V5GAEgASgMEhcKCWNhX3B1YmtleRgCIAEoDEIEkLUYARIZCgthdHRlc3RhdGlvbhgDIAEoDEIEkLUYASL4AgoXQXR0ZXN0YXRpb25JbmZvUmVzcG9uc2USEQoJZGV2aWNlX2lkGAEgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYAiABKAwSFQoNb3NfaW1hZ2VfaGFzaBgDIAEoDBITCgt0ZWVfdmFyaWFudBgEIAEoCRIRCglzaXRlX25hbWUYBSABKAkSEwoLZXRoX3JwY191cmwYBiABKAkSHAoUa21zX2NvbnRyYWN0X2FkZHJlc3MYByABKAkSDAoEcHBpZBgIIAEoDBIZChBhdHRlc3RhdGlvbl9tb2RlGOgHIAEoCRISCgltcl9zeXN0ZW0Y6QcgASgMEg8KBmFwcF9pZBjqByABKAwSFQoMY29tcG9zZV9oYXNoGOsHIAEoDBIUCgtpbnN0YW5jZV9pZBjsByABKAwSGgoRa2V5X3Byb3ZpZGVyX2luZm8Y7QcgASgMEhMKCnRjYl9zdGF0dXMY7gcgASgJEhUKDGFkdmlzb3J5X2lkcxjvByADKAkidgoTU2V0dXBTdGF0dXNSZXNwb25zZRITCgtwcm92aXNpb25lZBgBIAEoCBITCgtrMjU2X3B1YmtleRgCIAEoDBIRCgljYV9wdWJrZXkYAyABKAwSEwoLYXR0ZXN0YXRpb24YBCABKAwSDQoFcmVhZHkYBSABKAgyswQKB09uYm9hcmQSTgoJQm9vdHN0cmFwEh8uZHN0YWNrLmttcy52MS5Cb290c3RyYXBSZXF1ZXN0GiAuZHN0YWNrLmttcy52MS5Cb290c3RyYXBSZXNwb25zZRJICgdPbmJvYXJkEh0uZHN0YWNrLmttcy52MS5PbmJvYXJkUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuT25ib2FyZFJlc3BvbnNlElQKEkdldEF0dGVzdGF0aW9uSW5mbxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRomLmRzdGFjay5rbXMudjEuQXR0ZXN0YXRpb25JbmZvUmVzcG9uc2USWgoNR2V0UmVzdG9yZUtleRIjLmRzdGFjay5rbXMudjEuR2V0UmVzdG9yZUtleVJlcXVlc3QaJC5kc3RhY2sua21zLnYxLkdldFJlc3RvcmVLZXlSZXNwb25zZRJUCgtTdWJtaXRTaGFyZRIhLmRzdGFjay5rbXMudjEuU3VibWl0U2hhcmVSZXF1ZXN0GiIuZHN0YWNrLmttcy52MS5TdWJtaXRTaGFyZVJlc3BvbnNlEkwKDkdldFNldHVwU3RhdHVzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiIuZHN0YWNrLmttcy52MS5TZXR1cFN0YXR1c1Jlc3BvbnNlEjgKBkZpbmlzaBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * BootstrapRequest tells where the KMS will be reachable.
@@ -108,14 +108,14 @@ export type OnboardRequest = Message<"dstack.kms.v1.OnboardRequest"> & {
   domain: string;
 
   /**
-   * Token for the admin listener of the existing KMS. Not supported: a request with one is refused.
+   * Token for the admin listener of the existing KMS, which source_url then names; empty to use its main listener.
    *
    * @generated from field: string source_token = 3;
    */
   sourceToken: string;
 
   /**
-   * Create the next root. Not supported: a request with true is refused.
+   * Also create the root of the next epoch. It is used once the policy has registered and activated it.
    *
    * @generated from field: bool rotate = 4;
    */
@@ -156,6 +156,20 @@ export type OnboardResponse = Message<"dstack.kms.v1.OnboardResponse"> & {
    * @generated from field: bytes k256_pubkey = 1;
    */
   k256Pubkey: Uint8Array;
+
+  /**
+   * After a rotation: public key of the new root CA, DER SubjectPublicKeyInfo.
+   *
+   * @generated from field: bytes ca_pubkey = 2;
+   */
+  caPubkey: Uint8Array;
+
+  /**
+   * After a rotation: versioned attestation over both new public keys.
+   *
+   * @generated from field: bytes attestation = 3;
+   */
+  attestation: Uint8Array;
 };
 
 /**
@@ -293,6 +307,55 @@ export const AttestationInfoResponseSchema: GenMessage<AttestationInfoResponse> 
   messageDesc(file_dstack_kms_v1_onboard, 4);
 
 /**
+ * SetupStatusResponse says how far onboarding is.
+ *
+ * @generated from message dstack.kms.v1.SetupStatusResponse
+ */
+export type SetupStatusResponse = Message<"dstack.kms.v1.SetupStatusResponse"> & {
+  /**
+   * Root keys are stored.
+   *
+   * @generated from field: bool provisioned = 1;
+   */
+  provisioned: boolean;
+
+  /**
+   * secp256k1 public key of the newest root, compressed, 33 bytes.
+   *
+   * @generated from field: bytes k256_pubkey = 2;
+   */
+  k256Pubkey: Uint8Array;
+
+  /**
+   * Public key of its CA, if this machine made it.
+   *
+   * @generated from field: bytes ca_pubkey = 3;
+   */
+  caPubkey: Uint8Array;
+
+  /**
+   * Versioned attestation over both, if this machine made them.
+   *
+   * @generated from field: bytes attestation = 4;
+   */
+  attestation: Uint8Array;
+
+  /**
+   * The policy accepts the stored roots, so the KMS can serve after Finish.
+   *
+   * @generated from field: bool ready = 5;
+   */
+  ready: boolean;
+};
+
+/**
+ * Describes the message dstack.kms.v1.SetupStatusResponse.
+ * Use `create(SetupStatusResponseSchema)` to create a new message.
+ */
+export const SetupStatusResponseSchema: GenMessage<SetupStatusResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_onboard, 5);
+
+/**
  * Onboard gives a KMS its root keys. It is served over plain HTTP from the first start until Finish, and
  * never again.
  *
@@ -349,6 +412,16 @@ export const Onboard: GenService<{
     methodKind: "unary";
     input: typeof SubmitShareRequestSchema;
     output: typeof SubmitShareResponseSchema;
+  },
+  /**
+   * GetSetupStatus repeats the result of Bootstrap or Onboard, for a caller that lost the answer.
+   *
+   * @generated from rpc dstack.kms.v1.Onboard.GetSetupStatus
+   */
+  getSetupStatus: {
+    methodKind: "unary";
+    input: typeof EmptySchema;
+    output: typeof SetupStatusResponseSchema;
   },
   /**
    * Finish ends onboarding: the process goes on as a KMS on the same port.

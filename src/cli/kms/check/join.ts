@@ -7,15 +7,21 @@ import { PATIENCE_MS, type Trial, trial } from './trial.js';
 const MAX_ANSWER = 2 * 1024 * 1024;
 
 /** Whether the KMSs that the keys come from answer, and say that they have the expected root. */
-export function trySources({ join, expectedRoots }: KmsConfig): readonly Promise<Trial>[] {
+export function trySources({ join, joinTokenFile, expectedRoots }: KmsConfig): readonly Promise<Trial>[] {
   return join.map((url) => {
     const asked = new URL('/prpc/KMS.GetMeta?json', url);
     return trial('core.join', url, async () => {
-      const { body } = await callUrl(asked, { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER });
+      const { status, body } = await callUrl(asked, { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER });
+      // The token goes only to a KMS whose evidence was verified, which this command does not do.
+      if (joinTokenFile !== null)
+        return status === 401
+          ? { says: 'is an admin listener; its root and the token were not checked' }
+          : { status: 'failed', says: 'asks for no token, but core.join_token_file is set: name its admin port' };
       const meta: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
       const root = isJsonObject(meta) ? meta['k256_pubkey'] : undefined;
       if (typeof root !== 'string') return { status: 'failed', says: 'gives no answer of a KMS with root keys' };
-      return expectedRoots?.includes(root) === false
+      const roots = [root, isJsonObject(meta) ? meta['earlier_k256_pubkeys'] : []].flat();
+      return expectedRoots?.some((expected) => roots.includes(expected)) === false
         ? { status: 'failed', says: `has root ${root}, which core.expected_root does not name` }
         : { says: `has root ${root}` };
     });

@@ -1,0 +1,81 @@
+import { JsonFields } from '../../encoding/json-fields.js';
+import { messageChain } from '../../errors/base.js';
+import { CommandError } from '../../errors/command-error.js';
+import { readPath } from '../../files/path.js';
+import { joinCredentials } from '../../outbound/kms/join-in-turn.js';
+import type { CommandResult } from '../command-result.js';
+import { table } from '../table.js';
+import type { AdminCall } from './admin-client.js';
+
+/** Milliseconds: these calls wait for evidence and the policy, and the KMS ends them a little earlier. */
+const CALL_MS = 35_000;
+const MAX_ROWS = 1000;
+
+export async function listEpochs(call: AdminCall): Promise<CommandResult> {
+  return resultOf(await call('ListRootEpochs', {}, CALL_MS));
+}
+
+export async function createEpoch(call: AdminCall, replace: boolean): Promise<CommandResult> {
+  return resultOf(await call('CreateRootEpoch', { replace }, CALL_MS));
+}
+
+interface CredentialOptions {
+  readonly tokenFile?: string;
+  readonly ticketFile?: string;
+}
+
+export async function fetchEpochs(call: AdminCall, url: string, options: CredentialOptions): Promise<CommandResult> {
+  const { token, launchTicket } = credentialsOf(options);
+  const request = { source_url: url, source_token: token, launch_ticket: launchTicket };
+  return resultOf(await call('FetchRootEpochs', request, CALL_MS));
+}
+
+function credentialsOf({ tokenFile, ticketFile }: CredentialOptions): ReturnType<typeof joinCredentials> {
+  const pathOf = (file: string | undefined): string | null => (file === undefined ? null : readPath(file));
+  try {
+    return joinCredentials({ joinTokenFile: pathOf(tokenFile), joinTicketFile: pathOf(ticketFile) });
+  } catch (error) {
+    throw new CommandError('USAGE', messageChain(error));
+  }
+}
+
+function resultOf(json: Readonly<Record<string, unknown>>): CommandResult {
+  const answer = new JsonFields(json, 'the answer', (detail) => new CommandError('REFUSED', detail));
+  const epochs = answer.objects('epochs', MAX_ROWS);
+  const problems = answer.strings('problems', MAX_ROWS);
+  const rows = epochs.map((root, epoch) => [String(epoch), root.string('state'), root.string('k256_pubkey')]);
+  const newest = epochs.at(-1);
+  const advice =
+    problems.length > 0 || newest === undefined
+      ? problems.map((text) => `PROBLEM: ${text}`)
+      : nextStep(newest, epochs.length - 1);
+  return {
+    text: [...table([['epoch', 'state', 'root public key'], ...rows]), '', ...advice],
+    json,
+    status: problems.length === 0 ? 0 : 1,
+  };
+}
+
+function nextStep(root: JsonFields, epoch: number): readonly string[] {
+  const [ca, k256] = [root.string('ca_pubkey'), root.string('k256_pubkey')];
+  const register = [
+    `Register epoch ${epoch}:`,
+    `  policy file  append to rootEpochs: { "caPubkey": "${ca}", "k256Pubkey": "${k256}" }`,
+    `  contract     'registerRootEpoch(bytes,bytes,string)' 0x${ca} 0x${k256} ''`,
+  ];
+  const activate = [
+    `When every replica lists epoch ${epoch} without a problem, and it is backed up, activate it:`,
+    `  policy file  "currentRootEpoch": ${epoch}`,
+    `  contract     'activateRootEpoch(uint256,bytes32)' ${epoch} 0x${root.string('chain_hash')}`,
+  ];
+  switch (root.string('state')) {
+    case 'current':
+      return [`No rotation is pending. Applications pin this root with key_provider_id ${ca}`];
+    case 'unregistered':
+      return register;
+    case 'registered':
+      return activate;
+    default:
+      return ['The policy does not say whether the newest root is registered.', ...register, ...activate];
+  }
+}

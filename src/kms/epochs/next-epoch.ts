@@ -1,0 +1,16 @@
+import { invalidArgument } from '../../errors/service-error.js';
+import type { CurrentRoot } from '../app-authorizer.js';
+
+/**
+ * The epoch that a new root may be made for (spec/epochs.md section 12).
+ * @param persist false for a KMS that keeps its keys in memory
+ * @throws ServiceError INVALID_ARGUMENT
+ */
+export function nextEpoch(registry: CurrentRoot | undefined, persist: boolean): number {
+  if (!persist) throw invalidArgument('core.persist is false: create the root on a replica that has a disk');
+  if (registry === undefined) throw invalidArgument('register root epoch 0 before rotating');
+  const { rootEpoch, latestRootEpoch = rootEpoch } = registry;
+  if (latestRootEpoch > rootEpoch)
+    throw invalidArgument(`root epoch ${latestRootEpoch} is registered already: fetch and activate it, or withdraw it`);
+  return rootEpoch + 1;
+}

@@ -1,0 +1,105 @@
+import { messageChain } from '../../errors/base.js';
+import { KeyStoreError } from '../../errors/key-store-error.js';
+import type { Log } from '../../log/log.js';
+import { issueRootLinks } from '../../x509/root-links.js';
+import { defaultValidity } from '../../x509/validity.js';
+import type { KeyStore, StoredKeySet } from '../key-store.js';
+import { Keyring } from '../keyring.js';
+import { loadRoot, loadRootKeys } from '../load-root-keys.js';
+import type { OwnEvidence } from '../own-evidence.js';
+import { type RefreshedCertificates, refreshCertificates } from '../refresh-certificates.js';
+import type { RootEpoch, RootKeys } from '../root-keys.js';
+import { allRoots, asNewest } from './stored-roots.js';
+
+/** What a KMS serves with while one root is current. Immutable: a call never sees two roots. */
+export interface ServedRoots {
+  readonly keyring: Keyring;
+  /** With the current root. */
+  readonly keys: RootKeys;
+  /** PEM. */
+  readonly rpcCert: string;
+  /** See `issueRootLinks`. */
+  readonly links: readonly string[];
+  /** With the current root in the place of the newest. */
+  readonly stored: StoredKeySet;
+}
+
+export interface RootServices {
+  readonly config: {
+    readonly attestRpcCert: boolean;
+    readonly onboard: { readonly autoBootstrapDomain: string };
+    readonly rpc: { readonly altNames: readonly string[] };
+  };
+  readonly store: KeyStore;
+  readonly evidence: OwnEvidence;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly log: Log;
+}
+
+/** The roots from epoch 0 on. @throws KeyStoreError STORE_MALFORMED naming the file */
+export function loadRoots(stored: StoredKeySet): readonly RootEpoch[] {
+  const newest = stored.earlierRoots.length;
+  return allRoots(stored).map((root, epoch) => loadRoot(root, epoch === newest ? '' : `epochs/${epoch}/`));
+}
+
+/**
+ * Issues the certificates for serving `epoch`. If that fails at start, a KMS without `attest_rpc_cert` serves with the
+ * stored ones (spec/kms.md section 9).
+ * @throws KeyStoreError, EvidenceSourceError
+ */
+export async function serveRoots(
+  all: StoredKeySet,
+  epoch: number,
+  moment: 'start' | 'running',
+  services: RootServices,
+): Promise<ServedRoots> {
+  const { config, clock, log } = services;
+  const earlier = all.earlierRoots[epoch];
+  const stored = earlier === undefined ? all : { ...all, ...asNewest(earlier) };
+  const loaded = loadRootKeys(stored);
+  // `root-ca.crt` belongs to the newest root on the disk, which a running KMS may be changing.
+  const ownsRootFile = moment === 'start' && earlier === undefined;
+  const { keys, rpcCert } = await freshCertificates(loaded, stored.rpcDomain, ownsRootFile, services).catch(
+    (error: unknown) => {
+      if (config.attestRpcCert || moment === 'running') throw error;
+      log.warn({ error: messageChain(error) }, 'certificates could not be renewed; the stored ones are used on');
+      return { keys: loaded, rpcCert: stored.rpcCert };
+    },
+  );
+  const roots = loadRoots(all).map((root, at) => (at === epoch ? { ...root, rootCa: keys.rootCa } : root));
+  const authorities = roots.slice(0, epoch + 1).map(({ rootCa }) => rootCa);
+  const links = issueRootLinks(authorities, defaultValidity(clock()));
+  return { keyring: new Keyring(roots, epoch), keys, rpcCert, links, stored };
+}
+
+async function freshCertificates(
+  keys: RootKeys,
+  storedDomain: string | null,
+  ownsRootFile: boolean,
+  { config, store, evidence, clock, log }: RootServices,
+): Promise<RefreshedCertificates> {
+  const domain = config.onboard.autoBootstrapDomain || storedDomain;
+  if (domain === null || domain === '')
+    throw new KeyStoreError(
+      'STORE_MALFORMED',
+      'rpc-domain is missing: write the name this KMS is reachable at into it',
+    );
+  const refreshed = await refreshCertificates(keys, {
+    store: {
+      async replaceCertificate(file, pem) {
+        if (file !== 'root-ca.crt' || ownsRootFile) await store.replaceCertificate(file, pem);
+      },
+    },
+    domain,
+    altNames: config.rpc.altNames,
+    evidence: config.attestRpcCert ? evidence : null,
+    now: clock(),
+  });
+  for (const { file, error } of refreshed.unwritten)
+    log.warn(
+      { file, error: messageChain(error) },
+      'a new certificate could not be written to the key directory; it is served from memory',
+    );
+  return refreshed;
+}
