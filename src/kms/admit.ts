@@ -159,6 +159,7 @@ async function decide(
       ? authorizer.authorizeApp(info, operation, epochs)
       : authorizer.authorizeKms(info, operation, epochs));
   } catch (error) {
-    throw denialInContext(explainMissingTicket(error, info, subjectOf(operation)), 'Boot denied');
+    const context = isDenial(error) && (await authorizer.hasEpochs?.()) ? 'Authorization denied' : 'Boot denied';
+    throw denialInContext(explainMissingTicket(error, info, subjectOf(operation)), context);
   }
 }

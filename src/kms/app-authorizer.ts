@@ -91,6 +91,8 @@ export interface AppAuthorizer {
   appEpoch(appId: string, sender: string): Promise<number>;
   /** Asks about no machine. Missing, or undefined, where the policy knows no epochs. */
   currentRoot?(): Promise<CurrentRoot | undefined>;
+  /** True when the policy decides by the calls of dstack 0.6.4, which word a denial differently. Never throws. */
+  hasEpochs?(): Promise<boolean>;
   /** The minimum firmware of SEV-SNP machines, which the KMS applies itself. Missing where the policy cannot have one. */
   sevSnpTcbRequirements?(): Promise<SnpTcbRequirements>;
   /** True when the policy is asked with `BootInfo.legacyDeviceId` in place of the device id. Never throws. */
@@ -108,6 +110,7 @@ export function forwardingTo(authorizer: AppAuthorizer): Required<AppAuthorizer>
     authorizeKms: (...question) => authorizer.authorizeKms(...question),
     appEpoch: (...question) => authorizer.appEpoch(...question),
     currentRoot: async () => authorizer.currentRoot?.(),
+    hasEpochs: async () => (await authorizer.hasEpochs?.()) ?? false,
     sevSnpTcbRequirements: async () => (await authorizer.sevSnpTcbRequirements?.()) ?? null,
     usesLegacyDeviceIds: async () => (await authorizer.usesLegacyDeviceIds?.()) ?? false,
     info: () => authorizer.info(),

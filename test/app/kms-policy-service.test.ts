@@ -95,7 +95,7 @@ describe('a policy service that wants launch tickets', () => {
     expect(await ask('GetAppKey', { api_version: 1 })).toMatchObject({
       code: 'MEASUREMENT_NOT_FOUND',
       error: expect.stringMatching(
-        /^App not allowed: Boot denied: Invalid launch ticket: no launch ticket was presented/,
+        /^App not allowed: Authorization denied: Invalid launch ticket: no launch ticket was presented/,
       ),
     });
     await expect

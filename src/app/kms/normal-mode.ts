@@ -38,6 +38,7 @@ import { RootRotation } from '../../kms/epochs/root-rotation.js';
 import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served-roots.js';
 import { RootFollower } from '../../outbound/policy/root-follower.js';
 import { openReadOnlyListener } from './read-only-listener.js';
+import { acrossActivation } from '../../handlers/across-activation.js';
 
 /**
  * The pause after decoding a large body, as a multiple of the time it took. Reading the body before, judging it
@@ -63,6 +64,7 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
   const follower = new RootFollower(live, rotation, services);
   services.closeToo(() => follower.close());
   const handler = new LateHandler();
+  const resume = acrossActivation();
   const shown = new Map<string, string>();
   const ports: (TlsListener | null | undefined)[] = [];
   const replaceIdentity = (next: TlsIdentity): void => ports.forEach((port) => port?.replaceIdentity(next));
@@ -70,7 +72,7 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
   let decisions = dependencies(services, first, follower, audit);
   let identity: TlsIdentity;
 
-  /** Calls in flight finish with the roots that they began with. Bound sessions stay bound. */
+  /** Builds the handler for a set of roots. Bound sessions stay bound. */
   async function serve(roots: ServedRoots): Promise<void> {
     if (roots.keyring.currentEpoch !== live.keyring.currentEpoch) {
       audit.stopWatchingPeers();
@@ -79,7 +81,7 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
     decisions = { ...dependencies(services, roots, follower, audit), sessions: decisions.sessions };
     watchServingKms(services, { self: decisions.release.self, shown, earlierCert: all.rpcCert, audit: audit.log });
     handler.become(
-      handlerOf(services, decisions, () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics()]),
+      handlerOf(services, decisions, resume, () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics()]),
     );
     identity = identityOf(roots, shown);
     replaceIdentity(identity);
@@ -122,12 +124,18 @@ function identityOf({ keys, rpcCert, links }: ServedRoots, shown: Map<string, st
   return { key: p256KeyToPem(keys.rpcKey), cert: [rpcCert, ...links].join(''), askForCertificate: true };
 }
 
-function handlerOf(services: KmsServices, decisions: KmsDependencies, more: () => readonly Metric[]): RequestHandler {
+function handlerOf(
+  services: KmsServices,
+  decisions: KmsDependencies,
+  resume: ReturnType<typeof acrossActivation>,
+  more: () => readonly Metric[],
+): RequestHandler {
   const { metricsEnabled, rpc } = services.config;
   const text = metricsEnabled ? kmsExposition(() => [...metricsOf(services), ...more()], services.readiness) : null;
   const { releasing, ...served } = together(kmsService(decisions, text), urls(openapiUrl('kms'), ...pageUrls('kms')));
   return createRequestHandler({
     ...served,
+    bindings: resume(served.bindings),
     prpc: KMS_MOUNTS,
     audit: auditAndCount(services.server.counting(auditTo(services.log)), releasing, services.releaseMetrics),
     watchShares: services.server.watchShares,

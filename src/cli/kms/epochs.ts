@@ -51,7 +51,11 @@ function resultOf(json: Readonly<Record<string, unknown>>): CommandResult {
       : nextStep(newest, epochs.length - 1);
   return {
     text: [...table([['epoch', 'state', 'root public key'], ...rows]), '', ...advice],
-    json,
+    // The newest root also in the form of Bootstrap's answer, which `verify` and `chain register --roots` read.
+    json: {
+      ...Object.fromEntries(['ca_pubkey', 'k256_pubkey', 'attestation'].map((key) => [key, newest?.string(key)])),
+      ...json,
+    },
     status: problems.length === 0 ? 0 : 1,
   };
 }
@@ -61,12 +65,12 @@ function nextStep(root: JsonFields, epoch: number): readonly string[] {
   const register = [
     `Register epoch ${epoch}:`,
     `  policy file  append to rootEpochs: { "caPubkey": "${ca}", "k256Pubkey": "${k256}" }`,
-    `  contract     'registerRootEpoch(bytes,bytes,string)' 0x${ca} 0x${k256} ''`,
+    `  chain        dstack chain register --root-epoch ${epoch} --roots <this output with --json>`,
   ];
   const activate = [
     `When every replica lists epoch ${epoch} without a problem, and it is backed up, activate it:`,
     `  policy file  "currentRootEpoch": ${epoch}`,
-    `  contract     'activateRootEpoch(uint256,bytes32)' ${epoch} 0x${root.string('chain_hash')}`,
+    `  chain        dstack chain register --root-epoch ${epoch} --activate`,
   ];
   switch (root.string('state')) {
     case 'current':

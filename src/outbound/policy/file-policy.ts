@@ -44,6 +44,10 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     return registeredRoots(this.#part('general'));
   }
 
+  hasEpochs(): Promise<boolean> {
+    return this.currentRoot().then(Boolean, () => false);
+  }
+
   async sevSnpTcbRequirements(): Promise<SnpTcbRequirements> {
     return this.#part('general').sevSnpTcbRequirements;
   }

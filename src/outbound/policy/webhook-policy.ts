@@ -106,6 +106,7 @@ export function createWebhookPolicy({
     appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
     currentRoot: async () =>
       (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootAnswer),
+    hasEpochs: async () => (calls === 'auto' ? generations.known : calls) === 'authorize',
     sevSnpTcbRequirements: publishedSnpMinimum(exchange, now),
     async usesLegacyDeviceIds() {
       // A service that does not answer counts as what it was last found to be.

@@ -57,6 +57,7 @@ export function createChainPolicy(
       clocks.timing?.now,
     ),
     currentRoot: () => ask('root', ({ currentRoot }, view) => currentRoot(view)),
+    hasEpochs: () => ask('root', ({ currentRoot }, view) => currentRoot(view)).then(Boolean, () => false),
     sevSnpTcbRequirements: () => ask('minimum', ({ snpMinimum }, view) => snpMinimum(view)),
     async usesLegacyDeviceIds() {
       isLegacy = await ask('legacy', async ({ usesLegacyDeviceIds, generationAt }, view) =>
