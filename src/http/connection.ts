@@ -25,6 +25,11 @@ export interface Connection {
    */
   holdOpen?(end: () => void): () => void;
   /**
+   * Tells a client of HTTP/2 over TLS to connect again, since this replica cannot serve it now. Otherwise it would stay:
+   * a TCP balancer moves only new connections.
+   */
+  dismiss?(): void;
+  /**
    * The caller. Identified at the first request, and again when the result is no longer current; synchronous in
    * between. Never rejects: refused evidence is part of the Caller.
    */

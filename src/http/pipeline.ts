@@ -161,6 +161,7 @@ export class Pipeline {
     const wire = error === null ? null : toWireError(error, this.#options.showCauses);
     if (call.settled) return wire;
     call.settled = true;
+    if (wire?.connectCode === 'unavailable') call.connection.dismiss?.();
     call.claim?.release();
     try {
       this.#record(call, error, wire);

@@ -8,6 +8,8 @@ export interface StreamContext {
   readonly headers: Headers;
   /** Aborted when the client leaves, its deadline passes, or the listener drains or stops. */
   readonly signal: AbortSignal;
+  /** See `Connection.dismiss`. */
+  readonly dismiss: () => void;
 }
 
 /** Yields messages for as long as it likes. Must return or throw soon after the signal is aborted. */

@@ -35,8 +35,14 @@ describe('health Watch', () => {
     await sleep(2200);
     serving = false;
     expect(await next()).toBe(Status.NOT_SERVING);
-    serving = true;
-    expect(await next()).toBe(Status.SERVING);
+    // Behind a balancer, the next connection may lead to a healthy replica.
+    await expect(next()).rejects.toMatchObject({ code: Code.Unavailable });
+  });
+
+  it('reports a recovery', async () => {
+    let checks = 0;
+    const next = (await serve({ serving: () => checks++ > 0 })).watch({});
+    expect([await next(), await next()]).toEqual([Status.NOT_SERVING, Status.SERVING]);
   });
 
   it.each(['drain', 'stop'])('says NOT_SERVING and ends with UNAVAILABLE on %s', async (how) => {

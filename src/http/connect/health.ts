@@ -3,6 +3,7 @@ import type { DescService } from '@bufbuild/protobuf';
 import { Code, ConnectError } from '@connectrpc/connect';
 import { Health, HealthCheckResponse_ServingStatus as Status } from '../../../gen/grpc/health/v1/health_pb.js';
 import { procedureName } from '../method.js';
+import type { StreamContext } from '../server-stream.js';
 import type { ExtraRoutes } from './fallback.js';
 import { HealthWatch } from './health-watch.js';
 
@@ -16,9 +17,15 @@ export function healthRoutes(services: readonly DescService[], serving: () => bo
     status: (await serving()) ? Status.SERVING : Status.NOT_SERVING,
   });
   const health = new HealthWatch(serving);
-  async function* watch(service: string, signal: AbortSignal): AsyncIterable<{ readonly status: Status }> {
+  async function* watch(
+    service: string,
+    { signal, dismiss }: StreamContext,
+  ): AsyncIterable<{ readonly status: Status }> {
     if (names.includes(service)) {
-      for await (const up of health.states(signal)) yield { status: up ? Status.SERVING : Status.NOT_SERVING };
+      for await (const up of health.states(signal)) {
+        if (!up && !signal.aborted) dismiss();
+        yield { status: up ? Status.SERVING : Status.NOT_SERVING };
+      }
       return;
     }
     yield { status: Status.SERVICE_UNKNOWN };
@@ -37,7 +44,7 @@ export function healthRoutes(services: readonly DescService[], serving: () => bo
     );
     router.rpc(Health.method.watch, async function* ({ service }, context) {
       try {
-        yield* runStream(context, ({ signal }) => watch(service, signal));
+        yield* runStream(context, (stream) => watch(service, stream));
       } catch (error) {
         // Clients stop using a server whose Watch fails with any other code (gRFC A17), and anybody can open streams.
         if (ConnectError.from(error).code !== Code.ResourceExhausted) throw error;

@@ -43,7 +43,8 @@ export class StreamCalls {
       this.#hold(exchange, call, ending);
       context.signal.addEventListener('abort', () => ending.abort(context.signal.reason), { once: true });
       admitted();
-      yield* work({ caller: call.caller, headers: context.requestHeader, signal });
+      const dismiss = (): void => exchange.connection.dismiss?.();
+      yield* work({ caller: call.caller, headers: context.requestHeader, signal, dismiss });
     } catch (error) {
       const wire = signal.aborted ? null : this.#pipeline.settle(call, error);
       if (wire !== null) throw toConnectError(wire);

@@ -7,6 +7,9 @@ import type { Connection } from '../connection.js';
 import type { Place } from './places.js';
 import { tlsSession } from './tls-session.js';
 
+/** Milliseconds before a new connection is dismissed. Limits handshakes during an outage of all replicas. */
+const LEAST_AGE_MS = 3_000;
+
 /** Shared by all connections of a listener. */
 export interface DrainState {
   /** The listener is stopping. */
@@ -35,7 +38,10 @@ export class SocketConnection implements Connection {
   readonly #identification: Identification;
   readonly #state: DrainState;
   #caller: Caller | Promise<Caller> | null = null;
-  #streams = 0;
+  readonly #streams = new Set<() => void>();
+  readonly #openedAt = performance.now();
+  /** Sends GOAWAY; null for HTTP/1.1, and once dismissed. */
+  goAway: (() => void) | null = null;
 
   constructor(info: PeerInfo, identification: Identification, state: DrainState, place: Place) {
     this.#place = place;
@@ -62,15 +68,27 @@ export class SocketConnection implements Connection {
   }
 
   get isHeldOpen(): boolean {
-    return this.#streams > 0;
+    return this.#streams.size > 0;
   }
 
   holdOpen(end: () => void): () => void {
-    this.#streams++;
+    this.#streams.add(end);
     this.#state.streams.add(end);
     return () => {
-      if (this.#state.streams.delete(end)) this.#streams--;
+      this.#streams.delete(end);
+      this.#state.streams.delete(end);
     };
+  }
+
+  dismiss(): void {
+    const { goAway } = this;
+    if (goAway === null || this.session === null) return;
+    this.goAway = null;
+    const leave = (): void => {
+      goAway();
+      for (const end of this.#streams) end();
+    };
+    setTimeout(leave, Math.max(0, this.#openedAt + LEAST_AGE_MS - performance.now())).unref();
   }
 
   caller(): Caller | Promise<Caller> {

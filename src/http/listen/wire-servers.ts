@@ -5,6 +5,7 @@ import type { Http2Server, ServerHttp2Session } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Connection, HttpRequest, HttpResponse, RequestHandler } from '../connection.js';
 import type { ListenLimits } from './listener.js';
+import type { SocketConnection } from './socket-connection.js';
 
 /** HTTP/1.1 requests a client may send ahead of their answers; hardly any client sends one. */
 const MAX_WAITING = 16;
@@ -109,9 +110,10 @@ export class WireServers {
   }
 
   /** Serves HTTP/2 on a socket, which may be paused. */
-  serveHttp2(socket: Socket, connection: Connection): void {
+  serveHttp2(socket: Socket, connection: SocketConnection): void {
     this.#http2.once('session', (session) => {
       this.#connections.set(session, connection);
+      connection.goAway = () => session.close();
       this.#sessions.set(session, socket);
       socket.once('close', () => this.#sessions.delete(session));
       session.setTimeout(this.#limits.sessionTimeout, () => this.#endIdle(session));
