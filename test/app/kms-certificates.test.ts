@@ -49,11 +49,15 @@ beforeAll(async () => {
   };
   writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [IMAGE.toString('hex')], apps }));
   const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  const reserved = ['kms.example.com', 'xn--kms-dma.example', '10.0.0.5', '2001:db8::5'];
-  kms = createKmsApp(configOf(workspace, { enforce_self_authorization: false, onboard, reserved_names: reserved }), {
-    clock,
-    log: { info: note, warn: note, error: note },
-  });
+  const reserved = ['xn--kms-dma.example', '10.0.0.5', '2001:db8::5'];
+  const config = configOf(workspace, { enforce_self_authorization: false, onboard, reserved_names: reserved });
+  kms = createKmsApp(
+    { ...config, rpc: { ...config.rpc, altNames: ['kms.example.com'] } },
+    {
+      clock,
+      log: { info: note, warn: note, error: note },
+    },
+  );
   await kms.start();
   client = new TlsClient(portOf(kms));
 });

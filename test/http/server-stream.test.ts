@@ -3,6 +3,7 @@ import { Code, createClient } from '@connectrpc/connect';
 import { createGrpcTransport } from '@connectrpc/connect-node';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { Health, HealthCheckResponse_ServingStatus as Status } from '../../gen/grpc/health/v1/health_pb.js';
+import { loadConnectLibrary } from '../../src/http/connect/library-door.js';
 import type { HandlerOptions } from '../../src/http/handler-options.js';
 import { listenTls } from '../../src/http/listen/tls.js';
 import { createRequestHandler } from '../../src/http/request-handler.js';
@@ -11,6 +12,7 @@ import { serverIdentity } from '../support/http/certificates.js';
 import { baseUrlOf, fixture } from '../support/http/fixture.js';
 
 async function serve(more: Partial<HandlerOptions> = {}, sessionTimeout = 60_000) {
+  await loadConnectLibrary();
   const listener = await listenTls(
     { host: '127.0.0.1', port: 0 },
     { ...serverIdentity, askForCertificate: false },

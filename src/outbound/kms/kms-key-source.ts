@@ -5,6 +5,7 @@ import type { KeySource, KeySourceTarget } from '../../kms/onboard/key-source.js
 import type { JsonFields } from '../../encoding/json-fields.js';
 import { type ClientCertificateOptions, makeClientCertificate, readTempCa } from './client-certificate.js';
 import { createKmsCall, type KmsCall, type KmsCallSession } from './kms-call.js';
+import { KmsReplicas } from './kms-replicas.js';
 import { checkAttestedKms } from './kms-server-trust.js';
 
 /** Milliseconds for one call to `KeySource`. */
@@ -34,8 +35,9 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
         return verified;
       },
     };
+    const balancer = new KmsReplicas([{ url, client: createKmsCall({ ...options, url }) }]);
     return {
-      call: createKmsCall({ ...options, url }),
+      call: (method, body, session, until) => balancer.ask((call) => call(method, body, session, until), until),
       anonymous: { trust, client: null, bind: false, token },
       // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
       request: { vm_config: '', launch_ticket: launchTicket || undefined, root_epoch_hash: rootEpochHash },

@@ -1,0 +1,77 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ include "dstack-kms.name" . | quote }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{- include "dstack-kms.labels" . | nindent 4 }}
+spec:
+  replicas: {{ .Values.replicaCount }}
+  selector:
+    matchLabels: {{- include "dstack-kms.selector" . | nindent 6 }}
+  strategy:
+    # An old pod goes only when a new one has the keys.
+    rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
+  template:
+    metadata:
+      labels: {{- merge (include "dstack-kms.selector" . | fromYaml) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+      annotations: {{- toYaml .Values.podAnnotations | nindent 8 }}
+    spec:
+      runtimeClassName: {{ .Values.runtimeClassName | quote }}
+      {{- range $key := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "affinity" "hostAliases" }}
+      {{- with index $.Values $key }}
+      {{ $key }}: {{ toJson . }}
+      {{- end }}
+      {{- end }}
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      topologySpreadConstraints:
+        - maxSkew: 1
+          topologyKey: {{ .Values.topologySpread.topologyKey | quote }}
+          whenUnsatisfiable: {{ .Values.topologySpread.whenUnsatisfiable }}
+          # Otherwise a tainted node, such as a control plane, counts as empty, and the extra pod of an update waits for it.
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {{- include "dstack-kms.selector" . | nindent 14 }}
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65532
+        runAsGroup: 65532
+        fsGroup: 65532
+        seccompProfile: { type: RuntimeDefault }
+      terminationGracePeriodSeconds: {{ add .Values.preStopSeconds 25 }}
+      containers:
+        - name: kms
+          # By digest: it is what the measurement of the pod covers.
+          image: {{ printf "%s@%s" .Values.image.repository .Values.image.digest | quote }}
+          imagePullPolicy: {{ .Values.image.pullPolicy }}
+          ports:
+            - { name: ra-tls, containerPort: {{ .Values.containerPort }} }
+          # Until the pod has its keys, its port speaks plain HTTP and no probe succeeds. It has an hour to find a source.
+          startupProbe:
+            httpGet: { scheme: HTTPS, path: /health, port: ra-tls }
+            periodSeconds: 5
+            failureThreshold: 720
+          livenessProbe:
+            httpGet: { scheme: HTTPS, path: /health, port: ra-tls }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          readinessProbe:
+            httpGet: { scheme: HTTPS, path: /ready, port: ra-tls }
+            periodSeconds: 5
+            timeoutSeconds: 5
+          lifecycle:
+            # Clients stop coming before the KMS stops answering.
+            preStop:
+              sleep: { seconds: {{ .Values.preStopSeconds }} }
+          resources: {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: keys, mountPath: /var/lib/kms }
+      volumes:
+        # In the memory of the confidential machine. Any other volume lies on a disk that the host can read.
+        - name: keys
+          emptyDir: { medium: Memory, sizeLimit: 64Mi }

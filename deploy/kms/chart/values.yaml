@@ -1,0 +1,44 @@
+# No value configures the KMS itself. Whoever runs the cluster can change values, so kms.toml is in the measured image.
+
+image:
+  # Required: the image that contains your kms.toml.
+  repository: ""
+  # Required: sha256:<hex>. A tag could be moved to another image.
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# Required: a class whose confidential machines run a guest agent.
+runtimeClassName: ""
+
+replicaCount: 3
+
+# Name of the Service, and with "-peers" that of the one for core.join. Default: the name of the release.
+fullnameOverride: ""
+
+# rpc.port in kms.toml.
+containerPort: 8000
+
+service:
+  type: ClusterIP
+  port: 8000
+  annotations: {}
+
+# How long a terminating pod keeps serving, while balancers stop sending to it.
+preStopSeconds: 5
+
+topologySpread:
+  topologyKey: kubernetes.io/hostname
+  whenUnsatisfiable: DoNotSchedule
+
+resources:
+  requests: { cpu: 500m, memory: 512Mi }
+  limits: { memory: 1Gi }
+
+podAnnotations: {}
+podLabels: {}
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+affinity: {}
+hostAliases: []

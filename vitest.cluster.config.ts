@@ -1,0 +1,13 @@
+import { defineConfig } from 'vitest/config';
+import base from './vitest.config.js';
+
+// Started by scripts/test-cluster.ts.
+export default defineConfig({
+  test: {
+    ...base.test,
+    include: ['test/deploy/kms/*.test.ts'],
+    exclude: [],
+    reporters: ['default'],
+    testTimeout: 240_000,
+  },
+});
