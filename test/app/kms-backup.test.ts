@@ -185,6 +185,14 @@ describe('an administrator', () => {
     expect(readBackup(String(answer['backup']))).toMatchObject(policy);
   });
 
+  it('gets a new root into the backup before it is registered', async () => {
+    const kms = await start('with keys');
+    const made = await createAdminCall({ config: null, address: adminOf(kms), token: null })('CreateRootEpoch');
+    const saved = readBackup(String((await create(kms))['backup']));
+    expect(saved.roots).toHaveLength(4);
+    expect(JSON.stringify(made)).toContain(saved.roots[3]?.k256Pubkey);
+  });
+
   it.each([
     ['by default', { backup: undefined }, {}, 'backups are off'],
     ['of a revoked KMS', {}, { kms: { mrAggregated: [] } }, 'self authorization failed'],
