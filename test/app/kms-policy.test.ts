@@ -131,7 +131,7 @@ describe('at start', () => {
     const path = join(mkdtempSync(join(tmpdir(), 'policy-')), 'policy.json');
     const policy = start({ type: 'file', file: { path } });
     expect(said.splice(0)).toEqual(['the policy file cannot be used: what depends on it is refused']);
-    writeFileSync(path, '{"osImages":["05"]}');
+    writeFileSync(path, JSON.stringify({ osImages: ['05'.repeat(32)] }));
     policy.reload();
     expect(said).toEqual(['the policy file has changed', 'the policy file can be used again']);
   });

@@ -8,7 +8,9 @@ export function notVerifiable(detail: string, cause?: unknown): AppraisalError {
 }
 
 /** A measurement document that belongs to its image, in a version that this release cannot read. */
-export class UnknownDocumentVersion extends AppraisalError {}
+export class UnknownDocumentVersion extends AppraisalError {
+  override name = 'AppraisalError';
+}
 
 /** The documents are those of another image. */
 export function otherImage(detail: string): AppraisalError {
