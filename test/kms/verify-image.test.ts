@@ -43,7 +43,11 @@ const knowing = (
   insecureAnyAcpiTables: new Set(),
 });
 const refusal = (code: string) =>
-  expect.objectContaining({ name: 'AppraisalError', code, message: 'Failed to verify os image hash: Failed to verify os image hash' });
+  expect.objectContaining({
+    name: 'AppraisalError',
+    code,
+    message: 'Failed to verify os image hash: Failed to verify os image hash',
+  });
 const sha256 = (bytes: Uint8Array | string): string => createHash('sha256').update(bytes).digest('hex');
 
 const PLAIN_LIST = (hash: string): string => `${'00'.repeat(32)}  disk.raw\n${hash}  measurement.gcp.cbor\n`;

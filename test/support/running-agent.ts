@@ -38,7 +38,10 @@ export async function startAgent(
   overrides: AgentOverrides = {},
 ): Promise<RunningAgent> {
   const directory = agentDirectory(options);
-  const app = createGuestAgentApp(directory.config(change), { engineSocket: `${directory.path}/docker.sock`, ...overrides });
+  const app = createGuestAgentApp(directory.config(change), {
+    engineSocket: `${directory.path}/docker.sock`,
+    ...overrides,
+  });
   cleanups.push(() => app.stop(1000));
   return { directory, app, listeners: await app.start() };
 }

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { ANY_TCB } from '../../attestation/appraisal/policy.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
-import { judgeInDetail } from '../../attestation/verdict/judge-evidence.js';
+import { judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
 import { printable, printableJson } from '../../encoding/printable.js';
 import { messageChain } from '../../errors/base.js';

@@ -1,4 +1,4 @@
-import type { DetailedVerdict } from '../../attestation/verdict/judge-evidence.js';
+import type { DetailedVerdict } from '../../attestation/verdict/detailed-verdict.js';
 import { hex } from '../../encoding/hex.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 

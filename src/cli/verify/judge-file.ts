@@ -1,7 +1,7 @@
 import { gpusInAnswer, unboundGpusIn } from '../../attestation/forms/gpu-answer.js';
 import { nestedEvidence } from '../../attestation/forms/nested-evidence.js';
 import { jsonIn } from '../../attestation/forms/unwrap.js';
-import { type DetailedVerdict, judgeInDetail } from '../../attestation/verdict/judge-evidence.js';
+import { type DetailedVerdict, judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { expectedGpus, type WantedGpus } from './gpus.js';

@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { assignRoots, readRoot, replacementWarnings } from '../../../attestation/roots/given-roots.js';
-import { judgeInDetail } from '../../../attestation/verdict/judge-evidence.js';
+import { judgeInDetail } from '../../../attestation/verdict/detailed-verdict.js';
 import type { JudgeOptions } from '../../../attestation/verdict/options.js';
 import { hex } from '../../../encoding/hex.js';
 import { JsonFields } from '../../../encoding/json-fields.js';
