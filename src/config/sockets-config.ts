@@ -16,11 +16,14 @@ const GROUPS = {
   certificates: [...COMMON, 'GetTlsKey', 'IssueCert'],
   identity: [...COMMON, 'FetchX509SVID', 'FetchX509Bundles'],
   keys: [...COMMON, 'GetKey'],
+  metrics: ['metrics'],
   signatures: [...COMMON, 'Sign', 'Verify'],
 } as const;
 
 /** Every method of the guest API. `EmitEvent` is in no group: it cannot be undone. */
-export const GUEST_METHODS = [...new Set(Object.values(GROUPS).flat()), 'EmitEvent'] as const;
+export const GUEST_METHODS = ([...new Set(Object.values(GROUPS).flat()), 'EmitEvent'] as const).filter(
+  (name) => name !== 'metrics',
+);
 
 const groups = Object.keys(GROUPS) as readonly (keyof typeof GROUPS)[];
 

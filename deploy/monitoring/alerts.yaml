@@ -1,0 +1,116 @@
+# Prometheus alerting rules. Scrape jobs must have "dstack-kms" or "dstack-agent" in their names.
+groups:
+  - name: dstack
+    rules:
+      - alert: DstackDown
+        expr: up{job=~".*dstack.*"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: Cannot be scraped. A KMS without root keys serves no metrics.
+      - alert: DstackKmsUnavailable
+        expr: |
+          (
+            max by (namespace, job) (dstack_kms_ready)
+            # Replicas that are down, or no longer discovered, count as not ready.
+            or 0 * max by (namespace, job) (up{job=~".*dstack-kms.*"} or last_over_time(dstack_kms_ready[1d]))
+          ) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: No replica is ready, so no application can boot. Run dstack kms status.
+      - alert: DstackKmsNotReady
+        expr: dstack_kms_readiness_check{status="failed", check!="in service"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: A readiness check fails. Run dstack kms status.
+      - alert: DstackKmsDegraded
+        expr: dstack_kms_readiness_check{status="warning"} == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A readiness check warns. Run dstack kms status.
+      - alert: DstackCallsFailing
+        expr: |
+          sum without (method, protocol, code) (rate(dstack_calls_total{code=~"INTERNAL_ERROR|NOT_READY"}[5m]))
+          / sum without (method, protocol, code) (rate(dstack_calls_total{method!~"plain/(health|ready|metrics)|grpc[.].*"}[5m])) > 0.05
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: Over 5% of calls fail on the server side. The log has their reasons.
+      - alert: DstackKmsSlow
+        expr: histogram_quantile(0.9, sum without (method) (rate(dstack_call_duration_seconds_bucket{method=~"dstack.kms.v1.KMS/(GetAppKey|GetKey|SignCert)"}[5m]))) > 2.5
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A tenth of key requests take over 2.5 s. Check the policy service, collateral and the audit disk.
+      - alert: DstackLimitReached
+        expr: rate(dstack_listener_limit_hits_total[5m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Callers keep reaching a listener limit. Behind a proxy, set trusted_proxies or peer_share.
+      - alert: DstackKmsPolicyFileUnusable
+        expr: dstack_kms_policy_unusable_seconds > 60
+        labels: { severity: critical }
+        annotations:
+          summary: A policy file is unusable, and releases stop after its grace period. Run dstack kms reload.
+      - alert: DstackKmsRootKeysReleased
+        expr: increase(dstack_kms_releases_total{method="GetKmsKey"}[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Another KMS got the root keys. Unless a replica was joining, run dstack audit tail.
+      - alert: DstackKmsAuditUnwritable
+        expr: dstack_kms_audit_writable == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: The audit log cannot be written, so nothing is released.
+      - alert: DstackKmsAuditDiskFull
+        expr: dstack_kms_audit_next_allocated == 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Releases stop when the current audit file is full. Free disk space.
+      - alert: DstackKmsPeerAuditLogBroken
+        expr: dstack_kms_peer_audit_logs_broken > 0
+        labels: { severity: critical }
+        annotations:
+          summary: Another replica has lost audit records. Run dstack audit verify --checkpoint on its log.
+      - alert: DstackKmsTcbUpdateNeeded
+        expr: dstack_kms_tcb_hosts{state=~"announced|grace"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Hosts will be refused unless their firmware is updated. See dstack_kms_tcb_deadline_seconds.
+      - alert: DstackCertificateExpiring
+        expr: dstack_certificate_end_timestamp_seconds{certificate!="svid"} - time() < 14 * 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A certificate expires within 14 days. The log says why it was not renewed.
+      - alert: DstackSvidExpiring
+        expr: |
+          dstack_certificate_end_timestamp_seconds{certificate="svid"} - time() < 900
+          and changes(dstack_certificate_end_timestamp_seconds[20m]) == 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: The SVID expires within 15 minutes and is not being renewed. Check the KMS and its policy.
+      - alert: DstackEvidenceDeviceFailing
+        expr: rate(dstack_quote_device_failures_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The evidence device keeps failing. Check the quote service of the host.
+      - alert: DstackLogLinesDropped
+        expr: increase(dstack_log_lines_dropped_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: Log lines were lost. Without an audit directory, they may include audit records.
+      - alert: DstackUncaughtErrors
+        expr: increase(dstack_uncaught_errors_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: This is a bug. Please report the log line.

@@ -1,0 +1,126 @@
+import { spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { parse as parseToml } from 'smol-toml';
+import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { parse } from 'yaml';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
+import { freePort } from '../../src/dev/free-port.js';
+import { agentClient, agentDirectory } from '../support/bin/agent.js';
+import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
+import { startKms } from '../support/kms-process.js';
+import { LISTED, observedWorkspace } from '../support/observed-kms.js';
+
+const read = (path: string): string => readFileSync(join(import.meta.dirname, '../..', path), 'utf8');
+const ALERTS = read('deploy/monitoring/alerts.yaml');
+const { groups } = parse(ALERTS) as { groups: { rules: { alert: string; expr: string }[] }[] };
+const rules = groups.flatMap((group) => group.rules);
+const { panels } = JSON.parse(read('deploy/monitoring/dashboard.json')) as {
+  panels: { targets: { expr: string }[] }[];
+};
+const guideBlock = (language: string): string =>
+  read('docs/guides/monitoring.md').split(`\`\`\`${language}\n`)[1]?.split('```')[0] ?? '';
+
+/** Its complaints; "" when it succeeds. */
+function promtool(args: readonly string[], input = ''): string {
+  const { status, stdout, stderr } = spawnSync('promtool', args, { cwd: import.meta.dirname, input, encoding: 'utf8' });
+  return status === 0 ? '' : `exit ${status}: ${stdout}${stderr}`;
+}
+
+/** Returns a function that gives the values of a query. */
+async function startPrometheus(cwd: string, config: string): Promise<(query: string) => Promise<number[]>> {
+  writeFileSync(join(cwd, 'alerts.yaml'), ALERTS);
+  writeFileSync(join(cwd, 'prometheus.yml'), `global: { scrape_interval: 1s }\n${config}`);
+  const address = `127.0.0.1:${await freePort(0)}`;
+  const args = ['--config.file=prometheus.yml', '--storage.tsdb.path=data', `--web.listen-address=${address}`];
+  const child = spawn('prometheus', args, { cwd, stdio: 'ignore' });
+  const exited = once(child, 'exit');
+  onTestFinished(async () => {
+    child.kill('SIGKILL');
+    await exited;
+  });
+  return async (query) => {
+    const response = await fetch(`http://${address}/api/v1/query?query=${encodeURIComponent(query)}`);
+    if (!response.ok) throw new Error(`${query}: ${await response.text()}`);
+    const { data } = (await response.json()) as { data: { result: { value: [number, string] }[] } };
+    return data.result.map(({ value }) => Number(value[1]));
+  };
+}
+
+describe('with Prometheus', { timeout: 120_000 }, () => {
+  beforeEach(({ task, skip }) => {
+    task.meta.exercises = 'a real Prometheus';
+    if (promtool(['--version']) === '') return;
+    if (process.env['REQUIRE_DEVICES'] === '1') throw new Error('prometheus is not installed');
+    skip('prometheus is not installed');
+  });
+
+  it('every alert fires when it should, and only then', () => {
+    expect(promtool(['test', 'rules', 'alert-cases.yaml'])).toBe('');
+    expect(read('test/deploy/alert-cases.yaml').match(/(?<=alertname=")\w+/g)).toEqual(rules.map(({ alert }) => alert));
+  });
+
+  it('the guide scrapes KMS and agent, every panel has data, and alerts see an outage', async () => {
+    const workspace = observedWorkspace();
+    const kms = await startKms(workspace);
+    onTestFinished(() => kms.kill('SIGKILL'));
+    const [directory, agentPort] = [agentDirectory(), await freePort(0)];
+    const sockets = parseToml(guideBlock('toml').replace('0.0.0.0', '127.0.0.1').replace('9464', String(agentPort)));
+    const agent = createGuestAgentApp(directory.config(sockets), {
+      engineSocket: join(directory.path, 'no-engine.sock'),
+    });
+    onTestFinished(() => agent.stop(0));
+    await agent.start();
+    expect(await agentClient(directory).status('/GetKey?path=private-name')).toBe(200);
+    const onPort = async (path: string): Promise<string> =>
+      (await fetch(`http://127.0.0.1:${agentPort}${path}`)).text();
+    expect(await onPort('/GetKey')).toContain('not allowed on this socket');
+    await onPort('/private-name');
+
+    copyFileSync(join(workspace.keys, 'root-ca.crt'), join(workspace.directory, 'root-ca.crt'));
+    const config = guideBlock('yaml')
+      .replace('kms.example.com', 'localhost')
+      .replace('10.0.0.1:8000', `127.0.0.1:${kms.port}`)
+      .replace('10.0.1.1:9464', `127.0.0.1:${agentPort}`);
+    const query = await startPrometheus(workspace.directory, config);
+    const listed = await attestedClient(kms.port ?? 0, machineOf(LISTED));
+    const unlisted = await attestedClient(kms.port ?? 0, machineOf(testApp('unlisted')));
+    onTestFinished(() => [listed, unlisted].forEach((client) => client.close()));
+    const patience = { timeout: 40_000, interval: 500 };
+    let calls = 0;
+    await vi.waitFor(async () => {
+      calls++;
+      for (const client of [listed, unlisted]) await client.call('GetKey', { name: 'private-name' });
+      expect(await query('up')).toEqual([1, 1]);
+      for (const { expr } of panels.flatMap(({ targets }) => targets)) {
+        const values = await query(expr.replaceAll(/\$(job|instance)/g, '.+').replaceAll('$__rate_interval', '1m'));
+        expect([expr, values.some(Number.isFinite)]).toEqual([expr, true]);
+      }
+    }, patience);
+
+    const [ofKms, ofAgent] = [(await listed.get('/metrics')).body.toString(), await onPort('/metrics')];
+    for (const text of [ofKms, ofAgent]) {
+      expect(promtool(['check', 'metrics'], text)).toBe('');
+      expect(text).not.toContain('private-name');
+    }
+    expect(ofAgent).toContain('GuestAgent/GetKey",protocol="prpc",code="OK"} 1\n');
+    expect(ofKms.split('\n')).toEqual(
+      expect.arrayContaining([
+        `dstack_calls_total{method="dstack.kms.v1.KMS/GetKey",protocol="prpc",code="OK"} ${calls}`,
+        `dstack_call_duration_seconds_bucket{method="dstack.kms.v1.KMS/GetKey",le="30"} ${2 * calls}`,
+        `dstack_kms_policy_duration_seconds_count{outcome="denied"} ${calls}`,
+        'dstack_listener_in_use{resource="connections",caller="attested"} 2',
+      ]),
+    );
+    for (const name of rules.flatMap(({ expr }) => expr.match(/dstack_\w+/g) ?? []))
+      expect(ofKms).toMatch(new RegExp(`^${name}[ {]`, 'm'));
+    expect(kms.log.filter(({ procedure }) => procedure === 'plain/metrics')).toEqual([]);
+
+    const active = async (): Promise<string[]> =>
+      (await Promise.all(rules.map(async ({ alert, expr }) => (await query(expr)).map(() => alert)))).flat();
+    await vi.waitFor(async () => expect(await active()).toEqual([]), patience);
+    await kms.kill('SIGKILL');
+    await vi.waitFor(async () => expect(await active()).toEqual(['DstackDown', 'DstackKmsUnavailable']), patience);
+  });
+});

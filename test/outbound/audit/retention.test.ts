@@ -1,0 +1,111 @@
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { createKmsApp } from '../../../src/app/kms/kms.js';
+import { exportAudit } from '../../../src/cli/audit/releases.js';
+import { SILENT } from '../../../src/log/log.js';
+import { NO_RECORDS, recordLine, statedEnd } from '../../../src/outbound/audit/chain.js';
+import { deleteExpired } from '../../../src/outbound/audit/retention.js';
+import { verifyLog } from '../../../src/outbound/audit/verify-log.js';
+import { configOf } from '../../support/development-kms.js';
+import { filesOf, linesOf, printed } from '../../support/kms/audit-files.js';
+import { newDirectory, openLog, releaseTo, root } from '../../support/kms/audit-log.js';
+import { observedWorkspace } from '../../support/observed-kms.js';
+
+const day = (number: number): number => Date.UTC(2024, 0, number);
+const MISSING = [expect.stringMatching(/^records 1 to \d+ are missing/)];
+
+/** Ten releases a day from the 1st to the 8th, in about a file a day; five days are kept. */
+async function eightDays() {
+  vi.useFakeTimers({ toFake: ['Date'], now: day(1) });
+  onTestFinished(() => void vi.useRealTimers());
+  const directory = newDirectory(onTestFinished);
+  const { audit } = await openLog(directory, undefined, 8192);
+  onTestFinished(() => audit.close());
+  for (let call = 10; call < 90; call++) {
+    vi.setSystemTime(day(Math.floor(call / 10)));
+    await audit.append(releaseTo(`call ${call}`));
+  }
+  const verify = () => verifyLog({ directory, root, checkpoints: [], isPartial: false });
+  return { directory, audit, days: 5, log: SILENT, verify };
+}
+
+it('keeps every recent record and a log that verifies, also when it runs again', async () => {
+  const kms = await eightDays();
+  await Promise.all([deleteExpired(kms, day(8)), kms.audit.append(releaseTo('meanwhile'))]);
+  const { first, expired, problems } = await kms.verify();
+  expect([problems, expired]).toEqual([[], { through: first - 1, before: '2024-01-03T00:00:00.000Z' }]);
+  const recent = await printed((io) => exportAudit(kms.directory, { since: '2024-01-03' }, io));
+  expect([recent.status, recent.out.length]).toEqual([0, 61]);
+  expect(await printed((io) => exportAudit(kms.directory, {}, io))).toMatchObject({
+    status: 1,
+    err: expect.stringContaining('deleted by retention'),
+  });
+  for (let call = 0; call < 20; call++) await kms.audit.append(releaseTo('later'));
+  await deleteExpired(kms, day(30));
+  expect(filesOf(kms.directory).length).toBeLessThan(3);
+  expect((await kms.verify()).problems).toEqual([]);
+});
+
+it('verifies after a crash at any point of the deletion, but not with one more file gone', async () => {
+  const kms = await eightDays();
+  const files = filesOf(kms.directory).map((path) => ({ path, bytes: readFileSync(path) }));
+  await deleteExpired(kms, day(10));
+  const kept = filesOf(kms.directory);
+  const deleted = files.filter(({ path }) => !kept.includes(path));
+  expect(deleted.length).toBeGreaterThan(2);
+  for (const { path, bytes } of deleted) writeFileSync(path, bytes);
+  for (const path of [...deleted.map((file) => file.path), kept[0] ?? '']) {
+    expect((await kms.verify()).problems).toEqual([]);
+    rmSync(path);
+  }
+  expect(await kms.verify()).toMatchObject({ problems: MISSING, signedThrough: null });
+});
+
+it('deletes nothing that it could not record', async () => {
+  const kms = await eightDays();
+  const files = filesOf(kms.directory);
+  const audit = { appendSigned: () => Promise.reject(new Error('disk')) };
+  await expect(deleteExpired({ ...kms, audit }, day(30))).rejects.toThrow('disk');
+  expect(filesOf(kms.directory)).toEqual(files);
+});
+
+it("does not accept somebody else's retention record, even after a restart has signed it", async () => {
+  const { directory, audit, verify } = await eightDays();
+  await audit.close();
+  const [first = '', last = ''] = [0, -1].map((at) => filesOf(directory).at(at));
+  const end = statedEnd(linesOf(directory).at(-1) ?? '') ?? NO_RECORDS;
+  const { line } = recordLine(end, '"event":"retention","through":50,"before":"2025"');
+  writeFileSync(last, `${readFileSync(last, 'utf8').replaceAll('\0', '')}${line}\n`);
+  rmSync(first);
+  expect((await verify()).problems).toEqual(MISSING);
+  await (await openLog(directory)).audit.close();
+  expect(await verify()).toMatchObject({ problems: MISSING, unsigned: null });
+});
+
+it('notices when files were made to look older while retention ran', async () => {
+  const kms = await eightDays();
+  const files = filesOf(kms.directory)
+    .slice(0, -1)
+    .map((path) => ({ path, text: readFileSync(path, 'utf8') }));
+  for (const { path, text } of files) writeFileSync(path, text.replace('2024', '2000'));
+  await deleteExpired(kms, day(8));
+  for (const { path, text } of files.slice(-1)) writeFileSync(path, text);
+  expect((await kms.verify()).problems).toEqual(MISSING);
+});
+
+it('runs in a KMS only with retention_days', async () => {
+  const { directory, audit } = await eightDays();
+  await audit.close();
+  vi.useRealTimers();
+  const workspace = observedWorkspace();
+  const filesAfter = async (settings: object): Promise<number> => {
+    const app = createKmsApp(configOf(workspace, { audit: { directory, ...settings } }));
+    await app.start();
+    await app.stop(0);
+    return filesOf(directory).length;
+  };
+  await expect(filesAfter({ retention_days: 0 })).rejects.toThrow('retention_days');
+  await expect(filesAfter({ retention_days: 30, directory: '' })).rejects.toThrow('needs a directory');
+  expect(await filesAfter({})).toBeGreaterThan(7);
+  expect(await filesAfter({ retention_days: 30 })).toBeLessThan(3);
+}, 60_000);
