@@ -1,5 +1,7 @@
+import { createHash } from 'node:crypto';
 import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import { evidenceInCertificate } from '../attestation/ra-tls/sent-evidence.js';
+import { BoundedMap } from '../cache/bounded-map.js';
 import { type Caller, type CallerEvidence, type Peer, unattested } from './caller.js';
 import { rateLimitKey } from './peer-key.js';
 import { AppraisalError } from '../errors/appraisal-error.js';
@@ -16,14 +18,31 @@ export interface CallerAge {
 }
 
 /**
+ * Seconds for which a verified certificate is not verified again on new connections, for clients that open one for each
+ * call. Each handshake proves possession of its key, and an open connection keeps the verdict far longer.
+ */
+const REUSE_SECONDS = 5;
+const RECENT = { capacity: 64, maxKeyLength: 64 };
+
+/**
  * Identifies callers of the KMS's TLS listener (spec/prpc.md section 11) by the evidence in the client's certificate.
  * It is verified at the first request, and again when it is older than `maxAgeSeconds`, when an input of the verdict
  * has expired, or when there was no verdict because collateral was missing or the verifier was overloaded.
  */
 export function callerIdentification(verifier: AttestationVerifier, age: CallerAge): CallerIdentification {
+  const recent = new BoundedMap<CallerEvidence>(RECENT);
+  const reuse = { ...age, maxAgeSeconds: Math.min(age.maxAgeSeconds, REUSE_SECONDS) };
   return {
-    identify: ({ peer, certificate }) =>
-      certificate === null ? unattested(peer) : identify(peer, certificate, verifier),
+    identify: ({ peer, certificate }) => {
+      if (certificate === null) return unattested(peer);
+      const fingerprint = createHash('sha256').update(certificate).digest('hex');
+      const evidence = recent.get(fingerprint);
+      if (evidence !== undefined && isCurrent(evidence, reuse)) return { peer, evidence };
+      return identify(peer, certificate, verifier).then((caller) => {
+        if (caller.evidence.status === 'verified') recent.set(fingerprint, caller.evidence);
+        return caller;
+      });
+    },
     isCurrent: ({ evidence }) => isCurrent(evidence, age),
   };
 }

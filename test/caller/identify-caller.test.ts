@@ -109,3 +109,37 @@ describe('who is calling', () => {
     await expect(identification(failing(new TypeError('bug'))).identify(info(certificate))).rejects.toThrow(TypeError);
   });
 });
+
+describe('a new connection', () => {
+  /** Its verifier accepts once, as if the platform were then revoked. */
+  async function verifiedOnce(maxAgeSeconds: number, validFor: number) {
+    now = RECORDED_AT;
+    let calls = 0;
+    const verify: AttestationVerifier['verify'] = async (evidence) => {
+      if (calls++ > 0) throw new VerificationError('CERTIFICATE_REVOKED', 'revoked');
+      return { ...(await genuine.verify(evidence)), validUntil: RECORDED_AT + validFor };
+    };
+    const { identify } = callerIdentification({ verify }, { clock, maxAgeSeconds });
+    await identify(info(certificate));
+    return identify;
+  }
+
+  it.each([
+    [4, 600, 600, 'verified'],
+    [5, 600, 600, 'refused'],
+    [-1, 600, 600, 'refused'],
+    [2, 2, 600, 'refused'],
+    [2, 600, 1, 'refused'],
+  ])('after %i s, with a maximum age of %i s and collateral for %i s, is %s', async (after, maxAge, validFor, status) => {
+    const identify = await verifiedOnce(maxAge, validFor);
+    now += after;
+    const other = { ...peer, port: 2 };
+    expect(await identify({ ...info(certificate), peer: other })).toMatchObject({ peer: other, evidence: { status } });
+  });
+
+  it('shares no verdict with a certificate that differs in one bit', async () => {
+    const identify = await verifiedOnce(600, 600);
+    const other = certificate.with(-1, (certificate.at(-1) ?? 0) ^ 1);
+    expect(await identify(info(other))).toMatchObject({ evidence: { status: 'refused' } });
+  });
+});
