@@ -8,16 +8,21 @@ import { fileURLToPath } from 'node:url';
 import { percentile } from './median.js';
 import { firstAnswer, FIXTURE, IDLE_MS } from './recorded-agent.js';
 import { residentMiB } from './resident-memory.js';
+import { memory, print } from './rpc/comparisons.js';
 
 const STARTS = 21;
 
-/** @param directory an existing one, for the folder and the agent's files */
-export async function benchImage(directory: string): Promise<void> {
+/**
+ * @param directory an existing one, for the folder and the agent's files
+ * @param loadSeconds one start with mixed load for so long; null for many starts without load
+ */
+export async function benchImage(directory: string, loadSeconds: number | null): Promise<void> {
   const at = (name: string): string => join(directory, name);
   execFileSync(process.execPath, [fileURLToPath(new URL('../../scripts/image.mjs', import.meta.url)), at('image')]);
   writeFileSync(at('agent.json'), JSON.stringify(configIn(directory)));
   const runs: { readonly ms: number; readonly bareMs: number; readonly mib: number }[] = [];
-  while (runs.length < STARTS) {
+  const starts = loadSeconds === null ? STARTS : 1;
+  while (runs.length < starts) {
     const before = performance.now();
     execFileSync(at('image/lib/dstack/node'), ['-e', '0'], { env: {} });
     const from = performance.now();
@@ -26,16 +31,22 @@ export async function benchImage(directory: string): Promise<void> {
     const ms = performance.now() - from;
     await delay(IDLE_MS);
     runs.push({ ms, bareMs: from - before, mib: residentMiB(agent.pid ?? -1) });
-    agent.kill();
+    try {
+      const server = { pid: agent.pid ?? -1, socket: at('dstack.sock') };
+      if (loadSeconds !== null) (await memory('image folder', server, loadSeconds)).forEach(print);
+    } finally {
+      agent.kill();
+    }
     await once(agent, 'exit');
   }
+  print({ name: 'MiB idle, image folder', value: percentile(runs.map(({ mib }) => mib), 50), atMost: 80, detail: '' });
   const range = (name: keyof (typeof runs)[number]): string => {
     const values = runs.map((run) => run[name]);
     return [Math.min(...values), percentile(values, 50), Math.max(...values)].map(Math.round).join(', ');
   };
   process.stdout.write(
     [
-      `${STARTS} starts of the folder for OS images: least, median, most`,
+      `${starts} starts of the folder for OS images: least, median, most`,
       `  first key after    ${range('ms')} ms`,
       `  Node alone         ${range('bareMs')} ms`,
       `  resident when idle ${range('mib')} MiB\n`,

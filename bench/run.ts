@@ -62,6 +62,7 @@ const { values, positionals } = parseArgs({
   } as const,
 });
 const seconds = Number(values.seconds ?? (values.fleet ? 600 : 5));
+const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
 const directory = mkdtempSync(join(tmpdir(), 'dstack-bench-'));
 process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
 // Exits through 'exit', whose handler stops every process that was started.
@@ -131,7 +132,7 @@ if (values.verify) await (await import('./verify.js')).benchVerification();
 else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
 else if (values.fleet)
   await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients: Number(values.clients), seconds });
-else if (values.image) await (await import('./image.js')).benchImage(directory);
+else if (values.image) await (await import('./image.js')).benchImage(directory, memorySeconds);
 else if (values.audit) await (await import('./audit.js')).benchAudit(await newWorkspace(), 100_000);
 else if (values.strangers) await (await import('./strangers.js')).benchStrangers(await newWorkspace(), positionals);
 else if (values['verify-storm']) {
@@ -139,7 +140,6 @@ else if (values['verify-storm']) {
   await (await import('./kms-storm.js')).benchKmsStorm(await newWorkspace());
 } else if (values.grpc || values.handshake || values.memory || values.against !== undefined) {
   const { grpc, handshake, against = null } = values;
-  const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
   await compare(await newWorkspace(), { grpc, handshake, against, memorySeconds });
 } else {
   await main();

@@ -48,7 +48,7 @@ export async function compare(
   }
 }
 
-function print({ name, value, atMost, detail }: Result): void {
+export function print({ name, value, atMost, detail }: Result): void {
   const met = atMost === null || value <= atMost;
   const bound = atMost === null ? '' : `${met ? 'within' : 'ABOVE'} ${atMost}`;
   process.stdout.write(`${name.padEnd(52)} ${value.toFixed(2).padStart(6)}  ${bound.padEnd(10)}  ${detail}\n`);

@@ -30,11 +30,13 @@ export const PRPC = {
   GetTlsKey: '{"subject":"a","usage_server_auth":true,"usage_ra_tls":true}',
 } as const;
 
-/** One call at a time on each connection. The connections last until the server ends. */
+/** One call at a time on each connection. */
 export function http2Load(socketPath: string, protocol: keyof typeof HTTP2): Load {
   const [headers, body] = HTTP2[protocol];
-  const sessions: ClientHttp2Session[] = [];
+  const sessions: (ClientHttp2Session | undefined)[] = [];
   return onEachConnection((at) => {
+    // The server ends idle sessions.
+    if (sessions[at]?.closed || sessions[at]?.destroyed) sessions[at] = undefined;
     // A failed session fails its calls.
     sessions[at] ??= connect('http://localhost', { createConnection: () => connectSocket(socketPath) }).on(
       'error',

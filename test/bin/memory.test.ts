@@ -89,3 +89,9 @@ test.each([
   const words = readFileSync(`/proc/${child.pid}/cmdline`, 'utf8').split('\0');
   expect(words.filter((word) => word.includes('semi'))).toEqual(added);
 });
+
+test('an agent limits its heap', async () => {
+  const { child } = await startAgent({});
+  const words = readFileSync(`/proc/${child.pid}/cmdline`, 'utf8').split('\0');
+  expect(words.slice(1, 3)).toEqual(['--max-semi-space-size=4', '--heap-growing-percent=60']);
+});

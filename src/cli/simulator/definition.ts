@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { hex, readHex } from '../../encoding/hex.js';
+import { limitAgentHeap } from '../../process/nursery.js';
 import { logLevelOption, optionValue } from '../option-values.js';
 import type { TcpAddress } from './run.js';
 
@@ -23,6 +24,7 @@ export function simulatorCommand(): Command {
     )
     .addOption(logLevelOption('warn'))
     .action(async (options: Options) => {
+      await limitAgentHeap();
       const { runSimulator } = await import('./run.js');
       const { fixture: fixtureDir = null, listen: listenDir = null, seed = null, tcp = null, logLevel } = options;
       const configFile = options.config ?? (existsSync('dstack.toml') ? 'dstack.toml' : null);
