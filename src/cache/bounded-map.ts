@@ -13,6 +13,8 @@ export class BoundedMap<V extends object> {
   readonly #bounds: MapBounds;
   /** Least recently used first. */
   readonly #entries = new Map<string, V>();
+  /** Moving an entry makes the map allocate, which the last one can do without. */
+  #lastKey: string | null = null;
 
   constructor(bounds: MapBounds) {
     this.#bounds = bounds;
@@ -24,7 +26,8 @@ export class BoundedMap<V extends object> {
 
   get(key: string): V | undefined {
     const value = this.#entries.get(key);
-    if (value === undefined) return undefined;
+    if (value === undefined || key === this.#lastKey) return value;
+    this.#lastKey = key;
     this.#entries.delete(key);
     this.#entries.set(key, value);
     return value;
@@ -32,6 +35,7 @@ export class BoundedMap<V extends object> {
 
   set(key: string, value: V): void {
     if (key.length > this.#bounds.maxKeyLength) return;
+    this.#lastKey = key;
     this.#entries.delete(key);
     this.#entries.set(key, value);
     if (this.#entries.size <= this.#bounds.capacity) return;

@@ -112,14 +112,23 @@ class BodyReader {
     const left = (): void => {
       if (this.#open) this.#stop(brokenOff());
     };
-    request.on('data', (chunk: Buffer) => this.#add(chunk));
-    request.on('end', () => this.#end());
-    request.on('error', left);
-    if (!isHttp2(request)) return;
-    request.on('close', left);
+    const add = (chunk: Buffer): void => this.#add(chunk);
+    if (!isHttp2(request)) {
+      request.on('data', add).on('end', () => this.#end()).on('error', left);
+      return;
+    }
+    // Reading the request would pass each chunk through a second stream. A stream that is reset also ends.
+    const { stream } = request;
+    const ended = (): void => (stream.aborted ? left() : this.#end());
+    if (stream.readableEnded) {
+      ended();
+      return;
+    }
+    stream.on('data', add).on('end', ended).on('close', left);
     const late = (): void =>
       this.#stop(new ServiceError('DEADLINE_EXCEEDED', 'failed to read data: the request did not arrive in time'));
-    this.#timer = setTimeout(late, arrivalMs);
+    // Node keeps the list of unreferenced timers; it would otherwise build a new one for each request.
+    this.#timer = setTimeout(late, arrivalMs).unref();
   }
 
   #add(chunk: Buffer): void {

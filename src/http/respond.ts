@@ -1,3 +1,4 @@
+import { EventEmitter } from 'node:events';
 import { Http2ServerResponse, constants } from 'node:http2';
 import type { ServerHttp2Stream } from 'node:http2';
 import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
@@ -16,6 +17,10 @@ const SECURITY_HEADERS: Readonly<Record<string, string>> = {
 };
 
 const GRPC_OK = { 'grpc-status': '0' };
+const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
+const [NODE_MAJOR = 0, NODE_MINOR = 0] = process.versions.node.split('.').map(Number);
+/** From 24.7 on Node takes HTTP/2 headers as a flat list, which it does not copy for each stream. */
+const TAKES_HEADER_LIST = NODE_MAJOR > 24 || (NODE_MAJOR === 24 && NODE_MINOR >= 7);
 
 /** ASCII text, whose length is its size in bytes, or bytes. */
 export type Body = string | Uint8Array;
@@ -27,6 +32,7 @@ const ONE_PIECE = 16 * 1024;
 export class Responder {
   readonly #common: Readonly<Record<string, string>>;
   readonly #grpc: OutgoingHttpHeaders;
+  readonly #grpcList: OutgoingHttpHeaders | string[];
   readonly #bytes: Shares;
   /** Flat header lists by content type, without the length; built once per type. */
   readonly #flat = new Map<string, readonly string[]>();
@@ -36,6 +42,8 @@ export class Responder {
     this.#bytes = bytes;
     this.#common = { ...SECURITY_HEADERS, ...headers };
     this.#grpc = { ...this.#common, 'content-type': 'application/grpc+proto' };
+    const list = Object.entries(this.#grpc).flatMap(([name, value]) => [name.toLowerCase(), String(value)]);
+    this.#grpcList = TAKES_HEADER_LIST ? [':status', '200', ...list] : this.#grpc;
   }
 
   /**
@@ -100,7 +108,8 @@ export class Responder {
     if (stream.destroyed || !this.#claim(exchange, stream, message.length)) return;
     try {
       response.addTrailers(GRPC_OK);
-      stream.respond(this.#grpcHeaders(exchange), { waitForTrailers: true });
+      const headers = this.#grpcHeaders(exchange);
+      stream.respond(headers === this.#grpc ? this.#grpcList : headers, WITH_TRAILERS);
       stream.end(message);
     } catch {
       response.destroy();
@@ -189,7 +198,10 @@ export class Responder {
       stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
       return false;
     }
-    stream.on('close', () => claim.release());
+    stream.on('close', () => {
+ claim.release();
+ dropListeners(stream);
+});
     return true;
   }
 
@@ -202,6 +214,16 @@ export class Responder {
     return flat;
   }
 }
+
+/**
+ * A closed HTTP/2 stream stays in memory until the next full garbage collection, because of its native handle. Through
+ * its listeners the whole call would stay too, and be copied into the old generation.
+ */
+function dropListeners(stream: ServerHttp2Stream): void {
+  EventEmitter.prototype.removeAllListeners.call(stream).on('error', ignore);
+}
+
+const ignore = (): void => undefined;
 
 function latin1Text({ buffer, byteOffset, length }: Uint8Array): string {
   return Buffer.from(buffer, byteOffset, length).toString('latin1');

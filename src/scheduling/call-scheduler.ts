@@ -34,6 +34,8 @@ export class CallScheduler {
   #waiting = 0;
   /** Start of the first call run at once in this tick; null when there was none. */
   #since: number | null = null;
+  /** Milliseconds that the calls run at once in this tick took, without the HTTP handling between them. */
+  #spent = 0;
 
   constructor({ now = () => performance.now(), waiting = WAITING }: CallTurnsOptions = {}) {
     this.#now = now;
@@ -48,21 +50,29 @@ export class CallScheduler {
    */
   run<T>(size: CallSize, work: () => T | Promise<T>, signal: () => AbortSignal): T | Promise<T> {
     const isFull = this.#waiting >= this.#limit;
-    const passes = size === 'small' || this.#waiting === 0;
-    if ((passes && this.#hasTime()) || (isFull && size === 'small')) return work();
+    const now = this.#now();
+    // Queuing saves a small call none of its HTTP handling, and costs more than a cached key does. A large call goes on
+    // after it has returned a promise, so all elapsed time counts for it.
+    const runsAtOnce =
+      size === 'small' ? isFull || this.#spent < AT_ONCE_MS : this.#waiting === 0 && now - (this.#since ?? now) < AT_ONCE_MS;
+    if (runsAtOnce) return this.#runAtOnce(work, now);
     if (isFull) throw new ServiceError('RESOURCE_EXHAUSTED', 'too many calls wait for their turn');
     return this.#wait(work, signal());
   }
 
-  #hasTime(): boolean {
-    if (this.#since !== null) return this.#now() - this.#since < AT_ONCE_MS;
-    this.#since = this.#now();
-    setImmediate(this.#nextTurn);
-    return true;
+  #runAtOnce<T>(work: () => T, from: number): T {
+    if (this.#since === null) setImmediate(this.#nextTurn);
+    this.#since ??= from;
+    try {
+      return work();
+    } finally {
+      this.#spent += this.#now() - from;
+    }
   }
 
   readonly #nextTurn = (): void => {
     this.#since = null;
+    this.#spent = 0;
   };
 
   #wait<T>(work: () => T | Promise<T>, signal: AbortSignal): Promise<T> {

@@ -297,7 +297,13 @@ describe.each([
     const byName = new Map(files.map((file) => [file.name, file]));
     const [root] = files;
     if (root === undefined) throw new Error('no file');
-    const registry = createFileRegistry(root, (name): FileDescriptorProto | undefined => byName.get(name));
+    // One file at a time: given all at once, the library misorders imports that also import each other.
+    const load = (file: FileDescriptorProto): ReturnType<typeof createFileRegistry> =>
+      createFileRegistry(file, (name) => {
+        const imported = byName.get(name);
+        return imported && load(imported).getFile(name);
+      });
+    const registry = load(root);
     expect(registry.getService('dstack.kms.v1.KMS')?.methods.map(({ name }) => name)).toContain('GetKey');
   });
 

@@ -105,3 +105,14 @@ describe('a burst', () => {
     expect(turns.run('large', () => 'room again', unasked)).toBe('room again');
   });
 });
+
+it('queues small calls for the time of their work, not for the time between them', async () => {
+  let ms = 0;
+  const turns = new CallScheduler({ now: () => ms });
+  const results = [0, 0, 1, 1, 0].map((cost) => {
+    ms += 5;
+    return turns.run('small', () => (ms += cost), never);
+  });
+  expect(results.map((result) => result instanceof Promise)).toEqual([false, false, false, false, true]);
+  await results.at(-1);
+});

@@ -5,9 +5,14 @@ export const ENVELOPE_BYTES = 5;
 
 export function envelope(message: Uint8Array): Buffer {
   const bytes = Buffer.allocUnsafe(ENVELOPE_BYTES + message.length);
-  bytes[0] = 0;
-  bytes.writeUInt32BE(message.length, 1);
   bytes.set(message, ENVELOPE_BYTES);
+  return fillEnvelope(bytes);
+}
+
+/** Writes the flag and the length into the room that was left before a message. */
+export function fillEnvelope(bytes: Buffer): Buffer {
+  bytes[0] = 0;
+  bytes.writeUInt32BE(bytes.length - ENVELOPE_BYTES, 1);
   return bytes;
 }
 

@@ -4,8 +4,9 @@ import type { Exchange } from '../exchange.js';
 import type { Responder } from '../respond.js';
 import { hasUsualAuthority } from './authority.js';
 import { encode } from './codec.js';
-import { envelope } from './envelope.js';
+import { envelope, ENVELOPE_BYTES, fillEnvelope } from './envelope.js';
 import { connectErrorBody, grpcErrorStatus } from './error.js';
+import { type FlatEncoder, flatEncoder } from './flat-message.js';
 import { clientTimeout } from './timeout.js';
 import type { UnaryFormat, UnaryMethod } from './unary-call.js';
 
@@ -19,30 +20,31 @@ const BINARY_TYPE = 'application/proto';
  */
 export class ConnectUnary {
   readonly #responder: Responder;
-  readonly #methods: ReadonlyMap<string, UnaryMethod>;
+  readonly #methods: ReadonlyMap<string, { readonly unary: UnaryMethod; readonly flat: FlatEncoder | null }>;
 
   constructor(responder: Responder, methods: readonly UnaryMethod[]) {
     this.#responder = responder;
-    this.#methods = new Map(methods.map((method) => [`/${method.procedure}`, method]));
+    this.#methods = new Map(methods.map((unary) => [`/${unary.procedure}`, { unary, flat: flatEncoder(unary.method.output) }]));
   }
 
   /** Answers the request if it is of a common case; otherwise returns false and does nothing. */
   serve(exchange: Exchange): boolean {
-    const unary = this.#methods.get(exchange.target.path);
-    if (unary === undefined) return false;
+    const route = this.#methods.get(exchange.target.path);
+    if (route === undefined) return false;
     const format = commonFormat(exchange.request);
     if (format === null) return false;
     const responder = this.#responder;
+    const { unary, flat } = route;
     const { output } = unary.method;
     if (format.protocol === 'grpc') {
       unary.call(exchange, format, {
-        encode: (answer) => envelope(encode(output, answer, false)),
+        encode: (answer) => flat === null ? envelope(encode(output, answer, false)) : fillEnvelope(flat(answer, ENVELOPE_BYTES)),
         send: (body) => responder.sendGrpc(exchange, body),
         fail: (error) => responder.failGrpc(exchange, grpcErrorStatus(error)),
       });
     } else {
       unary.call(exchange, format, {
-        encode: (answer) => encode(output, answer, format.json),
+        encode: (answer) => flat === null || format.json ? encode(output, answer, format.json) : flat(answer, 0),
         send: (body) => responder.send(exchange, 200, format.json ? JSON_TYPE : BINARY_TYPE, body),
         fail: (error) => responder.send(exchange, error.httpStatus, JSON_TYPE, connectErrorBody(error)),
       });
