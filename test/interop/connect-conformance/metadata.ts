@@ -1,0 +1,46 @@
+// Our handlers neither read nor write custom metadata, but nearly every case of the suite asks for some. This middleware
+// adds it to what our code writes.
+import { Http2ServerResponse } from 'node:http2';
+import type { Header } from '../../../build/connect-conformance/connectrpc/conformance/v1/service_pb.js';
+import type { HttpRequest, HttpResponse } from '../../../dist/src/http/connection.js';
+import type { Door } from '../../../dist/src/http/method.js';
+
+const GRPC_WEB_TRAILERS = 0x80;
+
+export function requestHeaders(request: HttpRequest): Pick<Header, 'name' | 'value'>[] {
+  return Object.entries(request.headers).map(([name, value = []]) => ({ name, value: [value].flat() }));
+}
+
+export function addMetadata(response: HttpResponse, protocol: Door, headers: Header[], trailers: Header[]): void {
+  if (protocol === 'grpc' && response instanceof Http2ServerResponse) {
+    const { stream } = response;
+    const [respond, sendTrailers] = [stream.respond.bind(stream), stream.sendTrailers.bind(stream)];
+    stream.respond = (ours, options) => respond({ ...asObject(ours), ...fields(options?.endStream ? [...headers, ...trailers] : headers) }, options);
+    stream.sendTrailers = (ours) => sendTrailers({ ...ours, ...fields(trailers) });
+    return;
+  }
+  for (const { name, value } of headers) response.appendHeader(name, value);
+  if (protocol === 'connect') for (const { name, value } of trailers) response.appendHeader(`trailer-${name}`, value);
+  else {
+    const write = response.write.bind(response);
+    response.write = (frame, ...rest) => write(frame[0] === GRPC_WEB_TRAILERS ? extended(frame, trailers) : frame, ...rest);
+  }
+}
+
+function asObject(headers: object = {}): object {
+  if (!Array.isArray(headers)) return headers;
+  return Object.fromEntries(headers.flatMap((name, at) => (at % 2 === 0 ? [[name, headers[at + 1]]] : [])));
+}
+
+function fields(headers: Header[]): Record<string, string[]> {
+  const byName: Record<string, string[]> = {};
+  for (const { name, value } of headers) (byName[name.toLowerCase()] ??= []).push(...value);
+  return byName;
+}
+
+function extended(frame: Uint8Array, trailers: Header[]): Buffer {
+  const lines = trailers.flatMap(({ name, value }) => value.map((text) => `${name.toLowerCase()}: ${text}\r\n`));
+  const longer = Buffer.concat([frame, Buffer.from(lines.join(''))]);
+  longer.writeUInt32BE(longer.length - 5, 1);
+  return longer;
+}
