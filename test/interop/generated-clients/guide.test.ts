@@ -1,0 +1,37 @@
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, expect, it } from 'vitest';
+import type { System } from '../../../src/dev/bring-up.js';
+import { follow } from '../../support/page.js';
+import { collect } from '../process.mjs';
+import { startSystem } from '../system.mjs';
+
+const root = join(import.meta.dirname, '../../..');
+const folder = mkdtempSync(join(tmpdir(), 'generated-'));
+const running = await startSystem(root, 'tdx');
+const { agentSocket, kmsUrl } = JSON.parse(readFileSync(running.file, 'utf8')) as System;
+afterAll(async () => {
+  await running.stop();
+  rmSync(folder, { recursive: true });
+});
+
+it('Python 3.13 accepts the KMS, and applications as server and client, with its default settings', async () => {
+  const python = process.env['PYTHON313'] ?? 'python3.13';
+  const script = join(import.meta.dirname, 'strict_tls.py');
+  expect(await collect([python, script, agentSocket, kmsUrl], { cwd: folder })).toEqual({
+    ended: 0,
+    output: 'KMS 200\npeer client.example\n',
+  });
+});
+
+it('the Python, Go and Java clients of the guide generate, and reach agent and KMS', async () => {
+  const own = {
+    '$(npm root -g)/dstack-node': root,
+    '/var/run/dstack.sock': agentSocket,
+    'kms.example.com:8000': new URL(kmsUrl).host,
+  };
+  const stop = await follow('docs/guides/generated-clients.md', { folder, own });
+  await stop();
+  expect(await collect(['go', 'vet', '.', 'dstack/...'], { cwd: join(folder, 'go') })).toMatchObject({ ended: 0 });
+});

@@ -1,0 +1,6 @@
+// `npm run test:generated`
+import { defineConfig } from 'vitest/config';
+
+export default defineConfig({
+  test: { include: ['test/interop/generated-clients/*.test.ts'], testTimeout: 600_000, hookTimeout: 120_000 },
+});
