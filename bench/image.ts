@@ -39,7 +39,15 @@ export async function benchImage(directory: string, loadSeconds: number | null):
     }
     await once(agent, 'exit');
   }
-  print({ name: 'MiB idle, image folder', value: percentile(runs.map(({ mib }) => mib), 50), atMost: 80, detail: '' });
+  print({
+    name: 'MiB idle, image folder',
+    value: percentile(
+      runs.map(({ mib }) => mib),
+      50,
+    ),
+    atMost: 80,
+    detail: '',
+  });
   const range = (name: keyof (typeof runs)[number]): string => {
     const values = runs.map((run) => run[name]);
     return [Math.min(...values), percentile(values, 50), Math.max(...values)].map(Math.round).join(', ');

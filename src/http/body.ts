@@ -114,7 +114,10 @@ class BodyReader {
     };
     const add = (chunk: Buffer): void => this.#add(chunk);
     if (!isHttp2(request)) {
-      request.on('data', add).on('end', () => this.#end()).on('error', left);
+      request
+        .on('data', add)
+        .on('end', () => this.#end())
+        .on('error', left);
       return;
     }
     // Reading the request would pass each chunk through a second stream. A stream that is reset also ends.

@@ -199,9 +199,9 @@ export class Responder {
       return false;
     }
     stream.on('close', () => {
- claim.release();
- dropListeners(stream);
-});
+      claim.release();
+      dropListeners(stream);
+    });
     return true;
   }
 

@@ -13,7 +13,8 @@ export function limitNursery(): void {
 /** Tighter limits for an agent, which shares its machine's memory with the application. */
 export async function limitAgentHeap(): Promise<void> {
   if (isLimited()) return;
-  if (!needsInheritedDescriptors()) restartWith([`${OPTION}=4`, HEAP_GROWTH], { MALLOC_ARENA_MAX: '1', ...process.env });
+  if (!needsInheritedDescriptors())
+    restartWith([`${OPTION}=4`, HEAP_GROWTH], { MALLOC_ARENA_MAX: '1', ...process.env });
   // A running V8 takes no limit, but can keep the nursery at the size it has.
   const { setFlagsFromString } = await import('node:v8');
   setFlagsFromString(`--semi-space-growth-factor=1 ${HEAP_GROWTH}`);

@@ -54,7 +54,9 @@ export class CallScheduler {
     // Queuing saves a small call none of its HTTP handling, and costs more than a cached key does. A large call goes on
     // after it has returned a promise, so all elapsed time counts for it.
     const runsAtOnce =
-      size === 'small' ? isFull || this.#spent < AT_ONCE_MS : this.#waiting === 0 && now - (this.#since ?? now) < AT_ONCE_MS;
+      size === 'small'
+        ? isFull || this.#spent < AT_ONCE_MS
+        : this.#waiting === 0 && now - (this.#since ?? now) < AT_ONCE_MS;
     if (runsAtOnce) return this.#runAtOnce(work, now);
     if (isFull) throw new ServiceError('RESOURCE_EXHAUSTED', 'too many calls wait for their turn');
     return this.#wait(work, signal());

@@ -130,12 +130,18 @@ describe('a new connection', () => {
     [-1, 600, 600, 'refused'],
     [2, 2, 600, 'refused'],
     [2, 600, 1, 'refused'],
-  ])('after %i s, with a maximum age of %i s and collateral for %i s, is %s', async (after, maxAge, validFor, status) => {
-    const identify = await verifiedOnce(maxAge, validFor);
-    now += after;
-    const other = { ...peer, port: 2 };
-    expect(await identify({ ...info(certificate), peer: other })).toMatchObject({ peer: other, evidence: { status } });
-  });
+  ])(
+    'after %i s, with a maximum age of %i s and collateral for %i s, is %s',
+    async (after, maxAge, validFor, status) => {
+      const identify = await verifiedOnce(maxAge, validFor);
+      now += after;
+      const other = { ...peer, port: 2 };
+      expect(await identify({ ...info(certificate), peer: other })).toMatchObject({
+        peer: other,
+        evidence: { status },
+      });
+    },
+  );
 
   it('shares no verdict with a certificate that differs in one bit', async () => {
     const identify = await verifiedOnce(600, 600);

@@ -34,7 +34,10 @@ describe.each(PAGES)('docs/%s', (name) => {
   });
 
   it('has a test if it has commands to run', () => {
-    const isRun = existsSync(join(root, 'test/docs', `${basename(page, '.md')}.test.ts`));
+    const isRun = [
+      `test/docs/${basename(page, '.md')}.test.ts`,
+      `test/interop/${basename(page, '.md')}/guide.test.ts`,
+    ].some((test) => existsSync(join(root, test)));
     expect(commandsOf(page, false).length === 0 || isRun).toBe(true);
   });
 

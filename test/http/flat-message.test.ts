@@ -12,8 +12,15 @@ const LENGTH = fc.constantFrom(0, 1, 127, 128, 16_383, 16_384);
 function valuesOf({ scalar, fieldKind }: DescField): fc.Arbitrary<unknown> {
   const one: fc.Arbitrary<unknown> =
     scalar === ScalarType.STRING
-      ? fc.oneof(fc.string({ unit: fc.constantFrom('a', '\0', 'é', '€', '𝄞') }), fc.constant('half \ud800 a pair'), LENGTH.map((n) => 'é'.repeat(n)))
-      : fc.oneof(fc.uint8Array(), LENGTH.map((n) => new Uint8Array(n).fill(7)));
+      ? fc.oneof(
+          fc.string({ unit: fc.constantFrom('a', '\0', 'é', '€', '𝄞') }),
+          fc.constant('half \ud800 a pair'),
+          LENGTH.map((n) => 'é'.repeat(n)),
+        )
+      : fc.oneof(
+          fc.uint8Array(),
+          LENGTH.map((n) => new Uint8Array(n).fill(7)),
+        );
   return fieldKind === 'list' ? fc.array(one, { maxLength: 3 }) : one;
 }
 

@@ -9,7 +9,14 @@ import { randomP256Key } from '../../src/crypto/p256.js';
 import { p256KeyToPem } from '../../src/crypto/p256-pem.js';
 import { loadCertificateAuthority } from '../../src/x509/certificate-authority.js';
 import { certificatePem } from '../../src/x509/pem.js';
-import { issueAppCa, issueAppLeaf, issueKmsRpc, issueRaClient, issueRootCa, issueTempCa } from '../../src/x509/profiles.js';
+import {
+  issueAppCa,
+  issueAppLeaf,
+  issueKmsRpc,
+  issueRaClient,
+  issueRootCa,
+  issueTempCa,
+} from '../../src/x509/profiles.js';
 import { defaultValidity } from '../../src/x509/validity.js';
 import { directoryKey, directoryText } from '../support/x509/recorded-kms.js';
 
@@ -43,11 +50,15 @@ describe.each([
   });
 
   it.each(['app', ''])('accepts leaves named %j, and tells two App CAs apart', (commonName) => {
-    const cas = [1, 2].map((id) => issueAppCa(randomP256Key(randomBytes), Buffer.alloc(20, id), validity, root, ['kms.example']));
+    const cas = [1, 2].map((id) =>
+      issueAppCa(randomP256Key(randomBytes), Buffer.alloc(20, id), validity, root, ['kms.example']),
+    );
     const both = cas.map((ca) => ca.certificatePem).join('');
     const names = { subject: { organization: null, commonName }, subjectAltNames: ['app.example'] };
     for (const ca of cas) {
-      const leaf = certificatePem(issueAppLeaf({ ...common, ...names, serverAuth: true, clientAuth: true, appId: null, appInfo: null }, ca));
+      const leaf = certificatePem(
+        issueAppLeaf({ ...common, ...names, serverAuth: true, clientAuth: true, appId: null, appInfo: null }, ca),
+      );
       expect(openssl(`${VERIFY} -untrusted both leaf`, { trusted, both, leaf })).toBe(OK);
       expect(openssl(`${VERIFY} -partial_chain leaf`, { trusted: both, leaf })).toBe(OK);
     }

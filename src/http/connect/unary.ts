@@ -24,7 +24,9 @@ export class ConnectUnary {
 
   constructor(responder: Responder, methods: readonly UnaryMethod[]) {
     this.#responder = responder;
-    this.#methods = new Map(methods.map((unary) => [`/${unary.procedure}`, { unary, flat: flatEncoder(unary.method.output) }]));
+    this.#methods = new Map(
+      methods.map((unary) => [`/${unary.procedure}`, { unary, flat: flatEncoder(unary.method.output) }]),
+    );
   }
 
   /** Answers the request if it is of a common case; otherwise returns false and does nothing. */
@@ -38,13 +40,14 @@ export class ConnectUnary {
     const { output } = unary.method;
     if (format.protocol === 'grpc') {
       unary.call(exchange, format, {
-        encode: (answer) => flat === null ? envelope(encode(output, answer, false)) : fillEnvelope(flat(answer, ENVELOPE_BYTES)),
+        encode: (answer) =>
+          flat === null ? envelope(encode(output, answer, false)) : fillEnvelope(flat(answer, ENVELOPE_BYTES)),
         send: (body) => responder.sendGrpc(exchange, body),
         fail: (error) => responder.failGrpc(exchange, grpcErrorStatus(error)),
       });
     } else {
       unary.call(exchange, format, {
-        encode: (answer) => flat === null || format.json ? encode(output, answer, format.json) : flat(answer, 0),
+        encode: (answer) => (flat === null || format.json ? encode(output, answer, format.json) : flat(answer, 0)),
         send: (body) => responder.send(exchange, 200, format.json ? JSON_TYPE : BINARY_TYPE, body),
         fail: (error) => responder.send(exchange, error.httpStatus, JSON_TYPE, connectErrorBody(error)),
       });

@@ -15,7 +15,8 @@ export function addMetadata(response: HttpResponse, protocol: Door, headers: Hea
   if (protocol === 'grpc' && response instanceof Http2ServerResponse) {
     const { stream } = response;
     const [respond, sendTrailers] = [stream.respond.bind(stream), stream.sendTrailers.bind(stream)];
-    stream.respond = (ours, options) => respond({ ...asObject(ours), ...fields(options?.endStream ? [...headers, ...trailers] : headers) }, options);
+    stream.respond = (ours, options) =>
+      respond({ ...asObject(ours), ...fields(options?.endStream ? [...headers, ...trailers] : headers) }, options);
     stream.sendTrailers = (ours) => sendTrailers({ ...ours, ...fields(trailers) });
     return;
   }
@@ -23,7 +24,8 @@ export function addMetadata(response: HttpResponse, protocol: Door, headers: Hea
   if (protocol === 'connect') for (const { name, value } of trailers) response.appendHeader(`trailer-${name}`, value);
   else {
     const write = response.write.bind(response);
-    response.write = (frame, ...rest) => write(frame[0] === GRPC_WEB_TRAILERS ? extended(frame, trailers) : frame, ...rest);
+    response.write = (frame, ...rest) =>
+      write(frame[0] === GRPC_WEB_TRAILERS ? extended(frame, trailers) : frame, ...rest);
   }
 }
 

@@ -4,8 +4,14 @@ import { buffer } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
 import { anyPack } from '@bufbuild/protobuf/wkt';
-import { ServerCompatRequestSchema, ServerCompatResponseSchema } from '../../../build/connect-conformance/connectrpc/conformance/v1/server_compat_pb.js';
-import { ConformancePayload_RequestInfoSchema as RequestInfoSchema, ConformanceService } from '../../../build/connect-conformance/connectrpc/conformance/v1/service_pb.js';
+import {
+  ServerCompatRequestSchema,
+  ServerCompatResponseSchema,
+} from '../../../build/connect-conformance/connectrpc/conformance/v1/server_compat_pb.js';
+import {
+  ConformancePayload_RequestInfoSchema as RequestInfoSchema,
+  ConformanceService,
+} from '../../../build/connect-conformance/connectrpc/conformance/v1/service_pb.js';
 import { ANONYMOUS } from '../../../dist/src/http/access.js';
 import type { Call } from '../../../dist/src/http/call.js';
 import { clientTimeout } from '../../../dist/src/http/connect/timeout.js';
@@ -26,7 +32,12 @@ const binding = bindMethod(unary, (message, call) => {
     requests: [anyPack(unary.input, message)],
     ...(hasDeadline ? { timeoutMs: BigInt(Math.floor(call.waitMs)) } : {}),
   });
-  const { response, responseHeaders = [], responseTrailers = [], responseDelayMs = 0 } = message.responseDefinition ?? {};
+  const {
+    response,
+    responseHeaders = [],
+    responseTrailers = [],
+    responseDelayMs = 0,
+  } = message.responseDefinition ?? {};
   addMetadata(http, call.door, responseHeaders, responseTrailers);
   const answer = () => {
     if (response?.case === 'error') throw dictatedError(response.value, anyPack(RequestInfoSchema, requestInfo));
@@ -36,13 +47,13 @@ const binding = bindMethod(unary, (message, call) => {
 });
 
 const wanted = fromBinary(ServerCompatRequestSchema, (await buffer(process.stdin)).subarray(4));
-const handler =   createRequestHandler({
-    bindings: [binding],
-    prpc: [],
-    plain: [],
-    access: new Map([[procedureName(unary), ANONYMOUS]]),
-    audit: () => undefined,
-    limits: { body: wanted.messageReceiveLimit },
+const handler = createRequestHandler({
+  bindings: [binding],
+  prpc: [],
+  plain: [],
+  access: new Map([[procedureName(unary), ANONYMOUS]]),
+  audit: () => undefined,
+  limits: { body: wanted.messageReceiveLimit },
 });
 const place = { host: '127.0.0.1', port: 0 };
 const [cert, key] = [wanted.serverCreds?.cert, wanted.serverCreds?.key].map((pem) => new TextDecoder().decode(pem));
@@ -50,7 +61,10 @@ const { address } = wanted.useTls
   ? await listenTls(place, { cert, key, askForCertificate: wanted.clientTlsCert.length > 0 }, { handler })
   : await listenTcp(place, { handler });
 
-const listening = toBinary(ServerCompatResponseSchema, create(ServerCompatResponseSchema, { ...address, pemCert: wanted.serverCreds?.cert }));
+const listening = toBinary(
+  ServerCompatResponseSchema,
+  create(ServerCompatResponseSchema, { ...address, pemCert: wanted.serverCreds?.cert }),
+);
 const length = Buffer.alloc(4);
 length.writeUInt32BE(listening.length);
 process.stdout.write(Buffer.concat([length, listening]));
