@@ -145,7 +145,7 @@ describe('a new connection', () => {
 
   it('shares no verdict with a certificate that differs in one bit', async () => {
     const identify = await verifiedOnce(600, 600);
-    const other = certificate.with(-1, (certificate.at(-1) ?? 0) ^ 1);
+    const other = certificate.map((byte, at) => (at === certificate.length - 1 ? byte ^ 1 : byte));
     expect(await identify(info(other))).toMatchObject({ evidence: { status: 'refused' } });
   });
 });

@@ -69,7 +69,7 @@ it('openssl verify -x509_strict accepts the client certificates of the agent and
   const trusted = certificatePem(issueTempCa(key, validity));
   const leaves = [
     certificatePem(issueRaClient(common, loadCertificateAuthority(trusted, key))),
-    await issueClientCertificate(common, { tempCaCert: trusted, tempCaKey: p256KeyToPem(key) }),
+    await issueClientCertificate(common, { caCert: '', tempCaCert: trusted, tempCaKey: p256KeyToPem(key) }),
   ];
   for (const leaf of leaves) expect(openssl(`${VERIFY} -purpose sslclient leaf`, { trusted, leaf })).toBe(OK);
 });

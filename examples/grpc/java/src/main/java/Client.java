@@ -16,7 +16,10 @@ import java.io.InputStream;
 /** Gets a key from the agent, then from the KMS. Arguments: the agent's socket, host:port of the KMS. */
 public final class Client {
   public static void main(String[] args) throws IOException {
-    var local = Grpc.newChannelBuilder("unix://" + args[0], InsecureChannelCredentials.create()).build();
+    // By default grpc-java sends the socket's path as the authority, which HTTP/2 forbids.
+    var local = Grpc.newChannelBuilder("unix://" + args[0], InsecureChannelCredentials.create())
+        .overrideAuthority("localhost")
+        .build();
     var agent = GuestAgentGrpc.newBlockingStub(local).withDeadlineAfter(60, SECONDS);
     var fromAgent = agent.getKey(GetKeyArgs.newBuilder().setPath("my-api-key").build()).getKey();
 
