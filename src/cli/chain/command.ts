@@ -43,7 +43,7 @@ export async function runChainCommand(
 
 async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise<void> {
   const { head, config } = plan.view;
-  if (inputs.roots === null) await compareRoots(plan, inputs.localCa);
+  if (inputs.roots === null) await compareRoots(plan, await kmsRows(plan), inputs.localCa);
   if ((await head.probe(config.kmsContract, KMS.appImplementation)) === ZERO_ADDRESS)
     plan.note('warning', 'applications', NO_IMPLEMENTATION);
   await register(plan, options, inputs);

@@ -49,15 +49,21 @@ export async function registerRoots(
   }
 }
 
-/** Without `--roots`. @param ca from the key directory of the configuration; null where that is not on this machine */
-export async function compareRoots(plan: Plan, ca: Hex | null): Promise<void> {
+/** Without `--roots`. @param ca the newest in the key directory; null where that is not on this machine */
+export async function compareRoots(plan: Plan, { current }: Rows, ca: Hex | null): Promise<void> {
   const published = await publishedRoots(plan);
   const epoch = published.findIndex((roots) => roots.ca === ca);
   if (published.length === 0)
     plan.note('warning', SUBJECT, 'none are published; after the bootstrap, register them with --roots');
   else if (ca === null) plan.note('warning', SUBJECT, 'not compared with those of the KMS; give --roots');
   else if (epoch < 0)
-    plan.note('failed', SUBJECT, 'the root CA in the key directory differs from those of the contract');
+    plan.note(
+      'failed',
+      SUBJECT,
+      'the root CA in the key directory differs from those of the contract; register a new epoch with --roots',
+    );
+  else if (epoch < current)
+    plan.note('failed', SUBJECT, `the key directory ends at root epoch ${epoch}, but ${current} is current`);
   else plan.note('ok', SUBJECT, `the root CA in the key directory is that of root epoch ${epoch}`);
 }
 

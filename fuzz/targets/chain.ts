@@ -1,0 +1,62 @@
+import { hex } from '../../src/encoding/hex.js';
+import { readJson } from '../../src/encoding/json.js';
+import { printable } from '../../src/encoding/printable.js';
+import { FormatError, tryRead } from '../../src/errors/format-error.js';
+import { PolicyError } from '../../src/errors/policy-error.js';
+import { type Hex, revertReason } from '../../src/outbound/policy/chain/abi.js';
+import { epochCall, oldCall, type Question } from '../../src/outbound/policy/chain/questions.js';
+import { NoVote, readCall, readHeader, readQuantity } from '../../src/outbound/policy/chain/votes.js';
+import { mutateJson } from '../engine/codec-mutator.js';
+import { anyOf, textOf } from '../engine/properties.js';
+import { check, type Target } from '../engine/target.js';
+
+const refusals = new Set(['BACKEND_ANSWER_INVALID']);
+const question: Question = {
+  as: 'app',
+  operation: 'app_get_key',
+  info: {
+    teeVariant: 'dstack-tdx',
+    mrAggregated: '',
+    osImageHash: '',
+    mrSystem: '',
+    appId: '',
+    composeHash: '',
+    instanceId: '',
+    deviceId: '',
+    keyProviderInfo: '',
+    tcbStatus: '',
+    advisoryIds: [],
+  },
+};
+const calls = [oldCall(question), epochCall(question)];
+
+function checkReason(reason: string): void {
+  check(reason === printable(reason) && reason.length <= 1200, 'a reason is printable and short');
+}
+
+const refusing = (read: () => unknown) => (): void => {
+  try {
+    read();
+  } catch (error) {
+    throw error instanceof NoVote || error instanceof FormatError
+      ? new PolicyError('BACKEND_ANSWER_INVALID', error.message)
+      : error;
+  }
+};
+
+/** The input as a JSON-RPC response, as the result of a decision, and as revert data. */
+export const target: Target = {
+  maxLength: 1 << 12,
+  refusals,
+  dictionary: [Buffer.from('08c379a0', 'hex')],
+  mutators: [mutateJson],
+  run: (input) => {
+    const data: Hex = `0x${hex(input)}`;
+    checkReason(revertReason(data));
+    const response = tryRead(() => readJson(textOf(input)));
+    anyOf(refusals, [
+      ...calls.map((call) => refusing(() => checkReason(call.decode(data).reason))),
+      ...[readCall, readHeader, readQuantity].map((read) => refusing(() => read(response))),
+    ]);
+  },
+};

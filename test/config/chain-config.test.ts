@@ -1,0 +1,30 @@
+import { expect, it } from 'vitest';
+import { parseKmsConfig } from '../../src/config/kms-config.js';
+
+const VALID = {
+  rpc_urls: ['a', 'b', 'c', 'd'].map((name) => `https://${name}.example/secret`),
+  kms_contract: 'AB'.repeat(20),
+  chain_id: 8453,
+};
+const parse = (chain?: object) => parseKmsConfig({ core: { auth_api: { type: 'chain', chain } } }, 'kms.toml').authApi;
+
+it('defaults to a majority and to finalized blocks', () => {
+  expect(parse(VALID)).toMatchObject({ quorum: 3, blockTag: 'finalized', kmsContract: `0x${'ab'.repeat(20)}` });
+  expect(() => parse()).toThrow('rpc_urls, kms_contract and chain_id');
+});
+
+it.each([
+  [{ quorum: 2 }, 'from 3 to 4'],
+  [{ quorum: 5 }, 'from 3 to 4'],
+  [{ rpc_urls: [] }, 'rpc_urls'],
+  [{ rpc_urls: ['https://a.example/secret', 'https://A.example:443/other'] }, 'listed twice'],
+  [{ rpc_urls: ['http://a.example/secret'] }, 'insecure_allow_http'],
+  [{ rpc_urls: ['wss://a.example/secret'] }, 'not an https URL'],
+  [{ rpc_urls: ['https://a.example/x,https://b.example/secret'] }, 'several URLs'],
+  [{ rpc_urls: 'https://a.example/secret' }, 'rpc_urls'],
+  [{ kms_contract: '0x12' }, 'kms_contract'],
+  [{ block_tag: 'pending' }, 'block_tag'],
+])('refuses %j without quoting an access key', (change, text) => {
+  expect(() => parse({ ...VALID, ...change })).toThrow(text);
+  expect(() => parse({ ...VALID, ...change })).toThrow(/^(?![^]*secret)/);
+});

@@ -1,0 +1,13 @@
+import { execFile } from 'node:child_process';
+import { delimiter, dirname } from 'node:path';
+import { promisify } from 'node:util';
+import { foundryProgram } from '../../../src/dev/chain/anvil.js';
+import { OWNER } from '../../../src/dev/chain/development-chain.js';
+import type { TestChain } from './test-chain.js';
+
+/** Runs the output of `dstack chain` with the real `cast`. @returns the receipts as it prints them */
+export async function runScript({ chain }: TestChain, lines: readonly string[]): Promise<string> {
+  const PATH = [dirname(foundryProgram('cast')), process.env['PATH']].join(delimiter);
+  const args = ['-c', lines.join('\n'), 'sh', '--unlocked', '--rpc-url', chain.url];
+  return (await promisify(execFile)('sh', args, { env: { PATH, ETH_FROM: OWNER } })).stdout;
+}

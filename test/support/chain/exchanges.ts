@@ -1,0 +1,35 @@
+import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
+import type { AbiValue, Hex } from '../../../src/outbound/policy/chain/abi.js';
+import type { Question } from '../../../src/outbound/policy/chain/questions.js';
+import { captureText } from '../conformance.js';
+import type { RpcResponse } from './rpc-proxy.js';
+
+export interface Exchange {
+  readonly name: string;
+  readonly state?: string;
+  readonly function?: string;
+  readonly args?: readonly AbiValue[];
+  readonly input?: BootInfo & {
+    operation?: Question['operation'];
+    requestedRootEpoch?: number;
+    requestedAppEpoch?: number;
+  };
+  readonly request: { readonly method: string; readonly params: readonly [{ to: Hex; data: Hex }] };
+  readonly response: RpcResponse;
+  readonly decoded?: Readonly<Record<string, unknown>>;
+  readonly revert?: boolean;
+}
+
+export interface RecordedTransaction {
+  readonly function: string;
+  readonly args: readonly AbiValue[];
+  readonly to: Hex;
+  readonly data: Hex;
+}
+
+/** The lines of recordings in `chain/` of the conformance vectors. */
+export function recorded<T = Exchange>(...names: string[]): T[] {
+  return names
+    .flatMap((name) => captureText(`chain/${name}.jsonl`).trim().split('\n'))
+    .map((line) => JSON.parse(line) as T);
+}
