@@ -53,6 +53,7 @@ test('a log nobody reads holds up no call; once it is read, it says how many lin
   await Promise.all(Array.from({ length: 8 }, caller));
   const counted = Number(/^dstack_log_lines_dropped_total (\d+)$/m.exec(await text('/metrics'))?.[1]);
   expect(counted).toBeGreaterThan(0);
+  expect(await status('/GetKey')).toBe(200);
 
   const read = readAll(reader);
   child.kill('SIGTERM');
@@ -64,9 +65,9 @@ test('a log nobody reads holds up no call; once it is read, it says how many lin
   const missing = lines.reduce((sum, { dropped }) => sum + Number(dropped ?? 0), 0);
   expect(missing).toBeGreaterThanOrEqual(counted);
   expect(lines.find(({ dropped }) => dropped !== undefined)?.['msg']).toMatch(/^\d+ lines of the log were dropped/);
-  // Expected lines: the first call, those of the burst, and the metrics call at the end.
+  // Expected lines: the first call, those of the burst, and the one at the end. A scrape writes none.
   expect(lines.filter(({ msg }) => msg === 'call').length + missing).toBe(1 + CALLS + 1);
-  expect(lines.at(-1)).toMatchObject({ procedure: 'plain/metrics' });
+  expect(lines.at(-1)).toMatchObject({ procedure: 'dstack.guestagent.v1.GuestAgent/GetKey' });
 });
 
 test('a log on a full disk ends neither an anonymous call nor the KMS', async () => {
@@ -97,7 +98,7 @@ test('a log whose reader has gone ends nothing', async () => {
 });
 
 test('a socket that nobody reads, as a journal has, holds up nothing either', async () => {
-  const script = `import { LogDestination, openStandardError } from '${new URL('../../dist/src/bin/log-destination.js', import.meta.url)}';
+  const script = `import { LogDestination, openStandardError } from '${new URL('../../dist/src/process/log-destination.js', import.meta.url)}';
     const log = new LogDestination(openStandardError());
     for (let i = 0; i < 20_000; i++) log.write('x'.repeat(99) + '\\n');
     console.log(log.dropped);`;
