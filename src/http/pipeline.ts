@@ -4,7 +4,7 @@ import type { Caller } from '../caller/caller.js';
 import type { Shares } from '../caller/shares.js';
 import { ServiceError } from '../errors/service-error.js';
 import { withContext } from '../errors/with-context.js';
-import { REQUEST_ID } from '../log/trace.js';
+import { REQUEST_ID, withTrace } from '../log/trace.js';
 import type { AccessTable } from './access.js';
 import { Call } from './call.js';
 import type { Connection, HttpResponse } from './connection.js';
@@ -106,7 +106,7 @@ export class Pipeline {
     call.waitFor(waitMs);
     let result: T | Promise<T>;
     try {
-      result = call.trace === null ? work() : call.trace.run(work);
+      result = withTrace(call.trace, work);
     } catch (error) {
       ended();
       fail(error);

@@ -24,7 +24,7 @@ const TRACEPARENT = /^(?!ff)([0-9a-f]{2})-(?!0{32})([0-9a-f]{32})-(?!0{16})([0-9
 /** Covers UUIDs and the ids of nginx, HAProxy and AWS. Needs no escaping in a header or a log line. */
 const VALID_REQUEST_ID = /^[\w.:=+/@;|-]{1,128}$/;
 
-const running = new AsyncLocalStorage<Trace>();
+const running = new AsyncLocalStorage<Trace | null>();
 let tracer: Tracer | null = null;
 
 /** Sets the tracer of this process. Without one, the ids of clients are still logged and passed on. */
@@ -57,8 +57,8 @@ export class Trace {
 
   /** That of the call being served. Timers and sockets inherit one and outlive it, so an ended one does not count. */
   static get current(): Trace | null {
-    const trace = running.getStore();
-    return trace === undefined || trace.#hasEnded ? null : trace;
+    const trace = running.getStore() ?? null;
+    return trace === null || trace.#hasEnded ? null : trace;
   }
 
   child(name: string): Trace {
@@ -66,14 +66,15 @@ export class Trace {
     return new Trace(this.requestId, this.context, span);
   }
 
-  run<T>(work: () => T): T {
-    return running.run(this, work);
-  }
-
   end(failure: string | null, attributes: SpanAttributes = {}): void {
     this.#hasEnded = true;
     this.#span?.end(failure, attributes);
   }
+}
+
+/** Makes `trace` the current one for `work`. Queues need this: they run their entries in the context of the first. */
+export function withTrace<T>(trace: Trace | null, work: () => T): T {
+  return (running.getStore() ?? null) === trace ? work() : running.run(trace, work);
 }
 
 /** Headers that pass the current call's ids on. For a KMS or a policy service, not for vendors' services. */

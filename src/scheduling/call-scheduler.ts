@@ -1,4 +1,5 @@
 import { ServiceError } from '../errors/service-error.js';
+import { Trace, withTrace } from '../log/trace.js';
 import { TickQueue } from './tick-queue.js';
 
 /** A small call costs about as much as the HTTP handling around it, a large one several times as much. */
@@ -79,12 +80,13 @@ export class CallScheduler {
 
   #wait<T>(work: () => T | Promise<T>, signal: AbortSignal): Promise<T> {
     this.#waiting++;
+    const trace = Trace.current;
     return new Promise((resolve, reject) => {
       this.#turns.add(() => {
         this.#waiting--;
         try {
           signal.throwIfAborted();
-          resolve(work());
+          resolve(withTrace(trace, work));
         } catch (error) {
           reject(error);
         }

@@ -1,7 +1,7 @@
 import { AppraisalError } from '../errors/appraisal-error.js';
 import { PolicyError } from '../errors/policy-error.js';
 import { type AppAuthorizer, forwardingTo } from '../kms/app-authorizer.js';
-import { Trace } from '../log/trace.js';
+import { Trace, withTrace } from '../log/trace.js';
 import { DurationHistogram } from '../metrics/duration-histogram.js';
 import type { Metric } from '../metrics/metric.js';
 
@@ -19,10 +19,10 @@ export function observedPolicy<P extends Policy>(policy: P): P {
   );
   async function observe<T>(name: string, decide: () => Promise<T>): Promise<T> {
     const startedAt = performance.now();
-    const trace = Trace.current?.child(name);
+    const trace = Trace.current?.child(name) ?? null;
     let outcome = 'allowed';
     try {
-      return await (trace?.run(decide) ?? decide());
+      return await withTrace(trace, decide);
     } catch (error) {
       const isUnlisted = error instanceof PolicyError && error.code === 'NOT_REGISTERED';
       outcome = isUnlisted || error instanceof AppraisalError ? 'denied' : 'failed';

@@ -5,7 +5,8 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { listenTcp } from '../../src/http/listen/tcp.js';
 import { createRequestHandler } from '../../src/http/request-handler.js';
-import { traceHeaders } from '../../src/log/trace.js';
+import { Trace, traceHeaders, withTrace } from '../../src/log/trace.js';
+import { CallScheduler } from '../../src/scheduling/call-scheduler.js';
 import { baseUrlOf, type Behaviour, fixture, get, KEY, raw } from '../support/http/fixture.js';
 
 const traceId = '0af7651916cd43dd8448eb211c80319c';
@@ -60,6 +61,14 @@ describe('request ids and traceparent', () => {
     }
     await call(`traceparent: 01-${traceId}-${spanId}-01-later-version`);
     expect(audit.at(-1)).toMatchObject({ traceId });
+  });
+
+  it('stay with a call that waits for its turn', async () => {
+    let ms = 0;
+    const scheduler = new CallScheduler({ now: () => (ms += 10) });
+    const sent = [{}, { 'x-request-id': 'a' }, { 'x-request-id': 'b' }, {}];
+    const queue = async () => scheduler.run('large', traceHeaders, () => new AbortController().signal);
+    expect(await Promise.all(sent.map((headers) => withTrace(Trace.ofCall('a/B', headers), queue)))).toEqual(sent);
   });
 
   it('are passed on by their own call, until it ends', async () => {
