@@ -15,7 +15,7 @@ const GROUPS = {
   evidence: [...COMMON, 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
   certificates: [...COMMON, 'GetTlsKey', 'IssueCert'],
   identity: [...COMMON, 'FetchX509SVID', 'FetchX509Bundles'],
-  keys: [...COMMON, 'GetKey'],
+  keys: [...COMMON, 'GetKey', 'OpenSealedEnv'],
   metrics: ['metrics'],
   signatures: [...COMMON, 'Sign', 'Verify'],
 } as const;

@@ -23,6 +23,8 @@ export interface AppCompose {
    * none.
    */
   readonly keyProviderId: Uint8Array;
+  /** Names that a sealed environment may set. */
+  readonly allowedEnvs: readonly string[];
   readonly eventLogVersion: 1 | 2;
   /** How to tell whether the application is healthy: its containers, or a file it writes. null: not watched. */
   readonly healthCheck: { readonly statusFile: string | null; readonly runner: string } | null;
@@ -40,6 +42,7 @@ export const ENCLAVE_COMPOSE: AppCompose = {
   publicSysinfo: false,
   keyProvider: 'kms',
   keyProviderId: new Uint8Array(),
+  allowedEnvs: [],
   eventLogVersion: 1,
   healthCheck: null,
   text: '',
@@ -67,6 +70,7 @@ export function parseAppCompose(bytes: Uint8Array, onMistake?: (mistake: string)
     publicSysinfo: file.boolean('public_sysinfo', false),
     keyProvider: keyProvider(file),
     keyProviderId: file.has('key_provider_id') ? file.hex('key_provider_id', null) : new Uint8Array(),
+    allowedEnvs: allowedEnvs(file),
     eventLogVersion: eventLogVersion(file),
     healthCheck: manifestVersion >= 3 ? healthCheck(file) : null,
     text,
@@ -90,6 +94,12 @@ function keyProvider(file: JsonFields): AppCompose['keyProvider'] {
   if (named !== null) throw file.refusal('key_provider', 'must be one of none, kms, local, tpm');
   if (file.boolean('kms_enabled', false)) return 'kms';
   return file.boolean('local_key_provider_enabled', false) ? 'local' : 'none';
+}
+
+/** A malformed list allows nothing, and does not cost the application its keys. */
+function allowedEnvs(file: JsonFields): readonly string[] {
+  const names = file.value('allowed_envs');
+  return Array.isArray(names) ? names.filter((name) => typeof name === 'string') : [];
 }
 
 function eventLogVersion(file: JsonFields): 1 | 2 {

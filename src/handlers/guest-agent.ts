@@ -6,6 +6,7 @@ import type { InstanceInfo } from '../guest-agent/info.js';
 import type { MeasuredLog } from '../guest-agent/measured-log.js';
 import { getNsmDocument } from '../guest-agent/nsm-document.js';
 import type { Quoter } from '../guest-agent/quote.js';
+import { openSealedEnv, type SealedEnvInputs } from '../guest-agent/sealed-env.js';
 import type { AppSigner } from '../guest-agent/sign.js';
 import type { TlsKeys } from '../guest-agent/tls-key.js';
 import { verifySignature } from '../guest-agent/verify.js';
@@ -23,6 +24,7 @@ import { wantedCertificate } from './wanted-certificate.js';
 export interface GuestAgentDependencies {
   readonly evidence: EvidenceSource;
   readonly keys: KeyDeriver;
+  readonly sealing: SealedEnvInputs;
   readonly tlsKeys: TlsKeys;
   readonly quoter: Quoter;
   readonly log: MeasuredLog;
@@ -41,7 +43,20 @@ export interface GuestAgentDependencies {
  * @param getQuoteEncoding of `GET /GetQuote` when a request names none
  */
 export function guestAgentService(
-  { evidence, keys, tlsKeys, quoter, log, signer, getInfo, gpus, metrics, build, turns }: GuestAgentDependencies,
+  {
+    evidence,
+    keys,
+    sealing,
+    tlsKeys,
+    quoter,
+    log,
+    signer,
+    getInfo,
+    gpus,
+    metrics,
+    build,
+    turns,
+  }: GuestAgentDependencies,
   getQuoteEncoding: 'base64' | 'hex' = 'base64',
 ): Served {
   return rpcs(
@@ -104,6 +119,13 @@ export function guestAgentService(
       ),
 
       version: anonymous(() => build),
+
+      openSealedEnv: anonymous(
+        inTurn(turns, 'large', async ({ sealedEnv }) => ({
+          env: [...(await openSealedEnv(sealedEnv, sealing))].map(([key, value]) => ({ key, value })),
+        })),
+        { mainFields: ['sealed_env'] },
+      ),
     },
     [getQuoteUrl(quoter, getQuoteEncoding), getAttestationUrl(evidence), metricsUrl(metrics)],
   );

@@ -26,7 +26,7 @@ const V1 = { ...VERSIONED, UNSUPPORTED_PLATFORM: 501 } as const;
  */
 const V0 = {
   statuses: VERSIONED,
-  absent: ['GpuInfo', 'GetAttestation'],
+  absent: ['GpuInfo', 'GetAttestation', 'OpenSealedEnv'],
   removed: {
     EmitEvent:
       'EmitEvent was removed in dstack 0.6.0; runtime RTMR3 events are system-owned and cannot be extended by apps',

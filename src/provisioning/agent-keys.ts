@@ -19,6 +19,7 @@ import { KmsReplicas } from '../outbound/kms/kms-replicas.js';
 import type { OpenTransport } from '../outbound/proxy/transport.js';
 import { checkMeasured, checkProvider, keySource, type KeySourceInputs, pinOf } from './key-source.js';
 import { readKeysFile, writeKeysFile } from './keys-file.js';
+import { checkLaunchBinding } from './launch-binding.js';
 import type { Log } from '../log/log.js';
 
 const MAX_FIXTURE_BYTES = 1024 * 1024;
@@ -76,6 +77,7 @@ export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
   const { keysFile, provisioning } = config.core;
   const keys = localKeys(inputs);
   if (keys !== null) return { keys, osImageHash: null };
+  await checkLaunchBinding(inputs);
   const pin = pinOf(inputs);
   const provisioned = await provisionFromKms({
     kmsUrls: kmsUrlsOf(inputs),

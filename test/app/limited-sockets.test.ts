@@ -53,6 +53,7 @@ describe('a socket for evidence', () => {
       'GetTlsKey',
       'Sign',
       'EmitEvent',
+      'OpenSealedEnv',
       'v0/GetKey',
       'v1/GetKey',
       'v1/IssueCert',

@@ -68,7 +68,11 @@ describe('what the services answer is what openapi/ says', () => {
       { engineSocket: '/nonexistent/docker.sock' },
     );
     const onSocket = (socketPath: string): Send => sender('http://localhost', { connect: { socketPath } });
-    await checkAll('guest-agent', onSocket(directory.dstackSock), ['/GetAttestation', '/v1/AttestGpu']);
+    await checkAll('guest-agent', onSocket(directory.dstackSock), [
+      '/GetAttestation',
+      '/OpenSealedEnv',
+      '/v1/AttestGpu',
+    ]);
     await checkAll('tappd', onSocket(directory.tappdSock));
     const address = listeners.external?.address;
     await checkAll('worker', sender(`http://127.0.0.1:${address?.kind === 'tcp' ? address.port : 0}`, {}), [

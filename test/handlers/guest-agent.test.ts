@@ -36,6 +36,7 @@ const turns = new CallScheduler();
 const agent = {
   evidence,
   keys,
+  sealing: { keys: fixtureKeys(), keysOfEpochs: unused, compose: { allowedEnvs: [] } },
   tlsKeys,
   quoter,
   log: createMeasuredLog(evidence),

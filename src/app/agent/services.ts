@@ -138,6 +138,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
     guestAgent: {
       evidence,
       keys: deriver,
+      sealing: inputs,
       tlsKeys,
       quoter,
       log,

@@ -1,10 +1,10 @@
-import { keccak_256 } from '@noble/hashes/sha3.js';
 import {
   type MeasurementView,
   snpMeasurements,
   tdxMeasurements,
   type TdxReportMeasurements,
 } from '../../attestation/evidence/measurements.js';
+import { configDigestV2 } from '../../attestation/launch/config-id.js';
 import type { TdxRegisters } from '../../attestation/launch/tdx-registers.js';
 import { mrConfigHostData, mrConfigText } from '../../attestation/sev-snp/mr-config.js';
 import { hex } from '../../encoding/hex.js';
@@ -16,9 +16,6 @@ export interface SystemMeasurements {
   readonly mr_system: string | null;
   readonly mr_aggregated: string | null;
 }
-
-/** In the order of their numbers in MRCONFIGID. */
-const KEY_PROVIDERS = ['none', 'local-sgx', 'kms', 'tpm'];
 
 /**
  * `mr_system` and `mr_aggregated` of a TDX machine (spec/image-measurement.md section 7).
@@ -65,9 +62,7 @@ function configDigest(version: ConfigIdVersion, launch: Launch): Uint8Array {
     case 1:
       return hash;
     case 2:
-      return keccak_256(
-        Buffer.concat([hash, launch.appId, Uint8Array.of(KEY_PROVIDERS.indexOf(keyProvider)), keyProviderId]),
-      );
+      return configDigestV2({ composeHash: hash, appId: launch.appId, keyProvider, keyProviderId });
     case 3:
       return hostData(launch);
   }

@@ -1,0 +1,57 @@
+// @ts-check
+// Signs messages with a derived key, for clients that know a sealed API key. See docs/guides/quick-start.md.
+import { createHash, createHmac, timingSafeEqual } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer, request } from 'node:http';
+import { json } from 'node:stream/consumers';
+
+const { SIGNING_KEY, API_KEY, HOST = '127.0.0.1', PORT = '3000' } = process.env;
+if (!SIGNING_KEY || !API_KEY) throw new Error('SIGNING_KEY or API_KEY is missing: start this with `dstack run`');
+const signingKey = Buffer.from(SIGNING_KEY, 'hex');
+const socketPath = process.env['DSTACK_SIMULATOR_ENDPOINT'] ?? '/var/run/dstack.sock';
+
+/** @typedef {[status: number, body: unknown]} Reply */
+
+/** @param {string} text */
+const sha256 = (text) => createHash('sha256').update(text).digest();
+
+/** @type {(message: string, authorization: string) => Reply} */
+function sign(message, authorization) {
+  if (!timingSafeEqual(sha256(authorization), sha256(`Bearer ${API_KEY}`))) return [403, { error: 'wrong API key' }];
+  return [200, { mac: createHmac('sha256', signingKey).update(message).digest('hex') }];
+}
+
+/** @type {(challenge: string) => Promise<Reply>} */
+async function attest(challenge) {
+  if (!/^([0-9a-f]{2}){0,64}$/i.test(challenge)) return [400, { error: 'challenge must be at most 64 bytes of hex' }];
+  // Never attest a client's bytes unhashed: evidence over a TLS key of theirs would get them the application's keys.
+  const reportData = createHash('sha512').update('app-data:').update(challenge, 'hex').digest('hex');
+  const call = request({
+    socketPath,
+    method: 'POST',
+    path: '/Attest',
+    headers: { 'content-type': 'application/json' },
+  });
+  const [response] = await once(call.end(JSON.stringify({ report_data: reportData })), 'response');
+  const body = await json(response);
+  if (response.statusCode !== 200) throw new Error(`the guest agent refused: ${JSON.stringify(body)}`);
+  return [200, body];
+}
+
+/** @type {(incoming: import('node:http').IncomingMessage) => Promise<Reply>} */
+async function route({ url = '/', headers }) {
+  const { pathname, searchParams } = new URL(url, 'http://localhost');
+  if (pathname === '/attestation') return attest(searchParams.get('challenge') ?? '');
+  if (pathname === '/sign') return sign(searchParams.get('message') ?? '', headers.authorization ?? '');
+  return [pathname === '/' ? 200 : 404, { paths: ['/sign?message=', '/attestation?challenge='] }];
+}
+
+createServer(async (incoming, response) => {
+  try {
+    const [status, body] = await route(incoming);
+    response.writeHead(status, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`);
+  } catch (error) {
+    process.stderr.write(`${String(error)}\n`);
+    response.writeHead(503).end();
+  }
+}).listen(Number(PORT), HOST, () => process.stdout.write(`listening on http://${HOST}:${PORT}\n`));

@@ -1,0 +1,55 @@
+import { decodeEnvelope, type Envelope } from '../crypto/sealed-env/envelope.js';
+import { checkAllowed, decodeVariables, type Variables } from '../crypto/sealed-env/variables.js';
+import { FormatError } from '../errors/format-error.js';
+import { invalidArgument } from '../errors/service-error.js';
+import type { AppCompose } from './app-compose.js';
+import type { EpochKeys, KeysOfEpochs } from './epoch-keys.js';
+
+export interface SealedEnvInputs {
+  readonly keys: EpochKeys;
+  readonly keysOfEpochs: KeysOfEpochs;
+  readonly compose: Pick<AppCompose, 'allowedEnvs'>;
+}
+
+/** Each root that is tried costs a call to the KMS. */
+const MAX_LEGACY_ROOTS = 16;
+
+/**
+ * Opens an environment that was sealed for this application. Anybody can seal one, so a name outside the measured
+ * `allowed_envs` refuses all of it.
+ * @throws ServiceError, which never quotes a value
+ */
+export async function openSealedEnv(file: Uint8Array, inputs: SealedEnvInputs): Promise<Variables> {
+  try {
+    const variables = decodeVariables(await decrypt(decodeEnvelope(file), inputs));
+    checkAllowed(variables, inputs.compose.allowedEnvs);
+    return variables;
+  } catch (error) {
+    throw error instanceof FormatError ? invalidArgument(`the sealed environment ${error.message}`) : error;
+  }
+}
+
+async function decrypt(envelope: Envelope, inputs: SealedEnvInputs): Promise<Uint8Array> {
+  const { open } = await import('../crypto/sealed-env/cipher.js');
+  for await (const secret of candidateKeys(envelope, inputs)) {
+    if (secret?.length !== 32)
+      throw new FormatError('cannot be opened: no KMS gave this instance a key for its format');
+    const plaintext = await open(envelope, secret);
+    if (plaintext !== null) return plaintext;
+  }
+  throw new FormatError('does not decrypt: it was sealed for another application id or KMS, or it was changed');
+}
+
+/** The legacy format names no epochs. A KMS publishes its key for application epoch 0 only, under any root. */
+async function* candidateKeys(
+  { epochs }: Envelope,
+  { keys, keysOfEpochs }: SealedEnvInputs,
+): AsyncGenerator<Uint8Array | undefined> {
+  if (epochs !== null) {
+    yield (await keysOfEpochs(epochs)).sealedEnvKey;
+    return;
+  }
+  const newest = keys.rootEpoch ?? 0;
+  for (let rootEpoch = newest; rootEpoch >= 0 && rootEpoch > newest - MAX_LEGACY_ROOTS; rootEpoch--)
+    yield (await keysOfEpochs({ rootEpoch, appEpoch: 0 })).envCryptKey;
+}
