@@ -29,8 +29,14 @@ export async function bootstrap(workspace: Workspace, kms: DstackProcess, comput
   await client.close();
 }
 
+/** The certificate of root epoch 0. Pinning it keeps the application's keys at every step of a rotation. */
+export function firstRootFile({ paths }: Workspace): string {
+  const earlier = join(paths.keys, 'epochs/0/root-ca.crt');
+  return existsSync(earlier) ? earlier : join(paths.keys, 'root-ca.crt');
+}
+
 /** Public key of the KMS root CA, hex; equals `ca_pubkey` of the answer to Bootstrap. */
-export function caPublicKey({ paths }: Workspace): string {
-  const { publicKey } = new X509Certificate(readFileSync(join(paths.keys, 'root-ca.crt')));
+export function caPublicKey(workspace: Workspace): string {
+  const { publicKey } = new X509Certificate(readFileSync(firstRootFile(workspace)));
   return publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
 }

@@ -1,7 +1,7 @@
 import { copyFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { answered, ok } from './answers.js';
-import { bootstrap, caPublicKey, hasRootKeys } from './bootstrap.js';
+import { bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
 import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { updateSettings } from './generated-files.js';
@@ -96,7 +96,7 @@ function kmsCaOf({ paths }: Workspace): string {
 async function kmsUp(workspace: Workspace, kms: DstackProcess): Promise<void> {
   await answered(kms, () => {
     // A starting KMS may renew its root certificate.
-    copyFileSync(join(workspace.paths.keys, 'root-ca.crt'), kmsCaOf(workspace));
+    copyFileSync(firstRootFile(workspace), kmsCaOf(workspace));
     const client = tlsClient(`https://localhost:${workspace.kmsPort}`, kmsCaOf(workspace), null);
     return client.get('/prpc/GetMeta').finally(() => client.close());
   });

@@ -10,6 +10,8 @@ import type { AdminCall } from './admin-client.js';
 /** Milliseconds: these calls wait for evidence and the policy, and the KMS ends them a little earlier. */
 const CALL_MS = 35_000;
 const MAX_ROWS = 1000;
+/** A contract starts each epoch with empty allow lists. */
+const ENTRIES = '--os-image <hash> --mr-aggregated <hash> --kms-device <hash>';
 
 export async function listEpochs(call: AdminCall): Promise<CommandResult> {
   return resultOf(await call('ListRootEpochs', {}, CALL_MS));
@@ -65,12 +67,12 @@ function nextStep(root: JsonFields, epoch: number): readonly string[] {
   const register = [
     `Register epoch ${epoch}:`,
     `  policy file  append to rootEpochs: { "caPubkey": "${ca}", "k256Pubkey": "${k256}" }`,
-    `  chain        dstack chain register --root-epoch ${epoch} --roots <this output with --json>`,
+    `  chain        dstack chain register --root-epoch ${epoch} --roots <this output with --json> --evidence-url <url> ${ENTRIES}`,
   ];
   const activate = [
     `When every replica lists epoch ${epoch} without a problem, and it is backed up, activate it:`,
     `  policy file  "currentRootEpoch": ${epoch}`,
-    `  chain        dstack chain register --root-epoch ${epoch} --activate`,
+    `  chain        dstack chain register --root-epoch ${epoch} --activate ${ENTRIES}`,
   ];
   switch (root.string('state')) {
     case 'current':
