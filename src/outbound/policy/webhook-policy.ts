@@ -27,6 +27,10 @@ const about = z.object({
   appImplementation: z.string(),
   ethRpcUrl: z.string().nullish(),
   rootEpoch: z.int().min(0).nullish(),
+  authApiInfo: z
+    .union([z.string(), z.looseObject({}).transform((info) => JSON.stringify(info))])
+    .optional()
+    .catch(undefined),
 });
 
 export interface WebhookOptions {
@@ -124,6 +128,7 @@ export function createWebhookPolicy({
         appImplementation: answer.appImplementation,
         ethRpcUrl: answer.ethRpcUrl || null,
         rootEpoch: answer.rootEpoch ?? null,
+        authApiInfo: answer.authApiInfo,
       };
     },
   };
