@@ -61,6 +61,8 @@ class Pool {
   readonly #together: number;
   readonly #each: number;
   readonly #byPeer = new Map<string, number>();
+  /** The last peer that gave everything back. Its entry stays, or each call would make the map allocate a new table. */
+  #idle = '';
 
   constructor(together: number, each: number) {
     this.#together = together;
@@ -78,8 +80,10 @@ class Pool {
   giveBack(peer: string, amount: number): void {
     const held = (this.#byPeer.get(peer) ?? 0) - amount;
     this.held -= amount;
-    if (held > 0) this.#byPeer.set(peer, held);
-    else this.#byPeer.delete(peer);
+    this.#byPeer.set(peer, Math.max(0, held));
+    if (held > 0 || peer === this.#idle) return;
+    if (this.#byPeer.get(this.#idle) === 0) this.#byPeer.delete(this.#idle);
+    this.#idle = peer;
   }
 }
 

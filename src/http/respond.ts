@@ -41,7 +41,8 @@ export class Responder {
   constructor(headers: Readonly<Record<string, string>>, bytes: Shares) {
     this.#bytes = bytes;
     this.#common = { ...SECURITY_HEADERS, ...headers };
-    this.#grpc = { ...this.#common, 'content-type': 'application/grpc+proto' };
+    // The other security headers are for documents, and browsers show no gRPC answer as one.
+    this.#grpc = { 'X-Content-Type-Options': 'nosniff', ...headers, 'content-type': 'application/grpc+proto' };
     const list = Object.entries(this.#grpc).flatMap(([name, value]) => [name.toLowerCase(), String(value)]);
     this.#grpcList = TAKES_HEADER_LIST ? [':status', '200', ...list] : this.#grpc;
   }

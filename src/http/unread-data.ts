@@ -16,11 +16,13 @@ export const normalizedName = (name: string): string => name.replaceAll(/[_-]|\[
 export class UnreadData {
   readonly #method: DescMethodUnary;
   readonly #main: readonly DescField[];
+  readonly #names: ReadonlySet<string>;
 
   /** @param mainFields see `MethodOptions` */
   constructor(method: DescMethodUnary, mainFields: readonly string[] = []) {
     const { input } = method;
     this.#method = method;
+    this.#names = new Set(input.fields.map(({ name }) => name));
     this.#main = input.fields.filter(({ name }) => mainFields.includes(name));
     if (this.#main.length < mainFields.length)
       throw new TypeError(`${input.name} lacks one of ${mainFields.join(', ')}`);
@@ -33,8 +35,10 @@ export class UnreadData {
    * @param camelCase the codec also reads the JSON names of fields
    */
   checkNames(message: Message, sent: ReadonlySet<string>, camelCase = false): void {
-    const lacksMain = this.#main.length > 0 && !hasAny(message, this.#main);
+    let lacksMain: boolean | undefined;
     for (const name of sent) {
+      if (this.#names.has(name)) continue;
+      lacksMain ??= this.#main.length > 0 && !hasAny(message, this.#main);
       const field = this.#fieldMeant(name);
       const refused =
         field === undefined ? lacksMain : !sent.has(field.name) && !(camelCase && sent.has(field.jsonName));

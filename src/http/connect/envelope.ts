@@ -23,7 +23,7 @@ export function fillEnvelope(bytes: Buffer): Buffer {
  */
 export function onlyMessage<T>(body: Uint8Array, decompress: ((bytes: Uint8Array) => T) | null): Uint8Array | T {
   if (body.length === 0) throw new ServiceError('NOT_FOUND', 'protocol error: missing input message for unary method');
-  const size = body.length < ENVELOPE_BYTES ? 0 : new DataView(body.buffer, body.byteOffset).getUint32(1);
+  const size = body.length < ENVELOPE_BYTES ? 0 : Buffer.prototype.readUInt32BE.call(body, 1);
   if (body.length < ENVELOPE_BYTES + size) throw invalidArgument('protocol error: incomplete envelope');
   if (body.length > ENVELOPE_BYTES + size)
     throw new ServiceError('NOT_FOUND', 'protocol error: received extra input message for unary method');

@@ -74,7 +74,7 @@ describe('a KMS on the key directory of an existing one', () => {
       expect(answer.status).toBe(200);
       const chain = answer.json()['certificate_chain'] as string[];
       const expected = call.answer['certificate_chain'] as string[];
-      expect(chain.map(fieldsOf)).toEqual(expected.map(fieldsOf).map(withConstraints));
+      expect(chain.map(fieldsOf)).toEqual(expected.map(fieldsOf).map(withConstraints).map(withAuthorityKey));
       expect(chain.at(-1)).toBe(expected.at(-1));
     },
   );
@@ -113,6 +113,13 @@ function withConstraints(fields: Fields, at: number): Fields {
     `3014a1123010820e${Buffer.from('kms.test.local').toString('hex')}`,
   ]);
   return { ...fields, extensions };
+}
+
+/** Upstream dstack writes no authority key identifier. Ours is the recorded issuer's subject key identifier. */
+function withAuthorityKey(fields: Fields, at: number, chain: readonly Fields[]): Fields {
+  const [, , issuerKey] = chain[at + 1]?.extensions.find(([oid]) => oid === '2.5.29.14') ?? [];
+  if (issuerKey === undefined) return fields;
+  return { ...fields, extensions: [['2.5.29.35', false, `30168014${issuerKey.slice(4)}`], ...fields.extensions] };
 }
 
 interface Fields extends Readonly<Record<string, unknown>> {
