@@ -8,6 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type FleetMember, IdentityFleet } from '../../support/identity-fleet.js';
+import { fileGovernance, newestRoot } from '../../support/kms/rotation.js';
 import { call } from '../../support/running-agent.js';
 import { TlsClient } from '../../support/tls-client.js';
 
@@ -141,4 +142,24 @@ it('listed again, it recovers without a restart', async () => {
   fleet.allow(payments.app);
   await expect.poll(() => python.call(go, payments.dnsName), { timeout: 20_000 }).toContain('hello');
   await greetEachOther();
+});
+
+it('the root rotates with no failed call, and the old CA leaves the bundles', async () => {
+  const bundles = () => [payments, orders].map(({ directory }) => readFileSync(join(directory, 'bundle.pem'), 'utf8'));
+  const greetUntil = async (done: (bundle: string) => boolean): Promise<void> => {
+    while (!bundles().every(done)) {
+      await delay(200);
+      await greetEachOther();
+    }
+  };
+  const [oldCa = ''] = bundles();
+  const owner = fileGovernance(fleet.workspace.policyFile);
+  await owner.register(await newestRoot(fleet.workspace));
+  const next = await newestRoot(fleet.workspace, 'CreateRootEpoch');
+  await owner.register(next);
+  await greetUntil((bundle) => bundle !== oldCa);
+  await owner.activate(next);
+  await greetUntil((bundle) => !bundle.includes(oldCa));
+  await greetEachOther();
+  expect(leafOf(payments).verify(new X509Certificate(oldCa).publicKey)).toBe(false);
 });
