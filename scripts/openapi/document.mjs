@@ -1,5 +1,6 @@
 // The OpenAPI document of one listener, from its methods, its mounts and its plain URLs.
 import { prpcFields } from '../../dist/src/http/prpc/field-shape.js';
+import { CONSTRAINTS } from './constraints.mjs';
 import { EXAMPLES } from './examples.mjs';
 import { PLAIN_URLS } from './plain-urls.mjs';
 import { commentOf, Schemas } from './schemas.mjs';
@@ -75,19 +76,23 @@ function prpcPaths({ mount, service, absent = [], removed = {}, statuses = {} },
 
 const isScalar = ({ value, repeated }) => value.message === null && !repeated;
 
+/** Required even without fields: a POST that has no content type is answered in protobuf. */
 function body(input, fields, example, schemas) {
-  if (fields.length === 0) return {};
+  const required = (json) => ({ requestBody: { required: true, content: { 'application/json': json } } });
+  if (fields.length === 0) return required({ schema: { type: 'object' }, example: {} });
   if (example === undefined) throw new Error(`scripts/openapi/examples.mjs lacks one with a ${input.typeName}`);
-  return { requestBody: { content: { 'application/json': { schema: schemas.refer(input, true), example } } } };
+  return required({ schema: schemas.refer(input, true), example });
 }
 
 function parameters(input, fields, schemas) {
   if (fields.length === 0) return {};
+  const constraints = CONSTRAINTS[input.typeName] ?? {};
   const one = (field) => ({
     name: field.name,
     in: 'query',
     description: schemas.commentOfField(input, field),
-    schema: schemas.valueOf({ ...field, nullable: false }, true),
+    ...(field.name in constraints ? { required: true } : {}),
+    schema: { ...schemas.valueOf({ ...field, nullable: false }, true), ...constraints[field.name] },
   });
   return { parameters: fields.map(one) };
 }

@@ -2,6 +2,7 @@
 // integers as numbers.
 import { getComments } from '@bufbuild/protoplugin';
 import { prpcFields } from '../../dist/src/http/prpc/field-shape.js';
+import { CONSTRAINTS } from './constraints.mjs';
 
 const HEX_SENT = '^(0x)*([0-9a-fA-F]{2})*$';
 const HEX_ANSWERED = '^([0-9a-f]{2})*$';
@@ -29,7 +30,7 @@ export class Schemas {
     return Object.fromEntries([...this.#found].toSorted(([a], [b]) => (a < b ? -1 : 1)));
   }
 
-  /** @param sent true for a request, which may leave out every field and have others */
+  /** @param sent true for a request, which may leave out most fields and have others */
   refer(message, sent) {
     const name = `${schemaName(message)}`;
     if (!this.#found.has(name)) {
@@ -54,10 +55,15 @@ export class Schemas {
 
   #schemaOf(message, sent) {
     const fields = prpcFields(message);
+    const constraints = CONSTRAINTS[message.typeName];
     const properties = Object.fromEntries(
       fields.map((field) => [
         field.name,
-        { ...this.valueOf(field, sent), description: this.commentOfField(message, field) },
+        {
+          ...this.valueOf(field, sent),
+          ...constraints?.[field.name],
+          description: this.commentOfField(message, field),
+        },
       ]),
     );
     const answered = {
@@ -65,7 +71,12 @@ export class Schemas {
       additionalProperties: false,
     };
     const description = commentOf(this.#comments.getMessage(message.typeName));
-    return { type: 'object', description, properties, ...(sent ? {} : answered) };
+    return {
+      type: 'object',
+      description,
+      properties,
+      ...(sent ? constraints && { required: Object.keys(constraints) } : answered),
+    };
   }
 }
 
