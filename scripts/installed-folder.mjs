@@ -15,7 +15,7 @@ import {
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { bundleServices } from './bundle-services.mjs';
-import { compileAddon, compileLauncher, root, SMALL_NURSERY } from './native-compile.mjs';
+import { compileAddon, compileLauncher, root, SMALL_MEMORY_OPTIONS } from './native-compile.mjs';
 import { requiredLibraries } from './required-libraries.ts';
 import { writeRevision } from './write-revision.mjs';
 
@@ -78,7 +78,7 @@ export async function writeInstalledFolder(
 function precompile(home, program, { smallMemory }) {
   const cwd = join(home, 'dist/src/bin');
   // Without --predictable, the bytes depend on a random seed.
-  const options = ['--predictable', ...(smallMemory ? [SMALL_NURSERY] : [])];
+  const options = ['--predictable', ...(smallMemory ? SMALL_MEMORY_OPTIONS : [])];
   execFileSync(join(home, 'node'), [...options, join(root, 'scripts/precompiled/compile.cjs')], { cwd, env: {} });
   copyFileSync(join(root, 'scripts/precompiled/start.cjs'), join(cwd, `${program}.js`));
 }

@@ -97,8 +97,11 @@ async function produce(compiler, args, target) {
   renameSync(scratch, target);
 }
 
-/** Option of Node in programs with `smallMemory`. */
-export const SMALL_NURSERY = '--max-semi-space-size=1';
+/**
+ * Options of Node in programs with `smallMemory`. With on-stack replacement, a loop that runs once at start can page in
+ * 5 MiB of TurboFan. Functions that are called often are optimized without it.
+ */
+export const SMALL_MEMORY_OPTIONS = ['--max-semi-space-size=1', '--no-use-osr'];
 
 /**
  * Compiles native/launcher/launcher.cc, the first program of an installed folder, for this machine.
@@ -109,7 +112,7 @@ export async function compileLauncher(target, { smallMemory = false } = {}) {
     ...FLAGS.filter((flag) => !/^-(fPIC|D.*NAPI|D.*NODE)/.test(flag)),
     '-fPIE',
     '-pie',
-    ...(smallMemory ? [`-DSMALL_NURSERY="${SMALL_NURSERY}"`] : []),
+    ...(smallMemory ? [`-DSMALL_MEMORY_OPTIONS="${SMALL_MEMORY_OPTIONS.join('","')}"`] : []),
   ];
   const source = join('native', 'launcher', 'launcher.cc');
   await produce(

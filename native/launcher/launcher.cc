@@ -23,10 +23,10 @@ int main(int argc, char **argv) {
   const std::string program = home + "/dist/src/bin" + path.substr(slash) + ".js";
 
   std::vector<const char *> arguments{argv[0]};
-#ifdef SMALL_NURSERY
+#ifdef SMALL_MEMORY_OPTIONS
   // For a program that handles little at a time, beside others that need the memory: a small nursery for new objects, and
   // one heap for the native code of all threads.
-  arguments.push_back(SMALL_NURSERY);
+  for (const char *option : {SMALL_MEMORY_OPTIONS}) arguments.push_back(option);
   setenv("MALLOC_ARENA_MAX", "1", 0);
 #endif
   arguments.push_back(program.c_str());
