@@ -72,6 +72,8 @@ export async function releaseKmsKeys(
   handover.assertOpen(listener);
   await releases.append({ method: 'GetKmsKey', peer, verified, admission });
   const held = keyring.epochs.slice(0, newest + 1);
+  // Without registered epochs the caller may be older than the field, and gets the answer that it knows.
+  const hasEpochs = admission.epochs !== undefined;
   const evidenceFrom = (epoch: number): number =>
     held.slice(epoch).reduce((bytes, { attestation }) => bytes + (attestation?.length ?? 0), 0);
   return {
@@ -79,7 +81,8 @@ export async function releaseKmsKeys(
     roots: held.map(({ rootCaKey, k256, attestation }, epoch) => ({
       caKey: p256KeyToPem(rootCaKey),
       k256Key: k256.scalar,
-      attestation: attestation !== undefined && evidenceFrom(epoch) <= MAX_EVIDENCE ? attestation : new Uint8Array(),
+      attestation:
+        hasEpochs && attestation !== undefined && evidenceFrom(epoch) <= MAX_EVIDENCE ? attestation : new Uint8Array(),
     })),
   };
 }

@@ -95,7 +95,7 @@ describe('a KMS that joins another', () => {
     writeFileSync(join(replica.workspace.keys, 'bootstrap-info.json'), '{"of":"other keys"}');
     const request = { source_url: source.url, domain: 'localhost' };
     expect(await post(replica.port, 'Onboard', request)).toMatchObject({ status: 200 });
-    expect(readFileSync(join(replica.workspace.keys, 'bootstrap-info.json'), 'utf8')).toContain(source.root);
+    expect(readdirSync(replica.workspace.keys)).not.toContain('bootstrap-info.json');
     expect(await post(replica.port, 'Onboard', request)).toMatchObject({
       status: 400,
       body: { code: 'INVALID_ARGUMENT', error: 'KMS has already been onboarded' },

@@ -99,6 +99,6 @@ export function storedRoot({ rootCaKey, rootCa, k256, attestation }: RootEpoch):
     rootCaKey: p256KeyToPem(rootCaKey),
     rootCaCert: rootCa.certificatePem,
     rootK256Key: k256.scalar,
-    attestation,
+    ...(attestation === undefined ? {} : { attestation }),
   };
 }

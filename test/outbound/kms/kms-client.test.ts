@@ -106,7 +106,11 @@ describe('createKmsClient', () => {
     expect(Buffer.from(answer.k256Key).toString('hex')).toBe(APP_KEY_ANSWER.k256_key);
     expect(Buffer.from(answer.osImageHash).toString('hex')).toBe(APP_KEY_ANSWER.os_image_hash);
     expect(server.calls.map(({ method }) => method)).toEqual(['GetTempCaCert', 'GetAppKey']);
-    expect(server.calls[1]?.body).toEqual({ api_version: 1, vm_config: '{"a":1}' });
+    expect(server.calls[1]?.body).toEqual({
+      api_version: 1,
+      vm_config: '{"a":1}',
+      pinned_ca_pubkey: Buffer.from(ROOT_KEY.spki).toString('hex'),
+    });
     const shown = await verifyCertificate(server.calls[1]?.client ?? new Uint8Array(), verifier);
     expect(shown.variant).toBe('dstack-tdx');
   });
