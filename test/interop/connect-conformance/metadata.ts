@@ -1,6 +1,7 @@
 // Our handlers neither read nor write custom metadata, but nearly every case of the suite asks for some. This middleware
 // adds it to what our code writes.
 import { Http2ServerResponse } from 'node:http2';
+import { brotliDecompressSync, gunzipSync } from 'node:zlib';
 import type { Header } from '../../../build/connect-conformance/connectrpc/conformance/v1/service_pb.js';
 import type { HttpRequest, HttpResponse } from '../../../dist/src/http/connection.js';
 import type { Door } from '../../../dist/src/http/method.js';
@@ -25,7 +26,7 @@ export function addMetadata(response: HttpResponse, protocol: Door, headers: Hea
   else {
     const write = response.write.bind(response);
     response.write = (frame, ...rest) =>
-      write(frame[0] === GRPC_WEB_TRAILERS ? extended(frame, trailers) : frame, ...rest);
+      write(frame[0] & GRPC_WEB_TRAILERS ? extended(uncompressed(frame), trailers) : frame, ...rest);
   }
 }
 
@@ -38,6 +39,14 @@ function fields(headers: Header[]): Record<string, string[]> {
   const byName: Record<string, string[]> = {};
   for (const { name, value } of headers) (byName[name.toLowerCase()] ??= []).push(...value);
   return byName;
+}
+
+/** The Connect library compresses long trailers. */
+function uncompressed(frame: Uint8Array): Uint8Array {
+  if (frame[0] === GRPC_WEB_TRAILERS) return frame;
+  const isGzip = frame[5] === 0x1f && frame[6] === 0x8b;
+  const text = (isGzip ? gunzipSync : brotliDecompressSync)(frame.subarray(5));
+  return Buffer.concat([Buffer.of(GRPC_WEB_TRAILERS, 0, 0, 0, 0), text]);
 }
 
 function extended(frame: Uint8Array, trailers: Header[]): Buffer {
