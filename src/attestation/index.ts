@@ -3,6 +3,7 @@
  * starts nothing, loads no native code and uses no network of its own (docs/guides/verify-library.md).
  */
 export { judgeEvidence, verifyEvidence } from './verdict/judge-evidence.js';
+export { type ExpectFile, parseExpectFile } from './verdict/expect-file.js';
 export type { Expected, ExpectedGpus, JudgeOptions, TcbPolicy } from './verdict/options.js';
 export type { GpuStatement, UnprovenAboutGpu } from './verdict/gpu-statement.js';
 export type {

@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { readLogLevel } from '../config/log-level.js';
+import { hex, readHex } from '../encoding/hex.js';
 import { FormatError, readOrThrow, tryRead } from '../errors/format-error.js';
 import { readPath } from '../files/path.js';
 
@@ -10,6 +11,16 @@ export function optionValue<T>(read: (text: string) => T): (text: string) => T {
       () => read(text),
       (reason) => new InvalidArgumentError(`It ${reason}.`),
     );
+}
+
+/** Parser of an option in hex; gives lower case without 0x. */
+export function hexArgument(bytes: number): (text: string) => string {
+  return optionValue((text) => hex(readHex(text, bytes)));
+}
+
+/** The same for an option that may be repeated. */
+export function hexArguments(bytes: number): (text: string, before: readonly string[]) => readonly string[] {
+  return (text, before) => [...before, hexArgument(bytes)(text)];
 }
 
 export function logLevelOption(fallback: string): Option {

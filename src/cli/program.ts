@@ -10,10 +10,14 @@ import { applyHabits } from './command-habits.js';
 import { completionCommand } from './completion/definition.js';
 import { configCommand } from './config/definition.js';
 import { devCommand } from './dev/definition.js';
+import { envCommand } from './env/definition.js';
+import { initCommand } from './init/definition.js';
 import { getKeyCommand, getKeysCommand } from './kms-client/definition.js';
 import { kmsCommand } from './kms/definition.js';
 import { expandPathOptions } from './option-values.js';
+import { policyCommand } from './policy/definition.js';
 import { relayCommand } from './relay/definition.js';
+import { runProgramCommand } from './run/definition.js';
 import { simulatorCommand } from './simulator/definition.js';
 import { verifyCommand } from './verify/definition.js';
 
@@ -30,11 +34,14 @@ export function createProgram(): Command {
     .enablePositionalOptions()
     .commandsGroup('For developers:')
     .addCommand(devCommand())
+    .addCommand(initCommand())
+    .addCommand(envCommand())
     .commandsGroup('For verifiers:')
     .addCommand(verifyCommand())
     .addCommand(collateralCommand())
     .addCommand(imageCommand())
     .commandsGroup('Inside a confidential machine:')
+    .addCommand(runProgramCommand())
     .addCommand(statusCommand())
     .addCommand(infoCommand())
     .addCommand(keyCommand())
@@ -44,6 +51,7 @@ export function createProgram(): Command {
     .addCommand(getKeyCommand())
     .commandsGroup('Services:')
     .addCommand(kmsCommand())
+    .addCommand(policyCommand())
     .addCommand(chainCommand())
     .addCommand(auditCommand())
     .addCommand(agentCommand())

@@ -1,6 +1,8 @@
 /** `dstack-node/client`: the KMS for programs in a TEE that have no guest agent (docs/guides/kms-client.md). */
 export { DstackKms } from './dstack-kms.js';
 export type { DstackKmsOptions } from './options.js';
+export { sealEnv, type SealEnvOptions } from './seal-env.js';
+export { parseDotenv } from '../encoding/dotenv.js';
 export type { EpochOptions, KeyWithEpochs } from '../outbound/kms/key-epochs.js';
 export { ConfigError } from '../errors/config-error.js';
 export { EvidenceSourceError } from '../errors/evidence-source-error.js';

@@ -1,19 +1,24 @@
 import { copyFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import type { DevelopmentSystem } from '../cli/dev/system-file.js';
+import { hex } from '../encoding/hex.js';
+import { developmentGcpPcr0 } from '../simulator/gcp-firmware.js';
 import { answered, ok } from './answers.js';
 import { bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
 import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
+import { readManifest } from './folder.js';
 import { updateSettings } from './generated-files.js';
 import { tlsClient, unixClient } from './http.js';
 import { computeKmsMeasurement, type KmsMeasurement } from './kms-measurement.js';
-import { imageOf } from './platforms.js';
+import { imageOf, MACHINE_KINDS } from './platforms.js';
 import { type Application, type Workspace, writeApplication } from './workspace.js';
 
 /**
  * A running KMS and guest agent, with everything that clients need to reach them; written to `system.json` as it is.
  */
-export interface System {
+export interface System extends Pick<DevelopmentSystem, 'kmsRoot' | 'osImage' | 'gpus' | 'verification'> {
+  readonly directory: string;
   readonly agentSocket: string;
   readonly tappdSocket: string;
   readonly agentUrl: string;
@@ -33,6 +38,8 @@ export interface System {
 export interface RunningSystem {
   readonly system: System;
   readonly processes: readonly DstackProcess[];
+  /** Allows an application of `--compose`, unless the user has revoked this version. */
+  register(app: Application): Promise<void>;
   stop(): Promise<void>;
 }
 
@@ -48,6 +55,7 @@ export async function bringUp(
   workspace: Workspace,
   say: (line: string) => void,
   log: number | 'inherit' = 'inherit',
+  { withAgent } = { withAgent: true },
 ): Promise<RunningSystem> {
   const { paths, chain } = workspace;
   const processes: DstackProcess[] = chain === undefined ? [] : [chain.node];
@@ -78,10 +86,11 @@ export async function bringUp(
       app = await register();
     }
     await kmsUp(workspace, kms);
-    const agent = start('guest agent', 'agent', paths.agentConfig);
-    const [system] = await Promise.all([describeSystem(workspace, app), agentUp(workspace, agent)]);
+    const agent = withAgent ? start('guest agent', 'agent', paths.agentConfig) : null;
+    const [system] = await Promise.all([describeSystem(workspace, app), agent && agentUp(workspace, agent)]);
     writeFileSync(paths.system, JSON.stringify(system, null, 2));
-    return { system, processes, stop };
+    // The policy file gets those applications from the manifest.
+    return { system, processes, stop, register: (other) => allow(chain === undefined ? app : other) };
   } catch (error) {
     await stop();
     throw error;
@@ -103,7 +112,7 @@ async function kmsUp(workspace: Workspace, kms: DstackProcess): Promise<void> {
 }
 
 async function describeSystem(workspace: Workspace, app: Application): Promise<System> {
-  const { paths } = workspace;
+  const { directory, platform, gpus, paths } = workspace;
   const kmsUrl = `https://localhost:${workspace.kmsPort}`;
   const kmsCa = kmsCaOf(workspace);
   const kms = tlsClient(kmsUrl, kmsCa, null);
@@ -111,11 +120,24 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
   await kms.close();
   const tempCa = { cert: String(answer['temp_ca_cert']), key: String(answer['temp_ca_key']) };
   return {
+    directory,
     agentSocket: paths.agentSocket,
     tappdSocket: paths.tappdSocket,
     agentUrl: `https://127.0.0.1:${workspace.agentPort}`,
     kmsUrl,
     kmsCa,
+    kmsRoot: caPublicKey(workspace),
+    osImage: imageOf(workspace).osImageHash,
+    gpus,
+    verification: {
+      roots: [
+        ...MACHINE_KINDS[platform].roots.map((key) => paths.rootCa[key]),
+        ...(gpus > 0 ? Object.values(paths.gpuRoots) : []),
+      ],
+      collateral: paths.collateral,
+      knownMeasurements: join(directory, 'images.json'),
+      gcpPcr0: [hex(developmentGcpPcr0())],
+    },
     ...app,
     policyFile: paths.policy,
     chainUrl: workspace.chain?.node.url,
@@ -139,14 +161,18 @@ async function agentUp(workspace: Workspace, agent: DstackProcess): Promise<void
 function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Application | null): void {
   const { otherApp, declared } = OTHER_APPS;
   const image = imageOf(workspace);
-  const listed = ({ composeHash }: Application): object => ({
-    composeHashes: [image.composeHash ?? composeHash],
+  const listed = (...hashes: readonly string[]): object => ({
+    composeHashes: [...new Set(hashes.map((hash) => image.composeHash ?? hash))],
     allowAnyDevice: true,
   });
+  // Every version that ever ran stays listed here, so that one which the user removed does not come back as new.
+  const versions = new Map(own === null ? [] : [[own.appId, [own.composeHash]]]);
+  for (const { appId, composeHashes } of Object.values(readManifest(workspace.directory).applications ?? {}))
+    versions.set(appId, [...(versions.get(appId) ?? []), ...composeHashes]);
   const apps = {
-    ...(own === null ? {} : { [own.appId]: listed(own) }),
-    [otherApp.appId]: listed(otherApp),
-    [declared.appId]: { ...listed(declared), declaredKeys: ['declared-key'] },
+    ...Object.fromEntries([...versions].map(([appId, hashes]) => [appId, listed(...hashes)])),
+    [otherApp.appId]: listed(otherApp.composeHash),
+    [declared.appId]: { ...listed(declared.composeHash), declaredKeys: ['declared-key'] },
   };
   const registered = {
     osImages: [...new Set([kms.osImageHash, image.osImageHash])],

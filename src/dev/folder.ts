@@ -13,6 +13,10 @@ const manifestSchema = z.object({
   version: z.literal(VERSION),
   /** Keys derive from the id, so it outlives changes of the compose file, as a deployed application's does. */
   appId: z.string().optional(),
+  /** Those of `--compose`, by the path of their file, with every version that was run. */
+  applications: z
+    .record(z.string(), z.object({ name: z.string(), appId: z.string(), composeHashes: z.array(z.string()) }))
+    .optional(),
   /** By relative path, the settings last generated. Where a file differs from them, its user has edited it. */
   settings: z.record(z.string(), z.record(z.string(), z.unknown())),
   /** The same for files that are replaced whole: SHA-256 of the content. */

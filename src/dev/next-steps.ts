@@ -5,7 +5,7 @@ import type { Workspace } from './workspace.js';
 
 /** Commands for a new user to try next. Each works as printed, in any folder. */
 export function newcomerLines(
-  { agentSocket, agentUrl, kmsUrl, kmsCa, clients, chainUrl, appId }: System,
+  { agentSocket, agentUrl, kmsUrl, kmsCa, clients, chainUrl, appId, verification }: System,
   { platform, gpus, directory, paths, image }: Workspace,
   logFile: string,
 ): readonly string[] {
@@ -13,8 +13,7 @@ export function newcomerLines(
   const { composeHash, osImageHash } = kind.image(image);
   // An enclave measures its image, and no compose file.
   const expected = composeHash === null ? `--compose ${typed(paths.compose)}` : `--os-image ${osImageHash}`;
-  const rootFiles = [...kind.roots.map((key) => paths.rootCa[key]), ...(gpus > 0 ? Object.values(paths.gpuRoots) : [])];
-  const roots = rootFiles.map((file) => `--root ${typed(file)}`).join(' ');
+  const roots = verification.roots.map((file) => `--root ${typed(file)}`).join(' ');
   const withGpus = gpus > 0 ? ` --gpus ${gpus}` : '';
   const client = `--cacert ${typed(kmsCa)} --cert ${typed(clients.app.cert)} --key ${typed(clients.app.key)}`;
   const simulated = `--agent ${typed(agentSocket)} --collateral ${typed(paths.collateral)} --insecure-tdx-root ${typed(paths.rootCa.tdx)}`;
@@ -33,6 +32,22 @@ export function newcomerLines(
     `  dstack get-key my-api-key --json -k ${kmsUrl} --root-ca ${typed(kmsCa)} ${simulated}`,
     '',
     `Pages for a browser: the application at ${agentUrl}/, the KMS at ${kmsUrl}/ (CA: ${typed(kmsCa)}).`,
+    `Logs are in ${typed(logFile)}. Ctrl-C stops the system; its keys stay in ${typed(directory)}.`,
+  ];
+}
+
+/** The same with `--compose`. */
+export function composeLines({ directory, agentPort }: Workspace, logFile: string): readonly string[] {
+  return [
+    '',
+    'In a second terminal, beside the Compose file:',
+    `  . ${typed(environmentFile(directory))}`,
+    '  dstack init',
+    '  dstack env seal .env',
+    '  dstack run --key MY_KEY=my-key --sealed-env .sealed-env -- <your program>',
+    `  dstack verify https://127.0.0.1:${agentPort} --expect expect.json --dev`,
+    '',
+    'No containers are started. Saving a file restarts its agent, with the same application id and keys.',
     `Logs are in ${typed(logFile)}. Ctrl-C stops the system; its keys stay in ${typed(directory)}.`,
   ];
 }

@@ -1,16 +1,18 @@
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
 import { assertNoTeeDevice } from '../simulator/refuse-real-tee.js';
 import { bringUp } from './bring-up.js';
+import { ComposeAgents, type ComposeContext } from './compose-agents.js';
+import { readComposeFile } from './compose-application.js';
 import { checkFixedSettings } from './fixed-settings.js';
 import { openFolder } from './folder.js';
 import { freePort } from './free-port.js';
 import { editedFiles, updateFile } from './generated-files.js';
 import { lastWords } from './last-words.js';
-import { newcomerLines } from './next-steps.js';
+import { composeLines, newcomerLines } from './next-steps.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
 import { createWorkspace, type SystemChain, type Workspace } from './workspace.js';
@@ -22,6 +24,8 @@ export interface DevelopmentRun {
   readonly imageDocument?: Workspace['imageDocument'];
   /** Keeps the policy on a local chain. */
   readonly onChain?: boolean;
+  /** Applications to run in place of the built-in one. */
+  readonly composeFiles?: readonly string[];
   /** 0 takes a free port. */
   readonly kmsPort: number;
   readonly agentPort: number;
@@ -33,22 +37,44 @@ export interface DevelopmentRun {
  * @throws Error when it cannot start, or a process of it ends
  */
 export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Promise<void> {
-  const { directory, say } = run;
+  const { directory, say, composeFiles = [] } = run;
+  // A mistake in a file is reported before anything starts.
+  for (const file of composeFiles) readComposeFile(file, '');
+  const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
   const workspace = await prepare(run);
   const logFile = join(directory, 'services.log');
   const log = openSync(logFile, 'w', 0o600);
   try {
-    const running = await Promise.race([bringUp(workspace, say, log), stopped]);
+    const withAgent = files.length === 0;
+    const running = await Promise.race([bringUp(workspace, say, log, { withAgent }), stopped]);
     if (running === undefined) return;
+    const ended = Promise.race([stopped, ...running.processes.map(({ failed }) => failed)]);
+    if (!withAgent) return await runApplications(files, { workspace, running, say, log }, logFile, ended);
     updateFile(directory, environmentFile(directory), shellEnvironment(running.system));
     for (const line of newcomerLines(running.system, workspace, logFile)) say(line);
     say('ready');
-    await Promise.race([stopped, ...running.processes.map(({ failed }) => failed)]).finally(running.stop);
+    await ended.finally(running.stop);
   } catch (cause) {
     throw new Error(`${lastWords(logFile) ?? 'the system failed'} (logs: ${typed(logFile)})`, { cause });
   } finally {
     closeSync(log);
   }
+}
+
+async function runApplications(
+  files: readonly string[],
+  context: ComposeContext,
+  logFile: string,
+  ended: Promise<void>,
+): Promise<void> {
+  const { workspace, running, say } = context;
+  const agents = new ComposeAgents(context);
+  const serve = async (): Promise<never> => {
+    await agents.start(files);
+    for (const line of [...composeLines(workspace, logFile), 'ready']) say(line);
+    return agents.watch();
+  };
+  await Promise.race([ended, serve()]).finally(() => Promise.all([agents.stop(), running.stop()]));
 }
 
 /**
@@ -85,8 +111,7 @@ async function prepare({
   say,
 }: DevelopmentRun): Promise<Workspace> {
   assertNoTeeDevice();
-  if (await listens(join(directory, 'agent', 'dstack.sock')))
-    throw new Error(`a development system is already running in ${typed(directory)}`);
+  if (await isRunning(directory)) throw new Error(`a development system is already running in ${typed(directory)}`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
   say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
@@ -103,6 +128,15 @@ async function startChain(directory: string, say: DevelopmentRun['say']): Promis
   openFolder(directory);
   const { startSystemChain } = await import('./chain/system-chain.js');
   return startSystemChain(directory);
+}
+
+async function isRunning(directory: string): Promise<boolean> {
+  const apps = join(directory, 'apps');
+  const folders = [
+    join(directory, 'agent'),
+    ...(existsSync(apps) ? readdirSync(apps) : []).map((name) => join(apps, name)),
+  ];
+  return (await Promise.all(folders.map((folder) => listens(join(folder, 'dstack.sock'))))).includes(true);
 }
 
 async function listens(socketPath: string): Promise<boolean> {

@@ -13,12 +13,13 @@ export function typed(path: string): string {
 }
 
 /** Shell commands after which `dstack`, every dstack SDK and SPIFFE libraries use this system. */
-export function shellEnvironment({ agentSocket, tappdSocket, chainUrl }: System): string {
+export function shellEnvironment({ directory, agentSocket, tappdSocket, chainUrl }: System): string {
   return [
     `export DSTACK_SIMULATOR_ENDPOINT=${quoted(agentSocket)}`,
     `export TAPPD_SIMULATOR_ENDPOINT=${quoted(tappdSocket)}`,
     ...(chainUrl === undefined ? [] : castEnvironment(chainUrl)),
     `export SPIFFE_ENDPOINT_SOCKET=${quoted(`unix://${pathToFileURL(agentSocket).pathname}`)}`,
+    `export DSTACK_DEV_DIR=${quoted(directory)}`,
     `dstack() { ${quoted(process.execPath)} ${quoted(DSTACK)} "$@"; }`,
     '',
   ].join('\n');

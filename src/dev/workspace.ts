@@ -1,6 +1,6 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { DEVELOPMENT_KMS_IMAGE } from '../simulator/kms-evidence.js';
 import type { GpuRoots } from '../attestation/roots/nvidia-roots.js';
 import { parseAgentConfig } from '../config/agent-config.js';
@@ -215,13 +215,15 @@ function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): R
   };
 }
 
-function agentConfig({ directory, platform, gpus, seed, agentPort, paths }: Workspace): Record<string, unknown> {
-  const { appId } = readManifest(directory);
+export function agentConfig(
+  { directory, platform, gpus, seed, agentPort, paths }: Workspace,
+  appId = readManifest(directory).appId,
+): Record<string, unknown> {
   return {
     default: {
       log_level: 'warn',
       core: {
-        keys_file: join(directory, 'agent', 'appkeys.json'),
+        keys_file: join(dirname(paths.compose), 'appkeys.json'),
         compose_file: paths.compose,
         sys_config_file: join(directory, 'agent', 'sys-config.json'),
         platform: 'development',

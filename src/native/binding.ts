@@ -234,6 +234,8 @@ export interface NativeBinding {
    * Forbids core files of this process and its children. Only root can then attach to this process or read its memory.
    */
   forbidDumps(): void;
+  /** execve(2) with the present environment; throws if that fails. Each argument in `argv` ends with NUL. */
+  execute(request: { readonly path: string; readonly argv: Uint8Array }): void;
   openTpm(request: OpenTpmRequest): Promise<TpmDevice>;
   /** A report for VMPL 0 through `/dev/sev-guest`. The caller must compare it with `reportData`. */
   snpExtendedReport(request: DeviceReportRequest): Promise<SnpExtendedReport>;

@@ -35,6 +35,12 @@ export function clients(root, work) {
       prepare: () => python(join(source, 'python'), join(work, 'python')),
     },
     {
+      name: 'environments encrypted by the npm and PyPI packages',
+      needs: PYTHON,
+      // The two entries above install them.
+      prepare: async () => [process.execPath, join(source, 'js-sdk/sealed-env.mjs'), join(work, 'python/venv/bin/python')],
+    },
+    {
       name: 'Go: generated Connect, gRPC, gRPC-Web',
       needs: GO,
       prepare: () => go(root, join(source, 'go'), join(work, 'go')),

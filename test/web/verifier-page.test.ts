@@ -10,6 +10,7 @@ import { createDevelopmentNitroPki } from '../../src/simulator/nitro-pki.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { APP_ID, CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
+import { publishedApplication } from '../support/attestation/published-application.js';
 import { sampleGpu } from '../support/attestation/sample-gpu.js';
 import { NOW, pem } from '../support/attestation/mini-amd.js';
 import { machine } from '../support/attestation/snp-machine.js';
@@ -188,3 +189,32 @@ test('a NitroTPM is shown as measured boot, never as an enclave', async (context
       expect(checks.find((row) => name.test(row))).toContain('Not checked');
   });
 }, 60_000);
+
+test('pasted evidence is judged by an expect file', async (context) => {
+  needChromium(context);
+  const { evidence, published, measurements, collateral, tdxRoot } = await publishedApplication();
+  await withPage(`${site?.origin}/index.html`, join(folder, 'paste-profile'), async (page) => {
+    const give = async (id: string, name: string, content: string | Uint8Array): Promise<void> => {
+      await writeFile(join(folder, name), content);
+      await choose(page, id, [join(folder, name)]);
+    };
+    const text = (id: string) =>
+      expect.poll(() => page.evaluate<string>(`document.getElementById('${id}').innerText`), { timeout: 20_000 });
+    await page.evaluate(
+      `document.getElementById('at').value = '${new Date(clock() * 1000).toISOString().slice(0, 19)}'`,
+    );
+    await give('roots', 'root.der', tdxRoot);
+    await give('collateral', 'collateral.json', collateral);
+    await give('measurements', 'images.json', JSON.stringify(measurements));
+    await give('expect', 'expect.json', JSON.stringify(published));
+    await page.evaluate("document.getElementById('pasted').focus()");
+    await page.send('Input.insertText', { text: JSON.stringify({ attestation: hex(evidence) }) });
+    await text('headline').toContain(`This is application ${published.appId}`);
+    await text('checks').toMatch(/Passed\s*KMS/);
+    await expectAccessible(page, 'verifier-expect');
+    await give('expect', 'other.json', JSON.stringify({ ...published, kmsRoots: ['00'.repeat(91)] }));
+    await text('headline').toMatch(/^Refused: another KMS/);
+    await give('expect', 'with-gpus.json', JSON.stringify({ ...published, gpus: 1 }));
+    await text('headline').toMatch(/^Refused: .*GPU/);
+  });
+}, 90_000);

@@ -3,6 +3,7 @@ import {
   gpusInAnswer,
   judgeEvidence,
   knownImages,
+  parseExpectFile,
   publicServices,
   recordedSources,
   unboundGpusIn,
@@ -13,6 +14,7 @@ import { readRoot } from '../../src/attestation/roots/given-roots.ts';
 import { gpuFacts } from '../../src/cli/verify/gpus.ts';
 import { isUndecided } from '../../src/cli/verify/headline.ts';
 import { judgeFile } from '../../src/cli/verify/judge-file.ts';
+import { withPublished } from '../../src/cli/verify/published.ts';
 import { hardwareOf, rowsOf } from '../../src/cli/verify/rows.ts';
 import { readJson } from '../../src/encoding/json.ts';
 import { decodeText } from '../../src/encoding/text.ts';
@@ -66,13 +68,16 @@ async function optionsFromForm() {
   };
 }
 
+const INVITATION = { headline: [element('headline').textContent], reason: element('reason').textContent, state: '' };
+
 /** Number of the newest run; an older one that ends later is not shown. */
 let latest = 0;
 
 async function run() {
-  const [file] = element('evidence').files;
-  if (file === undefined) return;
+  const pasted = element('pasted').value.trim();
+  const [file] = pasted === '' ? element('evidence').files : [new Blob([pasted])];
   const number = ++latest;
+  if (file === undefined) return show(INVITATION);
   show({ headline: ['Checking …'], reason: '', state: '' });
   const shown = await judge(file).catch((error) => ({
     headline: [`This cannot be checked: ${messageChain(error)}`],
@@ -83,11 +88,15 @@ async function run() {
 }
 
 async function judge(file) {
-  const options = await optionsFromForm();
+  const given = await optionsFromForm();
+  const [expectFile] = element('expect').files;
+  const published = expectFile === undefined ? {} : parseExpectFile(await bytesOf(expectFile), expectFile.name);
+  const typedCount = element('gpus').value === '' ? null : Number(element('gpus').value);
+  const { expected, count } = withPublished(published, given.expected, typedCount);
+  const options = { ...given, expected };
   const evidence = await bytesOf(file);
-  const count = element('gpus').value === '' ? null : Number(element('gpus').value);
   const unbound = unboundGpusIn(evidence);
-  if (unbound?.isAlone) return judgeGpuFile(unbound, count, options);
+  if (unbound?.isAlone && expectFile === undefined) return judgeGpuFile(unbound, count, options);
   const { verdict, rows } = await judgeMachine(evidence, count, options);
   const { accepted, claims } = verdict;
   if (accepted)
@@ -164,17 +173,29 @@ function factOf([name, text]) {
 function itemOf({ name, result, detail }) {
   const item = document.createElement('li');
   item.className = result.replace(' ', '-');
-  item.append(tagged('strong', RESULTS[result]), tagged('span', name), tagged('small', detail));
+  item.append(
+    tagged('strong', RESULTS[result]),
+    tagged('span', name),
+    tagged('small', detail.replace(/--gpus (\d+) checks them/, 'enter $1 as the number of its GPUs to check them')),
+  );
   return item;
 }
 
-element('form').addEventListener('change', () => void run());
+element('pasted').addEventListener('input', () => {
+  element('evidence').value = '';
+  void run();
+});
+element('form').addEventListener('change', ({ target }) => {
+  if (target.id === 'evidence') element('pasted').value = '';
+  if (target.id !== 'pasted') void run();
+});
 element('form').addEventListener('submit', (event) => event.preventDefault());
 for (const kind of ['dragover', 'dragleave', 'drop'])
   document.addEventListener(kind, (event) => {
     event.preventDefault();
     document.body.classList.toggle('over', kind === 'dragover');
     if (kind !== 'drop' || event.dataTransfer.files.length === 0) return;
+    element('pasted').value = '';
     element('evidence').files = event.dataTransfer.files;
     void run();
   });

@@ -18,8 +18,9 @@ import { hex } from '../../encoding/hex.js';
 import { certificateCheck } from './certificate.js';
 import { checksOfUnverified } from './check.js';
 import { type Confirmed, examine, type Examination } from './examine.js';
-import { gpuBinding, judgeMachineGpus } from './gpus.js';
-import { bindingCheck, expectedChecks, readExpected } from './expected.js';
+import { demandedGpus, gpuBinding, judgeMachineGpus } from './gpus.js';
+import { bindingCheck, expectedChecks } from './expected.js';
+import { readExpected } from './expected-values.js';
 import type { ExpectedGpus, JudgeOptions } from './options.js';
 import type { Check, EvidenceVerdict, MeasuredApplication, Refusal } from './verdict.js';
 
@@ -92,7 +93,7 @@ function readOptions({
     policy: { ...STRICT_POLICY, ...tcb, measurements: ANY_MEASUREMENT, insecureAllowDebug: false },
     expected: readExpected(gpus === undefined ? expected : { ...expected, ...gpuBinding(gpus, expected) }),
     images,
-    gpus: gpus ?? null,
+    gpus: demandedGpus(gpus, expected),
   };
 }
 

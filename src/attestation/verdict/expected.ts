@@ -1,49 +1,17 @@
 import type { Claim } from '../appraisal/claim.js';
 import { checkImage } from '../appraisal/image.js';
 import type { ImageRules } from '../appraisal/known-images.js';
-import { bytesOfHex } from '../forms/byte-text.js';
 import type { Binding } from '../forms/evidence.js';
 import { AppraisalError } from '../../errors/appraisal-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { equalBytes } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
+import { hex, parseHex } from '../../encoding/hex.js';
+import { isJsonObject } from '../../encoding/json-fields.js';
+import { readJson } from '../../encoding/json.js';
+import { tryRead } from '../../errors/format-error.js';
 import type { Confirmed } from './examine.js';
-import type { Expected } from './options.js';
+import { type ExpectedBytes, type OneOf, REPORT_DATA_BYTES } from './expected-values.js';
 import type { Check, CheckName, Refusal } from './verdict.js';
-
-/** The checked and decoded form. null for what may be anything. */
-export type ExpectedBytes = Readonly<Record<keyof Expected, Uint8Array | null>>;
-
-const REPORT_DATA_BYTES = 64;
-const LENGTHS = {
-  reportData: { least: 0, most: REPORT_DATA_BYTES },
-  appId: { least: 20, most: 20 },
-  composeHash: { least: 32, most: 32 },
-  osImageHash: { least: 32, most: 32 },
-} as const;
-
-/** @throws VerifyInputError USAGE, naming the field. A value that is there but undefined is a mistake, not a wish. */
-export function readExpected(expected: Expected): ExpectedBytes {
-  const known = Object.keys(LENGTHS) as (keyof Expected)[];
-  const unknown = Object.keys(expected).find((name) => !Object.hasOwn(LENGTHS, name));
-  if (unknown !== undefined) throw usage(`${unknown} is none of ${known.join(', ')}`);
-  const bytes = (name: keyof Expected): Uint8Array | null => {
-    if (!Object.hasOwn(expected, name)) return null;
-    const value = expected[name];
-    const found = typeof value === 'string' ? bytesOfHex(value) : value;
-    const { least, most } = LENGTHS[name];
-    if (!(found instanceof Uint8Array) || found.length < least || found.length > most)
-      throw usage(`${name} is not ${least === most ? most : `at most ${most}`} bytes, or their hex`);
-    return found;
-  };
-  return {
-    reportData: bytes('reportData'),
-    appId: bytes('appId'),
-    composeHash: bytes('composeHash'),
-    osImageHash: bytes('osImageHash'),
-  };
-}
 
 /** Checks that evidence attests the key it came with. */
 export function bindingCheck(binding: Binding | null, { reportData }: Confirmed): Check {
@@ -72,7 +40,7 @@ export async function expectedChecks(
   const isMeasured = claims.some(({ name, tier }) => name === 'application-measured' && tier === 'affirming');
   const application = isMeasured ? appInfo : null;
   return [
-    check('report-data', padded(expected.reportData), padded(reportData), {
+    check('report-data', expected.reportData?.map(padded) ?? null, reportData && padded(reportData), {
       missing: () => mismatch('the evidence has no report data'),
       other: () => (vouchesForGpus ? notVouchedFor() : mismatch('report data are not the expected ones')),
     }),
@@ -86,17 +54,35 @@ export async function expectedChecks(
       other: (found, wanted) =>
         new AppraisalError('COMPOSE_HASH_MISMATCH', `another compose file: its hash is ${found}, not ${wanted}`),
     }),
-    await imageCheck(expected.osImageHash, confirmed, images),
+    await imagesCheck(expected.osImageHash ?? [], confirmed, images),
+    ...(expected.kmsRoot === null ? [] : [kmsCheck(expected.kmsRoot, application?.keyProviderInfo)]),
   ];
 }
 
-async function imageCheck(
-  expected: Uint8Array | null,
-  { launch, vmConfig }: Confirmed,
-  images: ImageRules,
-): Promise<Check> {
+/** @param measured the payload of the `key-provider` event */
+function kmsCheck(expected: OneOf, measured: Uint8Array | undefined): Check {
+  const provider = measured && tryRead(() => readJson(measured));
+  const id = isJsonObject(provider) && provider['name'] === 'kms' ? provider['id'] : null;
+  return check('kms-root', expected, typeof id === 'string' && id !== '' ? parseHex(id) : null, {
+    missing: () => new AppraisalError('KMS_ROOT_MISMATCH', 'the evidence names no KMS as the source of its keys'),
+    other: (found) => new AppraisalError('KMS_ROOT_MISMATCH', `another KMS: its root ends in ${found.slice(-16)}`),
+  });
+}
+
+/** Tries the image that the host names first: its refusal says most, and it is usually the only one to compute. */
+async function imagesCheck(expected: readonly Uint8Array[], confirmed: Confirmed, images: ImageRules): Promise<Check> {
+  const isNamed = (hash: Uint8Array): number => Number(confirmed.vmConfig.includes(hex(hash)));
+  let refused: Check | null = null;
+  for (const hash of expected.toSorted((a, b) => isNamed(b) - isNamed(a))) {
+    const result = await imageCheck(hash, confirmed, images);
+    if (result.refusal === null) return result;
+    refused ??= result;
+  }
+  return refused ?? { name: 'os-image-hash', tier: 'none', value: null, refusal: null };
+}
+
+async function imageCheck(expected: Uint8Array, { launch, vmConfig }: Confirmed, images: ImageRules): Promise<Check> {
   const name = 'os-image-hash';
-  if (expected === null) return { name, tier: 'none', value: null, refusal: null };
   const hash = hex(expected);
   try {
     if (launch === null) throw new AppraisalError('IMAGE_NOT_VERIFIABLE', 'an SGX enclave boots no image');
@@ -111,25 +97,24 @@ async function imageCheck(
 /** @param found null when no hardware signature covers it */
 function check(
   name: CheckName,
-  expected: Uint8Array | null,
+  expected: OneOf,
   found: Uint8Array | null,
   refuse: { readonly missing: () => Refusal; readonly other: (found: string, wanted: string) => Refusal },
 ): Check {
   const value = found === null ? null : hex(found);
   if (expected === null) return { name, tier: 'none', value, refusal: null };
-  const wanted = hex(expected);
-  if (value === wanted) return { name, tier: 'affirming', value, refusal: null };
+  const wanted = expected.map(hex);
+  if (value !== null && wanted.includes(value)) return { name, tier: 'affirming', value, refusal: null };
   return {
     name,
     tier: 'contraindicated',
     value,
-    refusal: value === null ? refuse.missing() : refuse.other(value, wanted),
+    refusal: value === null ? refuse.missing() : refuse.other(value, wanted.join(' or ')),
   };
 }
 
 /** Report data as the guest agent pads them. */
-function padded(reportData: Uint8Array | null): Uint8Array | null {
-  if (reportData === null) return null;
+function padded(reportData: Uint8Array): Uint8Array {
   const all = new Uint8Array(Math.max(REPORT_DATA_BYTES, reportData.length));
   all.set(reportData);
   return all;
@@ -148,8 +133,4 @@ function notVouchedFor(): VerificationError {
 
 function notMeasured(what: string): AppraisalError {
   return new AppraisalError('APPLICATION_NOT_MEASURED', `no hardware signature covers the ${what} in this evidence`);
-}
-
-function usage(detail: string): VerifyInputError {
-  return new VerifyInputError('USAGE', `expected values: ${detail}`);
 }

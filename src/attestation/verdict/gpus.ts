@@ -42,6 +42,16 @@ export function gpuBinding(
   }
 }
 
+/** The evidence of GPUs, with the number that `expected` demands. @throws VerifyInputError USAGE */
+export function demandedGpus(gpus: ExpectedGpus | undefined, { gpus: count }: Expected): ExpectedGpus | null {
+  if (count === undefined) return gpus ?? null;
+  if (gpus !== undefined && (gpus.count ?? count) === count) return { ...gpus, count };
+  throw new VerifyInputError(
+    'USAGE',
+    `${count} GPUs are expected: the option gpus needs their evidence and no other count`,
+  );
+}
+
 export interface MachineContext {
   /** Unix seconds. */
   readonly now: number;

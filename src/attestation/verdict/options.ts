@@ -67,4 +67,12 @@ export interface Expected {
   readonly composeHash?: Uint8Array | string;
   /** The OS image, or that of a Nitro Enclave. On TDX and SEV-SNP `images` must know its launch measurements. */
   readonly osImageHash?: Uint8Array | string;
+  /** One of these, in place of `composeHash`. */
+  readonly composeHashes?: readonly (Uint8Array | string)[];
+  /** One of these, in place of `osImageHash`. */
+  readonly osImages?: readonly (Uint8Array | string)[];
+  /** The machine's keys are from a KMS with one of these roots (`ca_pubkey`). Adds the check `kms-root`. */
+  readonly kmsRoots?: readonly (Uint8Array | string)[];
+  /** Number of GPUs. `JudgeOptions.gpus` must have their evidence. */
+  readonly gpus?: number;
 }

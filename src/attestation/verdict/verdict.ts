@@ -42,7 +42,15 @@ export type Refusal = VerificationError | AppraisalError | CollateralError;
  * Bootstrap; one for each value that the caller may expect; and `gpus`. Its value is the number of GPUs; where nobody asked
  * for them, as the machine counted them at boot.
  */
-export type CheckName = ClaimName | 'binding' | 'report-data' | 'app-id' | 'compose-hash' | 'os-image-hash' | 'gpus';
+export type CheckName =
+  | ClaimName
+  | 'binding'
+  | 'report-data'
+  | 'app-id'
+  | 'compose-hash'
+  | 'os-image-hash'
+  | 'kms-root'
+  | 'gpus';
 
 /** One question about the evidence. `tier` is `none` where it was not asked, or could not be answered. */
 export interface Check extends Omit<Claim, 'name' | 'refusal'> {

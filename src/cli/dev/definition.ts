@@ -14,6 +14,14 @@ export function devCommand(): Command {
     .summary('a KMS and a guest agent on this machine, without a TEE')
     .description('Run a KMS and a guest agent on simulated hardware. Their keys stay the same at every start.')
     .addOption(
+      new Option(
+        '--compose <file>',
+        'run an agent for this Docker Compose file or app-compose.json, and upgrade it when the file is saved; may be repeated',
+      )
+        .argParser((file, before: readonly string[] | undefined) => [...(before ?? []), file])
+        .conflicts('once'),
+    )
+    .addOption(
       new Option('--platform <name>', 'what the application runs on')
         .choices(['tdx', 'gcp-tdx', 'nitro', 'nitro-tpm', 'sev-snp'])
         .default('tdx'),

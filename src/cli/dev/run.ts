@@ -8,6 +8,7 @@ import { messageChain } from '../../errors/base.js';
 
 export interface DevOptions {
   readonly once: boolean;
+  readonly compose?: readonly string[];
   readonly chain: boolean;
   readonly platform: string;
   readonly gpus?: number;
@@ -36,6 +37,7 @@ export async function runDev(options: DevOptions, usualDirectory: string): Promi
     gpus: options.gpus ?? 0,
     imageDocument: options.imageDocument,
     onChain: options.chain,
+    composeFiles: options.compose ?? [],
     kmsPort: options.kmsPort ?? ports.kms,
     agentPort: options.agentPort ?? ports.agent,
     say,

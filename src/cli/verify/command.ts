@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { ANY_TCB } from '../../attestation/appraisal/policy.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
+import { parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
 import { printable, printableJson } from '../../encoding/printable.js';
@@ -8,6 +9,7 @@ import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
+import { developmentSystem } from '../dev/system-file.js';
 import { askSocket, isSocket } from './ask-socket.js';
 import { askUrl, isUrl, type ServerEvidence } from './ask-url.js';
 import { composeHint } from './compose-hint.js';
@@ -18,6 +20,7 @@ import { judgeFile, type Judgement } from './judge-file.js';
 import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesOf, timeOption } from './options.js';
 import { verdictJson, verdictText } from './print.js';
 import { osImageOf } from './os-image.js';
+import { withPublished } from './published.js';
 import { rowsOf } from './rows.js';
 import { type SnpCommandOptions, snpOptionsOf } from './sev-snp.js';
 import { type SourceOptions, sourcesOf } from './sources.js';
@@ -26,6 +29,10 @@ import { type SourceOptions, sourcesOf } from './sources.js';
 export interface VerifyCommandOptions extends ExpectedOptions, ImageOptions, SnpCommandOptions, SourceOptions {
   /** File with evidence in any form, `-` for standard input, the URL of an application, or the socket of an agent. */
   readonly file: string;
+  /** Path of an expect file. */
+  readonly expect?: string;
+  /** Takes roots, collateral and image measurements from `dstack dev`. */
+  readonly dev?: boolean;
   /** Number of GPUs that the machine must have. */
   readonly gpus?: string | null;
   /** The challenge that a file with evidence of GPUs answers, hex. */
@@ -46,9 +53,12 @@ export type VerifyExitCode = 0 | 1 | 2 | 3;
 export async function runVerify(options: VerifyCommandOptions, io: CommandIo): Promise<VerifyExitCode> {
   try {
     const compose = typeof options.compose === 'string' ? await readInput(options.compose, io) : null;
-    const judgeOptions = await readOptions(options, compose, io);
-    const gpus = wantedGpus(options);
-    const judgement = await judge(options.file, judgeOptions, gpus, io);
+    const { expect: path, dev = false } = options;
+    const published = path === undefined ? {} : parseExpectFile(await readInput(path, io), path);
+    const simulated = dev ? { ...developmentSystem().verification, online: null } : {};
+    const given = await readOptions({ ...options, ...simulated }, compose, io);
+    const { expected, count } = withPublished(published, given.expected ?? {}, gpuCount(options.gpus ?? null));
+    const judgement = await judge(options.file, { ...given, expected }, wantedGpus(count, options), io);
     const { verdict, hint = composeHint(verdict, compose) } = judgement;
     for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint)) io.out(line);
     if (verdict.accepted) return 0;
@@ -85,11 +95,11 @@ async function readOptions(
   };
 }
 
-function wantedGpus({ gpus = null, challenge = null, gpuTolerate = [] }: VerifyCommandOptions): WantedGpus {
-  if (gpus === null && (challenge !== null || gpuTolerate.length > 0))
+function wantedGpus(count: number | null, { challenge = null, gpuTolerate = [] }: VerifyCommandOptions): WantedGpus {
+  if (count === null && (challenge !== null || gpuTolerate.length > 0))
     throw new CommandError('USAGE', '--challenge and --gpu-tolerate need --gpus');
   return {
-    count: gpuCount(gpus),
+    count,
     challenge: challenge === null ? null : hexOption('--challenge', challenge, 32),
     tolerance: gpuTolerance(gpuTolerate),
     allowUnbound: gpuTolerate.includes('unbound'),

@@ -1,8 +1,10 @@
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { addOnlineOptions, type OnlineOptions, onlinePlaces, placesOf } from '../online-options.js';
 import { terminalIo } from '../terminal-io.js';
 
 interface VerifyOptions extends OnlineOptions {
+  readonly expect?: string;
+  readonly dev?: boolean;
   readonly compose?: string;
   readonly appId?: string;
   readonly osImage?: string;
@@ -26,6 +28,7 @@ const MORE_HELP = `
 Exit status: 0 accepted, 1 refused, 2 unreadable or used wrongly, 3 no verdict because a service does not answer.
 
 Examples:
+  dstack verify https://app.example.com --expect expect.json
   dstack verify https://app.example.com --compose app-compose.json --os-image <hash>
   dstack quote | dstack verify - --online --compose app-compose.json`;
 
@@ -39,6 +42,7 @@ export function verifyCommand(): Command {
     )
     .argument('<evidence>', 'URL of an application, socket of a guest agent, file, or - for standard input')
     .optionsGroup('What you expect:')
+    .option('--expect <file>', "the owner's expect.json: compose hashes, OS images, KMS roots and GPUs")
     .option('--compose <file>', 'its app-compose.json, to the byte')
     .option('--app-id <hex>', 'its application id; that alone proves no code')
     .option(
@@ -65,6 +69,15 @@ export function verifyCommand(): Command {
     .option('--amd-cert <file>', "a VCEK or VLEK, AMD's chain or its revocation list; may be repeated", several, [])
     .option('--sev-snp-tcb-requirements <file>', 'minimum firmware of SEV-SNP machines, a JSON list by CPUID')
     .option('--root <file>', "trust anchor, PEM or DER, instead of the vendor's; may be repeated", several, [])
+    .addOption(
+      new Option('--dev', 'trust the simulated hardware of your `dstack dev`').conflicts([
+        'root',
+        'collateral',
+        'knownMeasurements',
+        'gcpPcr0',
+        'online',
+      ]),
+    )
     .option('--at <time>', 'judge at this time instead of now: ISO 8601 (UTC by default) or unix seconds');
   return addOnlineOptions(command)
     .optionsGroup('Other:')

@@ -14,7 +14,7 @@ export function headlineOf(verdict: EvidenceVerdict, rows: readonly Row[]): stri
   if (refusal !== null)
     return `${isUndecided(verdict) ? 'UNDECIDED' : 'REFUSED'} ${refusal.code}: ${messageChain(refusal)}`;
   if (verdict.claims['kind'] === 'gpu-bundle') return 'GENUINE GPUs, no machine or application checked';
-  const identity: readonly RowName[] = ['application', 'operating system', 'GPUs'];
+  const identity: readonly RowName[] = ['application', 'operating system', 'KMS', 'GPUs'];
   const idOnly = rows.find(({ name, result }) => name === 'application' && result === 'warning');
   const asExpected = rows.filter(({ name, result }) => identity.includes(name) && result === 'passed');
   if (asExpected.length === 0 && idOnly === undefined) return 'GENUINE, application not checked';

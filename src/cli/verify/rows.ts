@@ -20,6 +20,7 @@ export type RowName =
   | 'other evidence'
   | 'application'
   | 'operating system'
+  | 'KMS'
   | 'GPUs';
 
 const passed = (name: RowName, detail: string): Row => ({ name, result: 'passed', detail });
@@ -67,6 +68,7 @@ export function rowsOf({ certificate, checks, claims }: EvidenceVerdict, asked: 
     failed('application', at('app-id'), at('compose-hash')) ??
       application([at('app-id'), at('compose-hash')], at('os-image-hash'), at('image-measured')),
     failed('operating system', at('os-image-hash'), at('image-measured')) ?? operatingSystem(at('os-image-hash')),
+    ...kms(at('kms-root')),
     ...gpus(at('gpus')),
   ];
 }
@@ -158,6 +160,12 @@ function operatingSystem({ tier, value }: Check): Row {
     return { name: 'operating system', result: 'warning', detail };
   }
   return notChecked('operating system', 'nobody said which image is expected; another one can claim any application');
+}
+
+/** The last digits: all P-256 public keys begin alike. */
+function kms(check: Check): readonly Row[] {
+  if (check.tier === 'none') return [];
+  return [failed('KMS', check) ?? passed('KMS', `root ending in ${String(check.value).slice(-16)}`)];
 }
 
 /** No row for a machine without GPUs. */

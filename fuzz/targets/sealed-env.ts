@@ -1,0 +1,25 @@
+import { isDeepStrictEqual } from 'node:util';
+import { decodeEnvelope } from '../../src/crypto/sealed-env/envelope.js';
+import { decodeVariables, encodeVariables } from '../../src/crypto/sealed-env/variables.js';
+import { parseDotenv } from '../../src/encoding/dotenv.js';
+import { mutateJson } from '../engine/codec-mutator.js';
+import { anyOf } from '../engine/properties.js';
+import { check, type Target } from '../engine/target.js';
+
+const refusals = new Set(['FORMAT_INVALID']);
+
+/** Sealed environments, their plaintext and `.env` files. */
+export const target: Target = {
+  maxLength: 1 << 12,
+  refusals,
+  dictionary: ['\ufeff', 'export A=', '\r\n', '\\"', ' #', '\\u0000', '\\ud800'].map((text) => Buffer.from(text)),
+  mutators: [mutateJson],
+  run: (input) =>
+    anyOf(refusals, [
+      () => check(decodeEnvelope(input).enc.length === 32, 'the ephemeral key has 32 bytes'),
+      ...[decodeVariables, parseDotenv].map((read) => () => {
+        const variables = read(input);
+        check(isDeepStrictEqual(decodeVariables(encodeVariables(variables)), variables), 'variables survive encoding');
+      }),
+    ]),
+};

@@ -1,0 +1,34 @@
+import { isJsonObject } from '../../encoding/json-fields.js';
+import { readJson } from '../../encoding/json.js';
+import { readOrThrow } from '../../errors/format-error.js';
+import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { readExpected } from './expected-values.js';
+
+/** What the owner of an application publishes for verifiers. The fields are those of `Expected`, in hex. */
+export interface ExpectFile {
+  readonly appId?: string;
+  readonly composeHashes?: readonly string[];
+  readonly osImages?: readonly string[];
+  readonly kmsRoots?: readonly string[];
+  readonly gpus?: number;
+}
+
+const KEYS = ['appId', 'composeHashes', 'osImages', 'kmsRoots', 'gpus'];
+
+/**
+ * Reads an `expect.json`, for `JudgeOptions.expected`. An unknown key is an error: it would be a check that is not made.
+ * @throws VerifyInputError
+ */
+export function parseExpectFile(file: Uint8Array | string, name = 'expect.json'): ExpectFile {
+  const invalid = (reason: string): Error => new VerifyInputError('INPUT_UNREADABLE', `${name} ${reason}`);
+  const json = readOrThrow(() => readJson(file), invalid);
+  if (!isJsonObject(json) || json['version'] !== 1)
+    throw invalid('must be an object with "version": 1, like the expect.json of `dstack init`');
+  const { version: _version, ...expected } = json;
+  const unknown = Object.keys(expected).find((key) => !KEYS.includes(key));
+  if (unknown !== undefined) throw invalid(`has the key ${unknown.slice(0, 64)}, which is none of ${KEYS.join(', ')}`);
+  if (!('composeHashes' in expected || 'osImages' in expected))
+    throw invalid('names no code: it needs composeHashes, or osImages for a Nitro Enclave');
+  readExpected(expected, name);
+  return expected;
+}

@@ -1,0 +1,62 @@
+import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { bytesOfHex } from '../forms/byte-text.js';
+import type { Expected } from './options.js';
+
+/** The accepted values; null for any. */
+export type OneOf = readonly Uint8Array[] | null;
+
+/** `Expected`, checked and decoded. */
+export type ExpectedBytes = Readonly<Record<'reportData' | 'appId' | 'composeHash' | 'osImageHash' | 'kmsRoot', OneOf>>;
+
+export const REPORT_DATA_BYTES = 64;
+const MAX_VALUES = 256;
+const MAX_GPUS = 64;
+/** The least and most bytes of a value. */
+const LENGTHS = {
+  reportData: [0, REPORT_DATA_BYTES],
+  appId: [20, 20],
+  composeHash: [32, 32],
+  composeHashes: [32, 32],
+  osImageHash: [32, 32],
+  osImages: [32, 32],
+  // SubjectPublicKeyInfo of a P-256 key.
+  kmsRoots: [91, 91],
+} as const;
+const KEYS = [...Object.keys(LENGTHS), 'gpus'];
+type Name = keyof typeof LENGTHS;
+
+/** @throws VerifyInputError USAGE, naming the field. A value that is there but undefined is a mistake. */
+export function readExpected(expected: Expected, source = 'expected values'): ExpectedBytes {
+  const usage = (detail: string): Error => new VerifyInputError('USAGE', `${source}: ${detail}`);
+  const has = (name: keyof Expected): boolean => Object.hasOwn(expected, name);
+  const bytes = (name: Name, value: unknown, place: string = name): Uint8Array => {
+    const found = typeof value === 'string' ? bytesOfHex(value) : value;
+    const [least, most] = LENGTHS[name];
+    if (found instanceof Uint8Array && found.length >= least && found.length <= most) return found;
+    throw usage(`${place} is not ${least === most ? most : `at most ${most}`} bytes, or their hex`);
+  };
+  const one = (name: Name): OneOf => (has(name) ? [bytes(name, expected[name])] : null);
+  const list = (name: Name): OneOf => {
+    if (!has(name)) return null;
+    const values: unknown = expected[name];
+    if (!Array.isArray(values) || values.length === 0 || values.length > MAX_VALUES)
+      throw usage(`${name} is not a list of 1 to ${MAX_VALUES} values`);
+    return values.map((value, index) => bytes(name, value, `${name}.${index}`));
+  };
+  const either = (single: Name, several: Name): OneOf => {
+    if (has(single) && has(several)) throw usage(`give ${single} or ${several}, not both`);
+    return one(single) ?? list(several);
+  };
+  const unknown = Object.keys(expected).find((name) => !KEYS.includes(name));
+  if (unknown !== undefined) throw usage(`${unknown} is none of ${KEYS.join(', ')}`);
+  const { gpus = 0 } = expected;
+  if (has('gpus') && !(Number.isInteger(gpus) && gpus >= 1 && gpus <= MAX_GPUS))
+    throw usage(`gpus is not a number of 1 to ${MAX_GPUS}`);
+  return {
+    reportData: one('reportData'),
+    appId: one('appId'),
+    composeHash: either('composeHash', 'composeHashes'),
+    osImageHash: either('osImageHash', 'osImages'),
+    kmsRoot: list('kmsRoots'),
+  };
+}

@@ -1,0 +1,29 @@
+import { Command } from 'commander';
+import { hexArgument, hexArguments } from '../option-values.js';
+import type { InitOptions } from './command.js';
+
+const MORE_HELP = `
+allowed_envs gets the variables that the Compose file interpolates, or lists under environment
+without a value. An existing expect.json keeps its application id. Without --root-ca, the KMS and
+OS image are those of \`dstack dev\` in $DSTACK_DEV_DIR.
+
+Exit status: 0 done, 1 a file would be overwritten, 2 unreadable or used wrongly.`;
+
+export function initCommand(): Command {
+  return new Command('init')
+    .description('make app-compose.json and expect.json from a Docker Compose file')
+    .argument('[file]', 'default: compose.yaml or docker-compose.yaml, also as .yml')
+    .option('--root-ca <file>', 'KMS to pin: its CA certificate, or its `ca_pubkey` in hex')
+    .option('--os-image <hash>', 'OS image for verifiers to accept; may be repeated', hexArguments(32), [])
+    .option('--gpus <count>', 'number of GPUs for verifiers to demand')
+    .option('--app-id <hex>', 'id of an application that exists already', hexArgument(20))
+    .option('--keep-previous', 'let verifiers accept the earlier compose hashes too, during a rollout', false)
+    .option('-o, --output <dir>', 'folder for both files (default: that of the Compose file)')
+    .option('-f, --force', 'replace files that differ', false)
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText('after', MORE_HELP)
+    .action(async (file: string | undefined, options: InitOptions & { readonly json: boolean }) => {
+      const [{ init }, { runCommand }] = await Promise.all([import('./command.js'), import('../run-command.js')]);
+      await runCommand(options.json, (io) => init(file, options, io));
+    });
+}

@@ -1,0 +1,62 @@
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { type ExpectFile, parseExpectFile } from '../../attestation/verdict/expect-file.js';
+import { hex, readHex } from '../../encoding/hex.js';
+import { CommandError } from '../../errors/command-error.js';
+import { readWholeFileSync } from '../../files/read-file.js';
+import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest-agent/app-compose.js';
+import type { DockerCompose } from './docker-compose.js';
+
+// The two files that describe an application. The id cannot be in the measured one: it outlives upgrades.
+
+export const APP_COMPOSE = 'app-compose.json';
+export const EXPECT = 'expect.json';
+
+/**
+ * Compact JSON with sorted keys and no final newline: the form that `getComposeHash` of upstream's SDKs hashes.
+ * @param kmsRoot `ca_pubkey` of the KMS
+ */
+export function appComposeText({ name, text, variables }: DockerCompose, kmsRoot: string): string {
+  return JSON.stringify({
+    allowed_envs: variables,
+    docker_compose_file: text,
+    key_provider: 'kms',
+    key_provider_id: kmsRoot,
+    kms_enabled: true,
+    manifest_version: 2,
+    name,
+    public_tcbinfo: true,
+    runner: 'docker-compose',
+  });
+}
+
+export const plainHex = (text: string): string => hex(readHex(text));
+
+/** The id of an application whose first version has this hash. */
+export const firstAppId = (composeHash: string): string => composeHash.slice(0, 40);
+
+export function readAppCompose(path: string): AppCompose {
+  if (/\.ya?ml$/i.test(path) || !existsSync(path))
+    throw new CommandError('USAGE', `there is no ${APP_COMPOSE} at ${path}: \`dstack init\` makes one`);
+  return parseAppCompose(readWholeFileSync(path, MAX_COMPOSE_BYTES));
+}
+
+/** Empty if the folder has none. */
+export function readExpectIn(folder: string): ExpectFile {
+  const path = join(folder, EXPECT);
+  return existsSync(path) ? parseExpectFile(readWholeFileSync(path, 1024 * 1024), path) : {};
+}
+
+/**
+ * The id that `expect.json` beside a compose file gives it; without that file, the id of a first version.
+ * @throws CommandError if `expect.json` may be of another application
+ */
+export function appIdOf(path: string, { hash }: AppCompose): string {
+  const { appId, composeHashes = [] } = readExpectIn(dirname(path));
+  if (appId === undefined) return firstAppId(hex(hash));
+  if (composeHashes.map(plainHex).includes(hex(hash))) return plainHex(appId);
+  throw new CommandError(
+    'USAGE',
+    `${EXPECT} beside ${path} does not list its hash ${hex(hash)}: add it, or give --app-id`,
+  );
+}

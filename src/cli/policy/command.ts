@@ -1,0 +1,119 @@
+import { hex } from '../../encoding/hex.js';
+import { decodeText } from '../../encoding/text.js';
+import { CommandError } from '../../errors/command-error.js';
+import { readWholeFileSync } from '../../files/read-file.js';
+import type { CommandResult } from '../command-result.js';
+import { selectedSystem } from '../dev/system-file.js';
+import { appIdOf, readAppCompose } from '../init/project.js';
+import { replaceUserFile } from '../replace-file.js';
+import { readNamed } from '../run-command.js';
+import { PolicyDocument } from './document.js';
+import { withEditLock } from './edit-lock.js';
+
+/** Hex is in lower case, without 0x. */
+export interface PolicyOptions {
+  readonly policy?: string;
+  readonly appId?: string;
+  readonly composeHash?: string;
+  readonly osImage?: readonly string[];
+  readonly device?: readonly string[];
+  readonly dryRun?: boolean;
+  readonly json: boolean;
+}
+
+const MAX_BYTES = 16 * 1024 * 1024;
+
+export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
+  const { osImage: images = [], device: devices = [] } = options;
+  const hash = versionOf(file, options);
+  const appId = options.appId ?? (file === undefined ? undefined : appIdOf(file, readAppCompose(file)));
+  if (appId === undefined && (hash !== undefined || devices.length > 0)) throw usage('--app-id is missing');
+  if (hash === undefined && images.length + devices.length === 0)
+    throw usage('name an app-compose.json, --compose-hash, --os-image or --device');
+  return edit(options, (policy) => {
+    const entry = appId === undefined ? [] : (policy.apps(appId)[0] ?? ['apps', appId]);
+    const isNew = policy.get(entry) === undefined;
+    if (isNew && hash === undefined) throw usage(`the policy has no application ${appId}: name its app-compose.json`);
+    if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);
+    for (const image of images) policy.add([...entry, 'osImages'], image);
+    for (const device of devices) policy.add([...entry, 'devices'], device);
+    if (isNew || devices.length > 0) policy.set([...entry, 'allowAnyDevice'], devices.length === 0);
+    return isNew || hash === undefined ? [] : [`This version gets the keys of the existing application ${appId}.`];
+  });
+}
+
+/** An entry stays when its last version goes: it holds the key epoch and the restrictions of the application. */
+export async function revoke(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
+  const { appId, osImage: images = [] } = options;
+  const hash = versionOf(file, options);
+  const namesApp = hash !== undefined || appId !== undefined;
+  if (namesApp ? images.length > 0 : images.length === 0)
+    throw usage('name either an application (app-compose.json, --compose-hash, --app-id) or --os-image');
+  return edit(options, (policy) => {
+    const remove = (entries: readonly (readonly string[])[], list: string, value?: string): void => {
+      if (!entries.map((entry) => policy.remove([...entry, list], value)).includes(true))
+        throw new CommandError('REFUSED', `the policy does not allow ${value ?? appId}; nothing was changed`);
+    };
+    if (namesApp) remove(policy.apps(appId), 'composeHashes', hash);
+    for (const image of new Set(images)) remove([[], ...policy.apps()], 'osImages', image);
+    return ['Running instances keep the keys they have until they restart.'];
+  });
+}
+
+export function listPolicy(options: PolicyOptions): CommandResult {
+  const { parts, problems, lines } = load(pathOf(options)).review();
+  const apps = Object.fromEntries([...(parts.apps ?? [])].filter(([, entry]) => typeof entry !== 'string'));
+  return withProblems(lines, { ...parts.general, kms: parts.kms, apps }, problems);
+}
+
+/** @param change returns notes for the operator */
+async function edit(options: PolicyOptions, change: (policy: PolicyDocument) => string[]): Promise<CommandResult> {
+  const path = pathOf(options);
+  const { dryRun = false } = options;
+  const apply = async (): Promise<CommandResult> => {
+    const policy = load(path);
+    const [text, before] = [policy.text, policy.review().lines];
+    const notes = readNamed(path, () => change(policy));
+    const { lines: after, problems } = policy.review();
+    const [added, removed] = [without(after, before), without(before, after)];
+    const changed = policy.text !== text;
+    if (changed && !dryRun) await replaceUserFile(path, policy.text);
+    const outcome = dryRun ? `dry run: ${path} was not written` : `wrote ${path}`;
+    const report = [...removed.map((line) => `- ${line}`), ...added.map((line) => `+ ${line}`), outcome, ...notes];
+    const json = { policy: path, added, removed, written: changed && !dryRun };
+    return withProblems(changed ? report : [`${path} allows this already`], json, problems);
+  };
+  return dryRun ? apply() : withEditLock(path, apply);
+}
+
+/** A mistake elsewhere does not hold up a revocation, but the KMS may not apply all of such a file. */
+function withProblems(text: readonly string[], json: object, problems: readonly string[]): CommandResult {
+  return {
+    text: [...text, ...problems.map((problem) => `mistake in the file: ${problem}`)],
+    json: { ...json, problems },
+    status: problems.length === 0 ? 0 : 1,
+  };
+}
+
+function without(lines: readonly string[], others: readonly string[]): string[] {
+  const known = new Set(others);
+  return lines.filter((line) => !known.has(line));
+}
+
+function versionOf(file: string | undefined, { composeHash }: PolicyOptions): string | undefined {
+  if (file !== undefined && composeHash !== undefined) throw usage('give a file or --compose-hash, not both');
+  return file === undefined ? composeHash : hex(readAppCompose(file).hash);
+}
+
+function pathOf({ policy }: PolicyOptions): string {
+  if (policy !== undefined) return policy;
+  const { policyFile, chainUrl } = selectedSystem('--policy');
+  if (chainUrl !== undefined) throw usage('this development system has its policy on a chain, not in a file');
+  return policyFile;
+}
+
+function load(path: string): PolicyDocument {
+  return readNamed(path, () => new PolicyDocument(decodeText(readWholeFileSync(path, MAX_BYTES))));
+}
+
+const usage = (message: string): CommandError => new CommandError('USAGE', message);

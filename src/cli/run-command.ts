@@ -1,0 +1,32 @@
+import { DstackError, messageChain } from '../errors/base.js';
+import { CommandError } from '../errors/command-error.js';
+import { readOrThrow } from '../errors/format-error.js';
+import { KmsClientError } from '../errors/kms-client-error.js';
+import type { CommandIo } from './command-io.js';
+import { type CommandResult, printResult } from './command-result.js';
+import { terminalIo } from './terminal-io.js';
+
+/** Runs a command that works on the user's files, prints its result and sets the exit status. */
+export async function runCommand(json: boolean, run: (io: CommandIo) => Promise<CommandResult>): Promise<void> {
+  const io = terminalIo();
+  process.exitCode = await printResult(io, json, async () => {
+    try {
+      return await run(io);
+    } catch (error) {
+      throw asCommandError(error);
+    }
+  });
+}
+
+/** Runs a reader, and puts the name of the file or option before its error. */
+export function readNamed<T>(name: string, read: () => T): T {
+  return readOrThrow(read, (reason) => new CommandError('USAGE', `${name} ${reason}`));
+}
+
+function asCommandError(error: unknown): unknown {
+  if (error instanceof CommandError) return error;
+  if (error instanceof KmsClientError)
+    return new CommandError(error.code === 'KMS_UNREACHABLE' ? 'UNAVAILABLE' : 'REFUSED', messageChain(error));
+  const isAboutInput = error instanceof DstackError || (error instanceof Error && 'syscall' in error);
+  return isAboutInput ? new CommandError('USAGE', messageChain(error)) : error;
+}

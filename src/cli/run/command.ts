@@ -1,0 +1,20 @@
+import { printable } from '../../encoding/printable.js';
+import { ExecError, findProgram, protectMemory, replaceProcess } from '../../process/exec.js';
+import { runCommand } from '../run-command.js';
+import { fetchVariables, type RunOptions } from './environment.js';
+
+const complain = (line: string): void => void process.stderr.write(`dstack: ${printable(line)}\n`);
+
+/** Returns only if the program was not started. */
+export async function runWithSecrets(argv: readonly [string, ...string[]], options: RunOptions): Promise<void> {
+  try {
+    // Before the secrets are opened, so that a sealed PATH cannot choose the program.
+    const path = findProgram(argv[0], process.env['PATH']);
+    if (!protectMemory()) complain('warning: without the native addon, a core file could hold the secrets');
+    replaceProcess(path, argv, await fetchVariables(options));
+  } catch (error) {
+    if (!(error instanceof ExecError)) return runCommand(false, () => Promise.reject(error));
+    complain(error.message);
+    process.exitCode = error.code === 'PROGRAM_NOT_FOUND' ? 127 : 126;
+  }
+}

@@ -1,0 +1,33 @@
+import { Command, Option } from 'commander';
+import type { RunOptions } from './environment.js';
+
+const MORE_HELP = `
+The program replaces this process, so signals and the exit status are its own. If it is not started:
+1 refused, 2 bad input, 3 the agent does not answer or has no keys, 126 not executable, 127 not found.
+
+Example:
+  dstack run --key DB_KEY=database --sealed-env .sealed-env -- node server.js`;
+
+const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
+
+export function runProgramCommand(): Command {
+  return new Command('run')
+    .description('start a program with keys and secrets in its environment')
+    .argument('<command...>', 'the program and its arguments; no shell reads them')
+    .option('--key <VAR=name>', 'set VAR to the key that `dstack key get name` prints; may be repeated', several, [])
+    .addOption(
+      new Option('--key-encoding <name>', 'of those keys').choices(['hex', 'base64', 'base64url']).default('hex'),
+    )
+    .option('--sealed-env <file>', 'set the variables in a file of `dstack env seal`; may be repeated', several, [])
+    .addOption(
+      new Option('--endpoint <address>', 'unix socket or URL of the guest agent (default: /var/run/dstack.sock)').env(
+        'DSTACK_SIMULATOR_ENDPOINT',
+      ),
+    )
+    .passThroughOptions()
+    .addHelpText('after', MORE_HELP)
+    .action(async (argv: [string, ...string[]], options: RunOptions) => {
+      const { runWithSecrets } = await import('./command.js');
+      await runWithSecrets(argv, options);
+    });
+}

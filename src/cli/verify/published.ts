@@ -1,0 +1,28 @@
+import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
+import type { Expected } from '../../attestation/verdict/options.js';
+import { VerifyInputError } from '../../errors/verify-input-error.js';
+
+const SAME_QUESTION = [
+  ['appId', 'appId', 'application id'],
+  ['composeHashes', 'composeHash', 'compose file'],
+  ['osImages', 'osImageHash', 'OS image'],
+] as const;
+
+/**
+ * Joins an expect file with what the user named beside it. Neither overrides the other.
+ * @param count the number of GPUs that the user named
+ * @throws VerifyInputError USAGE
+ */
+export function withPublished(
+  { gpus, ...published }: ExpectFile,
+  given: Expected,
+  count: number | null,
+): { readonly expected: Expected; readonly count: number | null } {
+  for (const [inFile, option, what] of SAME_QUESTION) if (inFile in published && option in given) throw twice(what);
+  if (gpus !== undefined && count !== null && gpus !== count) throw twice('number of GPUs');
+  return { expected: { ...published, ...given }, count: count ?? gpus ?? null };
+}
+
+function twice(what: string): VerifyInputError {
+  return new VerifyInputError('USAGE', `the expect file already names the ${what}: leave out one of the two`);
+}

@@ -1,0 +1,42 @@
+import { seal } from '../crypto/sealed-env/cipher.js';
+import { encodeEnvelope } from '../crypto/sealed-env/envelope.js';
+import { encodeVariables } from '../crypto/sealed-env/variables.js';
+import { readHex } from '../encoding/hex.js';
+import { ConfigError } from '../errors/config-error.js';
+import { readOrThrow } from '../errors/format-error.js';
+import { readRootPin } from '../outbound/kms/root-pin.js';
+import { fetchSealingKey } from '../outbound/kms/sealing-key.js';
+
+export interface SealEnvOptions {
+  /** The KMS, `https://host:port`. */
+  readonly url: string;
+  /** Its current root: the CA certificate in PEM, or `key_provider_id` of the compose file. */
+  readonly root: string;
+  /** 20 bytes in hex. */
+  readonly appId: string;
+  /** Writes an `.encrypted-env`, for KMSs and OS images before dstack 0.6.4. Default: a `.sealed-env`. */
+  readonly legacy?: boolean;
+}
+
+/**
+ * Encrypts variables for one application, to a public key that the pinned KMS has signed. Needs no TEE.
+ * @returns the content of the file
+ * @throws ConfigError for wrong arguments, KmsClientError
+ */
+export async function sealEnv(
+  variables: ReadonlyMap<string, string> | Readonly<Record<string, string>>,
+  { url, root, appId, legacy = false }: SealEnvOptions,
+): Promise<Uint8Array> {
+  if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
+    throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);
+  const entries = variables instanceof Map ? variables : new Map(Object.entries(variables));
+  const plaintext = checked('the environment', () => encodeVariables(entries));
+  const pin = checked('the KMS root', () => readRootPin(root));
+  const request = { appId: checked('appId', () => readHex(appId, 20)), legacy, now: Date.now() / 1000 };
+  const envelope = await seal(plaintext, await fetchSealingKey(url, pin, request));
+  return checked('the environment', () => encodeEnvelope(envelope));
+}
+
+function checked<T>(name: string, read: () => T): T {
+  return readOrThrow(read, (reason) => new ConfigError('CONFIG_INVALID', `${name} ${reason}`));
+}

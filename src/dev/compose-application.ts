@@ -1,0 +1,92 @@
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { readDockerCompose } from '../cli/init/docker-compose.js';
+import {
+  APP_COMPOSE,
+  appComposeText,
+  firstAppId,
+  plainHex,
+  readAppCompose,
+  readExpectIn,
+} from '../cli/init/project.js';
+import { hex } from '../encoding/hex.js';
+import { readOrThrow } from '../errors/format-error.js';
+import { readWholeFileSync } from '../files/read-file.js';
+import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../guest-agent/app-compose.js';
+import { readRootPin } from '../outbound/kms/root-pin.js';
+import { caPublicKey } from './bootstrap.js';
+import { readManifest, replaceFile, writeManifest } from './folder.js';
+import { updateSettings } from './generated-files.js';
+import { agentConfig, type Application, type Workspace } from './workspace.js';
+
+/** An application of `--compose`, with a guest agent of its own. */
+export interface ComposeApplication extends Application {
+  /** The user's file, as a real path. */
+  readonly file: string;
+  readonly name: string;
+  readonly folder: string;
+  readonly agentSocket: string;
+  readonly tappdSocket: string;
+  readonly agentUrl: string;
+}
+
+/** Reads an `app-compose.json` as it is, and converts a Docker Compose file as `dstack init` does. */
+export function readComposeFile(file: string, kmsRoot: string): AppCompose {
+  const bytes = readWholeFileSync(file, MAX_COMPOSE_BYTES);
+  if (file.endsWith('.json')) return parseAppCompose(bytes);
+  const docker = readOrThrow(
+    () => readDockerCompose(bytes),
+    (reason) => new Error(`${file} ${reason}`),
+  );
+  return parseAppCompose(Buffer.from(appComposeText(docker, kmsRoot)));
+}
+
+/** Writes the files of the agent for the present content of `file`. A file that was run before keeps its id. */
+export function deploy(workspace: Workspace, file: string, agentPort: number): ComposeApplication {
+  const { directory } = workspace;
+  const kmsRoot = caPublicKey(workspace);
+  const compose = readComposeFile(file, kmsRoot);
+  const newestRoot = hex(readRootPin(readFileSync(join(workspace.paths.keys, 'root-ca.crt'), 'utf8')));
+  if (compose.keyProvider !== 'kms' || ![kmsRoot, newestRoot].includes(hex(compose.keyProviderId)))
+    throw new Error(
+      `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${kmsRoot}`,
+    );
+  const { name, appId } = record(directory, file, compose);
+  const folder = join(directory, 'apps', name);
+  const sockets = { agentSocket: join(folder, 'dstack.sock'), tappdSocket: join(folder, 'tappd.sock') };
+  const paths = { ...workspace.paths, ...sockets, compose: join(folder, APP_COMPOSE) };
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  replaceFile(paths.compose, compose.text, 0o644);
+  updateSettings(directory, join(folder, 'dstack.toml'), agentConfig({ ...workspace, agentPort, paths }, appId), 0o600);
+  const agentUrl = `https://127.0.0.1:${agentPort}`;
+  return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets };
+}
+
+function record(directory: string, file: string, compose: AppCompose): { name: string; appId: string } {
+  const manifest = readManifest(directory);
+  const { applications = {} } = manifest;
+  const known = applications[file] ?? {
+    name: folderName(compose.name, Object.values(applications)),
+    appId: publishedId(dirname(file), compose) ?? firstAppId(hex(compose.hash)),
+    composeHashes: [],
+  };
+  const composeHashes = [...new Set([...known.composeHashes, hex(compose.hash)])];
+  writeManifest(directory, { ...manifest, applications: { ...applications, [file]: { ...known, composeHashes } } });
+  return known;
+}
+
+/** The id that `dstack init` recorded in a folder, if it was for an application of this name. */
+function publishedId(folder: string, { name }: AppCompose): string | null {
+  const { appId } = readExpectIn(folder);
+  const path = join(folder, APP_COMPOSE);
+  return appId !== undefined && existsSync(path) && readAppCompose(path).name === name ? plainHex(appId) : null;
+}
+
+/** Short, because the path of a socket has at most 107 bytes. */
+function folderName(wanted: string, others: readonly { readonly name: string }[]): string {
+  const taken = new Set(others.map(({ name }) => name));
+  const base = wanted.replaceAll(/[^\w-]/g, '-').slice(0, 24) || 'app';
+  let name = base;
+  for (let n = 2; taken.has(name); n++) name = `${base}-${n}`;
+  return name;
+}

@@ -1,0 +1,67 @@
+import { chmodSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect, it } from 'vitest';
+import { allow, listPolicy, revoke } from '../../src/cli/policy/command.js';
+import { scratch } from '../support/native/addon.js';
+
+const appId = 'ab'.repeat(20);
+const hash = (n: number): string => `c${n}`.repeat(32);
+const HEAD = `{\r\n\t"kms": {"mrAggregated": [],   "allowAnyDevice": true},\r\n`;
+const ENTRY = { composeHashes: [`0x${hash(0).toUpperCase()}`], declaredKeys: ['a'] };
+const POLICY = `${HEAD}\t"apps": {"0x${appId.toUpperCase()}": ${JSON.stringify(ENTRY)}}\r\n}`;
+
+async function fileWith(text: string) {
+  const policy = join(await scratch(), 'policy.json');
+  writeFileSync(policy, text);
+  return { policy, json: true };
+}
+
+it('shows the change, and keeps layout, mode and links', async () => {
+  const { policy } = await fileWith(POLICY);
+  chmodSync(policy, 0o660);
+  symlinkSync(policy, `${policy}.link`);
+  const options = { policy: `${policy}.link`, json: true, appId, composeHash: hash(1) };
+  const added = [`apps.${appId}.composeHashes ${hash(1)}`];
+  expect((await allow(undefined, { ...options, dryRun: true })).json).toMatchObject({ added, written: false });
+  expect(readFileSync(policy, 'utf8')).toBe(POLICY);
+  expect((await allow(undefined, options)).json).toMatchObject({ added, removed: [], written: true });
+  expect((await allow(undefined, options)).json).toMatchObject({ added: [], written: false });
+  expect(readFileSync(policy, 'utf8')).toContain(HEAD);
+  expect(listPolicy({ policy, json: true }).text).toContain(added[0]);
+  expect(statSync(policy).mode & 0o777).toBe(0o660);
+  expect(readdirSync(dirname(policy))).toHaveLength(2);
+});
+
+it('loses no concurrent edit, and keeps the restrictions of a revoked application', async () => {
+  const file = await fileWith(POLICY);
+  await Promise.all([
+    revoke(undefined, { ...file, composeHash: hash(0) }),
+    ...[1, 2, 3].map((n) => allow(undefined, { ...file, appId, composeHash: hash(n) })),
+  ]);
+  await expect(revoke(undefined, { ...file, composeHash: hash(0) })).rejects.toThrow('does not allow');
+  expect((await revoke(undefined, { ...file, appId })).json).toHaveProperty('removed.length', 3);
+  expect(listPolicy(file).json).toMatchObject({ apps: { [appId]: { composeHashes: [], declaredKeys: ['a'] } } });
+});
+
+it('adds an application with its devices, and revokes an image everywhere', async () => {
+  const file = await fileWith('{}');
+  const osImage = [hash(5)];
+  await allow(undefined, { ...file, appId, composeHash: hash(1), device: [hash(2)], osImage });
+  await allow(undefined, { ...file, osImage });
+  expect((await revoke(undefined, { ...file, osImage })).json).toHaveProperty('removed.length', 2);
+  expect(listPolicy(file).json).toMatchObject({ apps: { [appId]: { devices: [hash(2)], allowAnyDevice: false } } });
+});
+
+it.each(['{"apps": {},}', '[]', '{"apps": []}', '{"apps": {}, "apps": 1}', `{"apps": {"${appId}": 1}}`])(
+  'leaves %s alone',
+  async (text) => {
+    const file = await fileWith(text);
+    await expect(allow(undefined, { ...file, appId, composeHash: hash(1) })).rejects.toMatchObject({ code: 'USAGE' });
+    expect(readFileSync(file.policy, 'utf8')).toBe(text);
+  },
+);
+
+it('revokes despite a mistake elsewhere, and reports that', async () => {
+  const file = await fileWith(POLICY.replace('mrAggregated', 'typo'));
+  expect(await revoke(undefined, { ...file, appId })).toMatchObject({ status: 1, json: { written: true } });
+});

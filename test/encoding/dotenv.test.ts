@@ -1,0 +1,39 @@
+import { parseEnv } from 'node:util';
+import fc from 'fast-check';
+import { expect, it } from 'vitest';
+import { parseDotenv } from '../../src/encoding/dotenv.js';
+
+const USUAL =
+  '# keys\n\nexport A=1\nB = two words # note\nC="x # y\\nz"\nD=\'$HOME\\n\'\nE=\nPEM="a\n\nb=="\nF=`"\'`\nA=世界==';
+
+it.each([
+  ['LF', Buffer.from(USUAL)],
+  ['BOM and CRLF', Buffer.from(`\ufeff${USUAL.replaceAll('\n', '\r\n')}`)],
+  ['UTF-16', Buffer.from(`\ufeff${USUAL}`, 'utf16le')],
+])("agrees with Node's parser: %s", (_name, file) => {
+  expect(Object.fromEntries(parseDotenv(file))).toEqual({ ...parseEnv(USUAL) });
+});
+
+it.each([
+  ['A=pass#word', 'pass#word'],
+  ['A=#fff', '#fff'],
+  ['A= # none', ''],
+  ['A=$(id) $B', '$(id) $B'],
+  [String.raw`A="\"C:\\new\dir\"" # path`, String.raw`"C:\new\dir"`],
+])('reads %s', (line, value) => {
+  expect(parseDotenv(line).get('A')).toBe(value);
+});
+
+it.each(['hunter2', 'B="hunter2', "B='hunter'2", 'B: hunter2', 'B=“hunter2”', 'B-1=hunter2'])(
+  'refuses %s by position',
+  (line) => {
+    expect(() => parseDotenv(`A=1\n${line}`)).toThrow(/^(?!.*hunter).*line 2, column/);
+  },
+);
+
+it('any text survives double quotes', () => {
+  const text = fc.string({ unit: fc.constantFrom(...'"\'\\\n #$=n\t世') });
+  const survives = (value: string): void =>
+    void expect(parseDotenv(`A="${value.replaceAll(/["\\]/g, String.raw`\$&`)}"`).get('A')).toBe(value);
+  fc.assert(fc.property(text, survives), { seed: 1, numRuns: 500 });
+});
