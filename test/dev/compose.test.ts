@@ -164,9 +164,12 @@ it('opens both formats after a rotation of the root, and seals only to the new o
   const seal = `env seal --kms-url ${kmsUrl} -o resealed`;
   await expect.poll(() => dstack(seal).stderr, { timeout: 30_000 }).toContain('the new one must be pinned');
   output = '';
-  for (const command of [`init --force --root-ca ${made['ca_pubkey']}`, seal]) expect(dstack(command)).toMatchObject({ status: 0 });
+  for (const command of [`init --force --root-ca ${made['ca_pubkey']}`, seal])
+    expect(dstack(command)).toMatchObject({ status: 0 });
   await says('has its keys');
   expect(await keyOf('web-2')).not.toBe(key);
   for (const file of ['.sealed-env', '.encrypted-env', 'resealed'])
-    expect(dstack(`run --endpoint ${socketOf('web-2')} --sealed-env ${file} printenv TOKEN`)).toMatchObject({ stdout: `${SECRET}\n` });
+    expect(dstack(`run --endpoint ${socketOf('web-2')} --sealed-env ${file} printenv TOKEN`)).toMatchObject({
+      stdout: `${SECRET}\n`,
+    });
 });

@@ -38,7 +38,11 @@ export function clients(root, work) {
       name: 'environments encrypted by the npm and PyPI packages',
       needs: PYTHON,
       // The two entries above install them.
-      prepare: async () => [process.execPath, join(source, 'js-sdk/sealed-env.mjs'), join(work, 'python/venv/bin/python')],
+      prepare: async () => [
+        process.execPath,
+        join(source, 'js-sdk/sealed-env.mjs'),
+        join(work, 'python/venv/bin/python'),
+      ],
     },
     {
       name: 'Go: generated Connect, gRPC, gRPC-Web',

@@ -31,7 +31,10 @@ const MAX_SKEW_SECONDS = 60;
 export async function fetchSealingKey(url: string, pin: Uint8Array, request: SealingKeyRequest): Promise<Recipient> {
   const root = onlyRoot((await call(url, null, 'GetMeta')).string('ca_cert'));
   if (!equalBytes(checkRootPin(root, null), pin))
-    throw new KmsClientError('KMS_NOT_TRUSTED', `the current root of ${url} is not the pinned one: it is another KMS, or its root was rotated and the new one must be pinned`);
+    throw new KmsClientError(
+      'KMS_NOT_TRUSTED',
+      `the current root of ${url} is not the pinned one: it is another KMS, or its root was rotated and the new one must be pinned`,
+    );
   const signer = (await call(url, root, 'GetMeta')).hex('k256_pubkey', 33);
   const method = request.legacy ? 'GetAppEnvEncryptPubKey' : 'GetSealedEnvPubKey';
   return verifySealingKey(await call(url, root, method, { app_id: hex(request.appId) }), signer, request);

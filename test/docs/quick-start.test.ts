@@ -1,0 +1,32 @@
+import { cpSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { freePort } from '../../src/dev/free-port.js';
+import { scratch } from '../support/native/addon.js';
+import { root } from '../support/packed-package.js';
+import { blocksOf, examplesOf, follow } from '../support/page.js';
+
+const PAGE = 'docs/guides/quick-start.md';
+const commandsOf = (page: string): string[] =>
+  blocksOf(page)
+    .flatMap(examplesOf)
+    .map(({ command }) => command);
+
+it('leads from a Compose file to a verified application with its key and secret', async () => {
+  const folder = await scratch();
+  cpSync(join(root, 'examples/hello'), folder, { recursive: true });
+  const port = String(await freePort(0));
+  const own = {
+    'dstack dev': 'dstack dev --kms-port 0 --agent-port 0',
+    // A command that stays gets a new shell here, while the reader goes on in the second terminal.
+    'dstack run': `bash -c '. ~/.dstack-dev/env; exec dstack run "$@"' -`,
+    ':3000': `:${port}`,
+  };
+  onTestFinished(await follow(PAGE, { folder, env: { HOME: folder, PORT: port }, own }));
+}, 180_000);
+
+it('takes six commands, which the README repeats', () => {
+  const path = commandsOf(PAGE).slice(0, 6);
+  expect(path.at(-1)).toMatch(/^dstack verify/);
+  expect(commandsOf('README.md').join('\n')).toContain(path.join('\n'));
+});
