@@ -35,19 +35,26 @@ export type Check = () => Problem | null | Promise<Problem | null>;
 /** Milliseconds that a check may take. Probes of load balancers wait for a second. */
 const PATIENCE_MS = 700;
 
+const NOT_KNOWN: Problem = { status: 'failed', reason: 'not known yet', detail: '' };
+
+interface PatientCheck {
+  look(): Promise<Problem | null>;
+  last(): Problem | null;
+}
+
 /** The named checks that decide whether callers should be sent to this KMS. */
 export class Readiness {
-  readonly #checks = new Map<string, () => Promise<Problem | null>>();
+  readonly #checks = new Map<string, PatientCheck>();
 
-  /** Adds a check, or replaces that of the same name. */
+  /** Adds a check, or replaces that of the same name, whose last result counts until the new one has answered. */
   set(name: string, check: Check): void {
-    this.#checks.set(name, patiently(check));
+    this.#checks.set(name, patiently(check, this.#checks.get(name)?.last()));
   }
 
   /** Runs every check. Never rejects. */
   async report(): Promise<ReadinessReport> {
     const checks = await Promise.all(
-      [...this.#checks].map(async ([name, look]): Promise<CheckResult> => {
+      [...this.#checks].map(async ([name, { look }]): Promise<CheckResult> => {
         const problem = await look();
         return problem === null ? { name, status: 'ok', reason: '', detail: '' } : { name, ...problem };
       }),
@@ -59,8 +66,8 @@ export class Readiness {
 /**
  * A check that answers in time: while it is slow, its last result counts. It runs once at a time, however many ask.
  */
-function patiently(check: Check): () => Promise<Problem | null> {
-  let last: Problem | null = { status: 'failed', reason: 'not known yet', detail: '' };
+function patiently(check: Check, initial: Problem | null = NOT_KNOWN): PatientCheck {
+  let last = initial;
   let running: Promise<void> | null = null;
   const run = async (): Promise<void> => {
     try {
@@ -69,7 +76,7 @@ function patiently(check: Check): () => Promise<Problem | null> {
       last = { status: 'failed', reason: 'the check itself failed', detail: messageChain(error) };
     }
   };
-  return async () => {
+  const look = async (): Promise<Problem | null> => {
     running ??= run().finally(() => {
       running = null;
     });
@@ -81,4 +88,5 @@ function patiently(check: Check): () => Promise<Problem | null> {
     clearTimeout(timer);
     return last;
   };
+  return { look, last: () => last };
 }

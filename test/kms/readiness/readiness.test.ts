@@ -31,3 +31,12 @@ it('while a check is slow its last result counts, and it runs once for all who a
   answers[2]?.(FAILED);
   expect((await next).ready).toBe(false);
 });
+
+it('a slow check starts with the last result of the one it replaces', async () => {
+  const readiness = new Readiness();
+  readiness.set('passed', () => null);
+  readiness.set('failed', () => FAILED);
+  await readiness.report();
+  for (const name of ['passed', 'failed', 'new']) readiness.set(name, () => new Promise(() => undefined));
+  expect((await readiness.report()).checks.map(({ reason }) => reason)).toEqual(['', 'away', 'not known yet']);
+});
