@@ -24,6 +24,22 @@ export function acrossActivation(): (bindings: readonly MethodBinding[]) => read
   };
 }
 
+/** The same for methods that look up the newest set themselves, with `current`. */
+export function retriedAfterActivation(binding: MethodBinding, current: () => object): MethodBinding {
+  return {
+    ...binding,
+    async handler(request, call) {
+      const before = current();
+      try {
+        return await binding.handler(request, call);
+      } catch (error) {
+        if (current() === before || !isOtherRoot(error)) throw error;
+        return binding.handler(request, call);
+      }
+    },
+  };
+}
+
 function isOtherRoot(error: unknown): boolean {
   if (error instanceof PolicyError && error.code === 'EPOCH_NOT_HELD') return true;
   return error instanceof Error && isOtherRoot(error.cause);

@@ -21,6 +21,7 @@ import { type NamedKeyDependencies, releaseNamedKey } from '../kms/release-named
 import type { SessionBindings } from '../kms/session-binding.js';
 import { type SignCertificateDependencies, signCertificate } from '../kms/sign-certificate.js';
 import type { TempCa } from '../kms/temp-ca.js';
+import { retriedAfterActivation } from './across-activation.js';
 import { EVIDENCE_BODY, handoverRows, VM_CONFIG_BODY } from './handover.js';
 import { epochsUnderPin } from '../kms/epochs/pinned-epoch.js';
 import { bootstrapResponse } from './bootstrap-response.js';
@@ -145,7 +146,8 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
 
 /** The read-only listener (spec/epochs.md section 5). */
 export function readOnlyService(current: () => KmsDependencies): Served {
-  return rpcs(ReadOnly, publicRows(current), [healthRoute()]);
+  const served = rpcs(ReadOnly, publicRows(current), [healthRoute()]);
+  return { ...served, bindings: served.bindings.map((binding) => retriedAfterActivation(binding, current)) };
 }
 
 function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {

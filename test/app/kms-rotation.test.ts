@@ -202,3 +202,11 @@ it('agents keep working through a rotation, and a redeployed one gets its old ke
   });
   expect(uncached.json).toMatchObject({ code: 'NOT_READY' });
 }, 60_000);
+
+it('the read-only listener answers the call that finds a new root current', async () => {
+  const port = await freePort(0);
+  const { rotate } = await registered({ read_only: { enabled: true, address: '127.0.0.1', port } });
+  await rotate();
+  const answer = await client(port).call('ReadOnly.GetSealedEnvPubKey', { app_id: hex(APP.appId) });
+  expect(answer.json()).toMatchObject({ root_epoch: 1 });
+}, 60_000);
