@@ -210,3 +210,14 @@ it('the read-only listener answers the call that finds a new root current', asyn
   const answer = await client(port).call('ReadOnly.GetSealedEnvPubKey', { app_id: hex(APP.appId) });
   expect(answer.json()).toMatchObject({ root_epoch: 1 });
 }, 60_000);
+
+it('without self-authorization, a replica that missed a rotation is not ready and publishes no retired CA', async () => {
+  const { kms, owner, first } = await registered({ enforce_self_authorization: false });
+  const caller = client(kms.port);
+  expect((await caller.call('GetIdentityBundle', {})).json()).toMatchObject({ root_epoch: 0 });
+  const elsewhere = { ...first, epoch: 1, k256_pubkey: `02${'11'.repeat(32)}` };
+  await owner.register(elsewhere);
+  await owner.activate(elsewhere);
+  await expect.poll(async () => (await caller.get('/ready')).status, { timeout: 15_000, interval: 300 }).toBe(503);
+  expect((await caller.call('GetIdentityBundle', {})).json()).toMatchObject({ code: 'INTERNAL_ERROR' });
+}, 60_000);

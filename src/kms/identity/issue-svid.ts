@@ -39,7 +39,7 @@ export interface IssuedSvid {
 
 /** GetIdentityBundle. A replica that missed a rotation fails its own check, so it publishes no retired CA. */
 export async function identityBundle({ self, trustDomain, keyring, clock }: SvidDependencies): Promise<IdentityBundle> {
-  await self.check();
+  await self.checkRecent();
   return trustDomain.bundle(keyring, clock());
 }
 

@@ -46,6 +46,8 @@ export function watchServingKms(
     try {
       // This replica would refuse all callers; another may serve them.
       await (config.enforceSelfAuthorization ? self.checkRecent() : policy.assertUsable());
+      // Only to learn of rotations, which the check of the root epochs then reports.
+      if (!config.enforceSelfAuthorization) await self.checkRecent().catch(() => undefined);
       return null;
     } catch (error) {
       return failed('the release policy does not allow this KMS to run, or gives no answer', messageChain(error));

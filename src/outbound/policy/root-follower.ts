@@ -49,7 +49,9 @@ export class RootFollower {
     const { config, readiness, log } = this.#services;
     const { keyring } = this.#live;
     if (this.#registry === undefined) readiness.set('root epochs', () => this.#problem());
-    this.#registry = registry;
+    // An answer that names only the current root does not withdraw a pending one.
+    if (registry.latestRootEpoch !== undefined || registry.rootEpochHash !== this.#registry?.rootEpochHash)
+      this.#registry = registry;
     if (this.#fetching === null && config.join.length > 0 && keyring.missing(registry) !== null)
       this.#fetching = this.#fetch().finally(() => (this.#fetching = null));
     if (!keyring.isOutdated(registry)) return undefined;
