@@ -14,13 +14,7 @@ const template = {
 const protos = join((JSON.parse(String(module)) as { Dir: string }).Dir, 'proto');
 execFileSync('buf', ['generate', protos, '--template', JSON.stringify(template)], { cwd: root });
 
-// Node can send GOAWAY when a client resets a stream just as it is answered, as in the cases of timeouts. HTTP/2 allows
-// that, but the suite cannot repeat its raw requests on a new connection. So those cases run apart.
-const given = process.argv.slice(2);
-const selections = given.length > 0 ? [given] : ['--skip', '--run'].map((option) => [option, 'Timeouts/**']);
-for (const selection of selections) {
-  // One server at a time: each has only seconds to start.
-  const options = ['--mode', 'server', '--conf', 'features.yaml', '--max-servers', '1', ...selection];
-  const args = ['tool', 'connectconformance', ...options, '--', process.execPath, 'server.ts'];
-  if (spawnSync('go', args, { cwd, env, stdio: 'inherit' }).status !== 0) process.exitCode = 1;
-}
+// One server at a time: each has only seconds to start.
+const options = ['--mode', 'server', '--conf', 'features.yaml', '--max-servers', '1', ...process.argv.slice(2)];
+const args = ['tool', 'connectconformance', ...options, '--', process.execPath, 'server.ts'];
+process.exitCode = spawnSync('go', args, { cwd, env, stdio: 'inherit' }).status ?? 1;
