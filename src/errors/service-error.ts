@@ -26,6 +26,7 @@ export function invalidArgument(message: string, options?: { readonly cause?: un
 
 /** Plain URLs answer it with `Retry-After` (RFC 6585 section 4). */
 export class RateLimitedError extends ServiceError {
+  override name = 'ServiceError';
   readonly retryAfterSeconds: number;
 
   constructor(message: string, retryAfterSeconds: number) {

@@ -10,7 +10,7 @@ export interface CallTurnsOptions {
   readonly now?: () => number;
   /**
    * Calls that may wait at the same time (default 200). Each also counts as a call in flight of its listener, which
-   * allows 256. The rest stays free for calls that wait for something else, so that a listener with a full queue still
+   * allows 1,024. The rest stays free for calls that wait for something else, so that a listener with a full queue still
    * answers them.
    */
   readonly waiting?: number;

@@ -25,7 +25,9 @@ import { addMetadata, requestHeaders } from './metadata.ts';
 const { unary } = ConformanceService.method;
 
 const binding = bindMethod(unary, (message, call) => {
-  const { response: http } = call as Call;
+  const { response: http, connection } = call as Call;
+  // A dictated `unavailable` is no outage. The GOAWAY after one would fail the suite's raw requests, which cannot retry.
+  connection.dismiss = () => undefined;
   const hasDeadline = clientTimeout(http.req, call.door) !== null;
   const requestInfo = create(RequestInfoSchema, {
     requestHeaders: requestHeaders(http.req),
