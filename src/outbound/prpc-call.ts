@@ -57,7 +57,7 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
  * The bytes of a connection, as a stream that can be destroyed without it. Given the socket itself, Node's HTTP client
  * drops it when anything waits unread in the kernel, even the session tickets of TLS.
  */
-function borrow(socket: TLSSocket): Duplex {
+export function borrow(socket: TLSSocket): Duplex {
   const received = (chunk: Buffer): void => void stream.push(chunk);
   const ended = (): void => void stream.push(null);
   const failed = (error: Error): void => void stream.destroy(error);

@@ -5,6 +5,7 @@ import { connect, type TLSSocket } from 'node:tls';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { SESSION_EXPORTER, sessionReportData } from '../../src/crypto/session-report-data.js';
+import { borrow } from '../../src/outbound/prpc-call.js';
 import type { ClientIdentity } from './tls-client.js';
 
 export interface SessionAnswer {
@@ -84,9 +85,10 @@ function answer(status: number, text: string, encoding: 'hex' | 'base64'): Sessi
 function prpc(socket: TLSSocket, method: string, message: Message): Promise<SessionAnswer> {
   const payload = body(message, 'hex');
   const headers = { 'content-type': 'application/json', 'content-length': payload.length, connection: 'keep-alive' };
-  return new Promise((resolve, reject) => {
+  const stream = borrow(socket);
+  return new Promise<SessionAnswer>((resolve, reject) => {
     const sent = request(
-      { createConnection: () => socket, method: 'POST', path: `/prpc/${method}?json`, headers },
+      { createConnection: () => stream, method: 'POST', path: `/prpc/${method}?json`, headers },
       (response) => {
         const chunks: Buffer[] = [];
         response.on('data', (chunk: Buffer) => chunks.push(chunk));
@@ -95,7 +97,7 @@ function prpc(socket: TLSSocket, method: string, message: Message): Promise<Sess
     );
     sent.once('error', reject);
     sent.end(payload);
-  });
+  }).finally(() => stream.destroy());
 }
 
 function connectUnary(session: ClientHttp2Session, method: string, message: Message): Promise<SessionAnswer> {
