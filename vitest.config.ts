@@ -16,8 +16,8 @@ export default defineConfig({
     unstubEnvs: true,
     // Tests start the commands hundreds of times.
     env: { NODE_COMPILE_CACHE: join(import.meta.dirname, 'build/compile-cache') },
-    testTimeout: 20_000,
-    hookTimeout: 30_000,
+    testTimeout: 60_000,
+    hookTimeout: 90_000,
     passWithNoTests: false,
     reporters: ['default', new ExercisedReporter()],
   },

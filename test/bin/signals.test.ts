@@ -29,7 +29,7 @@ test('SIGHUP makes an agent read its configuration again: one that would not sta
     error: expect.stringContaining('log_levle'),
   });
   reload({ log_level: 'no such level', log_levle: undefined });
-  await expect.poll(agent.log, { timeout: 50_000 }).toContain('unknown level');
+  await expect.poll(agent.log, { timeout: 50_000 }).toContain('log_level: must be one of');
   expect(await status('/Version')).toBe(200);
 
   reload({ log_level: 'debug', ident: 'another name' });
@@ -70,7 +70,7 @@ test('SIGTERM ends a KMS that waits for its key directory at once', async () => 
 
 test('SIGTERM stops a service also when it arrives at the very end of the start', () => {
   const program = `
-    import { serve } from '${new URL('../../dist/src/bin/serve.js', import.meta.url).href}';
+    import { serve } from '${new URL('../../dist/src/process/serve.js', import.meta.url).href}';
     setTimeout(() => process.exit(1), 10_000);
     await serve(
       { errors: { serving() {} }, manager: { notify() {} } },

@@ -1,3 +1,4 @@
+import { encode } from '@msgpack/msgpack';
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { p256ChildKey } from '../../src/crypto/p256.js';
@@ -115,6 +116,7 @@ describe('@peculiar/x509 writes byte for byte what we issue', () => {
         dstack(9, contentOf(issued.appLeaf, 9)),
         usage('app:custom'),
         dstack(8, contentOf(issued.appLeaf, 8)),
+        dstack(10, encode({ root_epoch: 0, app_epoch: 0 })),
       ],
     }));
 

@@ -50,7 +50,7 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
     expect(lines.filter((line) => /not checked|warning|failed/.test(line))).toEqual(
       platform === 'nitro'
         ? [expect.stringContaining('firmware')]
-        : platform === 'nitro-tpm'
+        : platform === 'sev-snp' ? [expect.stringContaining('no current revocation list'), expect.stringContaining('no minimum TCB')] : platform === 'nitro-tpm'
           ? [expect.stringContaining('firmware'), expect.stringContaining('debug mode')]
           : [],
     );
