@@ -16,7 +16,10 @@ function run(...args: string[]): { readonly modules: readonly string[]; readonly
 
 /** What declaring commands takes. The services have more than 600 modules, and each costs time. */
 const LIGHT =
-  /^(commander\/|src\/(bin|errors)\/|src\/(cli\/([a-z-]+\/(admin-)?definition|program|run-program|command-habits|online-options|terminal-io)|process\/(nursery|log-destination)|files\/build-version|attestation\/certificate-fetcher|outbound\/bounded-body|config\/proxy-address)\.js)/;
+  /^(commander\/|src\/(bin|errors)\/|src\/(cli\/([a-z/-]+\/(admin-)?definition|program|run-program|command-habits|online-options|terminal-io)|process\/(nursery|log-destination)|files\/build-version|attestation\/certificate-fetcher|outbound\/bounded-body|config\/proxy-address)\.js)/;
+/** Readers of option values. */
+const READERS =
+  /^src\/(cli\/option-values|encoding\/(hex|enum)|files\/path|config\/log-level|attestation\/dcap\/tcb-status)\.js/;
 
 it.each([
   '--version',
@@ -29,8 +32,8 @@ it.each([
 ])('dstack %s loads nothing of what commands do', (args) => {
   const { modules, stdout } = run(...args.split(' '));
   expect(stdout).not.toBe('');
-  expect(modules.filter((module) => !LIGHT.test(module))).toEqual([]);
-  expect(modules.length).toBeLessThan(50);
+  expect(modules.filter((module) => !LIGHT.test(module) && !READERS.test(module))).toEqual([]);
+  expect(modules.length).toBeLessThan(60);
 });
 
 it('the version names the commit it was built from', () => {

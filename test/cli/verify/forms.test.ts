@@ -50,9 +50,11 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
     expect(lines.filter((line) => /not checked|warning|failed/.test(line))).toEqual(
       platform === 'nitro'
         ? [expect.stringContaining('firmware')]
-        : platform === 'sev-snp' ? [expect.stringContaining('no current revocation list'), expect.stringContaining('no minimum TCB')] : platform === 'nitro-tpm'
-          ? [expect.stringContaining('firmware'), expect.stringContaining('debug mode')]
-          : [],
+        : platform === 'sev-snp'
+          ? [expect.stringContaining('no current revocation list'), expect.stringContaining('no minimum TCB')]
+          : platform === 'nitro-tpm'
+            ? [expect.stringContaining('firmware'), expect.stringContaining('debug mode')]
+            : [],
     );
   });
 });
