@@ -6,5 +6,5 @@ import { installPackages, run } from './setup.mjs';
 installPackages({ addon: false });
 run(process.execPath, [
   'scripts/prebuild-native.mjs',
-  ...(process.env.npm_command === 'publish' ? [] : ['--available']),
+  ...(process.env['npm_command'] === 'publish' ? [] : ['--available']),
 ]);

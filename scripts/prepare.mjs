@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { compile, root, run } from './setup.mjs';
 
 // setup.mjs compiles by itself after it has installed the packages, and `--omit=dev` leaves no compiler.
-if (process.env.DSTACK_NODE_ADDON !== 'later' && existsSync(join(root, 'node_modules/typescript'))) {
+if (process.env['DSTACK_NODE_ADDON'] !== 'later' && existsSync(join(root, 'node_modules/typescript'))) {
   compile();
   run(process.execPath, ['scripts/package-files.mjs']);
 }

@@ -3,7 +3,7 @@
 import importlib
 import inspect
 import sys
-from typing import Callable, Iterator
+from collections.abc import Callable, Iterator
 
 
 def signature_facts(name: str, function: Callable[..., object]) -> Iterator[str]:

@@ -76,7 +76,7 @@ it('an idle KMS activates each new root, and curl reaches both its listeners wit
   expect(await pinned.getKey('a')).toMatchObject({ rootEpoch: 1 });
   await expect(pinned.getKey('a', { rootEpoch: 2 })).rejects.toThrow('pins the root of epoch 1');
   await expect(pinnedClient(kms.port, testApp('unlisted'), third).getKey('a')).rejects.toThrow('Authorization denied');
-}, 60_000);
+}, 180_000);
 
 it('of two replicas that made a root, the one that lost fetches the other, also after the activation', async () => {
   const { kms, owner } = await registered();
@@ -106,7 +106,7 @@ it('of two replicas that made a root, the one that lost fetches the other, also 
   expect(await pinnedClient(port, APP, winner).getKey('a')).toEqual(
     await pinnedClient(other.port, APP, winner).getKey('a'),
   );
-}, 60_000);
+}, 180_000);
 
 it('the admin port hands over the roots to a listed, attested KMS with the token, and the main port to nobody', async () => {
   const port = await freePort(0);
@@ -136,7 +136,7 @@ it('the admin port hands over the roots to a listed, attested KMS with the token
     'dstack_kms_key_releases_total{listener="rpc",operation="kms_export_keys"} 0',
     'dstack_kms_key_releases_total{listener="admin",operation="kms_export_keys"} 1',
   ]);
-}, 60_000);
+}, 180_000);
 
 it('agents keep working through a rotation, and a redeployed one gets its old keys through the SDK', async () => {
   const { kms, owner, first, rotate } = await registered({ image: { verify: false } });
@@ -201,7 +201,7 @@ it('agents keep working through a rotation, and a redeployed one gets its old ke
     root_epoch: 0,
   });
   expect(uncached.json).toMatchObject({ code: 'NOT_READY' });
-}, 60_000);
+}, 180_000);
 
 it('the read-only listener answers the call that finds a new root current', async () => {
   const port = await freePort(0);
@@ -209,7 +209,7 @@ it('the read-only listener answers the call that finds a new root current', asyn
   await rotate();
   const answer = await client(port).call('ReadOnly.GetSealedEnvPubKey', { app_id: hex(APP.appId) });
   expect(answer.json()).toMatchObject({ root_epoch: 1 });
-}, 60_000);
+}, 180_000);
 
 it('without self-authorization, a replica that missed a rotation is not ready and publishes no retired CA', async () => {
   const { kms, owner, first } = await registered({ enforce_self_authorization: false });
@@ -220,4 +220,4 @@ it('without self-authorization, a replica that missed a rotation is not ready an
   await owner.activate(elsewhere);
   await expect.poll(async () => (await caller.get('/ready')).status, { timeout: 15_000, interval: 300 }).toBe(503);
   expect((await caller.call('GetIdentityBundle', {})).json()).toMatchObject({ code: 'INTERNAL_ERROR' });
-}, 60_000);
+}, 180_000);

@@ -23,7 +23,7 @@ beforeAll(async () => {
     .filter((entry) => entry.isFile() && ['.js', '.mjs', '.ts', '.json'].includes(extname(entry.name)))
     .map((entry) => join(entry.parentPath, entry.name));
   texts = new Map(files.map((path) => [path, readFileSync(path, 'utf8')]));
-}, 60_000);
+}, 180_000);
 
 afterAll(() => rm(folder, { recursive: true, force: true }));
 

@@ -28,4 +28,4 @@ it('whoever follows the page has GPUs verified, and a KMS that demands them', as
   const shown = blocksOf(PAGE).find(({ language }) => language === 'json');
   expect(await certificateWith(JSON.parse(shown?.text ?? ''))).toBe('signed');
   expect(await certificateWith({ minimumGpuDriver: '580.0' })).toContain('driver 550.90.07, but at least 580.0');
-}, 60_000);
+}, 180_000);

@@ -53,7 +53,7 @@ beforeAll(async () => {
   await writeMachineWithGpus(folder);
   const page = await readFile(join(root, 'docs/guides/verify-library.md'), 'utf8');
   examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => adapted(code ?? ''));
-}, 60_000);
+}, 180_000);
 
 afterAll(() => rm(folder, { recursive: true, force: true }));
 

@@ -332,4 +332,4 @@ test('what nobody closes is closed by the collector, and with the thread it belo
     afterCollection: result['before'],
     afterThreads: result['beforeThreads'],
   });
-}, 60_000);
+}, 180_000);

@@ -175,7 +175,9 @@ class Staying {
 
   async says(output: string): Promise<void> {
     const pattern = patternOf(output);
+    const deadline = Date.now() + 100_000;
     while (!pattern.test(this.#output)) {
+      if (Date.now() > deadline) throw new Error(`${this.#command} said something else: ${this.#output}`);
       await delay(20);
       if (this.#process.exitCode !== null) throw new Error(`${this.#command} has ended: ${this.#output}`);
     }

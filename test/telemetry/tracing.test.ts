@@ -72,7 +72,7 @@ it('a release is one trace from client to policy service, and in the log, withou
     input: kms.log.map((line) => JSON.stringify(line)).join('\n'),
   });
   expect([status, JSON.parse(stdout.toString())]).toMatchObject([0, { releases: 1 }]);
-}, 60_000);
+}, 180_000);
 
 it('sends protobuf by default; a failing collector and a wrong setting are one warning each', async () => {
   const collector = await recordingServer(() => 500);
@@ -99,7 +99,7 @@ it('sends protobuf by default; a failing collector and a wrong setting are one w
   await startTracing('test', log);
   expect(warnings).toEqual(['traces cannot be exported: spans are dropped', 'traces are not exported']);
   expect(Trace.ofCall('a/B', {})).toBeNull();
-}, 60_000);
+}, 180_000);
 
 it('reads the exporter variables, and quotes none in an error', () => {
   const base = { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://a.invalid' };

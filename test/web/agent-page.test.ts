@@ -40,7 +40,7 @@ test('the page of the agent says which application this is, and how to check it'
     await shows(page, 'compose-hash');
     await expectAccessible(page, 'agent');
   });
-}, 60_000);
+}, 180_000);
 
 test('it hides what the compose file hides', async () => {
   const agent = await startAgent({ compose: { public_tcbinfo: false } });

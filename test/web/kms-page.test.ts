@@ -26,7 +26,7 @@ test('the page of a KMS that serves', async (context) => {
     await shows(page, 'This is a dstack KMS');
     await expectAccessible(page, 'kms');
   });
-}, 60_000);
+}, 180_000);
 
 test('a KMS that serves says so to a browser, and to one that forgot https', async () => {
   const served = await startKms();

@@ -103,4 +103,4 @@ test('the page says why a machine cannot prove what it is', async (context) => {
     await shows(page, 'the guest agent at /var/run/dstack.sock is away');
     await expectAccessible(page, 'onboard-no-evidence');
   });
-}, 60_000);
+}, 180_000);

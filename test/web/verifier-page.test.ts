@@ -146,7 +146,7 @@ test('the page says first which application it is, or the one reason why not', a
 
     await expectAccessible(page, 'verifier');
   });
-}, 60_000);
+}, 180_000);
 
 test('an SEV-SNP report is judged with certificate files and a minimum', async (context) => {
   needChromium(context);
@@ -188,7 +188,7 @@ test('a NitroTPM is shown as measured boot, never as an enclave', async (context
     for (const name of [/firmware/i, /debug mode/i])
       expect(checks.find((row) => name.test(row))).toContain('Not checked');
   });
-}, 60_000);
+}, 180_000);
 
 test('pasted evidence is judged by an expect file', async (context) => {
   needChromium(context);

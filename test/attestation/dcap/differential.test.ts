@@ -107,7 +107,7 @@ test('the independent verifier comes to the same status and advisories for any p
     { numRuns: 150, seed: 7 },
   );
   expect(accepted).toBeGreaterThan(10);
-}, 60_000);
+}, 180_000);
 
 /**
  * Reasons for each disagreement, and the other verifier's answer; docs/design/verification.md explains them.

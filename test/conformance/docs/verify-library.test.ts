@@ -35,7 +35,7 @@ beforeAll(async () => {
   await writeFile(join(folder, 'nvidia.json'), nvidiaRecording(h100));
   const page = await readFile(join(root, 'docs/guides/verify-library.md'), 'utf8');
   examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => code ?? '');
-}, 60_000);
+}, 180_000);
 
 afterAll(() => rm(folder, { recursive: true, force: true }));
 

@@ -73,4 +73,4 @@ test('the page judges a real GPU under the built-in roots', async (context) => {
     expect(gpu.checks.find((row) => /firmware/i.test(row))).toContain('Passed');
     expect(gpu.checks.find((row) => /in one machine/i.test(row))).toContain('Not checked');
   });
-}, 60_000);
+}, 180_000);

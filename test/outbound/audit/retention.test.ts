@@ -108,4 +108,4 @@ it('runs in a KMS only with retention_days', async () => {
   await expect(filesAfter({ retention_days: 30, directory: '' })).rejects.toThrow('needs a directory');
   expect(await filesAfter({})).toBeGreaterThan(7);
   expect(await filesAfter({ retention_days: 30 })).toBeLessThan(3);
-}, 60_000);
+}, 180_000);

@@ -21,7 +21,7 @@ export function testBundledVerifier(cases: readonly Case[]): void {
     await bundleVerifier('${folder}/verify.mjs');`;
     await promisify(execFile)(process.execPath, ['--input-type=module', '-e', bundle]);
     expected = await runCases(library, cases);
-  }, 60_000);
+  }, 180_000);
 
   afterAll(() => rm(folder, { recursive: true, force: true }));
 

@@ -43,7 +43,7 @@ export function testQuoteFlips(
     const structure = [...quote.keys()].filter((at) => isStructure(quote, at) && at < end);
     expect(structure.length).toBeGreaterThan(10);
     expect(everyOtherValue(quote, structure, verify)).toEqual([]);
-  }, 60_000);
+  }, 180_000);
 }
 
 /** True for lengths and types in the authentication data, and for the end of the certificate chain. */

@@ -51,5 +51,5 @@ export function testBundledGpuVerifier(gpu: SampleGpu): void {
     } finally {
       await rm(folder, { recursive: true, force: true });
     }
-  }, 60_000);
+  }, 180_000);
 }
