@@ -8,7 +8,7 @@ import type { PlatformClaims } from './verified.js';
  */
 export const SHARED_ENCLAVE_DEVICE_ID = hex(sha256('i'));
 
-/** What to tell an operator about a list that has it. */
+/** The warning for a list that contains it. */
 export const SHARED_ENCLAVE_DEVICE_WARNING =
   'lists the device id that all Nitro Enclaves shared before dstack 0.6, which allows any parent instance; list SHA-256(PCR4) of each instead';
 

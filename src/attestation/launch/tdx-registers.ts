@@ -80,7 +80,7 @@ export function tdxRegisters(image: TdxImage, machine: TdxMachine, acpi: AcpiDig
 
 type Digests = readonly Uint8Array[];
 
-/** What the firmware extends into RTMR0, RTMR1 and RTMR2, in order. @throws as `tdxRegisters` */
+/** The digests that the firmware extends into RTMR0, RTMR1 and RTMR2, in order. @throws as `tdxRegisters` */
 export function bootDigests(
   image: TdxImage,
   machine: TdxMachine,

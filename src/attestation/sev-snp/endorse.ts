@@ -26,7 +26,7 @@ export interface EndorseOptions {
   readonly files: CertificateFile;
 }
 
-/** What is known of the certified key that signed a report. */
+/** Facts about the certified key that signed a report. */
 export interface EndorsedSigner {
   /** Unix seconds; the first certificate or revocation list in use expires then. */
   readonly validUntil: number;

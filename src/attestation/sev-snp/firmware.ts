@@ -3,7 +3,7 @@ import { type CpuId, productOf, tcbOf } from './product.js';
 import type { SnpReport } from './report.js';
 import type { SnpTcbRequirement, SnpTcbRequirements } from './tcb-requirements.js';
 
-/** What is known about the age of a machine's firmware. AMD publishes no status: only a minimum gives one. */
+/** The TCB status of a machine's firmware. AMD publishes no status: only a minimum gives one. */
 export interface SnpFirmware {
   /** "" when it was not checked. */
   readonly tcbStatus: 'UpToDate' | 'OutOfDate' | '';

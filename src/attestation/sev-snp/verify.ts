@@ -12,7 +12,7 @@ import { KeyService } from './key-service.js';
 import type { SnpReport } from './report.js';
 import type { SnpTcbRequirements } from './tcb-requirements.js';
 
-/** What the relying party may add to the evidence. */
+/** Inputs that the relying party may add to the evidence. */
 export interface SnpInputs {
   readonly files?: CertificateFile;
   readonly requirements?: SnpTcbRequirements;

@@ -89,7 +89,7 @@ export function attestationClaims(verified: VerifiedAttestation): Claims {
   return {
     kind: 'attestation',
     teeVariant: variant,
-    // What policies are told about a NitroTPM is no statement of AWS.
+    // The status that policies get for a NitroTPM does not come from AWS.
     tcbStatus: variant === 'dstack-aws-nitro-tpm' ? '' : tcbStatus,
     advisoryIds,
     validUntil: isoTime(validUntil),

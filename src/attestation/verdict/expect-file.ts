@@ -4,7 +4,7 @@ import { readOrThrow } from '../../errors/format-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 import { readExpected } from './expected-values.js';
 
-/** What the owner of an application publishes for verifiers. The fields are those of `Expected`, in hex. */
+/** The file that an application's owner publishes for verifiers. The fields are those of `Expected`, in hex. */
 export interface ExpectFile {
   readonly appId?: string;
   readonly composeHashes?: readonly string[];

@@ -171,7 +171,7 @@ function timeOf(name: string, text: string | undefined): string | null {
   return text === undefined ? null : option(name, () => readTime(text)).toISOString();
 }
 
-/** Whoever can write the files chooses the types of a record's members. */
+/** Log files are untrusted, so a record's members can have any type. */
 function textOf(member: unknown): string {
   return typeof member === 'string' ? member : '';
 }
