@@ -9,7 +9,7 @@ import { trustRoots } from '../../src/config/trust.js';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { NO_CERTIFICATES } from '../../src/attestation/certificate-fetcher.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
-import { peerCertificate, type TlsIdentity } from '../../src/http/listen/tls.js';
+import type { TlsIdentity } from '../../src/http/listen/tls.js';
 import { checkKmsServer } from '../../src/outbound/kms/kms-server-trust.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
 import { certificatePem } from '../../src/x509/pem.js';
@@ -59,9 +59,9 @@ afterAll(async () => {
 async function shownCertificate(port = portOf(kms)): Promise<Buffer> {
   const socket = connect({ host: '127.0.0.1', port, rejectUnauthorized: false });
   await new Promise((resolve, reject) => socket.once('secureConnect', resolve).once('error', reject));
-  const certificate = peerCertificate(socket);
+  const certificate = socket.getPeerCertificate().raw;
   socket.destroy();
-  return Buffer.from(certificate ?? []);
+  return certificate;
 }
 
 /** Verdict of a client with the KMS's clock on the certificate presented now. */

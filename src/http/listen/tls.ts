@@ -5,6 +5,7 @@ import { createServer } from 'node:tls';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import type { Peer } from '../../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
+import { Batch } from './batch.js';
 import type { Listener, ListenOptions } from './listener.js';
 import type { Place } from './places.js';
 import { isPlainHttp, refusePlainHttp } from './plain-http.js';
@@ -59,8 +60,8 @@ export async function listenTls(
     ALPNProtocols: ['h2', 'http/1.1'],
     handshakeTimeout: acceptor.limits.handshakeTimeout,
   });
-  /** By `endpoints`: Node does not tell which socket a new TLS connection came over. */
-  const places = new Map<string, Admitted>();
+  /** Those under way, by `endpoints`: Node does not tell which socket a new TLS connection came over. */
+  const handshakes = new Map<string, Admitted>();
   const entrance = new TcpEntrance(acceptor, options, acceptor.limits.handshakeTimeout);
   const front = createTcpServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
     // TLS state costs many times what a socket does, so it is created only after the client's first byte.
@@ -72,10 +73,10 @@ export async function listenTls(
         return;
       }
       const name = endpoints(socket);
-      places.set(name, { peer, place: taken });
+      handshakes.set(name, { peer, place: taken });
       // The client may have connected again from the same port by then.
       socket.on('close', () => {
-        if (places.get(name)?.place === taken) places.delete(name);
+        if (handshakes.get(name)?.place === taken) handshakes.delete(name);
       });
       inTurn(taken.peer, () => {
         if (!socket.destroyed) server.emit('connection', socket);
@@ -84,7 +85,15 @@ export async function listenTls(
   });
   // Node reports a failed or late handshake but leaves the socket open.
   server.on('tlsClientError', (_, socket) => socket.destroy());
-  server.on('secureConnection', (socket) => admitTls(socket, acceptor, places));
+  const secured = new Batch();
+  server.on('secureConnection', (socket) => {
+    acceptor.track(socket);
+    const name = endpoints(socket);
+    const admitted = handshakes.get(name);
+    handshakes.delete(name);
+    if (admitted === undefined) socket.destroy();
+    else secured.add(() => serveTls(socket, acceptor, admitted), handshakes.size === 0);
+  });
   await startListening(front, place);
   return {
     address: tcpAddress(front, place),
@@ -117,20 +126,9 @@ function endpoints({ remoteAddress, remotePort, localAddress }: Socket): string 
   return `${remoteAddress} ${remotePort} ${localAddress}`;
 }
 
-function admitTls(socket: TLSSocket, acceptor: Acceptor, places: ReadonlyMap<string, Admitted>): void {
-  acceptor.track(socket);
-  const admitted = places.get(endpoints(socket));
-  if (admitted === undefined) {
-    socket.destroy();
-    return;
-  }
-  const { peer, place } = admitted;
-  const certificate = peerCertificate(socket);
+function serveTls(socket: TLSSocket, acceptor: Acceptor, { peer, place }: Admitted): void {
+  if (socket.destroyed) return;
+  // `getPeerCertificate` would also decode every field, and hash the evidence three times for fingerprints.
+  const certificate = socket.getPeerX509Certificate()?.raw ?? null;
   acceptor.serve(socket, { peer, tlsSocket: socket, certificate }, socket.alpnProtocol === 'h2' ? 'h2' : 'h1', place);
-}
-
-/** The certificate the peer presented, DER; null without one. */
-export function peerCertificate(socket: TLSSocket): Uint8Array | null {
-  const raw: Buffer | undefined = socket.getPeerCertificate(false)?.raw;
-  return raw ?? null;
 }

@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { hex } from '../../encoding/hex.js';
 import { AuditLogError } from '../../errors/audit-log-error.js';
 import { messageChain } from '../../errors/base.js';
@@ -152,6 +153,8 @@ export class AuditLog implements ReleaseLog {
   /** Never rejects. */
   async #writeAll(): Promise<void> {
     while (this.#waiting.length > 0 || this.#mustSign) {
+      // Calls that arrived together reach the log in the same turn of the event loop.
+      await nextTurn();
       const batch = this.#take();
       this.#mustSign ||= batch.some(({ sign }) => sign === true);
       try {

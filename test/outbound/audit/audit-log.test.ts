@@ -1,7 +1,8 @@
 import { appendFileSync, readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { SegmentFiles } from '../../../src/outbound/audit/segment-files.js';
 import { readSegment } from '../../../src/outbound/audit/segment.js';
 import { verifyLog } from '../../../src/outbound/audit/verify-log.js';
 import { Disk, newDirectory, openLog, releaseOf, releaseTo, root } from '../../support/kms/audit-log.js';
@@ -49,6 +50,19 @@ describe('the audit log', () => {
     const { audit } = await openLog(directory);
     await audit.append(releaseTo('now'));
     expect(peersIn(directory)).toEqual(['now']);
+    await audit.close();
+  });
+
+  it('writes the records of one turn of the event loop together', async () => {
+    const directory = newDirectory(onTestFinished);
+    const { audit } = await openLog(directory);
+    const first = audit.append(releaseTo('first')).then(() => peersIn(directory));
+    const writes = vi.spyOn(SegmentFiles.prototype, 'write');
+    await Promise.resolve();
+    await audit.append(releaseTo('second'));
+    expect(await first).toEqual(['first', 'second']);
+    expect(writes).toHaveBeenCalledOnce();
+    expect(String(writes.mock.calls[0]?.[0]).trim().split('\n')).toHaveLength(2);
     await audit.close();
   });
 
