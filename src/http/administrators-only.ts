@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders } from 'node:http';
-import type { Connection, RequestHandler } from './connection.js';
+import { type Connection, nodeResponse, type RequestHandler } from './connection.js';
 
 export interface Gate {
   readonly isAdministrator: (headers: IncomingHttpHeaders) => Promise<boolean>;
@@ -16,10 +16,11 @@ export function administratorsOnly(handler: RequestHandler, { isAdministrator, r
     }
     refused(connection);
     if (response.destroyed) return;
-    response.statusCode = 401;
-    response.setHeader('WWW-Authenticate', 'Basic realm="dstack-kms admin"');
-    response.setHeader('Content-Length', 0);
-    response.end();
+    const answer = nodeResponse(response);
+    answer.statusCode = 401;
+    answer.setHeader('WWW-Authenticate', 'Basic realm="dstack-kms admin"');
+    answer.setHeader('Content-Length', 0);
+    answer.end();
   };
   return (...exchange) => void serve(...exchange);
 }

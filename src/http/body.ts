@@ -1,9 +1,9 @@
-import type { Http2ServerRequest } from 'node:http2';
 import type { Shares } from '../caller/shares.js';
 import { PayloadTooLargeError, ServiceError } from '../errors/service-error.js';
 import { BodyClaim } from './body-claim.js';
 import type { Call } from './call.js';
 import type { HttpRequest } from './connection.js';
+import { Http2Request } from './http2-messages.js';
 
 export const NO_BODY = new Uint8Array(0);
 
@@ -40,7 +40,8 @@ export function readBody(
     done(NO_BODY);
     return;
   }
-  if (hasLeft(request)) {
+  // No later event reports a client that left before anybody read, e.g. while its evidence was verified.
+  if (request.destroyed) {
     fail(brokenOff());
     return;
   }
@@ -64,16 +65,8 @@ function hasBody(request: HttpRequest): boolean {
   return isHttp2(request) ? !request.stream.endAfterHeaders : request.headers['transfer-encoding'] !== undefined;
 }
 
-export function isHttp2(request: HttpRequest): request is Http2ServerRequest {
-  return request.httpVersionMajor === 2;
-}
-
-/**
- * True when the client broke off before anybody read the request, e.g. while its evidence was verified. No later event
- * reports it.
- */
-export function hasLeft(request: HttpRequest): boolean {
-  return isHttp2(request) ? request.stream.destroyed : request.destroyed;
+export function isHttp2(request: HttpRequest): request is Http2Request {
+  return request instanceof Http2Request;
 }
 
 class BodyReader {
@@ -120,7 +113,7 @@ class BodyReader {
         .on('error', left);
       return;
     }
-    // Reading the request would pass each chunk through a second stream. A stream that is reset also ends.
+    // A stream that is reset also ends.
     const { stream } = request;
     const ended = (): void => (stream.aborted ? left() : this.#end());
     if (stream.readableEnded) {

@@ -1,10 +1,17 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import type { Http2ServerRequest, Http2ServerResponse } from 'node:http2';
+import type { Http2ServerResponse } from 'node:http2';
 import type { Caller, Peer } from '../caller/caller.js';
 import type { TlsSession } from '../caller/tls-session.js';
+import { type Http2Request, Http2Response } from './http2-messages.js';
 
-export type HttpRequest = IncomingMessage | Http2ServerRequest;
-export type HttpResponse = ServerResponse | Http2ServerResponse;
+export type HttpRequest = IncomingMessage | Http2Request;
+export type HttpResponse = ServerResponse | Http2Response;
+export type NodeResponse = ServerResponse | Http2ServerResponse;
+
+/** Node's own object for a response, for libraries and for bodies that are streamed. */
+export function nodeResponse(response: HttpResponse): NodeResponse {
+  return response instanceof Http2Response ? response.compatible : response;
+}
 
 /** One accepted connection, as request handlers see it. */
 export interface Connection {

@@ -1,13 +1,10 @@
-import { EventEmitter } from 'node:events';
-import { Http2ServerResponse, constants } from 'node:http2';
-import type { ServerHttp2Stream } from 'node:http2';
-import type { OutgoingHttpHeaders, ServerResponse } from 'node:http';
+import type { ServerResponse } from 'node:http';
 import { pipeline, type Readable } from 'node:stream';
 import type { Shares } from '../caller/shares.js';
-import { REQUEST_ID } from '../log/trace.js';
-import { BodyClaim } from './body-claim.js';
-import type { HttpRequest } from './connection.js';
+import { type NodeResponse, nodeResponse } from './connection.js';
 import type { Exchange } from './exchange.js';
+import { Http2Answers } from './http2-answer.js';
+import { Http2Response } from './http2-messages.js';
 
 /** Security headers of every answer (spec/prpc.md section 10). */
 const SECURITY_HEADERS: Readonly<Record<string, string>> = {
@@ -15,12 +12,6 @@ const SECURITY_HEADERS: Readonly<Record<string, string>> = {
   'X-Frame-Options': 'SAMEORIGIN',
   'Permissions-Policy': 'interest-cohort=()',
 };
-
-const GRPC_OK = { 'grpc-status': '0' };
-const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
-const [NODE_MAJOR = 0, NODE_MINOR = 0] = process.versions.node.split('.').map(Number);
-/** From 24.7 on Node takes HTTP/2 headers as a flat list, which it does not copy for each stream. */
-const TAKES_HEADER_LIST = NODE_MAJOR > 24 || (NODE_MAJOR === 24 && NODE_MINOR >= 7);
 
 /** ASCII text, whose length is its size in bytes, or bytes. */
 export type Body = string | Uint8Array;
@@ -31,20 +22,15 @@ const ONE_PIECE = 16 * 1024;
 /** Writes answers with the common headers, and with Content-Length: only streams are chunked. */
 export class Responder {
   readonly #common: Readonly<Record<string, string>>;
-  readonly #grpc: OutgoingHttpHeaders;
-  readonly #grpcList: OutgoingHttpHeaders | string[];
-  readonly #bytes: Shares;
+  readonly #http2: Http2Answers;
   /** Flat header lists by content type, without the length; built once per type. */
   readonly #flat = new Map<string, readonly string[]>();
 
   /** @param bytes budget for bodies in memory, see BodyLimits */
   constructor(headers: Readonly<Record<string, string>>, bytes: Shares) {
-    this.#bytes = bytes;
     this.#common = { ...SECURITY_HEADERS, ...headers };
     // The other security headers are for documents, and browsers show no gRPC answer as one.
-    this.#grpc = { 'X-Content-Type-Options': 'nosniff', ...headers, 'content-type': 'application/grpc+proto' };
-    const list = Object.entries(this.#grpc).flatMap(([name, value]) => [name.toLowerCase(), String(value)]);
-    this.#grpcList = TAKES_HEADER_LIST ? [':status', '200', ...list] : this.#grpc;
+    this.#http2 = new Http2Answers(this.#common, { 'X-Content-Type-Options': 'nosniff', ...headers }, bytes);
   }
 
   /**
@@ -63,9 +49,10 @@ export class Responder {
     const { response } = exchange;
     if (response.destroyed || response.headersSent) return;
     try {
-      if (response instanceof Http2ServerResponse)
-        this.#sendHttp2(exchange, response, status, contentType, body, extra, sent);
-      else this.#sendHttp1(exchange, response, status, contentType, body, extra, sent);
+      if (response instanceof Http2Response) {
+        const headers = { 'content-type': contentType, 'content-length': String(body.length), ...extra };
+        this.#http2.send(response, exchange.connection, status, headers, body, sent);
+      } else this.#sendHttp1(exchange, response, status, contentType, body, extra, sent);
     } catch {
       response.destroy();
     }
@@ -81,9 +68,9 @@ export class Responder {
       body.destroy();
       return;
     }
-    this.prepare(exchange);
+    const target = this.prepare(exchange);
     const headers = { 'Content-Type': contentType };
-    if (response instanceof Http2ServerResponse) response.writeHead(status, headers);
+    if (response instanceof Http2Response) response.compatible.writeHead(status, headers);
     else {
       // Otherwise the headers would wait for the first byte of the body.
       response.writeHead(status, headers).flushHeaders();
@@ -95,53 +82,37 @@ export class Responder {
     }
     if (request.method === 'HEAD') {
       body.destroy();
-      response.end();
+      target.end();
       return;
     }
     // A body that breaks off breaks off the answer, so that the client does not take it for complete.
-    pipeline(body, response, () => undefined);
+    pipeline(body, target, () => undefined);
   }
 
   /** Answers a gRPC call over HTTP/2 with one message in its envelope. Never throws. */
-  sendGrpc(exchange: Exchange, message: Uint8Array): void {
-    const response = exchange.response as Http2ServerResponse;
-    const { stream } = response;
-    if (stream.destroyed || !this.#claim(exchange, stream, message.length)) return;
+  sendGrpc({ response, connection }: Exchange, message: Uint8Array): void {
     try {
-      response.addTrailers(GRPC_OK);
-      const headers = this.#grpcHeaders(exchange);
-      stream.respond(headers === this.#grpc ? this.#grpcList : headers, WITH_TRAILERS);
-      stream.end(message);
+      this.#http2.sendGrpc(response as Http2Response, connection, message);
     } catch {
       response.destroy();
     }
   }
 
-  /** Fails a gRPC call over HTTP/2 in the Trailers-Only form: clients retry no call that got headers (gRFC A6). */
-  failGrpc(exchange: Exchange, status: Readonly<Record<string, string>>): void {
-    const { request, response } = exchange;
-    const { stream } = response as Http2ServerResponse;
-    if (stream.destroyed || !this.#claim(exchange, stream, Object.values(status).join('').length)) return;
+  /** Fails a gRPC call over HTTP/2. Never throws. */
+  failGrpc({ response, connection }: Exchange, status: Readonly<Record<string, string>>): void {
     try {
-      stream.respond({ ...this.#grpcHeaders(exchange), ...status }, { endStream: true });
-      stopUpload(stream, request);
+      this.#http2.failGrpc(response as Http2Response, connection, status);
     } catch {
       response.destroy();
     }
   }
 
-  /** Answers written to the stream itself bypass the headers that the pipeline has set on the response. */
-  #grpcHeaders({ response }: Exchange): OutgoingHttpHeaders {
-    const id = response.getHeader(REQUEST_ID);
-    return id === undefined ? this.#grpc : { ...this.#grpc, [REQUEST_ID]: id };
-  }
-
-  /** Sets the common headers on a response that other code writes. */
-  prepare(exchange: Exchange): void {
-    const { response } = exchange;
-    for (const [name, value] of Object.entries(this.#common)) response.setHeader(name, value);
-    if (!(response instanceof Http2ServerResponse) && exchange.connection.draining === true)
-      response.shouldKeepAlive = false;
+  /** Node's response with the common headers, for other code to write. */
+  prepare({ response, connection }: Exchange): NodeResponse {
+    const target = nodeResponse(response);
+    for (const [name, value] of Object.entries(this.#common)) target.setHeader(name, value);
+    if (!(response instanceof Http2Response) && connection.draining === true) response.shouldKeepAlive = false;
+    return target;
   }
 
   #sendHttp1(
@@ -164,48 +135,6 @@ export class Responder {
     else response.end(body, sent);
   }
 
-  #sendHttp2(
-    exchange: Exchange,
-    response: Http2ServerResponse,
-    status: number,
-    contentType: string,
-    body: Body,
-    extra: Readonly<Record<string, string>> | undefined,
-    sent: (() => void) | undefined,
-  ): void {
-    const headers: OutgoingHttpHeaders = {
-      ...this.#common,
-      'Content-Type': contentType,
-      'Content-Length': body.length,
-      ...extra,
-    };
-    const { stream } = response;
-    if (stream.destroyed) return;
-    if (!this.#claim(exchange, stream, body.length)) return;
-    response.writeHead(status, headers);
-    // The response itself emits 'finish' only after the client has closed its side too.
-    stream.once('finish', () => {
-      stopUpload(stream, exchange.request);
-      sent?.();
-    });
-    if (exchange.request.method === 'HEAD') response.end();
-    else response.end(body);
-  }
-
-  /** A client can request many answers on one connection and read none, so unread answers count against the budget. */
-  #claim({ connection }: Exchange, stream: ServerHttp2Stream, bytes: number): boolean {
-    const claim = new BodyClaim(this.#bytes, connection.peerKey, connection.attested);
-    if (!claim.add(bytes)) {
-      stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
-      return false;
-    }
-    stream.on('close', () => {
-      claim.release();
-      dropListeners(stream);
-    });
-    return true;
-  }
-
   #flatHeaders(contentType: string): readonly string[] {
     let flat = this.#flat.get(contentType);
     if (flat === undefined) {
@@ -216,37 +145,6 @@ export class Responder {
   }
 }
 
-/**
- * A closed HTTP/2 stream stays in memory until the next full garbage collection, because of its native handle. Through
- * its listeners the whole call would stay too, and be copied into the old generation.
- */
-function dropListeners(stream: ServerHttp2Stream): void {
-  EventEmitter.prototype.removeAllListeners.call(stream).on('error', ignore);
-}
-
-const ignore = (): void => undefined;
-
 function latin1Text({ buffer, byteOffset, length }: Uint8Array): string {
   return Buffer.from(buffer, byteOffset, length).toString('latin1');
-}
-
-/** Milliseconds between two checks whether an answer has left, and the number of checks. */
-const UPLOAD_GRACE_MS = 50;
-const UPLOAD_GRACES = 100;
-
-/**
- * Asks a client that still sends its request after the answer to stop, but only once the whole answer has left (RFC
- * 9113 section 8.1): clients drop an answer whose stream is reset before END_STREAM. Until then, the request's data is
- * discarded.
- */
-function stopUpload(stream: ServerHttp2Stream, request: HttpRequest): void {
-  if (stream.destroyed || stream.endAfterHeaders || stream.readableEnded) return;
-  request.resume();
-  let left = UPLOAD_GRACES;
-  const timer = setTimeout(() => {
-    left--;
-    if (stream.state.localClose === 1 || left === 0) stream.close(constants.NGHTTP2_NO_ERROR);
-    else timer.refresh();
-  }, UPLOAD_GRACE_MS);
-  stream.once('close', () => clearTimeout(timer));
 }

@@ -7,7 +7,7 @@ import type { HttpRequest } from '../connection.js';
  * builds a URL from it outside any error handling: `Host: [` would end the process.
  */
 function hasUsableAuthority(request: HttpRequest): boolean {
-  const authority = (isHttp2(request) ? request.authority : '') || headerValue(request, 'host');
+  const authority = headerValue(request, ':authority') || headerValue(request, 'host');
   return authority !== null && authority !== '' && URL.canParse(`http://${authority}`) && !/[/?#@\\\s]/.test(authority);
 }
 
@@ -24,7 +24,8 @@ const PERCENT_ENCODED = /^(?:[\w.~!$&'()*+,;=-]|%[0-9a-fA-F]{2})+$/;
  */
 export function settleAuthority(request: HttpRequest): boolean {
   if (hasUsableAuthority(request)) return true;
-  if (!isHttp2(request) || !PERCENT_ENCODED.test(request.authority)) return false;
+  if (!isHttp2(request) || !PERCENT_ENCODED.test(request.headers[':authority'] ?? request.headers.host ?? ''))
+    return false;
   request.headers[':authority'] = 'localhost';
   return true;
 }

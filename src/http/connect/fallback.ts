@@ -6,9 +6,10 @@ import { ServiceError } from '../../errors/service-error.js';
 import type { Caller } from '../../caller/caller.js';
 import type { Shares } from '../../caller/shares.js';
 import { BodyClaim } from '../body-claim.js';
-import { hasLeft, noRoom } from '../body.js';
+import { noRoom } from '../body.js';
 import type { BodyLimits } from '../body.js';
 import type { Call } from '../call.js';
+import { nodeResponse } from '../connection.js';
 import { toWireError } from '../error-map.js';
 import { headerValue } from '../exchange.js';
 import type { Exchange } from '../exchange.js';
@@ -120,8 +121,8 @@ export class ConnectFallback {
    * once there is a message.
    */
   #serve(exchange: Exchange, handler: UniversalHandler, caller: Caller): void {
-    const { request, response, connection, target } = exchange;
-    if (hasLeft(request)) {
+    const { connection, target } = exchange;
+    if (exchange.request.destroyed) {
       this.#recordUncalled(exchange);
       return;
     }
@@ -130,6 +131,8 @@ export class ConnectFallback {
       this.#refuseBusy(exchange);
       return;
     }
+    const response = nodeResponse(exchange.response);
+    const request = response.req;
     // Nothing else limits how long the body of an HTTP/2 request or the messages of a stream may take.
     const timer = setTimeout(() => response.destroy(), this.#callMs + this.#bodies.arrivalMs);
     const keepOpen = (): void => {
@@ -147,7 +150,8 @@ export class ConnectFallback {
     const values = createContextValues().set(ORIGIN, origin);
     const head = universalRequestFromNodeRequest(request, response, undefined, values);
     const protocol = protocolOf(exchange);
-    if ((clientTimeout(request, protocol) ?? 0) > LONGEST_TIMER_MS) head.header.delete(timeoutHeader(protocol));
+    if ((clientTimeout(exchange.request, protocol) ?? 0) > LONGEST_TIMER_MS)
+      head.header.delete(timeoutHeader(protocol));
     const isUnary = this.#unary.has(target.path);
     if (isUnary) head.header.delete('content-length');
     const chunks = request.iterator({ destroyOnReturn: false });
@@ -155,10 +159,7 @@ export class ConnectFallback {
     const discard = (): void => void request.resume();
     response.once('finish', () => void chunks.return?.().then(discard, discard));
     handler({ ...head, body: isUnary ? emptyMessage(exchange) : this.#claimed(chunks, claim, isCompressed(exchange)) })
-      .then((answer) => {
-        this.#responder.prepare(exchange);
-        return universalResponseToNodeResponse(answer, response);
-      })
+      .then((answer) => universalResponseToNodeResponse(answer, this.#responder.prepare(exchange)))
       .catch(() => response.destroy());
   }
 

@@ -8,7 +8,7 @@ import { Shares, type WatchShares } from '../../caller/shares.js';
  */
 export class Places {
   readonly #shares: Shares;
-  /** Places of unattested connections by peer, least recently used first. */
+  /** Places of unattested connections by peer. */
   readonly #strangers = new Map<string, Set<Place>>();
 
   constructor(limit: number, peerShare: number, watch?: WatchShares) {
@@ -50,7 +50,8 @@ export class Places {
   #makeRoom(peer: string): boolean {
     let greediest = this.#strangers.get(peer);
     for (const places of this.#strangers.values()) if (places.size > (greediest?.size ?? 0)) greediest = places;
-    const [stalest] = greediest ?? [];
+    let stalest: Place | undefined;
+    for (const place of greediest ?? []) if (place.lastUse < (stalest?.lastUse ?? Infinity)) stalest = place;
     if (stalest === undefined) return false;
     this.#leave(stalest);
     stalest.socket.destroy();
@@ -63,6 +64,9 @@ export class Places {
   }
 }
 
+/** Counts connections and requests, to order them. */
+let uses = 0;
+
 /** The place of one connection. */
 export class Place {
   readonly socket: Socket;
@@ -71,6 +75,8 @@ export class Place {
   readonly #strangers: Set<Place>;
   /** True when it counts against the share of attested callers. */
   attested = false;
+  /** Greater for a later request. Reordering the set instead would allocate for every call. */
+  lastUse = ++uses;
   #left = false;
 
   constructor(socket: Socket, peer: string, shares: Shares, strangers: Set<Place>) {
@@ -82,7 +88,7 @@ export class Place {
 
   /** Called for each request: marks this connection as the most recently used of its peer. */
   use(): void {
-    if (this.#strangers.delete(this)) this.#strangers.add(this);
+    this.lastUse = ++uses;
   }
 
   /**

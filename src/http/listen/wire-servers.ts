@@ -1,9 +1,10 @@
 import { createServer as createHttp1Server } from 'node:http';
 import type { IncomingMessage, Server as Http1Server, ServerResponse } from 'node:http';
 import { createServer as createHttp2Server } from 'node:http2';
-import type { Http2Server, ServerHttp2Session } from 'node:http2';
+import type { Http2Server, IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
 import type { Connection, HttpRequest, HttpResponse, RequestHandler } from '../connection.js';
+import { Http2Request, Http2Response } from '../http2-messages.js';
 import type { ListenLimits } from './listener.js';
 import type { SocketConnection } from './socket-connection.js';
 
@@ -49,13 +50,16 @@ export class WireServers {
     });
     (server as Http1Server & { httpAllowHalfOpen: boolean }).httpAllowHalfOpen = true;
     server.on('request', (request, response) => {
+      // Emitted when the client breaks off. Without any listener, the error would end the process.
+      request.on('error', ignore);
+      response.on('error', ignore);
       if (request.headers.upgrade !== undefined) endWithClient(request);
       // Without a socket until the answers before it have been written.
       if (response.socket === null && !this.#mayWait(request.socket, response)) request.socket.destroy();
       else this.#handle(request, response, this.#connections.get(request.socket));
     });
     server.on('checkContinue', (request, response) => {
-      inviteBody(response);
+      response.writeContinue();
       server.emit('request', request, response);
     });
     // Node starts to enforce the timeouts on 'listening', which a server that is given its sockets never emits.
@@ -83,21 +87,17 @@ export class WireServers {
       maxHeaderListPairs: 128,
       maxSettings: 32,
     });
-    server.on('request', (request, response) => {
-      const { session } = request.stream;
-      this.#handle(request, response, session === undefined ? undefined : this.#connections.get(session));
-    });
-    server.on('checkContinue', (request, response) => {
-      inviteBody(response);
-      server.emit('request', request, response);
+    server.on('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, _: number, raw: string[]) => {
+      stream.on('error', ignore);
+      if ((headers.expect !== undefined || headers[':method'] === 'CONNECT') && !mayGoOn(stream, headers)) return;
+      const { session } = stream;
+      const request = new Http2Request(stream, headers, raw);
+      this.#handle(request, new Http2Response(request), session && this.#connections.get(session));
     });
     return server;
   }
 
   #handle(request: HttpRequest, response: HttpResponse, connection: Connection | undefined): void {
-    // Emitted when the client breaks off. Without any listener, the error would end the process.
-    request.on('error', ignore);
-    response.on('error', ignore);
     if (connection === undefined) response.destroy();
     else this.#handler(request, response, connection);
   }
@@ -176,16 +176,16 @@ export class WireServers {
   }
 }
 
-/**
- * Sends 100 (Continue). When an HTTP/2 client has already reset the request, Node throws, which uncaught would end the
- * process.
- */
-function inviteBody(response: HttpResponse): void {
+/** Sends 100 (Continue) where it is expected. Refuses other expectations, and tunnels. */
+function mayGoOn(stream: ServerHttp2Stream, headers: IncomingHttpHeaders): boolean {
+  const status = headers[':method'] === 'CONNECT' ? 405 : headers.expect === '100-continue' ? 100 : 417;
   try {
-    response.writeContinue();
+    if (status === 100) stream.additionalHeaders({ ':status': status });
+    else stream.respond({ ':status': status }, { endStream: true });
   } catch {
-    // The client has gone; the request ends like every other that was broken off.
+    // The client has reset the stream; the request ends like every other that was broken off.
   }
+  return status === 100;
 }
 
 /**

@@ -6,6 +6,7 @@ import { peerText } from '../../../src/caller/caller.js';
 import { readSubnet } from '../../../src/encoding/subnet.js';
 import type { ListenLimits } from '../../../src/http/listen/listener.js';
 import { parseProxyHeader } from '../../../src/http/listen/proxy-header.js';
+import { nodeResponse } from '../../../src/http/connection.js';
 import { listenTcp } from '../../../src/http/listen/tcp.js';
 
 const v1 = (line: string): Buffer => Buffer.from(`PROXY ${line}\r\n`);
@@ -50,7 +51,7 @@ async function serve(trusted: readonly string[], limits: Partial<ListenLimits> =
   const { address, stop } = await listenTcp(
     { host: '127.0.0.1', port: 0 },
     {
-      handler: (_, response, { peer, peerKey }) => void response.end(`${peerKey} ${peerText(peer)}`),
+      handler: (_, response, { peer, peerKey }) => void nodeResponse(response).end(`${peerKey} ${peerText(peer)}`),
       trustedProxies: trusted.map(readSubnet),
       log: { warn: (_, text) => void warnings.push(text) },
       limits,

@@ -1,9 +1,9 @@
 // Our handlers neither read nor write custom metadata, but nearly every case of the suite asks for some. This middleware
 // adds it to what our code writes.
-import { Http2ServerResponse } from 'node:http2';
 import { brotliDecompressSync, gunzipSync } from 'node:zlib';
 import type { Header } from '../../../build/connect-conformance/connectrpc/conformance/v1/service_pb.js';
-import type { HttpRequest, HttpResponse } from '../../../dist/src/http/connection.js';
+import { type HttpRequest, type HttpResponse, nodeResponse } from '../../../dist/src/http/connection.js';
+import { Http2Response } from '../../../dist/src/http/http2-messages.js';
 import type { Door } from '../../../dist/src/http/method.js';
 
 const GRPC_WEB_TRAILERS = 0x80;
@@ -13,21 +13,22 @@ export function requestHeaders(request: HttpRequest): Pick<Header, 'name' | 'val
 }
 
 export function addMetadata(response: HttpResponse, protocol: Door, headers: Header[], trailers: Header[]): void {
-  if (protocol === 'grpc' && response instanceof Http2ServerResponse) {
+  const asHeaders =
+    protocol === 'connect' ? trailers.map((field) => ({ ...field, name: `trailer-${field.name}` })) : [];
+  const leading = [...headers, ...asHeaders];
+  if (response instanceof Http2Response) {
     const { stream } = response;
     const [respond, sendTrailers] = [stream.respond.bind(stream), stream.sendTrailers.bind(stream)];
+    const grpc = protocol === 'grpc' ? trailers : [];
     stream.respond = (ours, options) =>
-      respond({ ...asObject(ours), ...fields(options?.endStream ? [...headers, ...trailers] : headers) }, options);
-    stream.sendTrailers = (ours) => sendTrailers({ ...ours, ...fields(trailers) });
-    return;
-  }
-  for (const { name, value } of headers) response.appendHeader(name, value);
-  if (protocol === 'connect') for (const { name, value } of trailers) response.appendHeader(`trailer-${name}`, value);
-  else {
-    const write = response.write.bind(response);
-    response.write = (frame, ...rest) =>
-      write(frame[0] & GRPC_WEB_TRAILERS ? extended(uncompressed(frame), trailers) : frame, ...rest);
-  }
+      respond({ ...asObject(ours), ...fields(options?.endStream ? [...leading, ...grpc] : leading) }, options);
+    stream.sendTrailers = (ours) => sendTrailers({ ...ours, ...fields(grpc) });
+  } else for (const { name, value } of leading) response.appendHeader(name, value);
+  if (protocol !== 'grpc-web') return;
+  const target = nodeResponse(response);
+  const write = target.write.bind(target);
+  target.write = (frame, ...rest) =>
+    write(frame[0] & GRPC_WEB_TRAILERS ? extended(uncompressed(frame), trailers) : frame, ...rest);
 }
 
 function asObject(headers: object = {}): object {

@@ -1,0 +1,135 @@
+import { EventEmitter } from 'node:events';
+import { constants } from 'node:http2';
+import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2';
+import type { Shares } from '../caller/shares.js';
+import { BodyClaim } from './body-claim.js';
+import type { Connection } from './connection.js';
+import type { Http2Response } from './http2-messages.js';
+
+type Headers = Readonly<Record<string, string>>;
+
+const GRPC_OK = { 'grpc-status': '0' };
+const WITH_TRAILERS = { waitForTrailers: true, sendDate: false };
+const [NODE_MAJOR = 0, NODE_MINOR = 0] = process.versions.node.split('.').map(Number);
+/** From 24.7 on Node takes HTTP/2 headers as a flat list, which it does not copy for each stream. */
+const TAKES_HEADER_LIST = NODE_MAJOR > 24 || (NODE_MAJOR === 24 && NODE_MINOR >= 7);
+
+/** Milliseconds between two checks whether an answer has left, and the number of checks. */
+const UPLOAD_GRACE_MS = 50;
+const UPLOAD_GRACES = 100;
+
+/** Writes whole answers to HTTP/2 streams. Each method throws when Node refuses the answer. */
+export class Http2Answers {
+  readonly #common: Headers;
+  readonly #grpc: Headers;
+  readonly #grpcList: OutgoingHttpHeaders | string[];
+  readonly #bytes: Shares;
+
+  /**
+   * @param common headers of every answer but those of gRPC, which have `grpc`
+   * @param bytes budget for bodies in memory, see BodyLimits
+   */
+  constructor(common: Headers, grpc: Headers, bytes: Shares) {
+    this.#bytes = bytes;
+    this.#common = lowerCase(common);
+    this.#grpc = { ...lowerCase(grpc), 'content-type': 'application/grpc+proto' };
+    this.#grpcList = TAKES_HEADER_LIST ? [':status', '200', ...Object.entries(this.#grpc).flat()] : this.#grpc;
+  }
+
+  /** @param sent runs when the answer has been handed to the kernel, or never */
+  send(
+    response: Http2Response,
+    connection: Connection,
+    status: number,
+    headers: Headers,
+    body: string | Uint8Array,
+    sent: (() => void) | undefined,
+  ): void {
+    const { stream } = response;
+    if (!this.#claim(connection, stream, body.length)) return;
+    stream.once('finish', () => {
+      stopUpload(stream);
+      sent?.();
+    });
+    stream.respond(
+      { ':status': status, ...response.headers, ...this.#common, ...lowerCase(headers) },
+      { endStream: response.req.method === 'HEAD' || body.length === 0 },
+    );
+    if (!stream.writableEnded) stream.end(body);
+  }
+
+  /** @param message in its envelope */
+  sendGrpc({ stream, headers }: Http2Response, connection: Connection, message: Uint8Array): void {
+    if (!this.#claim(connection, stream, message.length)) return;
+    stream.on('wantTrailers', sendGrpcOk);
+    stream.respond(headers === null ? this.#grpcList : { ...this.#grpc, ...headers }, WITH_TRAILERS);
+    stream.end(message);
+  }
+
+  /** In the Trailers-Only form: clients retry no call that got headers (gRFC A6). */
+  failGrpc({ stream, headers }: Http2Response, connection: Connection, status: Headers): void {
+    if (!this.#claim(connection, stream, Object.values(status).join('').length)) return;
+    stream.respond({ ...this.#grpc, ...headers, ...status }, { endStream: true });
+    stopUpload(stream);
+  }
+
+  /**
+   * A client can request many answers on one connection and read none, so unread answers count against the budget.
+   * Returns false when the stream takes no answer.
+   */
+  #claim({ peerKey, attested }: Connection, stream: ServerHttp2Stream, bytes: number): boolean {
+    if (stream.destroyed || stream.closed) return false;
+    const claim = new BodyClaim(this.#bytes, peerKey, attested);
+    if (!claim.add(bytes)) {
+      stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
+      return false;
+    }
+    stream.on('close', () => {
+      claim.release();
+      dropListeners(stream);
+    });
+    return true;
+  }
+}
+
+function lowerCase(headers: Headers): Headers {
+  const lower: Record<string, string> = {};
+  for (const [name, value] of Object.entries(headers)) lower[name.toLowerCase()] = value;
+  return lower;
+}
+
+function sendGrpcOk(this: ServerHttp2Stream): void {
+  this.sendTrailers(GRPC_OK);
+}
+
+/**
+ * A closed HTTP/2 stream stays in memory until the next full garbage collection, because of its native handle. Through
+ * its listeners the whole call would stay too, and be copied into the old generation.
+ */
+function dropListeners(stream: ServerHttp2Stream): void {
+  const { removeAllListeners } = EventEmitter.prototype;
+  // While Node's own listener for removals is there, the others are removed one by one.
+  removeAllListeners.call(stream, 'removeListener');
+  removeAllListeners.call(stream).on('error', ignore);
+}
+
+const ignore = (): void => undefined;
+
+/**
+ * Asks a client that still sends its request after the answer to stop, but only once the whole answer has left (RFC
+ * 9113 section 8.1): clients drop an answer whose stream is reset before END_STREAM. Until then, the request's data is
+ * discarded.
+ */
+function stopUpload(stream: ServerHttp2Stream): void {
+  if (stream.destroyed || stream.readableEnded) return;
+  // Also without a body: Node resets a stream that nobody has read as soon as its answer is written.
+  stream.resume();
+  if (stream.endAfterHeaders) return;
+  let left = UPLOAD_GRACES;
+  const timer = setTimeout(() => {
+    left--;
+    if (stream.state.localClose === 1 || left === 0) stream.close(constants.NGHTTP2_NO_ERROR);
+    else timer.refresh();
+  }, UPLOAD_GRACE_MS);
+  stream.once('close', () => clearTimeout(timer));
+}
