@@ -1,9 +1,12 @@
 import { createECDH, createHash, createPrivateKey, createPublicKey, sign, verify } from 'node:crypto';
-import type { KeyObject } from 'node:crypto';
+import type { ECDH, KeyObject } from 'node:crypto';
 import { hkdfSha256 } from './hkdf.js';
 import { KeyMaterialError } from './key-error.js';
 import { pkcs8FromScalar, pointFromSpki, spkiFromPoint } from './p256-encoding.js';
 import { base64url, p256Jwk, P256PublicKey } from './p256-public-key.js';
+
+/** Computes all public keys: each new one sets up the curve again, and holds native memory until it is collected. */
+let ecdh: ECDH | undefined;
 
 /** A P-256 key pair. The private value is behind a getter, so that loggers and serializers do not find it. */
 export class P256Key {
@@ -18,7 +21,7 @@ export class P256Key {
   /** @throws KeyMaterialError PRIVATE_KEY_INVALID unless `scalar` is 32 bytes of a number from 1 to n - 1 */
   constructor(scalar: Uint8Array) {
     if (scalar.length !== 32) throw invalidPrivateKey();
-    const ecdh = createECDH('prime256v1');
+    ecdh ??= createECDH('prime256v1');
     try {
       ecdh.setPrivateKey(scalar);
     } catch (cause) {

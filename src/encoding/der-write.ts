@@ -1,23 +1,47 @@
 import { DerError, TAG } from './der.js';
 
+/** A TLV that is not written yet. */
+export interface Nested {
+  readonly tag: number;
+  readonly parts: readonly DerPart[];
+  /** Bytes of its content. */
+  readonly contentLength: number;
+  /** Bytes in all. */
+  readonly length: number;
+}
+
+export type DerPart = Uint8Array | Nested;
+
+/** As `tlv`, but written only with the TLV around it, so that large contents are not copied at each level. */
+export function nested(tag: number, ...parts: readonly DerPart[]): Nested {
+  let contentLength = 0;
+  for (const part of parts) contentLength += part.length;
+  const lengthOctets = contentLength < 0x80 ? 0 : Math.ceil((32 - Math.clz32(contentLength)) / 8);
+  return { tag, parts, contentLength, length: 2 + lengthOctets + contentLength };
+}
+
 /** A TLV of `tag` around the concatenation of `parts` (X.690, definite minimal length). */
-export function tlv(tag: number, ...parts: readonly Uint8Array[]): Uint8Array {
-  let length = 0;
-  for (const part of parts) length += part.length;
-  const lengthOctets = length < 0x80 ? 0 : Math.ceil((32 - Math.clz32(length)) / 8);
-  const out = new Uint8Array(2 + lengthOctets + length);
-  out[0] = tag;
-  out[1] = lengthOctets === 0 ? length : 0x80 | lengthOctets;
-  for (let i = lengthOctets, rest = length; i > 0; i--, rest >>>= 8) out[1 + i] = rest & 0xff;
-  let at = 2 + lengthOctets;
-  for (const part of parts) {
-    out.set(part, at);
-    at += part.length;
-  }
+export function tlv(tag: number, ...parts: readonly DerPart[]): Uint8Array {
+  const whole = nested(tag, ...parts);
+  const out = new Uint8Array(whole.length);
+  write(whole, out, 0);
   return out;
 }
 
-export const sequence = (...parts: readonly Uint8Array[]): Uint8Array => tlv(TAG.sequence, ...parts);
+function write({ tag, parts, contentLength, length }: Nested, out: Uint8Array, start: number): void {
+  const lengthOctets = length - contentLength - 2;
+  out[start] = tag;
+  out[start + 1] = lengthOctets === 0 ? contentLength : 0x80 | lengthOctets;
+  for (let i = lengthOctets, rest = contentLength; i > 0; i--, rest >>>= 8) out[start + 1 + i] = rest & 0xff;
+  let at = start + 2 + lengthOctets;
+  for (const part of parts) {
+    if ('tag' in part) write(part, out, at);
+    else out.set(part, at);
+    at += part.length;
+  }
+}
+
+export const sequence = (...parts: readonly DerPart[]): Uint8Array => tlv(TAG.sequence, ...parts);
 export const set = (...parts: readonly Uint8Array[]): Uint8Array => tlv(TAG.set, ...parts);
 export const octetString = (bytes: Uint8Array): Uint8Array => tlv(TAG.octetString, bytes);
 export const bitString = (bytes: Uint8Array, unusedBits = 0): Uint8Array =>

@@ -11,9 +11,21 @@ export class PemError extends DstackError<'PEM_MALFORMED'> {
 /** One PEM block: LF line ends, 64 columns, a trailing newline. `label` is e.g. "CERTIFICATE". */
 export function encodePem(label: string, der: Uint8Array): string {
   const base64 = Buffer.from(der.buffer, der.byteOffset, der.length).toString('base64');
-  let text = `-----BEGIN ${label}-----\n`;
-  for (let at = 0; at < base64.length; at += 64) text += `${base64.slice(at, at + 64)}\n`;
-  return `${text}-----END ${label}-----\n`;
+  const lines = Buffer.allocUnsafe(Math.ceil(base64.length / 64) + base64.length);
+  const start = lines.length - base64.length;
+  lines.write(base64, start, 'latin1');
+  breakLines(lines, start);
+  return `-----BEGIN ${label}-----\n${lines.toString('latin1')}-----END ${label}-----\n`;
+}
+
+/** Moves the text from `start` on to the front, in lines. Joining strings would allocate four times its size. */
+function breakLines(text: Uint8Array, start: number): void {
+  for (let from = start, to = 0; from < text.length; from += 64) {
+    const end = Math.min(from + 64, text.length);
+    text.copyWithin(to, from, end);
+    to += end - from;
+    text[to++] = 0x0a;
+  }
 }
 
 /**

@@ -1,22 +1,21 @@
+import { ByteWriter } from './byte-writer.js';
 import { ScaleError } from './scale.js';
 
 /**
  * Writes SCALE primitives (spec/attestation.md section 3.1); compact integers in their shortest form.
  * Every method throws ScaleError for a value its encoding cannot hold, and returns the writer.
  */
-export class ScaleWriter {
-  readonly #parts: Uint8Array[] = [];
-
+export class ScaleWriter extends ByteWriter {
   u8(value: number): this {
-    return this.raw(littleEndian(value, 1));
+    return this.#littleEndian(value, 1);
   }
 
   u16(value: number): this {
-    return this.raw(littleEndian(value, 2));
+    return this.#littleEndian(value, 2);
   }
 
   u32(value: number): this {
-    return this.raw(littleEndian(value, 4));
+    return this.#littleEndian(value, 4);
   }
 
   u64(value: bigint): this {
@@ -37,18 +36,13 @@ export class ScaleWriter {
     return this.u8(3).u32(value);
   }
 
-  /** `bytes` without a length prefix. Kept as a view until `finish`. */
-  raw(bytes: Uint8Array): this {
-    this.#parts.push(bytes);
-    return this;
-  }
-
   bytes(bytes: Uint8Array): this {
     return this.compact(bytes.length).raw(bytes);
   }
 
   string(text: string): this {
-    return this.bytes(Buffer.from(text, 'utf8'));
+    const size = Buffer.byteLength(text);
+    return this.compact(size).utf8(text, size);
   }
 
   /** `null` is None. */
@@ -64,24 +58,10 @@ export class ScaleWriter {
     return this;
   }
 
-  /** Everything written so far, in a new array. */
-  finish(): Uint8Array {
-    let length = 0;
-    for (const part of this.#parts) length += part.length;
-    const out = new Uint8Array(length);
-    let at = 0;
-    for (const part of this.#parts) {
-      out.set(part, at);
-      at += part.length;
-    }
-    return out;
+  #littleEndian(value: number, width: 1 | 2 | 4): this {
+    if (!Number.isInteger(value) || value < 0 || value >= 2 ** (8 * width))
+      throw new ScaleError(`integer outside ${8 * width} bits`);
+    for (let i = 0; i < width; i++) this.byte(value >>> (8 * i));
+    return this;
   }
-}
-
-function littleEndian(value: number, width: number): Uint8Array {
-  if (!Number.isInteger(value) || value < 0 || value >= 2 ** (8 * width))
-    throw new ScaleError(`integer outside ${8 * width} bits`);
-  const out = new Uint8Array(width);
-  for (let i = 0, rest = value; i < width; i++, rest = Math.floor(rest / 256)) out[i] = rest % 256;
-  return out;
 }

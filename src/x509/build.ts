@@ -1,5 +1,15 @@
-import { bitString, contextConstructed, integer, oid, sequence, time } from '../encoding/der-write.js';
-import { extensionDer } from './standard-extensions.js';
+import { TAG } from '../encoding/der.js';
+import {
+  bitString,
+  contextConstructed,
+  type DerPart,
+  integer,
+  nested,
+  oid,
+  sequence,
+  time,
+} from '../encoding/der-write.js';
+import { nestedExtension } from './standard-extensions.js';
 import type { ExtensionToWrite } from './standard-extensions.js';
 import type { CertificateSigner } from './signer.js';
 
@@ -46,7 +56,7 @@ export function buildCertificate(certificate: CertificateToBuild): Uint8Array {
     sequence(time(notBefore), time(notAfter)),
     subject,
     spki,
-    ...(extensions.length === 0 ? [] : [contextConstructed(3, sequence(...extensions.map(extensionDer)))]),
+    ...extensionsField(3, extensions),
   );
   return signed(tbs, signer);
 }
@@ -66,9 +76,14 @@ export function buildCrl(list: CrlToBuild): Uint8Array {
     ...(revoked.length === 0
       ? []
       : [sequence(...revoked.map(({ serial, date }) => sequence(integer(serial), time(date))))]),
-    ...(extensions.length === 0 ? [] : [contextConstructed(0, sequence(...extensions.map(extensionDer)))]),
+    ...extensionsField(0, extensions),
   );
   return signed(tbs, signer);
+}
+
+/** [n] EXPLICIT Extensions, left out when there are none. */
+function extensionsField(n: number, extensions: readonly ExtensionToWrite[]): DerPart[] {
+  return extensions.length === 0 ? [] : [nested(0xa0 | n, nested(TAG.sequence, ...extensions.map(nestedExtension)))];
 }
 
 function algorithm({ algorithmOid }: CertificateSigner): Uint8Array {

@@ -4,10 +4,13 @@ import {
   contextConstructed,
   contextPrimitive,
   integer,
+  type Nested,
+  nested,
   octetString,
   oid,
   sequence,
 } from '../encoding/der-write.js';
+import { TAG } from '../encoding/der.js';
 import { invalidArgument } from '../errors/service-error.js';
 import { ipAddressBytes } from './ip-address.js';
 import { EXTENSION_OID, PKIX_OID } from './oids.js';
@@ -19,9 +22,9 @@ export interface ExtensionToWrite {
   readonly value: Uint8Array;
 }
 
-/** Extension, DER (RFC 5280 section 4.1): criticality only when true. */
-export function extensionDer({ oid: type, critical, value }: ExtensionToWrite): Uint8Array {
-  return critical ? sequence(oid(type), boolean(true), octetString(value)) : sequence(oid(type), octetString(value));
+/** Extension (RFC 5280 section 4.1): criticality only when true. */
+export function nestedExtension({ oid: type, critical, value }: ExtensionToWrite): Nested {
+  return nested(TAG.sequence, oid(type), ...(critical ? [boolean(true)] : []), nested(TAG.octetString, value));
 }
 
 /**

@@ -21,3 +21,11 @@ describe('decodePem', () => {
     expect(thrownBy(() => decodePem(text, 'A', 4))).toMatchObject({ constructor: PemError, code: 'PEM_MALFORMED' });
   });
 });
+
+it('encodePem writes lines of 64 columns at every length', () => {
+  for (let length = 0; length <= 200; length++) {
+    const der = Buffer.from(Array.from({ length }, (_, i) => (i * 37) % 256));
+    const lines = der.toString('base64').replaceAll(/.{1,64}/g, '$&\n');
+    expect(encodePem('X', der)).toBe(`-----BEGIN X-----\n${lines}-----END X-----\n`);
+  }
+});

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { P256Key } from '../../src/crypto/p256.js';
-import { octetString } from '../../src/encoding/der-write.js';
+import { octetString, sequence } from '../../src/encoding/der-write.js';
 import { VerificationError } from '../../src/errors/verification-error.js';
 import { decodeAppInfo, encodeAppInfo } from '../../src/x509/app-info-extension.js';
 import type { AppInfo } from '../../src/x509/app-info-extension.js';
@@ -16,7 +16,7 @@ import {
   readEvidence,
   readSpecialUsage,
 } from '../../src/x509/dstack-extensions.js';
-import { extensionDer } from '../../src/x509/standard-extensions.js';
+import { nestedExtension } from '../../src/x509/standard-extensions.js';
 import type { ExtensionToWrite } from '../../src/x509/standard-extensions.js';
 import { ascii, fill, hex, thrownBy, toHex } from '../support/bytes.js';
 
@@ -150,7 +150,7 @@ describe('extensions of a certificate', () => {
       ['8', false],
     ]);
     // spec/attestation.md section 9.1.
-    expect(toHex(extensionDer(written[2] ?? extension(0, hex(''))))).toBe(
+    expect(toHex(sequence(...nestedExtension(written[2] ?? extension(0, hex(''))).parts))).toBe(
       '3017060a2b0601040183e73d0104040904076b6d733a727063',
     );
     const certificate = certificateWith(written);

@@ -1,0 +1,39 @@
+/** A growing buffer, for the writers of binary formats. */
+export class ByteWriter {
+  protected out: Buffer = Buffer.allocUnsafe(1024);
+  protected length = 0;
+
+  /** Appends `bytes` as they are. */
+  raw(bytes: Uint8Array): this {
+    this.reserve(bytes.length);
+    this.out.set(bytes, this.length);
+    this.length += bytes.length;
+    return this;
+  }
+
+  /** A copy of everything written so far. */
+  finish(): Uint8Array {
+    return new Uint8Array(this.out.subarray(0, this.length));
+  }
+
+  protected byte(value: number): this {
+    this.reserve(1);
+    this.out[this.length++] = value;
+    return this;
+  }
+
+  /** @param size of `text` in UTF-8 */
+  protected utf8(text: string, size: number): this {
+    this.reserve(size);
+    this.length += this.out.write(text, this.length, size);
+    return this;
+  }
+
+  /** Makes room for `more` bytes, which may replace `out`. */
+  protected reserve(more: number): void {
+    if (this.length + more <= this.out.length) return;
+    const grown = Buffer.allocUnsafe(this.out.length + Math.max(this.out.length, more + (more >> 1)));
+    grown.set(this.out.subarray(0, this.length));
+    this.out = grown;
+  }
+}
