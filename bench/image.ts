@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { percentile } from './median.js';
-import { firstAnswer, FIXTURE, IDLE_MS } from './recorded-agent.js';
+import { firstAnswer, IDLE_MS, recordedConfig } from './recorded-agent.js';
 import { residentMiB } from './resident-memory.js';
 import { memory, print } from './rpc/comparisons.js';
 
@@ -19,7 +19,7 @@ const STARTS = 21;
 export async function benchImage(directory: string, loadSeconds: number | null): Promise<void> {
   const at = (name: string): string => join(directory, name);
   execFileSync(process.execPath, [fileURLToPath(new URL('../../scripts/image.mjs', import.meta.url)), at('image')]);
-  writeFileSync(at('agent.json'), JSON.stringify(configIn(directory)));
+  writeFileSync(at('agent.json'), JSON.stringify(recordedConfig(directory)));
   const runs: { readonly ms: number; readonly bareMs: number; readonly mib: number }[] = [];
   const starts = loadSeconds === null ? STARTS : 1;
   while (runs.length < starts) {
@@ -60,20 +60,4 @@ export async function benchImage(directory: string, loadSeconds: number | null):
       `  resident when idle ${range('mib')} MiB\n`,
     ].join('\n'),
   );
-}
-
-function configIn(directory: string): object {
-  const core = {
-    platform: 'fixture',
-    keys_file: join(FIXTURE, 'appkeys.json'),
-    compose_file: join(FIXTURE, 'app-compose.json'),
-    sys_config_file: join(FIXTURE, 'sys-config.json'),
-    simulator: { attestation_file: join(FIXTURE, 'attestation.bin') },
-  };
-  return {
-    default: { core },
-    internal: { address: `unix:${join(directory, 'dstack.sock')}` },
-    'internal-v0': { address: `unix:${join(directory, 'tappd.sock')}` },
-    external: { address: '127.0.0.1', port: 0 },
-  };
 }

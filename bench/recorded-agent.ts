@@ -102,3 +102,20 @@ function answers(socketPath: string): Promise<boolean> {
       .end();
   });
 }
+
+/** Configuration of an agent on recorded evidence, with its sockets in `directory`. */
+export function recordedConfig(directory: string): object {
+  const core = {
+    platform: 'fixture',
+    keys_file: join(FIXTURE, 'appkeys.json'),
+    compose_file: join(FIXTURE, 'app-compose.json'),
+    sys_config_file: join(FIXTURE, 'sys-config.json'),
+    simulator: { attestation_file: join(FIXTURE, 'attestation.bin') },
+  };
+  return {
+    default: { core },
+    internal: { address: `unix:${join(directory, 'dstack.sock')}` },
+    'internal-v0': { address: `unix:${join(directory, 'tappd.sock')}` },
+    external: { address: '127.0.0.1', port: 0 },
+  };
+}

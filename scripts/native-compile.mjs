@@ -101,7 +101,15 @@ async function produce(compiler, args, target) {
  * Options of Node in programs with `smallMemory`. With on-stack replacement, a loop that runs once at start can page in
  * 5 MiB of TurboFan. Functions that are called often are optimized without it.
  */
-export const SMALL_MEMORY_OPTIONS = ['--max-semi-space-size=1', '--no-use-osr'];
+export const SMALL_MEMORY_OPTIONS = [
+  '--max-semi-space-size=1',
+  '--no-use-osr',
+  // Those of src/process/nursery.ts: setting them in the running process would make V8 refuse its precompiled code.
+  '--heap-growing-percent=35',
+  '--no-parallel-scavenge',
+  '--no-concurrent-array-buffer-sweeping',
+  '--no-minor-gc-task',
+];
 
 /**
  * Compiles native/launcher/launcher.cc, the first program of an installed folder, for this machine.

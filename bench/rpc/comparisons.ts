@@ -41,6 +41,7 @@ export async function compare(
     if (memorySeconds === null) return;
     const agent = { pid: running.processes[1]?.pid ?? -1, socket: running.system.agentSocket };
     await report(memory('dstack simulator', await servers.agent(), memorySeconds));
+    await report(memory('socket activation', await servers.activatedAgent(), memorySeconds));
     await report(memory('dstack agent with a KMS', agent, memorySeconds));
   } finally {
     await running.stop();

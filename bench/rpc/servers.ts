@@ -1,8 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process';
-import { mkdtempSync } from 'node:fs';
+import { once } from 'node:events';
+import { mkdtempSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { FIXTURE } from '../recorded-agent.js';
+import { firstAnswer, FIXTURE, recordedConfig } from '../recorded-agent.js';
 
 export interface Server {
   readonly pid: number;
@@ -29,6 +30,19 @@ export class Servers {
     const entry = join(checkout, 'dist/src/bin/dstack.js');
     const pid = await this.#start([entry, 'simulator', '--fixture', FIXTURE, '--listen', folder]);
     return { pid, socket: join(folder, 'dstack.sock') };
+  }
+
+  /** `dstack agent` on recorded evidence, started by systemd's own tool at the first connection to its socket. */
+  async activatedAgent(): Promise<Server> {
+    const folder = mkdtempSync(join(this.#directory, 'activated-'));
+    const [config, socket] = [join(folder, 'agent.json'), join(folder, 'dstack.sock')];
+    writeFileSync(config, JSON.stringify(recordedConfig(folder)));
+    const agent = [process.execPath, join(CHECKOUT, 'dist/src/bin/dstack.js'), 'agent', '-c', config];
+    const child = spawn('systemd-socket-activate', ['--listen', socket, ...agent], { stdio: 'ignore' });
+    this.#children.push(child);
+    await once(child, 'spawn');
+    await firstAnswer(child, socket);
+    return { pid: child.pid ?? -1, socket };
   }
 
   async baseline(kind: 'http2' | 'grpc-js'): Promise<Server> {

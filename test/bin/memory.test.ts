@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -6,6 +7,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePort } from '../../src/dev/free-port.js';
+import { AGENT_GC_FLAGS } from '../../src/process/nursery.js';
 import { agentDirectory } from '../support/bin/agent.js';
 import { startKms } from '../support/bin/kms.js';
 import { type RunningService, startService } from '../support/bin/service.js';
@@ -90,8 +92,18 @@ test.each([
   expect(words.filter((word) => word.includes('semi'))).toEqual(added);
 });
 
-test('an agent limits its heap', async () => {
-  const { child } = await startAgent({});
-  const words = readFileSync(`/proc/${child.pid}/cmdline`, 'utf8').split('\0');
-  expect(words.slice(1, 3)).toEqual(['--max-semi-space-size=4', '--heap-growing-percent=60']);
+test.each([
+  ['', ['--max-semi-space-size=4']],
+  ['--max_semi_space_size=32', []],
+])('an agent limits its memory for new objects, unless the operator has: %j', async (NODE_OPTIONS, added) => {
+  const agent = await startAgent({ env: { NODE_OPTIONS } });
+  const words = readFileSync(`/proc/${agent.child.pid}/cmdline`, 'utf8').split('\0');
+  expect(words.filter((word) => word.includes('semi'))).toEqual(added);
+  expect(agent.log()).not.toMatch(/illegal value|unrecognized flag/i);
+});
+
+test("V8 knows the agent's flags, and the launcher of OS images passes all of them", async () => {
+  const { SMALL_MEMORY_OPTIONS } = await import(new URL('../../scripts/native-compile.mjs', import.meta.url).href);
+  expect(spawnSync(process.execPath, [...AGENT_GC_FLAGS, '-e', '0'], { encoding: 'utf8' }).stderr).toBe('');
+  expect(SMALL_MEMORY_OPTIONS).toEqual(expect.arrayContaining([...AGENT_GC_FLAGS]));
 });
