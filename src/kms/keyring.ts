@@ -65,6 +65,12 @@ export class Keyring {
     return this.#hashes[epoch];
   }
 
+  /** The newest registered epoch if this KMS holds its root, else the current one. A later root that it holds is not trusted. */
+  newestRegistered(registry: CurrentRoot | undefined): number {
+    const { latestRootEpoch = 0, latestRootEpochHash = '' } = registry ?? {};
+    return this.hashAt(latestRootEpoch) === latestRootEpochHash ? latestRootEpoch : this.currentEpoch;
+  }
+
   /** The newest registered root, if it is later than the served one and this KMS does not have it. */
   missing(registry: CurrentRoot | undefined): { readonly epoch: number; readonly hash: string } | null {
     if (registry === undefined) return null;
@@ -148,10 +154,10 @@ export function assertRegistered(roots: readonly PublicRoots[], registered: Curr
 export function onlyCurrentKeys(
   authorizer: AppAuthorizer,
   keyring: Keyring,
-  observe: (registry: CurrentRoot) => Promise<void> | void,
+  observe: (registry: CurrentRoot | undefined) => Promise<void> | void,
 ): AppAuthorizer {
   const check = async (wanted: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {
-    if (wanted !== undefined) await observe(wanted);
+    await observe(wanted);
     keyring.assertCurrent(wanted);
     return wanted;
   };

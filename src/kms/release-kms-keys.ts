@@ -64,8 +64,7 @@ export async function releaseKmsKeys(
     );
   const forCurrent = await admitFor(keyring.currentEpoch);
   // A root that is not registered stays here, and does not keep replicas from joining meanwhile.
-  const { latestRootEpoch = 0, latestRootEpochHash = '' } = forCurrent.epochs ?? {};
-  const newest = keyring.hashAt(latestRootEpoch) === latestRootEpochHash ? latestRootEpoch : keyring.currentEpoch;
+  const newest = keyring.newestRegistered(forCurrent.epochs);
   if (rootEpochHash !== '' && ![newest, keyring.currentEpoch].some((epoch) => keyring.hashAt(epoch) === rootEpochHash))
     throw invalidArgument('this KMS does not hold the wanted root, or its policy has not registered it');
   const admission = newest === keyring.currentEpoch ? forCurrent : await admitFor(newest);

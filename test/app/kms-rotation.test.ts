@@ -221,3 +221,26 @@ it('without self-authorization, a replica that missed a rotation is not ready an
   await expect.poll(async () => (await caller.get('/ready')).status, { timeout: 15_000, interval: 300 }).toBe(503);
   expect((await caller.call('GetIdentityBundle', {})).json()).toMatchObject({ code: 'INTERNAL_ERROR' });
 }, 180_000);
+
+it('the SPIFFE bundle lists a pending root only while it is registered', async () => {
+  const kms = await startSource({}, [APP]);
+  const { policyFile } = kms.workspace;
+  const owner = fileGovernance(policyFile);
+  const caller = client(kms.port);
+  const listed = (...epochs: number[]) =>
+    expect
+      .poll(async () => (await caller.call('GetIdentityBundle', {})).json(), { timeout: 15_000, interval: 300 })
+      .toMatchObject({ authorities: epochs.map((epoch) => ({ root_epoch: epoch })) });
+  const withoutRoots = readFileSync(policyFile);
+  await owner.register(await newestRoot(kms.workspace));
+  const withFirstRoot = readFileSync(policyFile);
+  const next = await newestRoot(kms.workspace, 'CreateRootEpoch');
+  await listed(0);
+  for (const withdrawn of [withFirstRoot, withoutRoots]) {
+    writeFileSync(policyFile, withFirstRoot);
+    await owner.register(next);
+    await listed(0, 1);
+    writeFileSync(policyFile, withdrawn);
+    await listed(0);
+  }
+}, 180_000);

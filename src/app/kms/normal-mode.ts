@@ -150,12 +150,12 @@ function handlerOf(
 function dependencies(
   services: KmsServices,
   { keys, keyring, links, stored }: ServedRoots,
-  { observe }: RootFollower,
+  follower: RootFollower,
   audit: KmsAudit,
 ): KmsDependencies {
   const { config, evidence, verifier, policy, clock, random, readiness, handover } = services;
   const { names } = policy;
-  const authorizer = onlyCurrentKeys(policy.authorizer, keyring, observe);
+  const authorizer = onlyCurrentKeys(policy.authorizer, keyring, follower.observe);
   const rules = { ...services.rules, authorizer };
   const self = config.enforceSelfAuthorization
     ? createSelfAuthorization({ evidence, verifier, ...rules })
@@ -178,6 +178,7 @@ function dependencies(
       reserved,
       random,
       trustDomain: services.trustDomain,
+      registry: () => follower.registry,
       releases: audit.releases,
     },
     environment: new EnvEncryptKeys({ self, authorizer, keyring, clock }),

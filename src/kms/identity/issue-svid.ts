@@ -7,6 +7,7 @@ import { invalidArgument } from '../../errors/service-error.js';
 import { withContext } from '../../errors/with-context.js';
 import { svidCertificate, type SvidToIssue } from '../../x509/svid.js';
 import { admit, type Admission } from '../admit.js';
+import type { CurrentRoot } from '../app-authorizer.js';
 import type { IssuedCertificate } from '../release-log.js';
 import { assertOfMachine, type SignCertificateDependencies, type SignCertificateRequest } from '../sign-certificate.js';
 import { checkChallenge } from './challenge.js';
@@ -27,6 +28,8 @@ export interface SvidRequest extends Omit<SignCertificateRequest, 'apiVersion' |
 
 export interface SvidDependencies extends Omit<SignCertificateDependencies, 'reserved'> {
   readonly trustDomain: TrustDomain;
+  /** What the policy last said of the roots. */
+  readonly registry: () => CurrentRoot | undefined;
   readonly random: (length: number) => Uint8Array;
 }
 
@@ -38,9 +41,10 @@ export interface IssuedSvid {
 }
 
 /** GetIdentityBundle. A replica that missed a rotation fails its own check, so it publishes no retired CA. */
-export async function identityBundle({ self, trustDomain, keyring, clock }: SvidDependencies): Promise<IdentityBundle> {
+export async function identityBundle(dependencies: SvidDependencies): Promise<IdentityBundle> {
+  const { self, trustDomain, keyring, clock, registry } = dependencies;
   await self.checkRecent();
-  return trustDomain.bundle(keyring, clock());
+  return trustDomain.bundle(keyring, clock(), registry());
 }
 
 /**
@@ -66,7 +70,7 @@ export async function issueSvid(request: SvidRequest, dependencies: SvidDependen
   const admission = await admit({ ...presented, view: 'boot-time', operation: 'app_get_cert' }, rules);
 
   const now = Math.floor(clock());
-  const bundle = trustDomain.bundle(keyring, now);
+  const bundle = trustDomain.bundle(keyring, now, dependencies.registry());
   const svid = {
     ...namesOf(admission, bundle.trustDomain),
     spki,

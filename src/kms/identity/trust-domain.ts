@@ -1,5 +1,6 @@
 import { sha256 } from '../../crypto/sha256.js';
 import { hex } from '../../encoding/hex.js';
+import type { CurrentRoot } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { RootEpoch } from '../root-keys.js';
 import { type Authority, deriveAuthority } from './authority.js';
@@ -41,12 +42,17 @@ export class TrustDomain {
     return authority;
   }
 
-  /** The signing CA; pending ones, so that peers know them in time; and retired ones until their leaves expire. */
-  bundle(keyring: Keyring, now: number): IdentityBundle {
+  /**
+   * The signing CA; pending ones, so that peers know them in time; and retired ones until their leaves expire. A pending
+   * root counts only while `registry` has it: it may have been withdrawn because it leaked.
+   */
+  bundle(keyring: Keyring, now: number, registry?: CurrentRoot): IdentityBundle {
     const { svidLifetime } = this.#settings;
     const { currentEpoch } = keyring;
     this.#lastCurrent.set(currentEpoch, now);
+    const newest = Math.max(currentEpoch, keyring.newestRegistered(registry));
     const authorities = [...keyring.epochs.keys()]
+      .slice(0, newest + 1)
       .filter((epoch) => epoch >= currentEpoch || now <= (this.#lastCurrent.get(epoch) ?? -Infinity) + svidLifetime)
       .map((rootEpoch) => {
         const { ca, signature } = this.authority(keyring, rootEpoch);

@@ -39,13 +39,19 @@ export class RootFollower {
     this.#services = services;
   }
 
+  /** What the policy last said of the roots; undefined before its first answer, and where it registers none. */
+  get registry(): CurrentRoot | undefined {
+    return this.#registry;
+  }
+
   /** An idle KMS must notice an activation too: clients of the new root cannot even connect to it before. */
   start(): void {
     this.#timer = setInterval(() => void this.#poll(), POLL_MS).unref();
   }
 
   /** Takes what an answer of the policy says of the roots. Resolves when an activation that is due has been tried. */
-  readonly observe = (registry: CurrentRoot): Promise<void> | void => {
+  readonly observe = (registry: CurrentRoot | undefined): Promise<void> | void => {
+    if (registry === undefined) return void (this.#registry = undefined);
     const { config, readiness, log } = this.#services;
     const { keyring } = this.#live;
     if (this.#registry === undefined) readiness.set('root epochs', () => this.#problem());

@@ -5,11 +5,17 @@ import { expect, it } from 'vitest';
 import { P256Key } from '../../../src/crypto/p256.js';
 import { checkChallenge } from '../../../src/kms/identity/challenge.js';
 import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
-import { Keyring } from '../../../src/kms/keyring.js';
+import { Keyring, rootEpochHash } from '../../../src/kms/keyring.js';
 import { keys } from '../../support/kms/root-keys.js';
 
 const roots = [keys, { ...keys, rootCaKey: new P256Key(Buffer.alloc(32, 7)) }];
 const [single, pending, rotated] = [new Keyring([keys], 0), new Keyring(roots, 0), new Keyring(roots, 1)];
+const registryOf = (registered: typeof roots) => ({
+  rootEpoch: 0,
+  rootEpochHash: rootEpochHash([keys]),
+  latestRootEpoch: registered.length - 1,
+  latestRootEpochHash: rootEpochHash(registered),
+});
 const replica = (): TrustDomain => new TrustDomain({ trustDomain: null, svidLifetime: 3600 });
 
 it('derives and endorses the CA as specified', () => {
@@ -43,10 +49,19 @@ it('accepts the challenge of another replica within two minutes, under the same 
 it('lists a pending CA, and a retired one for one lifetime, but not again after a restart', () => {
   const running = replica();
   const listed = (keyring: Keyring, now: number, of = running) =>
-    of.bundle(keyring, now).authorities.map(({ rootEpoch }) => rootEpoch);
+    of.bundle(keyring, now, registryOf(roots)).authorities.map(({ rootEpoch }) => rootEpoch);
   expect(listed(single, 0)).toEqual([0]);
   expect(listed(pending, 100)).toEqual([0, 1]);
   expect(listed(rotated, 3700)).toEqual([0, 1]);
   expect(listed(rotated, 3701)).toEqual([1]);
   expect(listed(rotated, 3702, replica())).toEqual([1]);
+});
+
+it.each([
+  ['withdrawn', registryOf([keys])],
+  ['replaced by another', registryOf([keys, { ...keys, rootCaKey: new P256Key(Buffer.alloc(32, 8)) }])],
+  ['not named by the policy', { rootEpoch: 0, rootEpochHash: rootEpochHash([keys]) }],
+  ['under a policy without roots', undefined],
+])('lists no CA of a pending root that is %s', (_, registry) => {
+  expect(replica().bundle(pending, 0, registry).authorities).toMatchObject([{ rootEpoch: 0 }]);
 });
