@@ -66,8 +66,9 @@ export class MsgpackWriter extends ByteWriter {
  * @returns the position after them
  */
 function writeIntegers(bytes: Uint8Array, out: Uint8Array, start: number): number {
+  const { length } = bytes;
   let at = start;
-  for (let i = 0; i < bytes.length; i++) {
+  for (let i = 0; i < length; i++) {
     const byte = bytes[i] ?? 0;
     out[at] = 0xcc;
     at += byte >> 7;

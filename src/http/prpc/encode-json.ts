@@ -94,10 +94,7 @@ function encodeList(values: readonly unknown[], encode: EncodeValue): string {
 function scalarEncoder(kind: ScalarKind, name: string): EncodeValue {
   switch (kind) {
     case 'string':
-      return (value) => {
-        if (typeof value !== 'string') throw new TypeError(`prpc: ${name} is not a string`);
-        return asciiJsonString(value);
-      };
+      return stringEncoder(name);
     case 'bytes':
       return (value) => {
         if (!(value instanceof Uint8Array)) throw new TypeError(`prpc: ${name} is not bytes`);
@@ -111,6 +108,20 @@ function scalarEncoder(kind: ScalarKind, name: string): EncodeValue {
     default:
       return integerEncoder(kind, name);
   }
+}
+
+/** Characters from which on a field's last text is remembered; longer than any key. */
+const LONG_TEXT = 1024;
+
+/** Event logs and Compose files rarely change between two answers, and escaping them is a third of `Info`. */
+function stringEncoder(name: string): EncodeValue {
+  let last = { text: '', json: '' };
+  return (text) => {
+    if (typeof text !== 'string') throw new TypeError(`prpc: ${name} is not a string`);
+    if (text.length < LONG_TEXT) return asciiJsonString(text);
+    if (text !== last.text) last = { text, json: asciiJsonString(text) };
+    return last.json;
+  };
 }
 
 function integerEncoder(kind: IntegerKind, name: string): EncodeValue {

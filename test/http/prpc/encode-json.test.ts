@@ -145,3 +145,10 @@ describe('mistakes of our own', () => {
     expect(() => assertPrpcShape(GetMetaResponseSchema)).not.toThrow();
   });
 });
+
+it('a long text that changes between answers is encoded anew', () => {
+  for (const end of ['a', 'a', 'b', '"', 'a']) {
+    const eventLog = `${'\n'.repeat(2000)}${end}`;
+    expect(JSON.parse(encodePrpcJson(GetQuoteResponseSchema, { eventLog }))).toMatchObject({ event_log: eventLog });
+  }
+});
