@@ -1,5 +1,5 @@
 // `npm run bench -- --audit`: releases 100,000 keys to 64 callers and compares them with the audit log.
-import { readFileSync } from 'node:fs';
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import autocannon from 'autocannon';
 import { bringUp } from '../src/dev/bring-up.js';
@@ -11,7 +11,8 @@ const CALLERS = 64;
 
 /** @throws Error unless the log is whole and has one record for each key that was released */
 export async function benchAudit(workspace: Workspace, calls: number): Promise<void> {
-  const running = await bringUp(workspace, () => undefined);
+  const log = openSync(join(workspace.directory, 'log'), 'w');
+  const running = await bringUp(workspace, () => undefined, log);
   const directory = join(workspace.paths.keys, 'audit');
   const inLog = (): ReturnType<typeof verifyLog> =>
     verifyLog({ directory, root: null, checkpoints: [], isPartial: false });
@@ -30,5 +31,6 @@ export async function benchAudit(workspace: Workspace, calls: number): Promise<v
       throw new Error(`the audit log does not agree with ${calls} calls: ${problems.join('; ')}`);
   } finally {
     await running.stop();
+    closeSync(log);
   }
 }

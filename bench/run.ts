@@ -2,7 +2,7 @@
 // comparable across machines.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -113,7 +113,8 @@ async function newWorkspace(name = 'system'): Promise<Workspace> {
 
 async function main(): Promise<void> {
   const workspace = await newWorkspace();
-  const running = await bringUp(workspace, () => undefined);
+  const log = openSync(join(workspace.directory, 'log'), 'w');
+  const running = await bringUp(workspace, () => undefined, log);
   const bare = await startBare();
   try {
     const figures: Figure[] = [];
@@ -126,6 +127,7 @@ async function main(): Promise<void> {
   } finally {
     bare.stop();
     await running.stop();
+    closeSync(log);
   }
 }
 
