@@ -109,6 +109,7 @@ export const SMALL_MEMORY_OPTIONS = [
   '--no-parallel-scavenge',
   '--no-concurrent-array-buffer-sweeping',
   '--no-minor-gc-task',
+  '--no-maglev-destroy-on-background',
 ];
 
 /**

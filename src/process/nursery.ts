@@ -1,12 +1,14 @@
 const OPTION = '--max-semi-space-size';
 /** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
-export const AGENT_GC_FLAGS = [
+export const AGENT_V8_FLAGS = [
   // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
   '--heap-growing-percent=35',
   // A small nursery is collected so often that waking other threads costs more than their help saves.
   '--no-parallel-scavenge',
   '--no-concurrent-array-buffer-sweeping',
   '--no-minor-gc-task',
+  // Under a sudden load, finished jobs of that compiler pile up before they are freed, and malloc keeps their 10 MiB.
+  '--no-maglev-destroy-on-background',
 ] as const;
 
 /**
@@ -14,14 +16,18 @@ export const AGENT_GC_FLAGS = [
  * 128 MiB, which looks like a leak. Node takes the limit only at its start, so the process begins again, with the same id.
  */
 export function limitNursery(): void {
-  if (!isGiven(OPTION)) restartWith([`${OPTION}=8`], process.env);
+  if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
 }
 
 /** Tighter limits for an agent, which shares its machine's memory with the application. The operator's flags win. */
 export async function limitAgentHeap(): Promise<void> {
-  const flags: string[] = AGENT_GC_FLAGS.filter((flag) => !isGiven(flag));
+  const flags: string[] = AGENT_V8_FLAGS.filter((flag) => !isGiven(flag));
   if (!isGiven(OPTION)) {
-    if (!needsInheritedDescriptors()) restartWith([`${OPTION}=4`], { MALLOC_ARENA_MAX: '1', ...process.env });
+    process.env['MALLOC_ARENA_MAX'] ??= '1';
+    if (!needsInheritedDescriptors()) {
+      if (process.env['LISTEN_FDS'] === undefined) restartWith(`${OPTION}=4`);
+      else await restartWithSockets(`${OPTION}=4`);
+    }
     // A running V8 takes no limit, but can keep the nursery at the size it has.
     flags.push('--semi-space-growth-factor=1');
   }
@@ -37,14 +43,26 @@ function isGiven(flag: string): boolean {
   return given.includes(flag.replace(/^--(no-)?|=.*/g, ''));
 }
 
-/** A restart keeps only the standard streams. */
+/** True when a restart would close a channel to the parent, or a file that an argument names. */
 function needsInheritedDescriptors(): boolean {
-  const { argv, channel, env } = process;
-  return env['LISTEN_FDS'] !== undefined || channel !== undefined || argv.some((word) => /\/fd\/\d+$/.test(word));
+  return process.channel !== undefined || process.argv.some((word) => /\/fd\/\d+$/.test(word));
 }
 
-/** Returns only where the process cannot be replaced. */
-function restartWith(options: readonly string[], env: NodeJS.ProcessEnv): void {
-  const { argv, argv0, execArgv, execPath, platform } = process;
-  if (platform === 'linux') process.execve?.(execPath, [argv0, ...options, ...execArgv, ...argv.slice(1)], env);
+function commandWith(option: string): string[] {
+  return [process.argv0, option, ...process.execArgv, ...process.argv.slice(1)];
+}
+
+/** Keeps only the standard streams. Returns only where the process cannot be replaced. */
+function restartWith(option: string): void {
+  if (process.platform === 'linux') process.execve?.(process.execPath, commandWith(option), process.env);
+}
+
+/** The same with the addon's execve, which also keeps the sockets of a service manager. */
+async function restartWithSockets(option: string): Promise<void> {
+  const { loadNative } = await import('../native/loader.js');
+  try {
+    loadNative().execute({ path: process.execPath, argv: Buffer.from([...commandWith(option), ''].join('\0')) });
+  } catch {
+    // The agent goes on in this process, and reports a missing addon when it takes the sockets.
+  }
 }

@@ -1,14 +1,14 @@
 import { spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
-import { connect } from 'node:net';
+import { cpSync, linkSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
 import { freePort } from '../../src/dev/free-port.js';
-import { AGENT_GC_FLAGS } from '../../src/process/nursery.js';
-import { agentDirectory } from '../support/bin/agent.js';
+import { AGENT_V8_FLAGS } from '../../src/process/nursery.js';
+import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { startKms } from '../support/bin/kms.js';
 import { type RunningService, startService } from '../support/bin/service.js';
 
@@ -102,8 +102,25 @@ test.each([
   expect(agent.log()).not.toMatch(/illegal value|unrecognized flag/i);
 });
 
+test('an agent under socket activation limits it too, and answers a call that was waiting', async () => {
+  const directory = agentDirectory();
+  const { dstackSock } = directory;
+  const manager = createServer().listen(dstackSock);
+  await once(manager, 'listening');
+  const agent = startService(['agent', '-c', directory.configFile()], {
+    shell: 'export LISTEN_PID=$$ LISTEN_FDS=1',
+    passed: [Reflect.get(manager, '_handle').fd],
+  });
+  // Closing the test's end would remove the socket file.
+  linkSync(dstackSock, `${dstackSock}.kept`);
+  manager.close();
+  renameSync(`${dstackSock}.kept`, dstackSock);
+  expect(await agentClient(directory).status('/Version')).toBe(200);
+  expect(readFileSync(`/proc/${agent.pid}/cmdline`, 'utf8')).toContain('--max-semi-space-size=4');
+});
+
 test("V8 knows the agent's flags, and the launcher of OS images passes all of them", async () => {
   const { SMALL_MEMORY_OPTIONS } = await import(new URL('../../scripts/native-compile.mjs', import.meta.url).href);
-  expect(spawnSync(process.execPath, [...AGENT_GC_FLAGS, '-e', '0'], { encoding: 'utf8' }).stderr).toBe('');
-  expect(SMALL_MEMORY_OPTIONS).toEqual(expect.arrayContaining([...AGENT_GC_FLAGS]));
+  expect(spawnSync(process.execPath, [...AGENT_V8_FLAGS, '-e', '0'], { encoding: 'utf8' }).stderr).toBe('');
+  expect(SMALL_MEMORY_OPTIONS).toEqual(expect.arrayContaining([...AGENT_V8_FLAGS]));
 });

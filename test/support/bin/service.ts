@@ -34,14 +34,16 @@ export interface ServiceOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** Shell commands to run in the same process first, e.g. to set limits. */
   readonly shell?: string;
+  /** Descriptors that it gets from 3 on. */
+  readonly passed?: readonly number[];
 }
 
 /** Starts `dstack <args>` and ends it after the test. */
 export function startService(
   args: readonly string[],
-  { stderr, entry = DSTACK, node = [], cwd, env = {}, shell }: ServiceOptions = {},
+  { stderr, entry = DSTACK, node = [], cwd, env = {}, shell, passed = [] }: ServiceOptions = {},
 ): RunningService {
-  const stdio: StdioOptions = ['ignore', 'ignore', stderr ?? 'pipe'];
+  const stdio: StdioOptions = ['ignore', 'ignore', stderr ?? 'pipe', ...passed];
   const command = [process.execPath, ...node, entry, ...args];
   const [file = '', ...rest] =
     shell === undefined ? command : ['/bin/sh', '-c', `${shell}; exec "$@"`, 'sh', ...command];
