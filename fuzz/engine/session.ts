@@ -1,3 +1,4 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Coverage, createCoverage, literalDictionary } from './coverage.js';
 import { type CorpusFile, KEPT, minimise, readCorpus, replaceCorpus, writeInput } from './corpus.js';
 import { execute, signatureOf } from './execute.js';
@@ -44,16 +45,16 @@ export class FuzzSession {
     this.#mutants = { target, dictionary, other: () => this.#random.pick(this.#inputs) };
   }
 
-  run(): FuzzSummary {
+  async run(): Promise<FuzzSummary> {
     const files = readCorpus(this.#order.corpus);
     for (const { bytes } of files) this.#try(bytes);
     if (this.#inputs.length === 0) this.#keep(new Uint8Array());
     const branchesBefore = this.#coverage.taken();
     const started = Date.now();
     const until = started + this.#order.durationMs;
-    this.#fuzzUntil(started + this.#order.durationMs * WARM_UP);
+    await this.#fuzzUntil(started + this.#order.durationMs * WARM_UP);
     const heapBefore = liveBytes() - this.#keptBytes;
-    this.#fuzzUntil(until);
+    await this.#fuzzUntil(until);
     const heapAfter = liveBytes() - this.#keptBytes;
     if (this.#order.update) this.#writeBack(files);
     return {
@@ -68,9 +69,11 @@ export class FuzzSession {
     };
   }
 
-  #fuzzUntil(time: number): void {
+  async #fuzzUntil(time: number): Promise<void> {
     while (Date.now() < time) {
       for (let i = 0; i < BATCH; i++) this.#try(mutate(this.#random.pick(this.#inputs), this.#random, this.#mutants));
+      // Libraries queue callbacks, as `tar` does for each archive. Until they have run they look like a leak.
+      await nextTurn();
     }
   }
 

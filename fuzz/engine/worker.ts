@@ -14,4 +14,4 @@ const tell = (report: FuzzReport): void => parentPort?.postMessage(report);
 const { target } = (await import(order.target)) as { readonly target: Target };
 // Imported only here, because it loads modules that must be instrumented first.
 const { FuzzSession } = await import('./session.js');
-tell({ kind: 'done', summary: new FuzzSession(target, order, tell).run() });
+tell({ kind: 'done', summary: await new FuzzSession(target, order, tell).run() });
