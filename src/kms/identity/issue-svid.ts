@@ -28,7 +28,7 @@ export interface SvidRequest extends Omit<SignCertificateRequest, 'apiVersion' |
 
 export interface SvidDependencies extends Omit<SignCertificateDependencies, 'reserved'> {
   readonly trustDomain: TrustDomain;
-  /** What the policy last said of the roots. */
+  /** The registered roots, by the latest answer of the policy. */
   readonly registry: () => CurrentRoot | undefined;
   readonly random: (length: number) => Uint8Array;
 }

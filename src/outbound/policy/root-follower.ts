@@ -39,7 +39,7 @@ export class RootFollower {
     this.#services = services;
   }
 
-  /** What the policy last said of the roots; undefined before its first answer, and where it registers none. */
+  /** The registered roots, by the latest answer of the policy; undefined before the first, and where there are none. */
   get registry(): CurrentRoot | undefined {
     return this.#registry;
   }
