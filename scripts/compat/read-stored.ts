@@ -1,11 +1,12 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { typesIn, valuesIn } from './facts.ts';
-import { AGENT, cachedImage, getKey, ROOTS, withDev, withKms, withRotatedKms } from './services.ts';
+import { readFleet } from './fleet.ts';
+import { AGENT, cachedImage, DEV, getKey, ROOTS, withDev, withKms, withRotatedKms } from './services.ts';
 
 export const OBSERVED = ['stored', 'json', 'metrics'] as const;
 
@@ -33,6 +34,8 @@ export async function readStored(checkout: Checkout, archive: string): Promise<O
     await reader.auditLogs();
     await reader.developmentFolder();
     await reader.keyDirectories();
+    // 0.1.0 stored none of it.
+    if (existsSync('fleet')) await reader.fleet();
   });
   return reader.observed;
 }
@@ -90,7 +93,7 @@ class Reader {
   }
 
   async developmentFolder(): Promise<void> {
-    await withDev(this.#checkout, async (system) => {
+    await withDev(this.#checkout, DEV, async (system) => {
       const { kmsUrl, appId, composeHash } = this.#fields('system.json', system);
       const agent = `--endpoint ${resolve('dev/agent/dstack.sock')}`;
       const { key } = await this.#command('key get', `a ${agent}`);
@@ -133,6 +136,13 @@ class Reader {
       this.#fields('onboard /status.json', JSON.parse(await curl(`-f ${url}/status.json`)));
       await this.#command('kms bootstrap', url);
       await this.#command('kms finish', url);
+    });
+  }
+
+  fleet(): Promise<void> {
+    return readFleet(this.#checkout, {
+      value: (source, value) => this.#read(source, value),
+      command: (name, args) => this.#command(name, args),
     });
   }
 

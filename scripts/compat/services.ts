@@ -9,24 +9,38 @@ export const ROOTS = ['tdx', 'gpu', 'rim', 'sev-snp-genoa', 'sev-snp-milan', 'se
   .map((name) => `--root evidence/${name}-root.pem`)
   .join(' ');
 
-/** Runs `work` with the content of `system.json` while `dstack dev` runs in `dev`. */
-export function withDev<T>(checkout: Checkout, work: (system: Untyped) => Promise<T>): Promise<T> {
-  const command = 'dev --dir dev --gpus 1 --kms-port 0 --agent-port 0';
+export const DEV = { folder: 'dev', options: '--gpus 1' };
+
+/** Runs `work` with the content of `system.json` while `dstack dev` runs in `folder`. */
+export function withDev<T>(
+  checkout: Checkout,
+  { folder, options }: typeof DEV,
+  work: (system: Untyped) => Promise<T>,
+): Promise<T> {
+  const command = `dev --dir ${folder} --kms-port 0 --agent-port 0 ${options}`.trim();
   return checkout.serving(
     command,
     (output) => output.endsWith('ready\n'),
-    () => work(readJson('dev/system.json')),
+    () => work(readJson(`${folder}/system.json`)),
   );
 }
 
-/** Runs `work` with the URL of a KMS on the key directory `keys`, configured as that of `dev` but for `core`. */
+interface KmsChoice {
+  /** The development folder whose configuration it starts from. */
+  readonly system?: string;
+  readonly keys: string;
+  readonly core: object;
+  readonly scheme?: string;
+}
+
+/** Runs `work` with the URL of a KMS on the key directory `keys`, configured as that of `system` but for `core`. */
 export async function withKms<T>(
   checkout: Checkout,
-  { keys, core, scheme = 'https' }: { readonly keys: string; readonly core: object; readonly scheme?: string },
+  { system = DEV.folder, keys, core, scheme = 'https' }: KmsChoice,
   work: (url: string) => Promise<T>,
 ): Promise<T> {
   const listener = { address: '127.0.0.1', port: await checkout.call('freePort', 0) };
-  const config = await checkout.call('loadConfigFile', 'dev/kms.toml');
+  const config = await checkout.call('loadConfigFile', `${system}/kms.toml`);
   const own = { cert_dir: resolve(keys), onboard: listener, audit: { segment_mib: 1 }, ...core };
   writeFileSync('running-kms.json', JSON.stringify({ rpc: listener, core: { ...config.core, ...own } }));
   const url = `${scheme}://127.0.0.1:${listener.port}`;
@@ -49,9 +63,9 @@ export async function withRotatedKms<T>(checkout: Checkout, work: (url: string) 
   return withKms(checkout, { keys: 'rotated', core }, work).finally(() => service.stop());
 }
 
-/** Asks a KMS for a key as one of the clients of `dev`. */
-export async function getKey(url: string, client: string, request: object = {}): Promise<Untyped> {
-  const identity = `--cert dev/clients/${client}.pem --key dev/clients/${client}.key`;
+/** Asks a KMS for a key as one of the clients of a development folder. */
+export async function getKey(url: string, client: string, request: object = {}, system = DEV.folder): Promise<Untyped> {
+  const identity = `--cert ${system}/clients/${client}.pem --key ${system}/clients/${client}.key`;
   return JSON.parse(
     await curl(`-k ${identity} ${url}/prpc/GetKey?json -d ${JSON.stringify({ name: 'a', ...request })}`),
   );

@@ -6,12 +6,13 @@ import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
-import { cachedImage, getKey, ROOTS, withDev, withRotatedKms } from './services.ts';
+import { writeFleet } from './fleet.ts';
+import { cachedImage, DEV, getKey, ROOTS, withDev, withRotatedKms } from './services.ts';
 
 /** Has a release write each of its stored formats into the working directory. All evidence is simulated. */
 export async function writeStored(release: Checkout): Promise<void> {
   const challenge = randomBytes(32).toString('hex');
-  const meta = await withDev(release, async ({ agentUrl, kmsUrl }) => {
+  const meta = await withDev(release, DEV, async ({ agentUrl, kmsUrl }) => {
     await curl(`-kf --create-dirs -o evidence/answer.json ${agentUrl}/attestation?challenge=${challenge}&gpus=true`);
     for (const client of ['app', 'other-app']) await getKey(kmsUrl, client);
     return curl(`-kf ${kmsUrl}/prpc/GetMeta?json`);
@@ -31,6 +32,7 @@ export async function writeStored(release: Checkout): Promise<void> {
   await writeCaches(release);
   await writeAgentFiles(release);
   writePolicy();
+  await writeFleet(release);
   // These describe the recording machine.
   for (const name of ['dev/env', 'dev/services.log', 'running-kms.json']) rmSync(name);
   for (const lock of globSync('**/.lock'))
