@@ -1,18 +1,9 @@
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { readDockerCompose } from '../cli/init/docker-compose.js';
-import {
-  APP_COMPOSE,
-  appComposeText,
-  firstAppId,
-  plainHex,
-  readAppCompose,
-  readExpectIn,
-} from '../cli/init/project.js';
+import { APP_COMPOSE, firstAppId, plainHex, readAppCompose, readExpectIn } from '../cli/init/project.js';
+import { readComposeFile } from '../cli/init/read-application.js';
 import { hex } from '../encoding/hex.js';
-import { readOrThrow } from '../errors/format-error.js';
-import { readWholeFileSync } from '../files/read-file.js';
-import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../guest-agent/app-compose.js';
+import type { AppCompose } from '../guest-agent/app-compose.js';
 import { readRootPin } from '../outbound/kms/root-pin.js';
 import { caPublicKey } from './bootstrap.js';
 import { readManifest, replaceFile, writeManifest } from './folder.js';
@@ -28,17 +19,6 @@ export interface ComposeApplication extends Application {
   readonly agentSocket: string;
   readonly tappdSocket: string;
   readonly agentUrl: string;
-}
-
-/** Reads an `app-compose.json` as it is, and converts a Docker Compose file as `dstack init` does. */
-export function readComposeFile(file: string, kmsRoot: string): AppCompose {
-  const bytes = readWholeFileSync(file, MAX_COMPOSE_BYTES);
-  if (file.endsWith('.json')) return parseAppCompose(bytes);
-  const docker = readOrThrow(
-    () => readDockerCompose(bytes),
-    (reason) => new Error(`${file} ${reason}`),
-  );
-  return parseAppCompose(Buffer.from(appComposeText(docker, kmsRoot)));
 }
 
 /** Writes the files of the agent for the present content of `file`. A file that was run before keeps its id. */

@@ -3,10 +3,10 @@ import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSyn
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
+import { readComposeFile } from '../cli/init/read-application.js';
 import { assertNoTeeDevice } from '../simulator/refuse-real-tee.js';
 import { bringUp } from './bring-up.js';
 import { ComposeAgents, type ComposeContext } from './compose-agents.js';
-import { readComposeFile } from './compose-application.js';
 import { checkFixedSettings } from './fixed-settings.js';
 import { openFolder } from './folder.js';
 import { freePort } from './free-port.js';

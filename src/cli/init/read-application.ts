@@ -1,0 +1,16 @@
+import { readOrThrow } from '../../errors/format-error.js';
+import { readWholeFileSync } from '../../files/read-file.js';
+import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest-agent/app-compose.js';
+import { readDockerCompose } from './docker-compose.js';
+import { appComposeText } from './project.js';
+
+/** Reads an `app-compose.json` as it is, and converts a Docker Compose file as `dstack init` does. */
+export function readComposeFile(file: string, kmsRoot: string): AppCompose {
+  const bytes = readWholeFileSync(file, MAX_COMPOSE_BYTES);
+  if (file.endsWith('.json')) return parseAppCompose(bytes);
+  const docker = readOrThrow(
+    () => readDockerCompose(bytes),
+    (reason) => new Error(`${file} ${reason}`),
+  );
+  return parseAppCompose(Buffer.from(appComposeText(docker, kmsRoot)));
+}
