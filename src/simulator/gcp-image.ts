@@ -1,5 +1,3 @@
-import { gcpUkiDigest } from '../attestation/launch/gcp-kernel.js';
-import { vmConfigFields } from '../attestation/evidence/vm-config.js';
 import { sha256 } from '../crypto/sha256.js';
 import { cborBytes, cborMap, cborText, cborUint } from '../encoding/cbor-write.js';
 import { hex } from '../encoding/hex.js';
@@ -16,7 +14,7 @@ export interface DevelopmentGcpImage {
 
 /** @param image distinguishes the image from others, 32 bytes */
 export function developmentGcpImage(image: Uint8Array): DevelopmentGcpImage {
-  const ukiDigest = kernelOf(image);
+  const ukiDigest = sha256('dstack-node development unified kernel image of image ', image);
   const measurement = cborMap([
     [cborText('version'), cborUint(1)],
     [cborText('uki_auth'), cborBytes(ukiDigest)],
@@ -30,19 +28,4 @@ export function developmentGcpImage(image: Uint8Array): DevelopmentGcpImage {
       measurement: Buffer.from(measurement).toString('base64'),
     },
   };
-}
-
-/**
- * SHA-256 Authenticode digest of the kernel image that a machine with this VM configuration boots: the one its document
- * names. Without a document it is derived from the image hash, and no verifier can check it.
- * @param imageHash 32 bytes
- * @throws AppraisalError for a document of another image, VerificationError VM_CONFIG_MALFORMED
- */
-export function bootedKernel(vmConfig: string, imageHash: Uint8Array): Uint8Array {
-  if (!vmConfigFields(vmConfig).has('gcp_measurement')) return kernelOf(imageHash);
-  return gcpUkiDigest(vmConfig, hex(imageHash));
-}
-
-function kernelOf(image: Uint8Array): Uint8Array {
-  return sha256('dstack-node development unified kernel image of image ', image);
 }

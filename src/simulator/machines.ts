@@ -1,7 +1,8 @@
 import type { SnpReportVersion } from '../attestation/sev-snp/report.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import { gcpUkiDigest } from '../attestation/launch/gcp-kernel.js';
+import { hex } from '../encoding/hex.js';
 import type { DevelopmentApp } from './boot-events.js';
-import { bootedKernel } from './gcp-image.js';
 import { createDevelopmentGcpTdx } from './gcp-tdx-platform.js';
 import { createDevelopmentNitro, developmentPcrs } from './nitro-platform.js';
 import { createDevelopmentNitroTpm } from './nitro-tpm-platform.js';
@@ -50,7 +51,7 @@ export function createMachine(name: MachineName, inputs: MachineInputs): Machine
       const evidence = createDevelopmentGcpTdx({
         ...inputs,
         ...bootOf(inputs),
-        ukiDigest: bootedKernel(inputs.vmConfig, inputs.imageHash),
+        ukiDigest: gcpUkiDigest(inputs.vmConfig, hex(inputs.imageHash)),
       });
       return { evidence, roots: evidence.roots };
     }

@@ -73,9 +73,6 @@ describe('a KMS with the answers of every vendor', () => {
 
   it('gives none to a machine whose image nothing is known of', async () => {
     const port = await startKms();
-    expect(await getKey(port, machineNamed('gcp-tdx', app, { os_image_hash: hex(IMAGE) }))).toMatchObject({
-      code: 'UNAUTHORIZED',
-    });
     expect(await getKey(port, machineNamed('sev-snp', app, { os_image_hash: '22'.repeat(32) }))).toMatchObject({
       code: 'UNAUTHORIZED',
     });

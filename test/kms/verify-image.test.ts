@@ -146,7 +146,6 @@ describe('GCP: firmware and kernel image in the vTPM', () => {
   const { hash, document } = gcpImage();
   const configured = (value: unknown) => ({ hash, vmConfig: JSON.stringify({ gcp_measurement: value }) });
   it.each<[string, { hash: string; vmConfig: string }]>([
-    ['no document', { hash, vmConfig: '{}' }],
     ['a document that is text', configured(JSON.stringify(document))],
     ['no measurement', configured({ checksum_file: document.checksum_file })],
     ['a checksum file that is not base64', configured({ ...document, checksum_file: '***' })],
@@ -170,6 +169,49 @@ describe('GCP: firmware and kernel image in the vTPM', () => {
     await expect(judge(image)).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
   });
 
+  describe('an image that is named after its kernel image', () => {
+    const bare = (named: string) => ({ hash: named, vmConfig: `{"spec_version":2,"os_image_hash":"${named}"}` });
+
+    it('needs no document', async () => {
+      await expect(judge(bare(UKI))).resolves.toEqual([]);
+      await expect(judge({ hash: UKI, vmConfig: '{"gcp_measurement":null}' })).resolves.toEqual([]);
+    });
+
+    it('needs known firmware', async () => {
+      await expect(judge(bare(UKI), ['00'.repeat(32)])).rejects.toEqual(refusal('IMAGE_HASH_MISMATCH'));
+    });
+
+    it('is none of the other events of the log', async () => {
+      if (gcp.platform.kind !== 'gcp-tdx') throw new Error('not GCP');
+      const others = gcp.platform.tpm.eventLog.map(({ digest }) => hex(digest)).filter((digest) => digest !== UKI);
+      expect(others.length).toBeGreaterThan(3);
+      for (const digest of others) await expect(judge(bare(digest))).rejects.toEqual(refusal('IMAGE_HASH_MISMATCH'));
+    });
+
+    it('is not an image whose document the host dropped', async () => {
+      await expect(judge(bare(hash))).rejects.toMatchObject({
+        code: 'IMAGE_HASH_MISMATCH',
+        cause: {
+          message: expect.stringContaining(`is ${UKI}, not ${hash}, and the VM configuration has no gcp_measurement`),
+        },
+      });
+    });
+
+    it('cannot be claimed with a document that the host added', async () => {
+      await expect(judge({ ...gcpImage(), hash: HASH })).rejects.toEqual(refusal('IMAGE_HASH_MISMATCH'));
+      await expect(judge({ ...gcpImage(), hash: UKI })).rejects.toEqual(refusal('IMAGE_HASH_MISMATCH'));
+    });
+
+    it.each([[{}], [''], [false], [0], [[]]])('does not take %j for a missing document', async (value) => {
+      await expect(judge({ ...configured(value), hash: UKI })).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
+    });
+
+    it('is no name for a machine without a vTPM', async () => {
+      for (const other of [tdx, snp])
+        await expect(verifyImage(other, bare(UKI), knowing([]))).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
+    });
+  });
+
   it('cannot verify without an event of the kernel image', async () => {
     if (gcp.platform.kind !== 'gcp-tdx') throw new Error('not GCP');
     const { tpm } = gcp.platform;
@@ -177,7 +219,8 @@ describe('GCP: firmware and kernel image in the vTPM', () => {
       ...gcp,
       platform: { ...gcp.platform, tpm: { ...tpm, eventLog: tpm.eventLog.filter(({ pcrIndex }) => pcrIndex !== 2) } },
     };
-    await expect(verifyImage(without, gcpImage(), knowing([]))).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
+    for (const image of [gcpImage(), { hash: UKI, vmConfig: '' }])
+      await expect(verifyImage(without, image, knowing([]))).rejects.toEqual(refusal('IMAGE_NOT_VERIFIABLE'));
   });
 
   it('a configuration that cannot be read is no verdict about the image', async () => {

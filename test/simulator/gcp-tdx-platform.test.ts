@@ -12,7 +12,7 @@ import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
 import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../../src/attestation/wire/strip.js';
 import { developmentGcpPcr0 } from '../../src/simulator/gcp-firmware.js';
-import { bootedKernel, developmentGcpImage } from '../../src/simulator/gcp-image.js';
+import { developmentGcpImage } from '../../src/simulator/gcp-image.js';
 import { createDevelopmentGcpTdx, type DevelopmentGcpTdxOptions } from '../../src/simulator/gcp-tdx-platform.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentTpmPki } from '../../src/simulator/tpm-pki.js';
@@ -55,8 +55,6 @@ async function changed(change: (quote: TpmQuote) => Partial<TpmQuote>): Promise<
     platform: { ...platform, tpmQuote: { ...platform.tpmQuote, ...change(platform.tpmQuote) } },
   };
 }
-
-const refusal = (name: string, code: string) => expect.objectContaining({ name, code });
 
 describe('the development machine of GCP in the production verifier', () => {
   it.each([1, 2] as const)('is genuine with version %i events and says who it is', async (eventVersion) => {
@@ -115,9 +113,7 @@ describe('the development machine of GCP in the production verifier', () => {
     const { tpm } = verified.platform;
     expect(hex(tpm.pcrs.get(0) ?? [])).toBe(hex(developmentGcpPcr0()));
     expect(ukiEvent(tpm.eventLog)).toEqual(gcpUkiDigest(vmConfig, hex(image.osImageHash)));
-    expect(bootedKernel(vmConfig, image.osImageHash)).toEqual(image.ukiDigest);
-    expect(bootedKernel('', image.osImageHash)).not.toEqual(image.ukiDigest);
-    expect(() => bootedKernel(vmConfig, new Uint8Array(32))).toThrow(refusal('AppraisalError', 'IMAGE_HASH_MISMATCH'));
+    expect(ukiEvent(tpm.eventLog)).toEqual(image.ukiDigest);
   });
 });
 

@@ -33,7 +33,7 @@ export type LaunchEvidence =
  * Checks that a machine was launched from this OS image (spec/kms.md section 14).
  * On plain TDX and SEV-SNP, the launch measurements in the signed report must be those registered for the image, or, if
  * none are, those computed from its documents in the VM configuration or from its files.
- * On GCP, the vTPM must have measured known firmware, and then the kernel named in the image's own document.
+ * On GCP, the vTPM must have measured known firmware, and then the kernel that the image's hash or document names.
  * On a NitroTPM, the boot PCRs must be those in the image's own document.
  * On a Nitro Enclave, the hash is computed from the measurements.
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH, or naming the measurement that differs;
@@ -112,8 +112,10 @@ function matchGcp(
   const expected = hex(gcpUkiDigest(vmConfig, hash));
   const measured = ukiEvent(eventLog);
   if (measured === null) throw notVerifiable('the firmware log has no event of a kernel image');
-  if (hex(measured) !== expected)
-    throw otherImage(
-      `the kernel image measured is not that of image ${hash}: expected=${expected}, measured=${hex(measured)}`,
-    );
+  if (hex(measured) === expected) return;
+  throw otherImage(
+    expected === hash
+      ? `the kernel image measured is ${hex(measured)}, not ${hash}, and the VM configuration has no gcp_measurement`
+      : `the kernel image measured is not that of image ${hash}: expected=${expected}, measured=${hex(measured)}`,
+  );
 }

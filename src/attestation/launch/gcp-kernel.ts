@@ -6,15 +6,20 @@ const FILE = 'measurement.gcp.cbor';
 const VERSION = 1;
 
 /**
- * SHA-256 Authenticode digest of the kernel image (UKI) that an OS image for GCP boots, 32 bytes, from the
- * `gcp_measurement` document of a VM configuration (spec/attestation.md section 5.4).
+ * SHA-256 Authenticode digest of the kernel image (UKI) that an OS image for GCP boots, 32 bytes
+ * (spec/attestation.md section 5.4). The `gcp_measurement` document of the VM configuration names it. An image without
+ * a document is named after that digest itself.
+ *
+ * The host chooses between the two forms and gains nothing by it. Either way the hash is a SHA-256 that fixes the
+ * kernel image, and no file is both a list of checksums and a program.
  * @param config VM configuration, JSON
  * @param osImageHash 32 bytes, lower-case hex
- * @throws AppraisalError IMAGE_NOT_VERIFIABLE without a usable document, IMAGE_HASH_MISMATCH for one of another image
+ * @throws AppraisalError IMAGE_NOT_VERIFIABLE for an unusable document, IMAGE_HASH_MISMATCH for one of another image
  * @throws VerificationError VM_CONFIG_MALFORMED
  */
 export function gcpUkiDigest(config: string, osImageHash: string): Uint8Array {
-  const copy = vmConfigFields(config).value('gcp_measurement');
+  const copy = vmConfigFields(config).value('gcp_measurement') ?? null;
+  if (copy === null) return Uint8Array.from(Buffer.from(osImageHash, 'hex'));
   const document = publishedDocument(copy, 'gcp_measurement', FILE, osImageHash);
   return ImageFields.parse(document, FILE, VERSION).bytes('uki_auth', 32);
 }
