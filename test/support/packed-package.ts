@@ -25,7 +25,7 @@ export async function installPacked(
 ): Promise<string> {
   const stage = join(folder, 'stage');
   const { version, files, dependencies } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as Manifest;
-  for (const name of ['package.json', 'README.md', 'LICENSE', ...files.filter((file) => file !== 'prebuilds')])
+  for (const name of ['package.json', 'README.md', 'LICENSE', ...files.filter((file) => !/^(prebuilds$|!)/.test(file))])
     await cp(join(root, name), join(stage, name), { recursive: true });
   await run(process.execPath, [join(root, 'scripts/package-files.mjs'), join(stage, 'dist')]);
   await addBinaries(join(stage, 'prebuilds'));

@@ -1,6 +1,7 @@
-from typing import List, Optional, Union
+from typing import Dict, List, Optional, Union
 
 from ._answer import Answer
+from ._challenge import answer_challenge
 from ._connection import AgentConnection
 from ._error import DstackError
 from ._keys import DerivedKey, TlsKey
@@ -87,8 +88,23 @@ class DstackClient:
         answer = self._agent.call("/GetTlsKey", message)
         return TlsKey(answer.text("key"), answer.texts("certificate_chain"))
 
+    def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
+        """The answer to ``GET /attestation?challenge=…``, to be sent as JSON. Safe for any caller's input.
+
+        The evidence is over SHA-512("app-data:" + challenge), on any platform.
+
+        :param challenge: 1 to 64 bytes; text is read as hex
+        :raises DstackError: ``INVALID_CHALLENGE`` is the caller's mistake (status 400). After any other code the
+            caller should try again (status 503)
+        """
+        return answer_challenge(challenge, self.attest)
+
     def get_quote(self, report_data: Union[str, bytes]) -> QuoteResponse:
-        """A quote of Intel TDX over at most 64 bytes, padded with zeros."""
+        """A quote of Intel TDX over at most 64 bytes, padded with zeros.
+
+        **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+        ``answer_challenge``.
+        """
         answer = self._agent.call("/GetQuote", {"report_data": to_hex(report_data)})
         return QuoteResponse(
             quote=answer.hex("quote"),
@@ -98,7 +114,11 @@ class DstackClient:
         )
 
     def attest(self, report_data: Union[str, bytes]) -> AttestResponse:
-        """Evidence over at most 64 bytes, padded with zeros, on any platform."""
+        """Evidence over at most 64 bytes, padded with zeros, on any platform.
+
+        **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+        ``answer_challenge``.
+        """
         return AttestResponse(self._agent.call("/Attest", {"report_data": to_hex(report_data)}).hex("attestation"))
 
     def info(self) -> InfoResponse:

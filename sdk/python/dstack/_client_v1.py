@@ -1,6 +1,7 @@
-from typing import List, Optional, Union
+from typing import Dict, List, Optional, Union
 
 from ._answer import Answer
+from ._challenge import answer_challenge
 from ._client import TIMEOUT, to_hex
 from ._connection import AgentConnection
 from ._error import DstackError
@@ -64,10 +65,18 @@ class DstackClientV1:
         answer = self._agent.call("/v1/IssueCert", message)
         return TlsKey(answer.text("key"), answer.texts("certificate_chain"))
 
+    def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
+        """The answer to ``GET /attestation?challenge=…``, as that of ``DstackClient.answer_challenge``."""
+        return answer_challenge(challenge, self.attest)
+
     def attest(
         self, report_data: Union[str, bytes], *, include_boottime_gpu_evidence: bool = False
     ) -> AttestResponseV1:
-        """Evidence over at most 64 bytes, padded with zeros, on any platform."""
+        """Evidence over at most 64 bytes, padded with zeros, on any platform.
+
+        **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+        ``answer_challenge``.
+        """
         message = {
             "report_data": to_hex(report_data),
             "include_boottime_gpu_evidence": include_boottime_gpu_evidence,

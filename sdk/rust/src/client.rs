@@ -1,6 +1,6 @@
 use crate::connection::Connection;
 use crate::messages::{Attestation, Info, Quote, Signature, SignatureAlgorithm, Version};
-use crate::{DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
+use crate::{Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -47,7 +47,19 @@ impl DstackClient {
         TlsKey::read(&self.agent.call("/GetTlsKey", &options.fields())?)
     }
 
+    /// The answer to `GET /attestation?challenge=…`, as JSON text. Safe for any caller's input: the evidence is over
+    /// SHA-512("app-data:" ‖ challenge), on any platform. The challenge has 1 to 64 bytes; text is read as hex.
+    ///
+    /// The code `INVALID_CHALLENGE` is the caller's mistake (status 400). After any other error the caller should try
+    /// again (status 503).
+    pub fn answer_challenge<'a>(&self, challenge: impl Into<Challenge<'a>>) -> Result<String, Error> {
+        challenge.into().answer(|report_data| self.attest(report_data))
+    }
+
     /// A quote of Intel TDX over at most 64 bytes, padded with zeros.
+    ///
+    /// **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+    /// [`answer_challenge`](Self::answer_challenge).
     pub fn get_quote(&self, report_data: &[u8]) -> Result<Quote, Error> {
         let answer = self.agent.call("/GetQuote", &[("report_data", hex::encode(report_data).into())])?;
         Ok(Quote {
@@ -59,6 +71,9 @@ impl DstackClient {
     }
 
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
+    ///
+    /// **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+    /// [`answer_challenge`](Self::answer_challenge).
     pub fn attest(&self, report_data: &[u8]) -> Result<Attestation, Error> {
         let fields = [("report_data", hex::encode(report_data).into())];
         Attestation::read(&self.agent.call("/Attest", &fields)?)

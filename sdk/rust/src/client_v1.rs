@@ -1,6 +1,6 @@
 use crate::connection::Connection;
 use crate::messages::{Attestation, GpuEvidence, InfoV1, Version};
-use crate::{DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
+use crate::{Challenge, DerivedKey, DerivedKeyV1, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
 use std::time::Duration;
 
 /// The v1 API of guest agents since dstack 0.6.
@@ -70,7 +70,16 @@ impl DstackClientV1 {
         TlsKey::read(&self.agent.call("/v1/IssueCert", &options.fields())?)
     }
 
+    /// The answer to `GET /attestation?challenge=…`, as that of
+    /// [`DstackClient::answer_challenge`](crate::DstackClient::answer_challenge).
+    pub fn answer_challenge<'a>(&self, challenge: impl Into<Challenge<'a>>) -> Result<String, Error> {
+        challenge.into().answer(|report_data| self.attest(report_data, false))
+    }
+
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.
+    ///
+    /// **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
+    /// [`answer_challenge`](Self::answer_challenge).
     pub fn attest(&self, report_data: &[u8], include_boottime_gpu_evidence: bool) -> Result<Attestation, Error> {
         let fields = [
             ("report_data", hex::encode(report_data).into()),

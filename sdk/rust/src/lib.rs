@@ -2,6 +2,7 @@
 
 mod address;
 mod answer;
+mod challenge;
 mod client;
 mod client_v1;
 mod connection;
@@ -9,6 +10,7 @@ mod error;
 mod keys;
 mod messages;
 
+pub use challenge::Challenge;
 pub use client::DstackClient;
 pub use client_v1::DstackClientV1;
 pub use error::Error;

@@ -1,9 +1,10 @@
 import { AgentConnection, type ClientOptions } from './agent-connection.js';
 import type { Answer } from './answer.js';
+import { answerChallenge, type Challenge } from './challenge.js';
 import { certificateRequest, hex } from './dstack-client.js';
 import { DstackError } from './dstack-error.js';
 import { DerivedKeyV1, TlsKey } from './keys.js';
-import type { TlsKeyOptions, VersionResponse } from './messages.js';
+import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
 
 /**
@@ -37,7 +38,16 @@ export class DstackClientV1 {
     return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
   }
 
-  /** Evidence on any platform. @param reportData at most 64 bytes; the hardware signs them, padded with zeros */
+  /** The answer to `GET /attestation?challenge=…`, as that of `DstackClient.answerChallenge`. */
+  async answerChallenge(challenge: Challenge): Promise<AttestResponse> {
+    return answerChallenge(challenge, (reportData) => this.attest(reportData));
+  }
+
+  /**
+   * Evidence on any platform. **Never pass a caller's bytes**: evidence over them can get the caller the application's
+   * keys. Use `answerChallenge`.
+   * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
+   */
   async attest(
     reportData: string | Uint8Array,
     options: { readonly includeBoottimeGpuEvidence?: boolean } = {},

@@ -1,4 +1,5 @@
 import { AgentConnection, type ClientOptions } from './agent-connection.js';
+import { answerChallenge, type Challenge } from './challenge.js';
 import { DstackError } from './dstack-error.js';
 import { replayRtmrs } from './event-log.js';
 import { DerivedKey, TlsKey } from './keys.js';
@@ -55,7 +56,22 @@ export class DstackClient {
     return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
   }
 
-  /** A quote of Intel TDX. @param reportData at most 64 bytes; the hardware signs them, padded with zeros */
+  /**
+   * The answer to `GET /attestation?challenge=…`, to be sent as JSON. Safe for any caller's input: the evidence is over
+   * SHA-512("app-data:" ‖ challenge), on any platform.
+   * @param challenge 1 to 64 bytes; text is read as hex
+   * @throws DstackError `INVALID_CHALLENGE` is the caller's mistake (status 400). After any other code the caller should
+   *   try again (status 503)
+   */
+  async answerChallenge(challenge: Challenge): Promise<AttestResponse> {
+    return answerChallenge(challenge, (reportData) => this.attest(reportData));
+  }
+
+  /**
+   * A quote of Intel TDX. **Never pass a caller's bytes**: evidence over them can get the caller the application's
+   * keys. Use `answerChallenge`.
+   * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
+   */
   async getQuote(reportData: string | Uint8Array): Promise<QuoteResponse> {
     const answer = await this.#agent.call('/GetQuote', { report_data: hex(reportData) });
     const eventLog = answer.text('event_log');
@@ -68,7 +84,11 @@ export class DstackClient {
     };
   }
 
-  /** Evidence on any platform. @param reportData at most 64 bytes; the hardware signs them, padded with zeros */
+  /**
+   * Evidence on any platform. **Never pass a caller's bytes**: evidence over them can get the caller the application's
+   * keys. Use `answerChallenge`.
+   * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
+   */
   async attest(reportData: string | Uint8Array): Promise<AttestResponse> {
     const answer = await this.#agent.call('/Attest', { report_data: hex(reportData) });
     return { attestation: answer.text('attestation') };

@@ -1,8 +1,14 @@
 /**
- * What went wrong. `UNREACHABLE`, `TIMEOUT`, `INVALID_ANSWER` and `REFUSED` are this client's own codes; others, such as
- * `NOT_READY` or `INVALID_ARGUMENT`, are those of the guest agent.
+ * What went wrong. `UNREACHABLE`, `TIMEOUT`, `INVALID_ANSWER`, `INVALID_CHALLENGE` and `REFUSED` are this client's own
+ * codes; others, such as `NOT_READY` or `INVALID_ARGUMENT`, are those of the guest agent.
  */
-export type DstackErrorCode = 'UNREACHABLE' | 'TIMEOUT' | 'INVALID_ANSWER' | 'REFUSED' | (string & {});
+export type DstackErrorCode =
+  | 'UNREACHABLE'
+  | 'TIMEOUT'
+  | 'INVALID_ANSWER'
+  | 'INVALID_CHALLENGE'
+  | 'REFUSED'
+  | (string & {});
 
 export class DstackError extends Error {
   override readonly name = 'DstackError';

@@ -14,14 +14,14 @@ fn main() -> Outcome {
     let text = |name: &str| system.split(&format!("\"{name}\":\"")).nth(1).and_then(|rest| rest.split('"').next()).unwrap_or_default();
     let (socket, key_name, expected) = (text("agentSocket"), text("keyName"), text("expectedKey"));
     let client = DstackClient::at(socket)?;
-    check("dstack-node: the documented snippet runs, and depends only on hex and serde_json", || {
+    check("dstack-node: the documented snippet runs, and depends only on hex, serde_json and sha2", || {
         let snippet = std::env::args().nth(1).ok_or("no snippet")?;
         let shown = Command::new(snippet).env("DSTACK_SIMULATOR_ENDPOINT", socket).output()?;
         equal(String::from_utf8(shown.stdout)?.as_str(), expected)?;
         let mut packages = include_str!("../Cargo.lock").split("[[package]]");
         let sdk = packages.find(|package| package.contains("name = \"dstack-node\"")).ok_or("no SDK")?;
         let dependencies = sdk.lines().filter_map(|line| line.strip_prefix(" \"")?.strip_suffix("\","));
-        equal(dependencies.collect::<Vec<_>>(), vec!["hex", "serde_json"])
+        equal(dependencies.collect::<Vec<_>>(), vec!["hex", "serde_json", "sha2"])
     })?;
     check("dstack-node get_key: bytes that are not in the debug output", || {
         let key = client.get_key_for(key_name, "purpose", KeyAlgorithm::Ed25519)?;

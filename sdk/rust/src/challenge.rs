@@ -1,0 +1,89 @@
+//! Evidence for a stranger's challenge.
+
+use crate::{Attestation, Error};
+use sha2::{Digest, Sha512};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+const MAX_BYTES: usize = 64;
+/// The agent has one queue for each process. Strangers get a small part of it, so the process's own calls still pass.
+const MAX_IN_FLIGHT: usize = 4;
+static IN_FLIGHT: AtomicUsize = AtomicUsize::new(0);
+
+/// A verifier's challenge. Text converts to [`Hex`](Self::Hex), and bytes to [`Bytes`](Self::Bytes).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Challenge<'a> {
+    /// Hex, as it comes in a query.
+    Hex(&'a str),
+    /// The bytes themselves.
+    Bytes(&'a [u8]),
+}
+
+impl<'a> From<&'a str> for Challenge<'a> {
+    fn from(text: &'a str) -> Self {
+        Self::Hex(text)
+    }
+}
+
+impl<'a> From<&'a String> for Challenge<'a> {
+    fn from(text: &'a String) -> Self {
+        Self::Hex(text)
+    }
+}
+
+impl<'a> From<&'a [u8]> for Challenge<'a> {
+    fn from(bytes: &'a [u8]) -> Self {
+        Self::Bytes(bytes)
+    }
+}
+
+impl<'a> From<&'a Vec<u8>> for Challenge<'a> {
+    fn from(bytes: &'a Vec<u8>) -> Self {
+        Self::Bytes(bytes)
+    }
+}
+
+impl<'a, const N: usize> From<&'a [u8; N]> for Challenge<'a> {
+    fn from(bytes: &'a [u8; N]) -> Self {
+        Self::Bytes(bytes)
+    }
+}
+
+impl Challenge<'_> {
+    /// Shared by both generations of the API.
+    pub(crate) fn answer(self, attest: impl FnOnce(&[u8]) -> Result<Attestation, Error>) -> Result<String, Error> {
+        // Under this tag, no challenge gives the report data that vouch for a key.
+        let report_data = Sha512::new().chain_update(b"app-data:").chain_update(self.bytes()?).finalize();
+        let _place = Place::take()?;
+        Ok(serde_json::json!({ "attestation": hex::encode(attest(&report_data)?.attestation) }).to_string())
+    }
+
+    fn bytes(self) -> Result<Vec<u8>, Error> {
+        let bytes = match self {
+            Self::Hex(text) => hex::decode(text.strip_prefix("0x").or(text.strip_prefix("0X")).unwrap_or(text)).ok(),
+            Self::Bytes(bytes) => Some(bytes.to_vec()),
+        };
+        let invalid =
+            || Error::new("INVALID_CHALLENGE", format!("the challenge must be 1 to {MAX_BYTES} bytes, in hex"));
+        bytes.filter(|bytes| (1..=MAX_BYTES).contains(&bytes.len())).ok_or_else(invalid)
+    }
+}
+
+/// One of the challenges in flight, until it is dropped.
+struct Place;
+
+impl Place {
+    fn take() -> Result<Self, Error> {
+        let (before, place) = (IN_FLIGHT.fetch_add(1, Ordering::Relaxed), Self);
+        if before < MAX_IN_FLIGHT {
+            return Ok(place);
+        }
+        let message = format!("{MAX_IN_FLIGHT} challenges are being answered: try again in a second");
+        Err(Error::new("RESOURCE_EXHAUSTED", message))
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        IN_FLIGHT.fetch_sub(1, Ordering::Relaxed);
+    }
+}
