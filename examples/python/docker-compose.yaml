@@ -1,0 +1,19 @@
+services:
+  signer:
+    # The image of the Containerfile. Add its digest before you deploy: …@sha256:…
+    image: registry.example.com/signer:1
+    environment:
+      # Sealed. The machine opens it at boot and hands it to Compose.
+      API_TOKEN: ${API_TOKEN}
+      GREETING: hello
+      DOMAIN: localhost
+      # Only where the KMS requires session binding: the key of an attested certificate can fetch all keys otherwise.
+      ATTESTED_TLS: 'false'
+    ports:
+      - '8443:8443'
+    volumes:
+      - /var/run/dstack.sock:/var/run/dstack.sock
+    read_only: true
+    tmpfs:
+      - /tmp
+    restart: unless-stopped
