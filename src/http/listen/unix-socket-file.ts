@@ -1,5 +1,5 @@
 import type { Stats } from 'node:fs';
-import { chmod, lstat, mkdir, mkdtemp, rename, rm, unlink } from 'node:fs/promises';
+import { chmod, lstat, mkdir, mkdtemp, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { ListenError } from '../../errors/listen-error.js';
@@ -56,12 +56,22 @@ async function makeFolder(folder: string): Promise<void> {
   }
 }
 
-/** Only a socket without a listening server may be replaced. */
+/** Only a socket without a listening server may be replaced, or an empty folder. */
 async function requireReplaceable(path: string): Promise<void> {
   const found = await orNull(lstat(path));
   if (found === null) return;
+  // Docker makes a folder when a container that mounts the socket starts before its server.
+  if (found.isDirectory()) return removeEmptyFolder(path);
   if (!found.isSocket()) throw new ListenError('NOT_A_SOCKET', `${path} exists and is not a socket`);
   if (await answers(path)) throw new ListenError('ADDRESS_IN_USE', `another server is listening on ${path}`);
+}
+
+async function removeEmptyFolder(path: string): Promise<void> {
+  try {
+    await rmdir(path);
+  } catch (cause) {
+    throw new ListenError('NOT_A_SOCKET', `${path} is a folder, not a socket, and cannot be removed`, { cause });
+  }
 }
 
 /**

@@ -98,7 +98,15 @@ describe('unix socket file', () => {
     expect(await refusal(unix({ path }))).toBe('NOT_A_SOCKET');
     rmSync(path);
     mkdirSync(path);
+    writeFileSync(join(path, 'file'), 'mine');
     expect(await refusal(unix({ path }))).toBe('NOT_A_SOCKET');
+    expect(readdirSync(path)).toEqual(['file']);
+  });
+
+  it('replaces the empty folder that Docker makes for a missing socket', async () => {
+    const path = socketPath();
+    mkdirSync(path);
+    expect((await raw(await unix({ path }), get('/health'))).status).toBe(200);
   });
 
   it('makes its folder', async () => {
