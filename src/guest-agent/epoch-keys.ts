@@ -13,8 +13,11 @@ export interface EpochPair {
 /** The keys of an application that change with its epochs. */
 export type EpochKeys = Omit<AppKeys, 'keyProvider' | 'caCert' | 'gatewayAppId'>;
 
-/** @throws ServiceError: INVALID_ARGUMENT for a pair that does not exist, NOT_READY without a KMS, or its refusal */
-export type KeysOfEpochs = (epochs: EpochPair) => Promise<EpochKeys>;
+/**
+ * @param needed a key that boot flows before dstack 0.6.4 leave out of the keys file, so that the KMS may be asked for it
+ * @throws ServiceError: INVALID_ARGUMENT for a pair that does not exist, NOT_READY without a KMS, or its refusal
+ */
+export type KeysOfEpochs = (epochs: EpochPair, needed?: 'sealedEnvKey') => Promise<EpochKeys>;
 
 const CACHED_PAIRS = { capacity: 32, maxKeyLength: 21 };
 
@@ -26,8 +29,9 @@ const CACHED_PAIRS = { capacity: 32, maxKeyLength: 21 };
 export function createKeysOfEpochs(boot: EpochKeys, fromKms: KeysOfEpochs | null): KeysOfEpochs {
   const { rootEpoch: bootRoot = 0, appEpoch: bootApp = 0 } = boot;
   const cache = new BoundedMap<Recent<EpochKeys>>(CACHED_PAIRS);
-  return async ({ rootEpoch, appEpoch }) => {
-    if (rootEpoch === bootRoot && appEpoch === bootApp) return boot;
+  return async ({ rootEpoch, appEpoch }, needed) => {
+    const isBootPair = rootEpoch === bootRoot && appEpoch === bootApp;
+    if (isBootPair && (needed === undefined || boot[needed] !== undefined || fromKms === null)) return boot;
     if (fromKms === null) {
       const [field, wanted, held] =
         rootEpoch === bootRoot ? ['app_epoch', appEpoch, bootApp] : ['root_epoch', rootEpoch, bootRoot];

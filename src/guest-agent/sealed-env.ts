@@ -33,7 +33,11 @@ async function decrypt(envelope: Envelope, inputs: SealedEnvInputs): Promise<Uin
   const { open } = await import('../crypto/sealed-env/cipher.js');
   for await (const secret of candidateKeys(envelope, inputs)) {
     if (secret?.length !== 32)
-      throw new FormatError('cannot be opened: no KMS gave this instance a key for its format');
+      throw new FormatError(
+        envelope.epochs === null
+          ? 'cannot be opened: the keys of this instance are not from a KMS'
+          : 'cannot be opened: no KMS gave this instance a key for its format. For a KMS before dstack 0.6.4, seal with --legacy',
+      );
     const plaintext = await open(envelope, secret);
     if (plaintext !== null) return plaintext;
   }
@@ -46,7 +50,7 @@ async function* candidateKeys(
   { keys, keysOfEpochs }: SealedEnvInputs,
 ): AsyncGenerator<Uint8Array | undefined> {
   if (epochs !== null) {
-    yield (await keysOfEpochs(epochs)).sealedEnvKey;
+    yield (await keysOfEpochs(epochs, 'sealedEnvKey')).sealedEnvKey;
     return;
   }
   const newest = keys.rootEpoch ?? 0;

@@ -125,7 +125,7 @@ export function certSignerFor(keys: AppKeys, inputs: KeyInputs): CertSigner {
 /** Keys of any epochs for an instance that booted with `keys`, from the same KMSs. */
 export function keysOfEpochsFor(keys: AppKeys, inputs: KeyInputs): KeysOfEpochs {
   if (keys.keyProvider.kind !== 'kms') return createKeysOfEpochs(keys, null);
-  const replicas = replicasOf(keys, inputs, 'a KMS gave no keys of another epoch');
+  const replicas = replicasOf(keys, inputs, 'a KMS gave no keys of an epoch');
   return createKeysOfEpochs(keys, async (epochs) => {
     try {
       return await replicas.ask((kms) => kms.getAppKey(kmsVmConfig(inputs), epochs));

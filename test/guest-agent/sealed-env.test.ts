@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { seal } from '../../src/crypto/sealed-env/cipher.js';
 import { encodeEnvelope, type SealedEpochs } from '../../src/crypto/sealed-env/envelope.js';
 import { x25519PublicKey } from '../../src/crypto/x25519.js';
-import type { EpochKeys } from '../../src/guest-agent/epoch-keys.js';
+import { createKeysOfEpochs, type EpochKeys } from '../../src/guest-agent/epoch-keys.js';
 import { openSealedEnv } from '../../src/guest-agent/sealed-env.js';
 
 const SECRET = '07'.repeat(32);
@@ -87,4 +87,25 @@ it.each([
   ['larger than', '00'.repeat(500_000)],
 ])('names what is wrong with a file: %s', async (reason, file) => {
   await expect(opened(file)).rejects.toThrow(reason);
+});
+
+describe('after a boot flow that wrote no sealed_env_key', () => {
+  const key = Buffer.from(SECRET, 'hex');
+  const boot = { envCryptKey: key, diskCryptKey: key, k256Key: key, k256Signature: key };
+  async function open(fromKms: EpochKeys): Promise<unknown> {
+    const to = { publicKey: x25519PublicKey(key), epochs: { rootEpoch: 0, appEpoch: 0 } };
+    const file = encodeEnvelope(await seal(Buffer.from(content('FOO', 'bar')), to));
+    const keysOfEpochs = createKeysOfEpochs(boot, async () => fromKms);
+    return Object.fromEntries(
+      await openSealedEnv(file, { keys: boot, keysOfEpochs, compose: { allowedEnvs: ['FOO'] } }),
+    );
+  }
+
+  it('asks the KMS for it', async () => {
+    expect(await open({ ...boot, sealedEnvKey: key })).toEqual({ FOO: 'bar' });
+  });
+
+  it('names --legacy if the KMS has none either', async () => {
+    await expect(open(boot)).rejects.toThrow('seal with --legacy');
+  });
 });
