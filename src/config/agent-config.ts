@@ -73,6 +73,8 @@ export interface AgentCore {
   readonly sysConfigFile: string;
   /** Mount points whose space is shown. */
   readonly dataDisks: readonly string[];
+  /** Unix socket of the Docker Engine. */
+  readonly dockerSocket: string;
   readonly platform: PlatformChoice;
   readonly simulator: SimulatorConfig;
   readonly provisioning: ProvisioningConfig;
@@ -113,6 +115,7 @@ const coreSchema = z.strictObject({
   compose_file: pathValue.default('/dstack/.host-shared/app-compose.json'),
   sys_config_file: pathValue.default('/dstack/.host-shared/.sys-config.json'),
   data_disks: z.array(pathValue).default(['/']),
+  docker_socket: pathValue.default('/var/run/docker.sock'),
   platform: z
     .enum(['auto', 'tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'nitro-tpm', 'development', 'fixture'])
     .default('auto'),
@@ -227,6 +230,7 @@ function coreOf(core: z.infer<typeof coreSchema>): AgentCore {
     composeFile: core.compose_file,
     sysConfigFile: core.sys_config_file,
     dataDisks: core.data_disks,
+    dockerSocket: core.docker_socket,
     platform: core.platform,
     simulator: simulatorOf(core.simulator),
     provisioning: provisioningOf(core.provisioning),

@@ -21,6 +21,8 @@ export interface SimulatorConfig {
   readonly gpus: number;
   /** Milliseconds evidence of the development platform takes. */
   readonly quoteDelayMs: number;
+  /** The machine's only containers, on an engine that runs others too; null for all. */
+  readonly composeProject: string | null;
 }
 
 const USE_ATTESTATION_FILE =
@@ -48,6 +50,7 @@ export const simulatorTable = z
     tdx_quote_format: z.enum(TDX_QUOTE_FORMATS).default('v4'),
     gpus: z.number().int().min(0).max(8).default(0),
     quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
+    compose_project: z.string().min(1).nullable().default(null),
   })
   .superRefine((raw, context) => {
     // Files for real machines have these keys too, switched off.
@@ -66,5 +69,6 @@ export function simulatorOf(raw: z.infer<typeof simulatorTable>): SimulatorConfi
     tdxQuoteFormat: raw.tdx_quote_format,
     gpus: raw.gpus,
     quoteDelayMs: raw.quote_delay_ms,
+    composeProject: raw.compose_project,
   };
 }

@@ -22,6 +22,13 @@ export interface LogPiece {
   readonly message: Uint8Array;
 }
 
+/** Turns one log into text. It may hold back the end of a piece until the next one. */
+export interface LogRenderer {
+  render(piece: LogPiece): string;
+  /** The text that is still held back when the log ends. */
+  flush(): string;
+}
+
 export interface LogQuery {
   /** Unix seconds; 0 for no bound. */
   readonly since: number;
@@ -38,14 +45,15 @@ export interface Containers {
   /** Stopped ones too. */
   readonly list: () => Promise<readonly ContainerSummary[]>;
   /**
-   * What a container has written, each piece turned into text by `render`. The caller must read or destroy the stream.
+   * What a container has written, turned into text by `renderer`. The caller must read or destroy the stream.
    * null when there is no such container.
+   * @throws ServiceError NOT_FOUND for a container whose log the engine does not keep
    * @param signal ends the request until the stream is there
    */
   readonly logs: (
     name: string,
     query: LogQuery,
-    render: (piece: LogPiece) => string,
+    renderer: LogRenderer,
     signal: AbortSignal,
   ) => Promise<Readable | null>;
 }

@@ -28,7 +28,8 @@ export async function applicationContainers(
   runtimeFile: string = RUNTIME_FILE,
 ): Promise<readonly Container[]> {
   const runtime = await readRuntime(runtimeFile);
-  const all = runner === 'nerdctl-compose' ? await nerdctlContainers(runtime) : await docker.composeContainers();
+  const found = runner === 'nerdctl-compose' ? await nerdctlContainers(runtime) : await docker.composeContainers();
+  const all = found.filter(({ oneOff }) => !oneOff);
   if (runtime.project !== '') return all.filter(({ project }) => project === runtime.project);
   // Older images do not record the project. There, one in which nothing runs beside one that does is a leftover.
   const active = new Set(all.filter(({ running }) => running).map(({ project }) => project));

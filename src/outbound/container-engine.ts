@@ -1,10 +1,16 @@
 import type { Readable } from 'node:stream';
 import { z } from 'zod';
 import { ServiceError } from '../errors/service-error.js';
-import type { Containers, ContainerSummary, LogPiece, LogQuery } from '../guest-agent/containers.js';
+import type { Containers, ContainerSummary, LogQuery, LogRenderer } from '../guest-agent/containers.js';
 import type { Container } from '../guest-agent/health.js';
 import { boundedText } from './bounded-body.js';
-import { type ComposeContainer, inspectedContainer, parseInspection, PROJECT_LABEL } from './container-inspect.js';
+import {
+  type ComposeContainer,
+  composeRole,
+  inspectedContainer,
+  parseInspection,
+  PROJECT_LABEL,
+} from './container-inspect.js';
 import { type RenderedLog, renderedLog } from './container-log.js';
 import { HttpClient, type HttpResponse } from './http/client.js';
 import { networkError } from './http/failures.js';
@@ -16,8 +22,6 @@ const MAX_ANSWER_BYTES = 4 * 1024 * 1024;
 const ANSWER_MS = 4_000;
 /** Milliseconds until a log must begin. After that it may be silent for any time. */
 const HEADERS_MS = 300_000;
-
-const OF_COMPOSE = { filters: JSON.stringify({ label: [PROJECT_LABEL] }) };
 
 const listSchema = z.array(
   z.object({
@@ -35,15 +39,18 @@ const listSchema = z.array(
 /** The Docker Engine API on a unix socket (https://docs.docker.com/reference/api/engine). */
 export class ContainerEngine implements Containers {
   readonly #http: HttpClient;
+  readonly #projectLabel: string | null;
   /** Logs that are being read. */
   readonly #logs = new Set<RenderedLog>();
 
-  constructor(socketPath: string) {
+  /** @param project the only Compose project to show, on an engine that also runs other things */
+  constructor(socketPath: string, project: string | null = null) {
     this.#http = new HttpClient(unixTransport(socketPath));
+    this.#projectLabel = project === null ? null : `${PROJECT_LABEL}=${project}`;
   }
 
   readonly list = async (): Promise<readonly ContainerSummary[]> =>
-    (await this.#list({})).map((found) => ({
+    (await this.#list(this.#projectLabel)).map((found) => ({
       id: found.Id,
       names: found.Names ?? [],
       image: found.Image,
@@ -56,11 +63,11 @@ export class ContainerEngine implements Containers {
   /** The containers of all Compose projects, stopped ones too. Rejects as `list`. */
   async composeContainers(): Promise<readonly ComposeContainer[]> {
     const containers: ComposeContainer[] = [];
-    for (const found of await this.#list(OF_COMPOSE)) {
+    for (const found of await this.#list(this.#projectLabel ?? PROJECT_LABEL)) {
       const running = found.State === 'running';
       containers.push({
         name: found.Names?.[0]?.replace(/^\//, '') ?? found.Id,
-        project: found.Labels?.[PROJECT_LABEL] ?? '',
+        ...composeRole(found.Labels),
         running,
         // The list does not say whether a stopped container has a health check.
         health: running ? healthIn(found.Status) : await this.#inspectHealth(found.Id),
@@ -72,19 +79,25 @@ export class ContainerEngine implements Containers {
   readonly logs = async (
     name: string,
     { since, until, follow, timestamps, tail }: LogQuery,
-    render: (piece: LogPiece) => string,
+    renderer: LogRenderer,
     signal: AbortSignal,
   ): Promise<Readable | null> => {
+    if (this.#projectLabel !== null && !(await this.#isListed(name))) return null;
     const query = { stdout: true, stderr: true, since, until, follow, timestamps, tail };
     const { status, body } = await this.#get(`/containers/${encodeURIComponent(name)}/logs`, query, signal);
     if (status === 200) {
-      const log = renderedLog(body, render);
+      const log = renderedLog(body, renderer);
       this.#logs.add(log);
       return log.text.once('close', () => this.#logs.delete(log));
     }
     const text = await boundedText(body, MAX_ANSWER_BYTES);
     if (status === 404) return null;
-    throw new ServiceError('NOT_READY', `the container engine answered ${status}: ${text.slice(0, 512)}`);
+    if (status === 501)
+      throw new ServiceError('NOT_FOUND', 'The logging driver of this container keeps no log to read');
+    if (status === 409) throw new ServiceError('NOT_FOUND', 'This container is dead or is being removed');
+    throw new ServiceError('NOT_READY', `the container engine answered ${status}`, {
+      cause: new Error(text.slice(0, 512)),
+    });
   };
 
   /** Ends the logs that are being read: those that are followed never end by themselves. */
@@ -96,7 +109,12 @@ export class ContainerEngine implements Containers {
     await this.#http.close();
   }
 
-  async #list(filters: Readonly<Record<string, string>>): Promise<z.infer<typeof listSchema>> {
+  async #isListed(name: string): Promise<boolean> {
+    return (await this.list()).some(({ id, names }) => id === name || names.includes(`/${name}`));
+  }
+
+  async #list(label: string | null): Promise<z.infer<typeof listSchema>> {
+    const filters = label === null ? {} : { filters: JSON.stringify({ label: [label] }) };
     const signal = AbortSignal.timeout(ANSWER_MS);
     const { status, body } = await this.#get('/containers/json', { all: true, ...filters }, signal);
     try {

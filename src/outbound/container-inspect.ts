@@ -6,6 +6,14 @@ export const PROJECT_LABEL = 'com.docker.compose.project';
 export interface ComposeContainer extends Container {
   /** "" for a container that Compose did not start. */
   readonly project: string;
+  /** Started by `docker compose run`, beside the service's own container. */
+  readonly oneOff: boolean;
+}
+
+export function composeRole(
+  labels: Readonly<Record<string, string>> | null | undefined,
+): Pick<ComposeContainer, 'project' | 'oneOff'> {
+  return { project: labels?.[PROJECT_LABEL] ?? '', oneOff: labels?.['com.docker.compose.oneoff'] === 'True' };
 }
 
 /** One container as `docker inspect` and `nerdctl inspect` describe it. */
@@ -22,7 +30,7 @@ export const inspectedContainer = z
   })
   .transform(({ Name, State, Config }): ComposeContainer => ({
     name: Name.replace(/^\//, ''),
-    project: Config?.Labels?.[PROJECT_LABEL] ?? '',
+    ...composeRole(Config?.Labels),
     running: State?.Status === 'running',
     health: healthOf(State?.Health?.Status || 'none', Config?.Healthcheck?.Test?.[0] ?? 'NONE'),
   }));

@@ -1,6 +1,6 @@
 import { type Readable, Transform, type TransformCallback } from 'node:stream';
 import { messageChain } from '../errors/base.js';
-import type { LogPiece } from '../guest-agent/containers.js';
+import type { LogPiece, LogRenderer } from '../guest-agent/containers.js';
 
 const HEADER_BYTES = 8;
 const CHANNELS = ['stdin', 'stdout', 'stderr', 'systemerr'] as const;
@@ -66,19 +66,23 @@ export interface RenderedLog {
  * The log as text. It reads no faster than it is read, and closes `log` when it ends or is destroyed. If the engine breaks
  * off, the last line says why.
  */
-export function renderedLog(log: Readable, render: (piece: LogPiece) => string, silenceMs = SILENCE_MS): RenderedLog {
+export function renderedLog(log: Readable, renderer: LogRenderer, silenceMs = SILENCE_MS): RenderedLog {
   const decoder = new ContainerLogDecoder();
   const renderFrame = (frame: Frame): string =>
-    frame.channel === 'systemerr' ? errorLine(Buffer.from(frame.message).toString().trim()) : render(frame);
+    frame.channel === 'systemerr' ? errorLine(Buffer.from(frame.message).toString().trim()) : renderer.render(frame);
+  let lastLine = '';
   const text = new Transform({
     transform(chunk: Buffer, _encoding, done: TransformCallback) {
       silence.refresh();
       done(null, decoder.push(chunk).map(renderFrame).join(''));
     },
+    flush: (done: TransformCallback) => done(null, renderer.flush() + lastLine),
   });
-  const end = (lastLine = ''): void => {
+  const end = (reason = ''): void => {
     log.unpipe(text);
-    if (!text.writableEnded) text.end(lastLine);
+    if (text.writableEnded) return;
+    lastLine = reason;
+    text.end();
   };
   // With text still waiting it is the reader that does nothing.
   const silence = setTimeout(() => (text.readableLength > 0 ? text.destroy() : end()), silenceMs).unref();

@@ -86,6 +86,10 @@ describe('public_logs', () => {
     const engine = createServer((incoming, response) => {
       const url = new URL(incoming.url ?? '', 'http://engine');
       asked.push(`${url.pathname}${url.search}`);
+      if (url.pathname === '/containers/quiet/logs') {
+        response.writeHead(501).end('{"message":"configured logging driver does not support reading"}');
+        return;
+      }
       if (url.pathname !== '/containers/web/logs') {
         response.writeHead(404).end('{"message":"No such container"}');
         return;
@@ -128,6 +132,7 @@ describe('public_logs', () => {
     ['web?until=1w', 200, '{"error":"Invalid until"}'],
     ['web?follow=perhaps', 422, '{"error":"follow must be true or false"}'],
     ['other', 404, '{"error":"There is no such container"}'],
+    ['quiet', 404, '{"error":"The logging driver of this container keeps no log to read"}'],
   ])('%s is %i', async (path, status, text) => {
     const { url } = await start();
     expect(await textOf(`${url}/${path}`)).toEqual({ status, text });

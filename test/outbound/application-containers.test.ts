@@ -11,18 +11,21 @@ import { ContainerEngine } from '../../src/outbound/container-engine.js';
 /** `health` is the last result; `declared` stands for a check that has never run. */
 type Row = readonly [project: string, name: string, state: string, health?: string];
 
-const labels = (project: string): object => ({ 'com.docker.compose.project': project });
+const labels = (project: string, name: string): object => ({
+  'com.docker.compose.project': project,
+  'com.docker.compose.oneoff': name.includes('-run-') ? 'True' : 'False',
+});
 
 const inspection = ([project, name, state, health]: Row): object => ({
   Name: name,
   State: { Status: state, Health: health === undefined || health === 'declared' ? undefined : { Status: health } },
-  Config: { Labels: labels(project), Healthcheck: health && { Test: ['CMD', 'true'] } },
+  Config: { Labels: labels(project, name), Healthcheck: health && { Test: ['CMD', 'true'] } },
 });
 
 const summary = ([project, name, state, health]: Row): object => ({
   Id: name,
   Names: [`/${name}`],
-  Labels: labels(project),
+  Labels: labels(project, name),
   State: state,
   Status: state === 'running' ? `Up 2 minutes${health ? ` (${health})` : ''}` : 'Exited (0) 2 minutes ago',
 });
@@ -64,6 +67,7 @@ const WEB: Row = ['app', 'web', 'running', 'healthy'];
 describe.each(['docker-compose', 'nerdctl-compose'])('%s', (runner) => {
   it.each<[string, string | null, Row[], unknown[]]>([
     ['a finished migration', 'app', [WEB, ['app', 'migrate', 'exited']], [true]],
+    ['a finished `compose run`', 'app', [WEB, ['app', 'web-run-1', 'exited', 'unhealthy']], [true]],
     ['a crash after a passed check', 'app', [WEB, ['app', 'db', 'exited', 'healthy']], [false, 'db']],
     ['a container that waits for its start', 'app', [WEB, ['app', 'api', 'created', 'declared']], [false, 'api']],
     ['a failing container of another project', 'app', [WEB, ['old', 'db', 'running', 'unhealthy']], [true]],

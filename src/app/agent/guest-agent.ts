@@ -64,7 +64,7 @@ export interface AgentOverrides {
   readonly provision?: () => Promise<Provisioned>;
   /** Path of the event log written by the boot flow of dstack images. */
   readonly runtimeEventLog?: string;
-  /** Socket of the Docker Engine. */
+  /** Socket of the Docker Engine, in place of the configured one. */
   readonly engineSocket?: string;
   /** Powers the machine off. */
   readonly powerOff?: () => Promise<void>;
@@ -261,7 +261,7 @@ async function prepare(
     const { stack } = await evidence.attest(new Uint8Array(REPORT_DATA_LENGTH));
     await measureProvisioning(provisioned, measured, stack.runtimeEvents);
   }
-  const engine = new ContainerEngine(overrides.engineSocket ?? '/var/run/docker.sock');
+  const engine = new ContainerEngine(overrides.engineSocket ?? core.dockerSocket, core.simulator.composeProject);
   closing.push(() => engine.close());
   attempts.signal.addEventListener('abort', () => engine.endLogs());
   const health = watchApplicationHealth(compose, { engine, clock, log });

@@ -34,13 +34,14 @@ export function logsUrl(getLogs: Containers['logs'], clock: () => number): Plain
       if (!readers.take(peer, false, 1)) throw new ServiceError('RESOURCE_EXHAUSTED', 'too many logs are being read');
       const leave = (): void => readers.giveBack(peer, false, 1);
       try {
-        const log = CONTAINER.test(name) ? await getLogs(name, wanted, wanted.render, call.signal) : null;
+        const log = CONTAINER.test(name) ? await getLogs(name, wanted, wanted.renderer, call.signal) : null;
         if (log !== null) {
           log.once('close', leave);
           return { status: 200, contentType: 'text/plain; charset=utf-8', body: log };
         }
       } catch (error) {
         leave();
+        if (error instanceof ServiceError && error.code === 'NOT_FOUND') return logRefusal(404, error.message);
         throw error;
       }
       leave();
