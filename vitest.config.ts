@@ -6,7 +6,7 @@ import { ExercisedReporter } from './test/support/native/exercised-reporter.js';
 export default defineConfig({
   test: {
     include: ['test/**/*.test.ts'],
-    exclude: ['test/conformance/**', 'test/interop/**', 'test/deploy/kms/**', '**/node_modules/**'],
+    exclude: ['test/conformance/**', 'test/interop/**', 'test/deploy/kms/**', 'test/machine/**', '**/node_modules/**'],
     setupFiles: ['test/support/setup.ts'],
     // Tests wait a lot, for processes and sockets, so there is more than one worker for each core.
     maxWorkers: availableParallelism() + 1,

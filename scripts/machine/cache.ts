@@ -1,0 +1,46 @@
+// What the test machines are made of. Each part is built once, in a folder named after its recipe.
+import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+
+const RECIPES = 'test/support/machine';
+/** What the stand-in for Python's image can install without a network. */
+const REQUIREMENTS = ['examples/python/requirements.txt', `${RECIPES}/requirements.txt`];
+
+export function fail(problem: string): never {
+  console.error(problem);
+  process.exit(1);
+}
+
+export function run(program: string, ...args: string[]): void {
+  const { status, error } = spawnSync(program, args, { stdio: ['ignore', 2, 2] });
+  if (status !== 0) fail(`${program} ${args.at(-1)} failed: ${error?.message ?? `status ${status}`}`);
+}
+
+/** Runs `<recipe> <folder> <args>`, unless a run with the same inputs has ended well. Checkouts may share the cache. */
+function cached(name: string, inputs: readonly string[], args: readonly string[]): string {
+  const recipe = `${RECIPES}/make-${name}.sh`;
+  const hash = createHash('sha256').update(JSON.stringify([readFileSync(recipe, 'utf8'), ...inputs]));
+  const cache = resolve(process.env['DSTACK_MACHINE_CACHE'] ?? 'build/machine-cache');
+  const folder = join(cache, `${name}-${hash.digest('hex').slice(0, 12)}`);
+  if (existsSync(join(folder, 'done'))) return folder;
+  mkdirSync(cache, { recursive: true });
+  console.error(`Building ${folder}; its log is ${folder}.log`);
+  // The namespaces take the recipe's mounts and processes with them, however it ends.
+  const build = `[ -e "$1/done" ] && exit
+    rm -rf --one-file-system "$1" && mkdir "$1"
+    setpriv --pdeathsig KILL unshare -mpf --kill-child bash "$0" "$@" >"$1.log" 2>&1 || { tail -20 "$1.log"; exit 1; }
+    touch "$1/done"`;
+  run('flock', `${folder}.lock`, 'sh', '-c', build, recipe, folder, ...args);
+  return folder;
+}
+
+/** @returns the root file system, and the storage of a registry that has the base images */
+export function machineParts(): { readonly root: string; readonly images: string } {
+  const debian = cached('root', [], []);
+  const requirements = REQUIREMENTS.filter((path) => existsSync(path));
+  const inputs = [debian.slice(-12), process.version, ...requirements.map((path) => readFileSync(path, 'utf8'))];
+  const images = cached('images', inputs, [debian, process.execPath, ...requirements]);
+  return { root: join(debian, 'root'), images: join(images, 'registry') };
+}

@@ -1,0 +1,11 @@
+// `npm run test:machine [-- <vitest's arguments>]`: runs test/machine on machines with systemd, Docker and Compose, in
+// private namespaces. Needs root and Debian.
+import { dirname } from 'node:path';
+import { run } from './machine/cache.ts';
+import { requireTools, runInSite } from './machine/site.ts';
+
+process.chdir(dirname(import.meta.dirname));
+requireTools({ buildah: 'buildah' });
+run('npm', 'run', '-s', 'build');
+const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--config', 'vitest.machine.config.ts'];
+process.exit(await runInSite([process.execPath, ...vitest, ...process.argv.slice(2)]));
