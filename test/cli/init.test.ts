@@ -53,7 +53,7 @@ it('overwrites only when asked, keeps the id, and carries no trust over to anoth
   const other = newRoot();
   await run(folder, COMPOSE, { force: true, rootCa: other });
   expect(readExpectIn(folder)).toEqual({ appId: first.appId, composeHashes: [expect.any(String)], kmsRoots: [other] });
-  await expect(run(folder, COMPOSE, { rootCa: '02'.repeat(33) })).rejects.toThrow('--root-ca is neither');
+  await expect(run(folder, COMPOSE, { rootCa: '02'.repeat(33) })).rejects.toThrow('--root-ca is the root public key');
 });
 
 it('warns of what the hash does not fix, and of a missing socket', () => {

@@ -1,115 +1,167 @@
-import { existsSync, mkdirSync, readFileSync, realpathSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import { sha256 } from '../../crypto/sha256.js';
 import { hex } from '../../encoding/hex.js';
 import { printable } from '../../encoding/printable.js';
 import { CommandError } from '../../errors/command-error.js';
-import { readRootPin } from '../../outbound/kms/root-pin.js';
-import { type CommandIo, readInput, readInputText } from '../command-io.js';
+import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
-import { selectedSystem } from '../dev/system-file.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
-import { gpuCount } from '../verify/gpus.js';
+import { manifestChanges, memberChanges } from './changes.js';
 import { readDockerCompose } from './docker-compose.js';
-import { APP_COMPOSE, appComposeText, EXPECT, firstAppId, plainHex, readExpectIn } from './project.js';
+import { expectations, type ExpectOptions } from './expectations.js';
+import { LOCK, makeManifest, type Lock, type Members, type Previous, readPrevious } from './manifest.js';
+import { APP_COMPOSE, EXPECT, readExpectIn } from './project.js';
+import { readSettings } from './settings.js';
+import { isDevelopmentImage, pinOf, siteOf, type Target, targetOf, type TargetOptions } from './target.js';
 
-export interface InitOptions {
-  readonly rootCa?: string;
-  readonly osImage: readonly string[];
-  readonly gpus?: string;
-  readonly appId?: string;
-  readonly keepPrevious: boolean;
+export interface InitOptions extends TargetOptions, ExpectOptions {
   readonly output?: string;
   readonly force: boolean;
+  /** The file stood right after `-f`, where Compose takes its name. */
+  readonly forcedLikeCompose?: boolean;
 }
 
-/** Where the application will run, as far as it is known. */
-interface Target {
-  readonly kmsRoot: string;
-  readonly osImages?: readonly string[];
-  readonly gpus?: number | undefined;
-  readonly appId?: string | undefined;
-}
-
+/** In the order in which Compose looks for them. */
 const USUAL_NAMES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
+const OVERRIDE_NAMES = ['compose', 'docker-compose'].flatMap((stem) => [
+  `${stem}.override.yml`,
+  `${stem}.override.yaml`,
+]);
 
 export async function init(given: string | undefined, options: InitOptions, io: CommandIo): Promise<CommandResult> {
   const file = given ?? USUAL_NAMES.find((name) => existsSync(name));
   if (file === undefined) throw new CommandError('USAGE', `this folder has none of ${USUAL_NAMES.join(', ')}`);
   const bytes = await readInput(file, io);
   const compose = readNamed(file, () => readDockerCompose(bytes));
-  const target = await targetOf(file, options, io);
-  const text = appComposeText(compose, target.kmsRoot);
-  const composeHash = hex(sha256(text));
   const folder = options.output ?? dirname(file);
-  const expected = expectations(folder, composeHash, target, options);
-  const { appId } = expected;
-  const files = { [join(folder, EXPECT)]: `${JSON.stringify(expected, null, 2)}\n`, [join(folder, APP_COMPOSE)]: text };
-  const written = await writeChanged(files, options.force);
+  const settings = readSettings(dirname(file));
+  const [previous, published] = [readPrevious(folder), readExpectIn(folder)];
+  const target = await targetOf(file, settings, previous, options, io);
+  if (target.isDevelopment && siteOf(previous, published) === 'production') throw productionFilesIn(folder);
 
-  const warnings = [...compose.warnings];
-  if (expected.osImages === undefined)
-    warnings.push(`${EXPECT} names no OS image, and another OS can claim any application: add --os-image`);
-  if (target.appId !== undefined && target.appId !== appId)
-    warnings.push(`dstack dev runs this file under another id: add --app-id ${target.appId} to use that one`);
+  // `dstack dev` keeps the edits of the file beside the Compose file, so a new folder for it starts with those too.
+  const edited = previous ?? (target.isDevelopment ? readPrevious(dirname(file)) : null);
+  const manifest = makeManifest(compose, settings, edited, target);
+  const composeHash = hex(sha256(manifest.text));
+  const { expected, warnings: ofExpected } = expectations(
+    composeHash,
+    target,
+    { expected: published, previous },
+    options,
+  );
+  const files = [
+    [join(folder, EXPECT), `${JSON.stringify(expected, null, 2)}\n`],
+    [join(folder, APP_COMPOSE), manifest.text],
+  ] as const;
+  const stale = files.filter(([path, text]) => !existsSync(path) || readFileSync(path, 'utf8') !== text);
+  const replaced = stale.map(([path]) => path).filter((path) => existsSync(path));
+  const outdated = replaced.includes(join(folder, APP_COMPOSE)) ? previous : null;
+  const changes = [
+    ...(outdated === null ? [] : manifestChanges(outdated, manifest.members, compose)).map((line) => [
+      APP_COMPOSE,
+      line,
+    ]),
+    ...(replaced.includes(join(folder, EXPECT)) ? memberChanges({ version: 1, ...published }, expected) : []).map(
+      (line) => [EXPECT, line],
+    ),
+  ];
+  const costs = outdated === null ? [] : [...costsOfChange(outdated, manifest.members, target, folder)];
+  if (replaced.length > 0 && !options.force) {
+    const refusal = `${replaced.join(' and ')} would change; nothing was written. Add --force`;
+    throw new CommandError('REFUSED', [refusal, ...table(changes), ...costs].join('\n'));
+  }
+
+  mkdirSync(folder, { recursive: true });
+  if (outdated !== null && holdsDiskKey(outdated)) {
+    const copy = join(folder, `app-compose.${hex(sha256(outdated.bytes)).slice(0, 8)}.json`);
+    await replaceUserFile(copy, outdated.bytes);
+    costs.push(`only the previous file opens that disk, so it is saved as ${copy}`);
+  }
+  for (const [path, text] of stale) await replaceUserFile(path, text);
+  const isRehearsal = !target.isDevelopment && expected.osImages?.some(isDevelopmentImage) === true;
+  await writeLock(join(folder, LOCK), { ...manifest.lock, ...(isRehearsal ? { production: true } : {}) });
+
+  const warnings = [...filesLeftOut(file, given === undefined), ...compose.warnings, ...ofExpected, ...costs];
+  if (options.forcedLikeCompose === true && replaced.length > 0)
+    warnings.push(`-f means --force here, unlike in Compose: ${replaced.join(' and ')} now describe ${file}`);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));
+  const [{ appId }, { allowedEnvs, kept }, written] = [expected, manifest, stale.map(([path]) => path)];
   return {
     text: [
       written.length === 0 ? `${EXPECT} and ${APP_COMPOSE} are up to date` : `wrote ${written.join(' and ')}`,
       ...table([
         ['application id', appId],
         ['compose hash', composeHash],
-        ['allowed_envs', compose.variables.join(', ') || 'none'],
-        ['KMS', options.rootCa ?? 'that of dstack dev; use --root-ca for production'],
+        ['allowed_envs', allowedEnvs.join(', ') || 'none'],
+        ['KMS', target.label],
+        ['public', publicParts(manifest.members)],
+        ...(kept.length > 0 ? [['kept', `${kept.join(', ')}, from the previous ${APP_COMPOSE}`]] : []),
       ]),
+      ...(changes.length > 0 ? ['changes', ...table(changes)] : []),
     ],
-    json: { appId, composeHash, allowedEnvs: compose.variables, written, warnings },
+    json: { appId, composeHash, allowedEnvs, written, warnings, kept, changes: changes.map((row) => row.join(' ')) },
   };
 }
 
-async function targetOf(file: string, { rootCa }: InitOptions, io: CommandIo): Promise<Target> {
-  if (rootCa !== undefined) {
-    const root = /^(0x)?[0-9a-f]{64,}$/i.test(rootCa) ? rootCa : await readInputText(rootCa, io);
-    return { kmsRoot: hex(readNamed('--root-ca', () => readRootPin(root))) };
-  }
-  const { kmsRoot, osImage, gpus, applications } = selectedSystem('--root-ca');
-  const path = existsSync(file) ? realpathSync(file) : file;
-  const appId = applications.find((application) => application.file === path)?.appId;
-  return { kmsRoot, osImages: [osImage], gpus: gpus || undefined, appId };
-}
-
-function expectations(folder: string, composeHash: string, target: Target, options: InitOptions) {
-  const previous = readExpectIn(folder);
-  const roots = previous.kmsRoots?.map(plainHex) ?? [];
-  const { keepPrevious, osImage } = options;
-  // Another KMS usually means another site, such as production after development, with other images.
-  const keptImages = keepPrevious || roots.includes(target.kmsRoot) ? previous.osImages : undefined;
-  const listed = (value: string, earlier: readonly string[] = []): string[] =>
-    keepPrevious ? [...new Set([...earlier.map(plainHex), value])] : [value];
-  return {
-    version: 1,
-    appId: plainHex(options.appId ?? previous.appId ?? target.appId ?? firstAppId(composeHash)),
-    composeHashes: listed(composeHash, previous.composeHashes),
-    osImages: osImage.length > 0 ? osImage : (target.osImages ?? keptImages),
-    kmsRoots: listed(target.kmsRoot, roots),
-    gpus: gpuCount(options.gpus ?? null) ?? target.gpus ?? previous.gpus,
-  };
-}
-
-/** Writes nothing if one file would be overwritten unasked. */
-async function writeChanged(files: Readonly<Record<string, string>>, force: boolean): Promise<string[]> {
-  const changed = Object.entries(files).filter(
-    ([path, text]) => !existsSync(path) || readFileSync(path, 'utf8') !== text,
+function productionFilesIn(folder: string): CommandError {
+  return new CommandError(
+    'REFUSED',
+    [
+      `${join(folder, APP_COMPOSE)} and ${EXPECT} are not made for this dstack dev, but for production; nothing was written.`,
+      'To upgrade them, add --production, or --root-ca with their KMS. For development, use another folder, as in `dstack init -o dev`.',
+    ].join('\n'),
   );
-  const paths = changed.map(([path]) => path);
-  const existing = paths.filter((path) => existsSync(path));
-  if (existing.length > 0 && !force)
-    throw new CommandError('REFUSED', `${existing.join(' and ')} would change; nothing was written. Add --force`);
-  for (const [path, text] of changed) {
-    mkdirSync(dirname(path), { recursive: true });
-    await replaceUserFile(path, text);
+}
+
+/** These providers derive or seal the key of the disk under the measurement of the machine. */
+const holdsDiskKey = ({ keyProvider }: Previous): boolean => keyProvider === 'local' || keyProvider === 'tpm';
+
+/** What a machine that runs the previous file loses when it boots the new one. */
+function* costsOfChange(previous: Previous, members: Members, target: Target, folder: string): Iterable<string> {
+  const lost = 'a machine that ran the previous file cannot open its disk with this one';
+  if (holdsDiskKey(previous))
+    yield `with key_provider ${previous.keyProvider}, ${lost}. Start a new machine; a new KMS must join the old one before you retire that`;
+  else if (previous.keyProvider === 'kms' && target.keyProvider !== 'kms') yield `key_provider changes, so ${lost}`;
+  else if (!target.isDevelopment && Boolean(previous.members['no_instance_id']) !== Boolean(members['no_instance_id']))
+    yield `no_instance_id changes, so ${lost}`;
+  const pin = pinOf(previous);
+  if (pin === undefined || target.kmsRoot === null || pin === target.kmsRoot) return;
+  for (const name of ['.sealed-env', '.encrypted-env'].filter((one) => existsSync(join(folder, one))))
+    yield `${name} was sealed before the KMS root changed: run \`dstack env seal\` again`;
+}
+
+async function writeLock(path: string, lock: Lock): Promise<void> {
+  const text = `${JSON.stringify(lock, null, 2)}\n`;
+  if (lock.members.length + lock.allowed_envs.length === 0 && lock.production !== true) rmSync(path, { force: true });
+  else if (!existsSync(path) || readFileSync(path, 'utf8') !== text) await replaceUserFile(path, text);
+}
+
+/** The files that a plain `docker compose up` in that folder would read or mention. */
+function* filesLeftOut(file: string, wasFound: boolean): Iterable<string> {
+  if (!USUAL_NAMES.includes(basename(file))) return;
+  const present = (names: readonly string[]): string[] =>
+    names.filter((name) => name !== basename(file) && existsSync(join(dirname(file), name)));
+  if (wasFound) {
+    for (const name of present(USUAL_NAMES)) yield `took ${file}, as Compose does, and left out ${name}`;
+    const chosen = process.env['COMPOSE_FILE'];
+    if (chosen && chosen !== file) yield `took ${file}, but Compose would read ${chosen}, which COMPOSE_FILE names`;
   }
-  return paths;
+  for (const name of present(OVERRIDE_NAMES))
+    yield `${name} is left out: Compose merges it on your computer, but the machine gets only ${file}`;
+}
+
+function publicParts(members: Members): string {
+  const parts = {
+    public_tcbinfo: `${APP_COMPOSE} with your Compose file`,
+    public_logs: 'logs',
+    public_sysinfo: 'figures of the machine',
+  };
+  return (
+    Object.entries(parts)
+      .flatMap(([key, part]) => (members[key] === true ? [part] : []))
+      .join(', ') || 'nothing'
+  );
 }

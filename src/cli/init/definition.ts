@@ -4,8 +4,9 @@ import type { InitOptions } from './command.js';
 
 const MORE_HELP = `
 allowed_envs gets the variables that the Compose file interpolates, or lists under environment
-without a value. An existing expect.json keeps its application id. Without --root-ca, the KMS and
-OS image are those of \`dstack dev\` in $DSTACK_DEV_DIR.
+without a value. Other settings come from dstack-app.toml beside it. An existing expect.json keeps
+its application id, and an existing app-compose.json what was added to it by hand. Without --root-ca,
+the KMS and OS image are those of \`dstack dev\` in $DSTACK_DEV_DIR, else those under [production].
 
 Exit status: 0 done, 1 a file would be overwritten, 2 unreadable or used wrongly.`;
 
@@ -14,6 +15,7 @@ export function initCommand(): Command {
     .description('make app-compose.json and expect.json from a Docker Compose file')
     .argument('[file]', 'default: compose.yaml or docker-compose.yaml, also as .yml')
     .option('--root-ca <file>', 'KMS to pin: its CA certificate, or its `ca_pubkey` in hex')
+    .option('--production', 'use [production] of dstack-app.toml in a shell of `dstack dev` too', false)
     .option('--os-image <hash>', 'OS image for verifiers to accept; may be repeated', hexArguments(32), [])
     .option('--gpus <count>', 'number of GPUs for verifiers to demand')
     .option('--app-id <hex>', 'id of an application that exists already', hexArgument(20))
@@ -24,6 +26,8 @@ export function initCommand(): Command {
     .addHelpText('after', MORE_HELP)
     .action(async (file: string | undefined, options: InitOptions & { readonly json: boolean }) => {
       const [{ init }, { runCommand }] = await Promise.all([import('./command.js'), import('../run-command.js')]);
-      await runCommand(options.json, (io) => init(file, options, io));
+      const forcedLikeCompose =
+        file !== undefined && process.argv.some((word, at) => word === '-f' && process.argv[at + 1] === file);
+      await runCommand(options.json, (io) => init(file, { ...options, forcedLikeCompose }, io));
     });
 }

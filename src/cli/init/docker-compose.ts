@@ -8,6 +8,8 @@ import { FormatError } from '../../errors/format-error.js';
 type Table = Readonly<Record<string, unknown>>;
 
 export interface DockerCompose {
+  /** Parsed, with aliases and merge keys resolved. Variables are not interpolated. */
+  readonly document: Table;
   /** With LF line ends and no byte order mark, so that every checkout gives the same hash. */
   readonly text: string;
   /** Its `name`, else that of the first service. Docker's default, the folder, differs between checkouts. */
@@ -16,6 +18,9 @@ export interface DockerCompose {
   readonly variables: readonly string[];
   readonly warnings: readonly string[];
 }
+
+export type ComposeSource = Omit<DockerCompose, 'warnings'>;
+export const readComposeSource: (bytes: Uint8Array) => ComposeSource = readDockerCompose;
 
 const MAX_BYTES = 256 * 1024;
 const AGENT_SOCKET = /^(\/var)?\/run\/(dstack\.sock|tappd\.sock|dstack(\/[^:]*)?)(:|$)/;
@@ -47,7 +52,13 @@ export function readDockerCompose(bytes: Uint8Array): DockerCompose {
   if ('include' in document) warnings.push('include refers to files that are not measured');
   if (!services.some(({ service }) => mountsAgent(service)))
     warnings.push('no service can get keys: add /var/run/dstack.sock:/var/run/dstack.sock to its volumes');
-  return { text, name: typeof document['name'] === 'string' ? document['name'] : first.name, variables, warnings };
+  return {
+    document,
+    text,
+    name: typeof document['name'] === 'string' ? document['name'] : first.name,
+    variables,
+    warnings,
+  };
 }
 
 function parseYaml(text: string): Table {

@@ -5,30 +5,11 @@ import { hex, readHex } from '../../encoding/hex.js';
 import { CommandError } from '../../errors/command-error.js';
 import { readWholeFileSync } from '../../files/read-file.js';
 import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest-agent/app-compose.js';
-import type { DockerCompose } from './docker-compose.js';
 
 // The two files that describe an application. The id cannot be in the measured one: it outlives upgrades.
 
 export const APP_COMPOSE = 'app-compose.json';
 export const EXPECT = 'expect.json';
-
-/**
- * Compact JSON with sorted keys and no final newline: the form that `getComposeHash` of upstream's SDKs hashes.
- * @param kmsRoot `ca_pubkey` of the KMS
- */
-export function appComposeText({ name, text, variables }: DockerCompose, kmsRoot: string): string {
-  return JSON.stringify({
-    allowed_envs: variables,
-    docker_compose_file: text,
-    key_provider: 'kms',
-    key_provider_id: kmsRoot,
-    kms_enabled: true,
-    manifest_version: 2,
-    name,
-    public_tcbinfo: true,
-    runner: 'docker-compose',
-  });
-}
 
 export const plainHex = (text: string): string => hex(readHex(text));
 

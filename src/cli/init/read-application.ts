@@ -1,8 +1,10 @@
+import { dirname } from 'node:path';
 import { readOrThrow } from '../../errors/format-error.js';
 import { readWholeFileSync } from '../../files/read-file.js';
 import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest-agent/app-compose.js';
 import { readDockerCompose } from './docker-compose.js';
-import { appComposeText } from './project.js';
+import { makeManifest, readPrevious } from './manifest.js';
+import { readSettings } from './settings.js';
 
 /** Reads an `app-compose.json` as it is, and converts a Docker Compose file as `dstack init` does. */
 export function readComposeFile(file: string, kmsRoot: string): AppCompose {
@@ -12,5 +14,8 @@ export function readComposeFile(file: string, kmsRoot: string): AppCompose {
     () => readDockerCompose(bytes),
     (reason) => new Error(`${file} ${reason}`),
   );
-  return parseAppCompose(Buffer.from(appComposeText(docker, kmsRoot)));
+  const settings = readSettings(dirname(file));
+  const keyProvider = settings.members.key_provider ?? 'kms';
+  const keys = { keyProvider, kmsRoot: keyProvider === 'kms' ? kmsRoot : null };
+  return parseAppCompose(Buffer.from(makeManifest(docker, settings, readPrevious(dirname(file)), keys).text));
 }

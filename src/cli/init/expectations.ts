@@ -1,0 +1,71 @@
+import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
+import { sha256 } from '../../crypto/sha256.js';
+import { hex } from '../../encoding/hex.js';
+import { gpuCount } from '../verify/gpus.js';
+import type { Previous } from './manifest.js';
+import { EXPECT, firstAppId, plainHex } from './project.js';
+import { isDevelopmentImage, isDevelopmentRoot, pinOf, siteOf, type Target } from './target.js';
+
+export interface ExpectOptions {
+  readonly osImage: readonly string[];
+  readonly gpus?: string;
+  readonly appId?: string;
+  readonly keepPrevious: boolean;
+}
+
+/** The content of the next `expect.json`, and what the user should know about it. */
+export function expectations(
+  composeHash: string,
+  target: Target,
+  before: { readonly expected: ExpectFile; readonly previous: Previous | null },
+  options: ExpectOptions,
+) {
+  const { keepPrevious, osImage } = options;
+  const earlier = target.isDevelopment ? before.expected : withoutDevelopment(before.expected, before.previous);
+  const roots = earlier.kmsRoots?.map(plainHex) ?? [];
+  // Another KMS usually means another site, with other images.
+  const isSameSite = target.kmsRoot === null ? roots.length === 0 : roots.includes(target.kmsRoot);
+  const keptImages = keepPrevious || isSameSite ? earlier.osImages : undefined;
+  const listed = (value: string, others: readonly string[] = []): string[] =>
+    keepPrevious ? [...new Set([...others.map(plainHex), value])] : [value];
+  const expected = {
+    version: 1,
+    appId: plainHex(options.appId ?? before.expected.appId ?? target.appId ?? firstAppId(composeHash)),
+    composeHashes: listed(composeHash, earlier.composeHashes),
+    osImages: osImage.length > 0 ? osImage : (target.osImages ?? keptImages),
+    kmsRoots: target.kmsRoot === null ? undefined : listed(target.kmsRoot, roots),
+    gpus: gpuCount(options.gpus ?? null) ?? target.gpus ?? earlier.gpus,
+  };
+
+  const warnings: string[] = [];
+  if (keepPrevious && earlier !== before.expected)
+    warnings.push('--keep-previous keeps nothing that was made for dstack dev, whose keys protect nothing');
+  if ((expected.kmsRoots?.length ?? 0) > 1)
+    warnings.push(`${EXPECT} accepts keys from an earlier KMS root too, until you run this without --keep-previous`);
+  if (expected.osImages === undefined)
+    warnings.push(`${EXPECT} names no OS image, and another OS can claim any application: add --os-image`);
+  else if (!target.isDevelopment && expected.osImages.some(isDevelopmentImage))
+    warnings.push(`${EXPECT} accepts the simulated OS image of dstack dev, whose evidence anybody can make`);
+  else if (target.isDevelopment && !expected.osImages.some(isDevelopmentImage))
+    warnings.push('the KMS is that of dstack dev, which boots another OS image: add --root-ca for production');
+  if (target.appId !== undefined && target.appId !== expected.appId)
+    warnings.push(`dstack dev runs this file under another id: add --app-id ${target.appId} to use that one`);
+  return { expected, warnings };
+}
+
+/** The same object if it has nothing of a development system. */
+function withoutDevelopment(expected: ExpectFile, previous: Previous | null): ExpectFile {
+  if (previous?.lock.production === true) return expected;
+  if (siteOf(previous, expected) === 'development') return {};
+  const { kmsRoots = [], osImages = [], gpus } = expected;
+  if (!kmsRoots.map(plainHex).some(isDevelopmentRoot) && !osImages.some(isDevelopmentImage)) return expected;
+  // The lists are mixed, and do not say which hash belongs to which root. Only the previous file is known.
+  const [images, root] = [osImages.filter((image) => !isDevelopmentImage(image)), pinOf(previous)];
+  return {
+    ...(previous === null || root === undefined
+      ? {}
+      : { composeHashes: [hex(sha256(previous.bytes))], kmsRoots: [root] }),
+    ...(images.length > 0 ? { osImages: images } : {}),
+    ...(gpus === undefined ? {} : { gpus }),
+  };
+}

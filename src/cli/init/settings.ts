@@ -1,0 +1,82 @@
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { z } from 'zod';
+import { loadConfigFile, parseConfig, readConfiguredText } from '../../config/load-file.js';
+import { enumValue, hexText, pathValue, textValue } from '../../config/values.js';
+import { isVariableName } from '../../crypto/sealed-env/variables.js';
+import { hex, readHex } from '../../encoding/hex.js';
+import { ConfigError } from '../../errors/config-error.js';
+import { FormatError } from '../../errors/format-error.js';
+
+export const SETTINGS = 'dstack-app.toml';
+
+const MAX_SCRIPT_BYTES = 1024 * 1024;
+
+const httpsUrl = textValue((text) => {
+  if (URL.canParse(text) && new URL(text).protocol === 'https:') return text;
+  throw new FormatError('must be a URL such as https://kms.example.com:8000');
+});
+
+const production = z.strictObject({
+  kms_url: httpsUrl.optional(),
+  root_ca: pathValue.optional(),
+  os_images: z.array(hexText(32)).min(1, 'must list an image').optional(),
+});
+
+const members = z
+  .object({
+    gateway_enabled: z.boolean(),
+    public_logs: z.boolean(),
+    public_sysinfo: z.boolean(),
+    public_tcbinfo: z.boolean(),
+    no_instance_id: z.boolean(),
+    secure_time: z.boolean(),
+    key_provider: enumValue(['kms', 'local', 'tpm', 'none']),
+    key_provider_id: textValue((text) => hex(readHex(text, 1, 256))),
+    allowed_envs: z.array(z.string().refine(isVariableName, 'must be a name of letters, digits and underscores')),
+    pre_launch_script: z
+      .string()
+      .refine((text) => !text.includes('\n'), 'must be the path of the script, not its text')
+      .pipe(pathValue),
+  })
+  .partial();
+
+const schema = z.strictObject({ ...members.shape, production: production.default({}) });
+
+/** What the user decides about an application besides its Compose file (docs/reference/application-settings.md). */
+export interface Settings {
+  /** For `app-compose.json`, under their names there. `pre_launch_script` is the script's text. */
+  readonly members: z.infer<typeof members>;
+  readonly production: z.infer<typeof production>;
+}
+
+/** True for a `ca_pubkey` in the place of a path. */
+export const isKeyInHex = (text: string): boolean => /^(0x)?[0-9a-f]{64,}$/i.test(text);
+
+/** Empty if the folder has no such file. Paths in it start at that folder. @throws ConfigError */
+export function readSettings(folder: string): Settings {
+  const path = join(folder, SETTINGS);
+  if (!existsSync(path)) return { members: {}, production: {} };
+  const hint = (message: string): string =>
+    Object.keys(members.shape).some((key) => /production: Unrecognized keys?: [^;]*/.exec(message)?.[0].includes(key))
+      ? `${message} (in TOML a key belongs to the last [table] above it: move it above [production])`
+      : message;
+  const { production: site, ...set } = parseConfig(schema, loadConfigFile(path), path, hint);
+  if (set.key_provider_id !== undefined && set.key_provider !== 'local')
+    throw new ConfigError(
+      'CONFIG_INVALID',
+      `${path}: key_provider_id is for key_provider = "local". A KMS is pinned by root_ca under [production]`,
+    );
+  if (set.pre_launch_script !== undefined) set.pre_launch_script = readScript(resolve(folder, set.pre_launch_script));
+  if (site.root_ca !== undefined && !isKeyInHex(site.root_ca)) site.root_ca = resolve(folder, site.root_ca);
+  return { members: set, production: site };
+}
+
+/** With LF line ends: every checkout must give the same hash, and bash takes a CR for part of a word. */
+function readScript(path: string): string {
+  const text = readConfiguredText(path, MAX_SCRIPT_BYTES).replaceAll(/\r\n?/g, '\n');
+  // Upstream's SDKs disagree about the hash of a file with an empty script.
+  if (text === '')
+    throw new ConfigError('CONFIG_INVALID', `${path} is empty: remove pre_launch_script from ${SETTINGS}`);
+  return text;
+}

@@ -1,0 +1,128 @@
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
+import { sha256 } from '../../crypto/sha256.js';
+import { hex } from '../../encoding/hex.js';
+import { CommandError } from '../../errors/command-error.js';
+import { readRootPin } from '../../outbound/kms/root-pin.js';
+import { type CommandIo, readInputText } from '../command-io.js';
+import { type DevelopmentSystem, developmentSystem } from '../dev/system-file.js';
+import { readNamed } from '../run-command.js';
+import type { KeySource, Previous } from './manifest.js';
+import { plainHex } from './project.js';
+import { isKeyInHex, SETTINGS, type Settings } from './settings.js';
+
+/** Where the application will run, as far as it is known. */
+export interface Target extends KeySource {
+  readonly isDevelopment: boolean;
+  /** How the user named the KMS. */
+  readonly label: string;
+  readonly osImages?: readonly string[] | undefined;
+  readonly gpus?: number | undefined;
+  readonly appId?: string | undefined;
+}
+
+export interface TargetOptions {
+  readonly rootCa?: string;
+  readonly production?: boolean;
+}
+
+/** What every `dstack dev` boots by default. It gives away the files of a system that is gone, or is a colleague's. */
+const USUAL_DEVELOPMENT_IMAGE = hex(sha256('development image'));
+
+export const inDevelopmentShell = (): boolean => Boolean(process.env['DSTACK_DEV_DIR']);
+
+export async function targetOf(
+  file: string,
+  { members, production }: Settings,
+  previous: Previous | null,
+  options: TargetOptions,
+  io: CommandIo,
+): Promise<Target> {
+  const useDevelopment = options.rootCa === undefined && options.production !== true && inDevelopmentShell();
+  const keyProvider =
+    members.key_provider ?? (useDevelopment || options.rootCa !== undefined ? 'kms' : keptProvider(previous));
+  if (keyProvider !== 'kms') {
+    if (options.rootCa !== undefined)
+      throw new CommandError('USAGE', `--root-ca pins a KMS, but ${SETTINGS} has key_provider = "${keyProvider}"`);
+    const label = `none; key_provider is ${keyProvider}`;
+    return { keyProvider, kmsRoot: null, isDevelopment: false, label, osImages: production.os_images };
+  }
+  if (useDevelopment) return developmentTarget(file, developmentSystem());
+
+  const label = options.rootCa ?? production.root_ca;
+  if (label === undefined)
+    throw new CommandError(
+      'USAGE',
+      `--root-ca is missing, and ${SETTINGS} has no root_ca under [production]. To use \`dstack dev\` instead, run: eval "$(dstack dev env)"`,
+    );
+  const kmsRoot = await readRoot(label, options.rootCa === undefined ? `root_ca in ${SETTINGS}` : '--root-ca', io);
+  const system = visibleSystem();
+  if (system !== null && options.rootCa !== undefined && isDevelopmentRoot(kmsRoot))
+    return { ...developmentTarget(file, system), kmsRoot, label: `${label}, which is that of dstack dev` };
+  return { keyProvider, kmsRoot, isDevelopment: false, label, osImages: production.os_images };
+}
+
+/** A provider that somebody wrote into the previous file by hand, and that holds the key of a disk. */
+function keptProvider(previous: Previous | null): string {
+  if (previous === null || previous.lock.members.includes('key_provider')) return 'kms';
+  return ['local', 'tpm'].includes(previous.keyProvider) ? previous.keyProvider : 'kms';
+}
+
+function developmentTarget(file: string, { kmsRoot, osImage, gpus, applications }: DevelopmentSystem): Target {
+  const path = existsSync(file) ? realpathSync(file) : file;
+  return {
+    keyProvider: 'kms',
+    kmsRoot,
+    isDevelopment: true,
+    label: 'that of dstack dev; use --root-ca for production',
+    osImages: [osImage],
+    gpus: gpus || undefined,
+    appId: applications.find((application) => application.file === path)?.appId,
+  };
+}
+
+async function readRoot(given: string, name: string, io: CommandIo): Promise<string> {
+  const root = isKeyInHex(given) ? given : await readInputText(given, io);
+  const remedy = "Give the KMS's CA certificate, or the `ca_pubkey` that Onboard shows as 'Public key of the CA'";
+  if (/^(0x)?0[23][0-9a-f]{64}$/i.test(root.trim()))
+    throw new CommandError('USAGE', `${name} is the root public key (k256_pubkey), not the key of the CA. ${remedy}`);
+  if (/^(0x)?[0-9a-f]{64}$/i.test(root.trim()))
+    throw new CommandError('USAGE', `${name} is a fingerprint or another hash, not the key of the CA. ${remedy}`);
+  return hex(readNamed(name, () => readRootPin(root)));
+}
+
+function visibleSystem(): DevelopmentSystem | null {
+  try {
+    return developmentSystem();
+  } catch {
+    return null;
+  }
+}
+
+/** Whether the development system of this shell or user has this root. Its policy lists those of later epochs. */
+export function isDevelopmentRoot(root: string): boolean {
+  const system = visibleSystem();
+  if (system === null || root === '') return false;
+  const { kmsRoot, policyFile } = system;
+  return root === kmsRoot || (existsSync(policyFile) && readFileSync(policyFile, 'utf8').includes(root));
+}
+
+export const isDevelopmentImage = (image: string): boolean =>
+  [USUAL_DEVELOPMENT_IMAGE, visibleSystem()?.osImage].includes(plainHex(image));
+
+/** What the files in a folder were made for; null if they do not tell. */
+export function siteOf(previous: Previous | null, expected: ExpectFile): 'development' | 'production' | null {
+  if (previous !== null && ['local', 'tpm'].includes(previous.keyProvider)) return 'production';
+  const root = pinOf(previous) ?? expected.kmsRoots?.map(plainHex).at(-1);
+  if (root === undefined) return null;
+  const { osImages = [], kmsRoots = [] } = expected;
+  const bootsDevelopment = kmsRoots.length === 1 && osImages.length > 0 && osImages.every(isDevelopmentImage);
+  if (previous?.lock.production === true) return 'production';
+  return isDevelopmentRoot(root) || bootsDevelopment ? 'development' : 'production';
+}
+
+/** The KMS root that a file pins. */
+export function pinOf(previous: Previous | null): string | undefined {
+  const pin = previous?.keyProvider === 'kms' ? previous.members['key_provider_id'] : undefined;
+  return typeof pin === 'string' && pin !== '' ? pin.toLowerCase() : undefined;
+}
