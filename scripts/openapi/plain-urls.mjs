@@ -64,7 +64,7 @@ export const PLAIN_URLS = {
   'plain/GetQuote': {
     operationId: 'quote',
     summary: 'A TDX quote in base64, with its measurement registers. Intel TDX only.',
-    parameters: [parameter('report_data', 'At most 64 bytes, padded with zeros on the right.')],
+    parameters: [parameter('report_data', "At most 64 bytes, padded with zeros on the right. Never a caller's bytes.")],
     responses: answers({
       quote: base64('TDX quote.'),
       rtmr0: hex('Register 0, read from the quote.'),
@@ -80,7 +80,7 @@ export const PLAIN_URLS = {
     operationId: 'nsmDocument',
     summary: 'The attestation document of the Nitro Secure Module in base64. AWS Nitro Enclaves only.',
     parameters: [
-      parameter('user_data', 'At most 512 bytes.'),
+      parameter('user_data', "At most 512 bytes. Never a caller's bytes."),
       parameter('nonce', 'At most 512 bytes.'),
       parameter('public_key', 'At most 1024 bytes.'),
     ],

@@ -216,6 +216,7 @@ export const GetKeyResponseSchema: GenMessage<GetKeyResponse> = /*@__PURE__*/
 export type AttestRequest = Message<"dstack.guest.v1.AttestRequest"> & {
   /**
    * At most 64 bytes, padded with zeros on the right to 64.
+   * For a caller's challenge, pass SHA-512("app-data:" ‖ challenge).
    *
    * @generated from field: bytes report_data = 1;
    */
@@ -552,6 +553,7 @@ export const DstackGuest: GenService<{
   },
   /**
    * Attest returns evidence of this instance over the report data, on any platform.
+   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
    *
    * @generated from rpc dstack.guest.v1.DstackGuest.Attest
    */

@@ -197,6 +197,7 @@ export const GetKeyResponseSchema: GenMessage<GetKeyResponse> = /*@__PURE__*/
 export type RawQuoteArgs = Message<"dstack.guestagent.v1.RawQuoteArgs"> & {
   /**
    * At most 64 bytes, padded with zeros on the right to 64. Tappd.RawQuote wants exactly 64 bytes.
+   * For a caller's challenge, pass SHA-512("app-data:" ‖ challenge).
    *
    * @generated from field: bytes report_data = 1;
    */
@@ -747,6 +748,7 @@ export const GuestAgent: GenService<{
   /**
    * GetQuote has the hardware sign the report data. The quote itself is present on Intel TDX only;
    * other platforms answer with the versioned attestation.
+   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
    *
    * @generated from rpc dstack.guestagent.v1.GuestAgent.GetQuote
    */
@@ -758,6 +760,7 @@ export const GuestAgent: GenService<{
   /**
    * GetAttestation returns the attestation document of the Nitro Security Module. AWS Nitro Enclaves
    * only: other platforms refuse with UNSUPPORTED_PLATFORM.
+   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
    *
    * @generated from rpc dstack.guestagent.v1.GuestAgent.GetAttestation
    */
@@ -768,6 +771,7 @@ export const GuestAgent: GenService<{
   },
   /**
    * Attest returns the versioned attestation of this instance on any platform, with the full event log.
+   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
    *
    * @generated from rpc dstack.guestagent.v1.GuestAgent.Attest
    */

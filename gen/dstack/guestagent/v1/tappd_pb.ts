@@ -215,6 +215,7 @@ export const Tappd: GenService<{
   },
   /**
    * TdxQuote returns a TDX quote over the hash of a prefix and the report data.
+   * Never let a caller choose the prefix or the algorithm: that can get the caller the application's keys.
    *
    * @generated from rpc dstack.guestagent.v1.Tappd.TdxQuote
    */
@@ -225,6 +226,7 @@ export const Tappd: GenService<{
   },
   /**
    * RawQuote returns a TDX quote over exactly the 64 bytes given.
+   * Never pass a caller's bytes: evidence over them can get the caller the application's keys.
    *
    * @generated from rpc dstack.guestagent.v1.Tappd.RawQuote
    */
