@@ -1,11 +1,14 @@
 import { statSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { SETTINGS } from '../cli/init/settings.js';
 import { messageChain } from '../errors/base.js';
 import { answered } from './answers.js';
-import type { RunningSystem } from './bring-up.js';
+import type { RunningSystem, System } from './bring-up.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { type ComposeApplication, deploy } from './compose-application.js';
+import { ComposeProject, type Rehearsal } from './containers/compose-project.js';
+import { secretFiles } from './containers/secrets.js';
 import { replaceFile } from './folder.js';
 import { freePort } from './free-port.js';
 import { updateFile } from './generated-files.js';
@@ -19,6 +22,8 @@ export interface ComposeContext {
   readonly say: (line: string) => void;
   /** Descriptor for the output of the agents. */
   readonly log: number;
+  /** With `--up`. */
+  readonly rehearsal?: Rehearsal | undefined;
 }
 
 interface Agent {
@@ -31,12 +36,17 @@ interface Agent {
 const POLL_MS = 200;
 const STOP_MS = 5_000;
 
-/** The guest agents of `dstack dev --compose`. Saving a file restarts its agent, as an upgrade restarts a machine. */
+/**
+ * The guest agents of `dstack dev --compose`, and with `--up` their containers. Saving a file restarts both, as an
+ * upgrade restarts a machine.
+ */
 export class ComposeAgents {
   readonly #context: ComposeContext;
-  /** Both by file. */
+  /** All by file. */
   readonly #agents = new Map<string, Agent>();
-  readonly #savedAt = new Map<string, number | undefined>();
+  readonly #projects = new Map<string, ComposeProject>();
+  readonly #savedAt = new Map<string, string>();
+  readonly #failures = new Map<string, Error>();
   readonly #ended = new AbortController();
 
   constructor(context: ComposeContext) {
@@ -48,8 +58,20 @@ export class ComposeAgents {
     for (const file of files) {
       const port = this.#agents.size === 0 ? workspace.agentPort : await freePort(0);
       this.#wasSaved(file);
-      await this.#boot(deploy(workspace, file, port), port);
+      await this.#boot(this.#deploy(file, port), port);
     }
+  }
+
+  /** The system with its first application in place of the built-in one. */
+  system(): System & { readonly applications: readonly object[] } {
+    const applications = [...this.#agents.values()].map(({ app }) => described(app));
+    return { ...this.#context.running.system, ...applications[0], applications };
+  }
+
+  /** Waits for the health checks of all containers. @throws Error unless every application runs */
+  async settled(): Promise<void> {
+    for (const failure of this.#failures.values()) throw failure;
+    await Promise.all([...this.#projects.values()].map((project) => project.settled()));
   }
 
   /** Upgrades applications until an agent fails or `stop` is called, and then rejects. */
@@ -61,22 +83,43 @@ export class ComposeAgents {
     }
   }
 
-  async stop(): Promise<void> {
+  /** @param withData also removes the containers' volumes */
+  async stop(withData: boolean): Promise<void> {
+    const { say } = this.#context;
     this.#ended.abort();
+    if (this.#projects.size > 0) say('stopping the containers …');
+    // First, since an application may need its agent to shut down.
+    for (const project of this.#projects.values())
+      await project.remove(withData).catch((error: unknown) => {
+        say(
+          `Containers may be left (${messageChain(error)}). Remove them with: docker compose -p ${project.name} down`,
+        );
+      });
     await Promise.all([...this.#agents.values()].map(({ process }) => process.stop(STOP_MS)));
   }
 
+  #deploy(file: string, port: number): ComposeApplication {
+    const { workspace, rehearsal } = this.#context;
+    return deploy(workspace, file, port, rehearsal?.engine);
+  }
+
   #wasSaved(file: string): boolean {
-    const [before, now] = [this.#savedAt.get(file), statSync(file, { throwIfNoEntry: false })?.ctimeMs];
-    this.#savedAt.set(file, now);
-    return now !== undefined && now !== before;
+    const { rehearsal } = this.#context;
+    const secrets = rehearsal === undefined ? [] : secretFiles(file, rehearsal.secretsFile);
+    const times = [file, join(dirname(file), SETTINGS), ...secrets].map(
+      (path) => statSync(path, { throwIfNoEntry: false })?.ctimeMs,
+    );
+    const before = this.#savedAt.get(file);
+    this.#savedAt.set(file, times.join());
+    return times[0] !== undefined && times.join() !== before;
   }
 
   async #upgrade({ app, port, process }: Agent): Promise<void> {
-    const { workspace, say } = this.#context;
+    const { say } = this.#context;
     let next: ComposeApplication;
     try {
-      next = deploy(workspace, app.file, port);
+      next = this.#deploy(app.file, port);
+      await this.#projects.get(app.file)?.stop();
     } catch (error) {
       return say(`${app.name} keeps running unchanged: ${messageChain(error)}`);
     }
@@ -85,7 +128,7 @@ export class ComposeAgents {
   }
 
   async #boot(app: ComposeApplication, port: number): Promise<void> {
-    const { running, say, log } = this.#context;
+    const { running, say, log, rehearsal } = this.#context;
     await running.register(app);
     this.#ended.signal.throwIfAborted();
     const args = ['agent', '--config', join(app.folder, 'dstack.toml')];
@@ -100,18 +143,45 @@ export class ComposeAgents {
     say(`  socket          ${typed(app.agentSocket)}`);
     say(`  shell           . ${typed(environmentFile(app.folder))}`);
     say(`  page            ${app.agentUrl}/`);
+    if (rehearsal !== undefined) await this.#startContainers(app, rehearsal, refusal === null);
+  }
+
+  /** A failure leaves the system running: the user needs its KMS to seal a secret, and boots again by saving. */
+  async #startContainers(app: ComposeApplication, rehearsal: Rehearsal, hasKeys: boolean): Promise<void> {
+    const { running, say } = this.#context;
+    this.#ended.signal.throwIfAborted();
+    this.#failures.delete(app.file);
+    const isFirstBoot = !this.#projects.has(app.file);
+    const project = this.#projects.get(app.file) ?? new ComposeProject(app, rehearsal, say);
+    this.#projects.set(app.file, project);
+    say(`  containers      docker compose -p ${project.name} ps`);
+    try {
+      // Containers that outlived a killed `dstack dev` hold the socket of its agent.
+      if (isFirstBoot) await project.stop();
+      this.#ended.signal.throwIfAborted();
+      if (!hasKeys) throw new Error('a guest without keys does not boot');
+      await project.up(app, running.system);
+      say(`${app.name} has started its containers`);
+    } catch (cause) {
+      this.#ended.signal.throwIfAborted();
+      const failure = new Error(`${app.name} did not start its containers`, { cause });
+      this.#failures.set(app.file, failure);
+      say(messageChain(failure));
+    }
   }
 
   /** The files at the top of the development folder describe the first application. */
   #publish(app: ComposeApplication): void {
-    const { workspace, running } = this.#context;
-    const { directory, paths } = workspace;
-    const applications = [...this.#agents.values()].map((agent) => agent.app);
-    const system = { ...running.system, ...applications[0], applications };
+    const { directory, paths } = this.#context.workspace;
+    const system = this.system();
     replaceFile(paths.system, JSON.stringify(system, null, 2), 0o644);
     updateFile(directory, environmentFile(directory), shellEnvironment(system));
     updateFile(directory, environmentFile(app.folder), shellEnvironment({ ...system, ...app }));
   }
+}
+
+function described({ compose: _compose, ...facts }: ComposeApplication): Omit<ComposeApplication, 'compose'> {
+  return facts;
 }
 
 /** Waits for the agent's first attempt to get keys. Null if it has them. */

@@ -2,10 +2,13 @@ import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { APP_COMPOSE, firstAppId, plainHex, readAppCompose, readExpectIn } from '../cli/init/project.js';
 import { readComposeFile } from '../cli/init/read-application.js';
+import { mergeDocuments } from '../config/merge.js';
+import { sha256 } from '../crypto/sha256.js';
 import { hex } from '../encoding/hex.js';
 import type { AppCompose } from '../guest-agent/app-compose.js';
 import { readRootPin } from '../outbound/kms/root-pin.js';
 import { caPublicKey } from './bootstrap.js';
+import type { Engine } from './containers/engine.js';
 import { readManifest, replaceFile, writeManifest } from './folder.js';
 import { updateSettings } from './generated-files.js';
 import { agentConfig, type Application, type Workspace } from './workspace.js';
@@ -19,10 +22,16 @@ export interface ComposeApplication extends Application {
   readonly agentSocket: string;
   readonly tappdSocket: string;
   readonly agentUrl: string;
+  readonly compose: AppCompose;
+  /** Name of the Compose project of `--up`. */
+  readonly composeProject: string;
 }
 
-/** Writes the files of the agent for the present content of `file`. A file that was run before keeps its id. */
-export function deploy(workspace: Workspace, file: string, agentPort: number): ComposeApplication {
+/**
+ * Writes the files of the agent for the present content of `file`. A file that was run before keeps its id.
+ * @param engine runs the application's containers, with `--up`
+ */
+export function deploy(workspace: Workspace, file: string, agentPort: number, engine?: Engine): ComposeApplication {
   const { directory } = workspace;
   const kmsRoot = caPublicKey(workspace);
   const compose = readComposeFile(file, kmsRoot);
@@ -37,9 +46,17 @@ export function deploy(workspace: Workspace, file: string, agentPort: number): C
   const paths = { ...workspace.paths, ...sockets, compose: join(folder, APP_COMPOSE) };
   mkdirSync(folder, { recursive: true, mode: 0o700 });
   replaceFile(paths.compose, compose.text, 0o644);
-  updateSettings(directory, join(folder, 'dstack.toml'), agentConfig({ ...workspace, agentPort, paths }, appId), 0o600);
+  // Never the name of a project that the user started, whose containers `--remove-orphans` would remove.
+  const composeProject = `dstack-dev-${name.toLowerCase()}-${hex(sha256(folder)).slice(0, 6)}`;
+  const config = agentConfig({ ...workspace, agentPort, paths }, appId);
+  const ofGuest = engine && {
+    default: { core: { docker_socket: engine.socket, simulator: { compose_project: composeProject } } },
+    // As in deploy/image/dstack-guest-agent.toml.
+    internal: { get_quote_encoding: 'hex' },
+  };
+  updateSettings(directory, join(folder, 'dstack.toml'), mergeDocuments(config, ofGuest ?? {}), 0o600);
   const agentUrl = `https://127.0.0.1:${agentPort}`;
-  return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets };
+  return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets, compose, composeProject };
 }
 
 function record(directory: string, file: string, compose: AppCompose): { name: string; appId: string } {

@@ -1,4 +1,5 @@
 import type { System } from './bring-up.js';
+import type { Rehearsal } from './containers/compose-project.js';
 import { MACHINE_KINDS } from './platforms.js';
 import { environmentFile, typed } from './shell.js';
 import type { Workspace } from './workspace.js';
@@ -37,17 +38,26 @@ export function newcomerLines(
 }
 
 /** The same with `--compose`. */
-export function composeLines({ directory, agentPort }: Workspace, logFile: string): readonly string[] {
+export function composeLines(
+  { kmsUrl, kmsCa }: System,
+  { directory, agentPort }: Workspace,
+  logFile: string,
+  rehearsal: Rehearsal | undefined,
+): readonly string[] {
+  const run = '  dstack run --key MY_KEY=my-key --sealed-env .sealed-env -- <your program>';
   return [
     '',
     'In a second terminal, beside the Compose file:',
     `  . ${typed(environmentFile(directory))}`,
     '  dstack init',
-    '  dstack env seal .env',
-    '  dstack run --key MY_KEY=my-key --sealed-env .sealed-env -- <your program>',
+    ...(rehearsal?.secretsFile === undefined ? ['  dstack env seal .env'] : []),
+    ...(rehearsal === undefined ? [run] : []),
     `  dstack verify https://127.0.0.1:${agentPort} --expect expect.json --dev`,
     '',
-    'No containers are started. Saving a file restarts its agent, with the same application id and keys.',
+    rehearsal === undefined
+      ? 'No containers are started without --up. Saving a file restarts its agent, with the same application id and keys.'
+      : 'Saving a Compose file or its secrets boots its application again, with the same id, keys and volumes.',
+    `The KMS is at ${kmsUrl} (CA: ${typed(kmsCa)}).`,
     `Logs are in ${typed(logFile)}. Ctrl-C stops the system; its keys stay in ${typed(directory)}.`,
   ];
 }

@@ -6,7 +6,9 @@ import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
 import { readComposeFile } from '../cli/init/read-application.js';
 import { assertNoTeeDevice } from '../simulator/refuse-real-tee.js';
 import { bringUp } from './bring-up.js';
-import { ComposeAgents, type ComposeContext } from './compose-agents.js';
+import { ComposeAgents } from './compose-agents.js';
+import { findEngine } from './containers/engine.js';
+import { readPlainSecrets } from './containers/secrets.js';
 import { checkFixedSettings } from './fixed-settings.js';
 import { openFolder } from './folder.js';
 import { freePort } from './free-port.js';
@@ -15,10 +17,13 @@ import { lastWords } from './last-words.js';
 import { composeLines, newcomerLines } from './next-steps.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
+import type { UserCommand } from './user-command.js';
 import { createWorkspace, type SystemChain, type Workspace } from './workspace.js';
 
 export interface DevelopmentRun {
   readonly directory: string;
+  /** The folder is removed afterwards, with its logs. */
+  readonly isTemporary?: boolean;
   readonly platform: DevelopmentPlatform;
   readonly gpus: number;
   readonly imageDocument?: Workspace['imageDocument'];
@@ -26,6 +31,12 @@ export interface DevelopmentRun {
   readonly onChain?: boolean;
   /** Applications to run in place of the built-in one. */
   readonly composeFiles?: readonly string[];
+  /** Runs their containers too. */
+  readonly withContainers?: boolean;
+  /** A `.env` file to seal for those containers. */
+  readonly secretsFile?: string | undefined;
+  /** Runs once the system is ready; its end stops the system. */
+  readonly command?: UserCommand | undefined;
   /** 0 takes a free port. */
   readonly kmsPort: number;
   readonly agentPort: number;
@@ -33,48 +44,54 @@ export interface DevelopmentRun {
 }
 
 /**
- * Runs the whole system until `stopped` resolves. Processes that are still starting then end with this one.
+ * Runs the whole system until `stopped` resolves or the user's command ends. Processes that are still starting then end
+ * with this one.
+ * @returns the exit status of the command; null if there was none, or it was never started
  * @throws Error when it cannot start, or a process of it ends
  */
-export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Promise<void> {
-  const { directory, say, composeFiles = [] } = run;
+export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Promise<number | null> {
+  const { directory, say, composeFiles = [], command, secretsFile } = run;
   // A mistake in a file is reported before anything starts.
   for (const file of composeFiles) readComposeFile(file, '');
+  if (secretsFile !== undefined) readPlainSecrets(secretsFile);
   const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
+  const rehearsal = run.withContainers ? { engine: await findEngine(), secretsFile } : undefined;
   const workspace = await prepare(run);
   const logFile = join(directory, 'services.log');
   const log = openSync(logFile, 'w', 0o600);
   try {
     const withAgent = files.length === 0;
     const running = await Promise.race([bringUp(workspace, say, log, { withAgent }), stopped]);
-    if (running === undefined) return;
-    const ended = Promise.race([stopped, ...running.processes.map(({ failed }) => failed)]);
-    if (!withAgent) return await runApplications(files, { workspace, running, say, log }, logFile, ended);
-    updateFile(directory, environmentFile(directory), shellEnvironment(running.system));
-    for (const line of newcomerLines(running.system, workspace, logFile)) say(line);
-    say('ready');
-    await ended.finally(running.stop);
+    if (running === undefined) return null;
+    const agents = new ComposeAgents({ workspace, running, say, log, rehearsal });
+    const serve = async (): Promise<number> => {
+      if (withAgent) updateFile(directory, environmentFile(directory), shellEnvironment(running.system));
+      await agents.start(files);
+      if (command !== undefined) {
+        await agents.settled();
+        return Promise.race([command.run(agents.system(), say), agents.watch()]);
+      }
+      const lines = withAgent ? newcomerLines : composeLines;
+      for (const line of [...lines(running.system, workspace, logFile, rehearsal), 'ready']) say(line);
+      return agents.watch();
+    };
+    try {
+      return await Promise.race([stopped.then(() => null), serve(), ...running.processes.map(({ failed }) => failed)]);
+    } finally {
+      await command?.stop();
+      await agents.stop(run.isTemporary ?? false).finally(running.stop);
+    }
   } catch (cause) {
-    throw new Error(`${lastWords(logFile) ?? 'the system failed'} (logs: ${typed(logFile)})`, { cause });
+    const logs = run.isTemporary ? '' : ` (logs: ${typed(logFile)})`;
+    if (run.isTemporary) await copyLog(logFile);
+    throw new Error(`${lastWords(logFile) ?? 'the system failed'}${logs}`, { cause });
   } finally {
     closeSync(log);
   }
 }
 
-async function runApplications(
-  files: readonly string[],
-  context: ComposeContext,
-  logFile: string,
-  ended: Promise<void>,
-): Promise<void> {
-  const { workspace, running, say } = context;
-  const agents = new ComposeAgents(context);
-  const serve = async (): Promise<never> => {
-    await agents.start(files);
-    for (const line of [...composeLines(workspace, logFile), 'ready']) say(line);
-    return agents.watch();
-  };
-  await Promise.race([ended, serve()]).finally(() => Promise.all([agents.stop(), running.stop()]));
+function copyLog(logFile: string): Promise<unknown> {
+  return new Promise((written) => process.stderr.write(readFileSync(logFile), written));
 }
 
 /**
@@ -92,7 +109,7 @@ export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
     const { exercise } = await import('./exercise.js');
     await exercise(running.system, workspace, run.say).finally(running.stop);
   } catch (error) {
-    await new Promise((written) => process.stderr.write(readFileSync(logFile), written));
+    await copyLog(logFile);
     throw error;
   } finally {
     closeSync(log);

@@ -12,25 +12,41 @@ export function typed(path: string): string {
   return /^[\w./~-]+$/.test(short) ? short : quoted(path);
 }
 
-/** Shell commands after which `dstack`, every dstack SDK and SPIFFE libraries use this system. */
-export function shellEnvironment({ directory, agentSocket, tappdSocket, chainUrl }: System): string {
+export interface SystemVariables {
+  readonly variables: Readonly<Record<string, string>>;
+  /** To put before `PATH`. */
+  readonly programFolders: readonly string[];
+}
+
+/** The variables by which `dstack`, every dstack SDK and SPIFFE libraries use this system. */
+export function systemVariables({ directory, agentSocket, tappdSocket, chainUrl }: System): SystemVariables {
+  const castFolder = chainUrl === undefined ? '.' : dirname(foundryProgram('cast'));
+  return {
+    variables: {
+      DSTACK_SIMULATOR_ENDPOINT: agentSocket,
+      TAPPD_SIMULATOR_ENDPOINT: tappdSocket,
+      ...(chainUrl === undefined ? {} : { ETH_RPC_URL: chainUrl }),
+      SPIFFE_ENDPOINT_SOCKET: `unix://${pathToFileURL(agentSocket).pathname}`,
+      DSTACK_DEV_DIR: directory,
+    },
+    programFolders: castFolder === '.' ? [] : [castFolder],
+  };
+}
+
+/** Shell commands that set those variables, and define `dstack`. */
+export function shellEnvironment(system: System): string {
+  const { variables, programFolders } = systemVariables(system);
   return [
-    `export DSTACK_SIMULATOR_ENDPOINT=${quoted(agentSocket)}`,
-    `export TAPPD_SIMULATOR_ENDPOINT=${quoted(tappdSocket)}`,
-    ...(chainUrl === undefined ? [] : castEnvironment(chainUrl)),
-    `export SPIFFE_ENDPOINT_SOCKET=${quoted(`unix://${pathToFileURL(agentSocket).pathname}`)}`,
-    `export DSTACK_DEV_DIR=${quoted(directory)}`,
-    `dstack() { ${quoted(process.execPath)} ${quoted(DSTACK)} "$@"; }`,
+    ...Object.entries(variables).map(([name, value]) => `export ${name}=${quoted(value)}`),
+    ...programFolders.map((folder) => `export PATH=${quoted(folder)}:"$PATH"`),
+    `dstack() { ${dstackInvocation()}; }`,
     '',
   ].join('\n');
 }
 
-function castEnvironment(chainUrl: string): readonly string[] {
-  const folder = dirname(foundryProgram('cast'));
-  return [
-    `export ETH_RPC_URL=${quoted(chainUrl)}`,
-    ...(folder === '.' ? [] : [`export PATH=${quoted(folder)}:"$PATH"`]),
-  ];
+/** Shell words that run this `dstack` with the arguments of a function or script. */
+export function dstackInvocation(): string {
+  return `${quoted(process.execPath)} ${quoted(DSTACK)} "$@"`;
 }
 
 /** Path of the file with these commands. */

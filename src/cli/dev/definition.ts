@@ -1,6 +1,6 @@
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { Command, InvalidArgumentError, Option, type ParseOptionsResult } from 'commander';
 import type { DevOptions } from './run.js';
 
 /**
@@ -9,8 +9,30 @@ import type { DevOptions } from './run.js';
  */
 const homeDirectory = (): string => join(homedir(), '.dstack-dev');
 
+const MORE_HELP = `
+With a command, the system gets free ports and a new folder, unless options name them. The command
+runs with the variables of \`dstack dev env\`, once the containers' health checks have passed. Its exit
+status is the result; 125 means that the system or a container failed.
+
+Examples:
+  dstack dev --compose docker-compose.yaml --up --secrets .env
+  dstack dev --compose docker-compose.yaml -- pytest`;
+
+/** Only words behind `--` are a command to run, so a misspelt subcommand is an error, and `-- env` is the program. */
+class DevCommand extends Command {
+  argv: readonly string[] = [];
+
+  override parseOptions(args: string[]): ParseOptionsResult {
+    const end = args.includes('--') ? args.indexOf('--') : args.length;
+    this.argv = args.slice(end + 1);
+    return super.parseOptions(args.slice(0, end));
+  }
+}
+
 export function devCommand(): Command {
-  return new Command('dev')
+  const dev = new DevCommand('dev');
+  return dev
+    .usage('[options] [-- program [arguments...]]')
     .summary('a KMS and a guest agent on this machine, without a TEE')
     .description('Run a KMS and a guest agent on simulated hardware. Their keys stay the same at every start.')
     .addOption(
@@ -21,6 +43,8 @@ export function devCommand(): Command {
         .argParser((file, before: readonly string[] | undefined) => [...(before ?? []), file])
         .conflicts('once'),
     )
+    .option('--up', "also run those files' containers on your Docker Engine, as a guest would", false)
+    .option('--secrets <file>', 'with --up: seal this .env file for them (default: open .sealed-env beside each file)')
     .addOption(
       new Option('--platform <name>', 'what the application runs on')
         .choices(['tdx', 'gcp-tdx', 'nitro', 'nitro-tpm', 'sev-snp'])
@@ -38,9 +62,13 @@ export function devCommand(): Command {
     .option('--agent-port <port>', 'port of the external HTTPS listener of the guest agent (default: 8090)', port)
     .option('--once', 'exercise every documented call in a folder of its own, then exit', false)
     .addCommand(envCommand())
+    .addHelpText('after', MORE_HELP)
     .action(async (options: DevOptions) => {
+      if (options.up && options.compose === undefined) dev.error('error: --up needs --compose');
+      if (options.secrets !== undefined && !options.up) dev.error('error: --secrets needs --up');
+      if (options.once && dev.argv.length > 0) dev.error('error: --once runs its own checks, and no program');
       const { runDev } = await import('./run.js');
-      await runDev(options, homeDirectory());
+      await runDev(options, dev.argv, homeDirectory());
     });
 }
 

@@ -4,11 +4,14 @@ import { join, resolve } from 'node:path';
 import { developmentPlatform } from '../../dev/platforms.js';
 import { exerciseSystem, runSystem } from '../../dev/run.js';
 import { environmentFile, typed } from '../../dev/shell.js';
+import { statusOfSignal, UserCommand } from '../../dev/user-command.js';
 import { messageChain } from '../../errors/base.js';
 
 export interface DevOptions {
   readonly once: boolean;
   readonly compose?: readonly string[];
+  readonly up: boolean;
+  readonly secrets?: string;
   readonly chain: boolean;
   readonly platform: string;
   readonly gpus?: number;
@@ -18,38 +21,62 @@ export interface DevOptions {
   readonly agentPort?: number;
 }
 
-/** Runs the development system until a signal or its end, then ends this process. */
-export async function runDev(options: DevOptions, usualDirectory: string): Promise<never> {
+/** The exit status where the system failed around a command, as `docker run` has it. */
+const SYSTEM_FAILED = 125;
+
+/** Runs the development system until a signal, its end or that of the command `argv`, then ends this process. */
+export async function runDev(options: DevOptions, argv: readonly string[], usualDirectory: string): Promise<never> {
   const { once, dir } = options;
-  const say = (line: string): void => void process.stdout.write(`${line}\n`);
+  const [program, ...args] = argv;
+  const command = program === undefined ? undefined : new UserCommand([program, ...args]);
+  // Standard output belongs to the command.
+  const output = command === undefined ? process.stdout : process.stderr;
+  const say = (line: string): void => void output.write(`${line}\n`);
   // The reader of the output may leave; the system keeps running.
-  process.stdout.on('error', () => undefined);
+  output.on('error', () => undefined);
+  let stoppedBy: NodeJS.Signals = 'SIGTERM';
   const stopped = new Promise<void>((stop) => {
     // npm passes on signals that the terminal has already sent, so each may come twice.
-    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => stop());
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+      process.on(signal, () => {
+        stoppedBy = signal;
+        if (!command?.takes(signal)) stop();
+      });
   });
-  const temporary = once && dir === undefined ? mkdtempSync(join(tmpdir(), 'dstack-')) : null;
-  // Free ports, so that several runs with --once do not collide.
-  const ports = once ? { kms: 0, agent: 0 } : { kms: 12001, agent: 8090 };
+  const isBrief = once || command !== undefined;
+  const temporary = isBrief && dir === undefined ? mkdtempSync(join(tmpdir(), 'dstack-')) : null;
+  // Free ports, so that several brief runs do not collide.
+  const ports = isBrief ? { kms: 0, agent: 0 } : { kms: 12001, agent: 8090 };
   const run = {
     directory: resolve(temporary ?? dir ?? usualDirectory),
+    isTemporary: temporary !== null,
     platform: developmentPlatform(options.platform),
     gpus: options.gpus ?? 0,
     imageDocument: options.imageDocument,
     onChain: options.chain,
     composeFiles: options.compose ?? [],
+    withContainers: options.up,
+    secretsFile: options.secrets,
+    command,
     kmsPort: options.kmsPort ?? ports.kms,
     agentPort: options.agentPort ?? ports.agent,
     say,
   };
   let status = 0;
   try {
-    await (once ? Promise.race([exerciseSystem(run), stopped]) : runSystem(run, stopped));
+    const ended = await (once ? Promise.race([exerciseSystem(run), stopped]) : runSystem(run, stopped));
+    // A command that never ran has not passed.
+    if (command !== undefined) status = ended ?? statusOfSignal(stoppedBy);
   } catch (error) {
     say(`FAILED  ${messageChain(error)}`);
-    status = 1;
+    status = command === undefined ? 1 : SYSTEM_FAILED;
   }
-  if (temporary !== null) rmSync(temporary, { recursive: true, force: true });
+  try {
+    if (temporary !== null) rmSync(temporary, { recursive: true, force: true });
+  } catch (error) {
+    // A container may have written there as another user.
+    say(`${temporary} was not removed: ${messageChain(error)}`);
+  }
   process.exit(status);
 }
 

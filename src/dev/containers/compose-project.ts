@@ -1,0 +1,146 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { stripVTControlCharacters } from 'node:util';
+import { z } from 'zod';
+import { readDockerCompose } from '../../cli/init/docker-compose.js';
+import type { Variables } from '../../crypto/sealed-env/variables.js';
+import { readOrThrow } from '../../errors/format-error.js';
+import type { System } from '../bring-up.js';
+import type { ComposeApplication } from '../compose-application.js';
+import { docker, type DockerCall, type Engine } from './engine.js';
+import { asDelivered } from './environment-file.js';
+import { GuestFiles } from './guest-files.js';
+import { envFileOverride, mountOverride } from './guest-paths.js';
+import { openSecrets, sealSecrets } from './secrets.js';
+
+/** The options of `dstack dev --up`. */
+export interface Rehearsal {
+  readonly engine: Engine;
+  /** The `.env` file of `--secrets`. */
+  readonly secretsFile?: string | undefined;
+}
+
+/** What `docker` and its credential helpers need. A guest gives Compose no other variables but the sealed ones. */
+const INHERITED = /^(PATH|HOME|TMPDIR|XDG_RUNTIME_DIR|DBUS_SESSION_BUS_ADDRESS|(HTTPS?|NO)_PROXY)$/i;
+const POLL_MS = 500;
+
+const manifestSchema = z.looseObject({ runner: z.string(), docker_compose_file: z.string().nullish() });
+const stateSchema = z.object({ Service: z.string(), State: z.string(), Health: z.string(), ExitCode: z.int() });
+
+/** The containers of one application on the user's engine, started as a guest starts them. */
+export class ComposeProject {
+  readonly name: string;
+  readonly #rehearsal: Rehearsal;
+  readonly #guest: GuestFiles;
+  readonly #say: (line: string) => void;
+  /** Ends the commands of the present boot. */
+  #boot = new AbortController();
+  #commands: Promise<unknown>[] = [];
+
+  constructor(app: ComposeApplication, rehearsal: Rehearsal, say: (line: string) => void) {
+    this.name = app.composeProject;
+    this.#rehearsal = rehearsal;
+    this.#guest = new GuestFiles(join(app.folder, 'guest'), rehearsal.engine.socket);
+    this.#say = say;
+  }
+
+  /** Starts the containers, and shows their output from then on. The agent must have its keys. */
+  async up(app: ComposeApplication, system: System): Promise<void> {
+    const { signal } = (this.#boot = new AbortController());
+    const warn = (line: string): void => this.#say(`  warning: ${line}`);
+    const { text, document } = composeFileOf(app, warn);
+    const { secretsFile } = this.#rehearsal;
+    const secrets = await (secretsFile === undefined ? openSecrets(app) : sealSecrets(secretsFile, app, system, warn));
+    signal.throwIfAborted();
+    const guest = this.#guest;
+    guest.write(app, text, join(system.directory, 'agent', 'sys-config.json'), secrets);
+    const env = composeEnvironment(asDelivered(secrets?.variables ?? new Map()), app.compose.allowedEnvs);
+    const files = ['--project-directory', guest.workFolder, '--file', guest.composeFile];
+    const override = (name: string, content: string): void => {
+      writeFileSync(join(app.folder, name), content);
+      files.push('--file', join(app.folder, name));
+    };
+    override('env-files.yaml', envFileOverride(document, guest));
+    const model = await this.#compose([...files, 'config', '--format', 'json'], { env, signal });
+    override('mounts.yaml', mountOverride(JSON.parse(model), guest));
+    const since = new Date().toISOString();
+    const onLine = (line: string): void => {
+      // Compose erases lines even where there is no terminal, and reports that it was cancelled.
+      if (!signal.aborted) this.#say(`  ${stripVTControlCharacters(line)}`);
+    };
+    const shown = { env, signal, onLine };
+    try {
+      await this.#compose([...files, 'up', '--remove-orphans', '--detach', '--build'], shown);
+    } finally {
+      // After a failure too: the container that others waited for says why.
+      this.#compose(['logs', '--follow', '--since', since], shown).catch(() => undefined);
+    }
+  }
+
+  /** Waits until every health check has a result. @throws Error for a container that is unhealthy or has failed */
+  async settled(): Promise<void> {
+    const { signal } = this.#boot;
+    for (;;) {
+      await delay(POLL_MS, undefined, { signal });
+      const listed = await this.#compose(['ps', '--all', '--format', 'json'], { signal });
+      const states = listed.split('\n').flatMap((line) => (line === '' ? [] : [stateSchema.parse(JSON.parse(line))]));
+      for (const { Service, State, Health, ExitCode } of states) {
+        if (State === 'restarting') throw new Error(`service ${Service} keeps ending and restarting`);
+        if (State !== 'running' && ExitCode !== 0) throw new Error(`service ${Service} ended with status ${ExitCode}`);
+        if (State === 'running' && Health === 'unhealthy') throw new Error(`service ${Service} is unhealthy`);
+      }
+      if (!states.some(({ State, Health }) => State === 'running' && Health === 'starting')) return;
+    }
+  }
+
+  /** As before a second boot: the containers stay on the engine, so Compose decides which ones to make again. */
+  async stop(): Promise<void> {
+    await this.#endCommands();
+    await this.#compose(['stop']);
+  }
+
+  /** @param withData also removes the volumes, and the images that the file built */
+  async remove(withData: boolean): Promise<void> {
+    await this.#endCommands();
+    const data = withData ? ['--volumes', '--rmi', 'local'] : [];
+    await this.#compose(['down', '--remove-orphans', ...data]).finally(() => this.#guest.clear());
+  }
+
+  async #endCommands(): Promise<void> {
+    this.#boot.abort();
+    await Promise.allSettled(this.#commands.splice(0));
+  }
+
+  #compose(args: readonly string[], call: DockerCall = {}): Promise<string> {
+    const env = call.env ?? composeEnvironment(new Map(), []);
+    const words = [...this.#rehearsal.engine.options, 'compose', '--project-name', this.name, ...args];
+    const command = docker(words, { ...call, env });
+    this.#commands.push(command);
+    return command;
+  }
+}
+
+function composeFileOf(
+  { compose }: ComposeApplication,
+  warn: (line: string) => void,
+): ReturnType<typeof readDockerCompose> {
+  const manifest = manifestSchema.parse(JSON.parse(compose.text));
+  const { runner, docker_compose_file: text } = manifest;
+  if (!runner.endsWith('-compose') || !text) throw new Error(`the runner "${runner}" has no Compose file to start`);
+  for (const script of ['init_script', 'pre_launch_script'])
+    if (manifest[script]) warn(`${script} is not run: it is written for root on a guest, not for this machine`);
+  const read = readOrThrow(
+    () => readDockerCompose(Buffer.from(text)),
+    (reason) => new Error(`the Compose file ${reason}`),
+  );
+  for (const warning of read.warnings) warn(warning);
+  return read;
+}
+
+function composeEnvironment(sealed: Variables, allowed: readonly string[]): NodeJS.ProcessEnv {
+  const inherited = Object.entries(process.env).filter(
+    ([name]) => INHERITED.test(name) && (name === 'PATH' || !allowed.includes(name)),
+  );
+  return Object.fromEntries([...inherited, ...sealed]);
+}

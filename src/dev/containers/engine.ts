@@ -1,0 +1,64 @@
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { homedir } from 'node:os';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+
+/** The Docker Engine that the user's `docker` command reaches. */
+export interface Engine {
+  /** Path of its unix socket. */
+  readonly socket: string;
+  /** Options of `docker` that select it and the user's logins, whatever the environment is. */
+  readonly options: readonly string[];
+}
+
+export interface DockerCall {
+  readonly env?: NodeJS.ProcessEnv;
+  /** Gets each line of both streams as it comes. Without it, standard output is the result. */
+  readonly onLine?: (line: string) => void;
+  readonly signal?: AbortSignal;
+}
+
+/** Milliseconds. An engine that is still starting accepts connections and does not answer. */
+const ANSWER_MS = 30_000;
+
+/** @throws Error that says what to install or start */
+export async function findEngine(): Promise<Engine> {
+  const ask = (need: string, ...args: string[]): Promise<string> =>
+    docker(args, { signal: AbortSignal.timeout(ANSWER_MS) }).catch((cause: unknown) => {
+      throw new Error(`--up needs ${need}`, { cause });
+    });
+  await ask('Docker with its Compose plugin', 'compose', 'version');
+  const host = await ask('a Docker context', 'context', 'inspect', '--format', '{{.Endpoints.docker.Host}}');
+  if (!host.startsWith('unix://'))
+    throw new Error("--up needs a Docker Engine on this machine, since containers mount the agent's socket");
+  await ask('a running Docker Engine', 'version', '--format', '{{.Server.Version}}');
+  const config = process.env['DOCKER_CONFIG'] || join(homedir(), '.docker');
+  return { socket: host.slice('unix://'.length), options: ['--host', host, '--config', config] };
+}
+
+/**
+ * Runs `docker` until it has ended, also after `signal`. Signals of the terminal do not reach it, so that a second Ctrl-C
+ * leaves no containers behind.
+ * @throws Error with the last line of its standard error
+ */
+export async function docker(args: readonly string[], { env, onLine, signal }: DockerCall = {}): Promise<string> {
+  signal?.throwIfAborted();
+  const child = spawn('docker', args, { env, stdio: ['ignore', 'pipe', 'pipe'], detached: true });
+  const interrupt = (): void => {
+    // Compose is a child of the `docker` command.
+    if (child.pid !== undefined && child.exitCode === null && child.signalCode === null) process.kill(-child.pid);
+  };
+  signal?.addEventListener('abort', interrupt);
+  const output: string[] = [];
+  let lastError = '';
+  createInterface(child.stdout).on('line', onLine ?? ((line) => output.push(line)));
+  createInterface(child.stderr).on('line', (line) => {
+    lastError = line.trim() || lastError;
+    onLine?.(line);
+  });
+  const [status] = await once(child, 'close').finally(() => signal?.removeEventListener('abort', interrupt));
+  signal?.throwIfAborted();
+  if (status !== 0) throw new Error(lastError || `docker ended with status ${String(status)}`);
+  return output.join('\n');
+}

@@ -1,0 +1,152 @@
+import { once } from 'node:events';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { startLaptop } from '../support/machine/laptop.js';
+import type { Machine } from '../support/machine/machine.js';
+
+// `dstack dev --up` on a real engine, as an ordinary user.
+
+let laptop: Machine;
+beforeAll(async () => void (laptop = await startLaptop()));
+afterAll(() => laptop?.stop());
+
+const write = (path: string, text: string): Promise<string> =>
+  laptop.run(`mkdir -p "$(dirname '${path}')"; cat > '${path}' <<'END'\n${text}\nEND`);
+const containers = (): Promise<string> => laptop.run("docker ps --all --format '{{.Names}} {{.State}}'");
+
+/** Leaves a line in its volume at every start. */
+const WEB = `name: shop
+services:
+  web:
+    image: node:24-slim
+    init: true
+    user: '65534'
+    command: [sh, -c, 'echo "web has started"; exec sleep infinity']
+    environment:
+      TOKEN: \${SHOP_TOKEN}
+      LOG: \${LOG:-info}
+    env_file: /dstack/.host-shared/.decrypted-env
+    volumes:
+      - /var/run/dstack.sock:/var/run/dstack.sock
+      - /dstack/app-compose.json:/app-compose.json:ro
+      - ./files:/relative
+      - /home/user/shop/files:/absolute
+      - data:/tmp
+volumes:
+  data:`;
+
+describe('a rehearsal that stays', () => {
+  let [output, project] = ['', ''];
+  let dev: ReturnType<Machine['spawn']>;
+  const says = (text: string): Promise<void> => vi.waitFor(() => void expect(output).toContain(text), 120_000);
+  const inWeb = (script: string): Promise<string> =>
+    laptop.run(`docker exec --interactive ${project}-web-1 sh <<'END'\n${script}\nEND`);
+  const ask = async (path: string): Promise<Record<string, string>> =>
+    JSON.parse(
+      await inWeb(
+        `node -e 'http.get({ socketPath: "/var/run/dstack.sock", path: "${path}" }, (r) => r.pipe(process.stdout))'`,
+      ),
+    );
+  async function start(): Promise<void> {
+    output = '';
+    dev = laptop.spawn('cd shop; echo $$ > ../pid; LOG=debug exec dstack dev --compose compose.yaml --up');
+    dev.stdout?.on('data', (chunk: Buffer) => (output += chunk.toString()));
+    await says('\nready\n');
+    project = /docker compose -p (\S+) ps/.exec(output)?.[1] ?? '';
+  }
+  async function stop(signal: string): Promise<void> {
+    await Promise.all([once(dev, 'exit'), laptop.run(`kill -${signal} "$(cat pid)"`)]);
+  }
+
+  it('gives the containers the files, socket and variables of a guest, and none of the project’s', async () => {
+    await write('shop/compose.yaml', WEB);
+    await write('shop/dstack-app.toml', 'public_logs = true');
+    await write('shop/.env', `SHOP_TOKEN='pa$$word "größe"'`);
+    await write('shop/files/index.html', 'only on the laptop');
+    await laptop.run(`printf 'services:\\n  own:\\n    image: busybox\\n    init: true\\n    command: sleep 1000\\n' |
+      docker compose --project-name shop --file - up --detach`);
+    await start();
+    await says('web has started');
+    expect(await inWeb('echo "[$TOKEN] $LOG"; find /relative /absolute -type f')).toBe('[] info');
+    const info = await ask('/Info');
+    expect(await inWeb('sha256sum < /app-compose.json')).toContain(info['compose_hash']);
+    expect((await ask('/GetQuote'))['quote']).toMatch(/^[0-9a-f]+$/);
+  });
+
+  it('shows only the application’s containers on the agent’s page', async () => {
+    const get = (path: string): Promise<string> =>
+      laptop.run(`node -e 'fetch("http://127.0.0.1:8090${path}").then((r) => r.text()).then(console.log)'`);
+    const status = await get('/status.json');
+    expect([status.includes(`${project}-web-1`), status.includes('shop-own-1')]).toEqual([true, false]);
+    expect(await get(`/logs/${project}-web-1?text&bare`)).toBe('web has started');
+    expect(await get('/logs/shop-own-1')).toContain('no such container');
+  });
+
+  it('boots again with a sealed secret, and with an upgrade, keeping key and volume', async () => {
+    const { key } = await ask('/GetKey?path=a');
+    await inWeb('echo kept > /tmp/note');
+    output = '';
+    await laptop.run('cd shop; . ~/.dstack-dev/env; dstack init; dstack env seal');
+    await says('shop has started its containers');
+    expect(await inWeb('echo "$TOKEN"; echo "$SHOP_TOKEN"')).toBe('pa$$word "größe"\npa$$word "größe"');
+    output = '';
+    await write('shop/compose.yaml', WEB.replace(':-info', ':-warn'));
+    await says('shop has started its containers');
+    expect([await inWeb('echo $LOG; cat /tmp/note'), (await ask('/GetKey?path=a'))['key']]).toEqual([
+      'warn\nkept',
+      key,
+    ]);
+  });
+
+  it('reconnects the containers that outlived a killed rehearsal', async () => {
+    const { key } = await ask('/GetKey?path=a');
+    await stop('KILL');
+    await start();
+    expect((await ask('/GetKey?path=a'))['key']).toBe(key);
+  });
+
+  it('removes its containers and the opened secrets, and leaves the user’s project alone', async () => {
+    await stop('INT');
+    expect(await containers()).toBe('shop-own-1 running');
+    expect(await laptop.attempt('grep -rl größe .dstack-dev')).toMatchObject({ stdout: '' });
+    await laptop.run('docker compose --project-name shop down');
+  });
+});
+
+describe('a rehearsal around a command', () => {
+  async function rehearse(service: string, command: string, options = ''): ReturnType<Machine['attempt']> {
+    await write('job/compose.yaml', `services:\n  job:\n    image: busybox\n    init: true\n${service}`);
+    return laptop.attempt(`cd job; dstack dev --compose compose.yaml --up ${options} -- ${command}`);
+  }
+
+  it('waits for the health check, delivers --secrets as a guest does, and leaves nothing', async () => {
+    const before = await laptop.run('docker volume ls --quiet; docker network ls --quiet');
+    await write('job/test.env', 'TOKEN="one\\ntwo"\nOTHER=1');
+    const service = `    command: [sh, -c, 'sleep 3; env | grep ^TOKEN > /data/index.html; exec httpd -f -h /data']
+    environment: [TOKEN]
+    ports: ['8080:80']
+    volumes: ['data:/data']
+    healthcheck: { test: wget -q --spider http://127.0.0.1, interval: 1s, retries: 30 }
+volumes: { data: }`;
+    const ask = `node -e 'fetch("http://127.0.0.1:8080").then((r) => r.text()).then((t) => (console.log(t.trim()), process.exit(3)))'`;
+    expect(await rehearse(service, ask, '--secrets test.env')).toMatchObject({
+      status: 3,
+      stdout: expect.stringMatching(/^TOKEN=one\\ntwo\s*$/),
+      stderr: expect.stringContaining('OTHER of test.env is left out'),
+    });
+    expect([await containers(), await laptop.run('docker volume ls --quiet; docker network ls --quiet')]).toEqual([
+      '',
+      before,
+    ]);
+  });
+
+  it.each([
+    ['service job ended with status 4', "    command: [sh, -c, 'exit 4']"],
+    ['service job is unhealthy', '    command: sleep 100\n    healthcheck: { test: exit 1, interval: 1s, retries: 1 }'],
+    ['TOKEN is missing', '    environment: ["TOKEN=${TOKEN:?seal it}"]'],
+    ['test.env', '    env_file: test.env'],
+  ])('does not run the command: %s', async (reason, service) => {
+    const { status, stdout, stderr } = await rehearse(service, 'echo ran');
+    expect([status, stdout, await containers()]).toEqual([125, '', '']);
+    expect(stderr.trim().split('\n').at(-1)).toContain(reason);
+  });
+});
