@@ -1,7 +1,6 @@
 import { formatEventLog } from '../attestation/event-log/tdx-event-json.js';
 import type { Attestation, TdxEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { tdReportOf } from '../attestation/tdx/quote.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
 import { paddedReportData } from '../crypto/report-data.js';
@@ -20,17 +19,12 @@ export interface QuoteAnswer {
   readonly attestation: Uint8Array;
 }
 
-/** A TDX quote and its four RTMRs, 48 bytes each, read from the quote itself. */
-export interface TdxQuoteAnswer extends QuoteAnswer {
-  readonly rtmrs: readonly [Uint8Array, Uint8Array, Uint8Array, Uint8Array];
-}
-
 /** Makes evidence for callers, with one hardware quote for each call. */
 export interface Quoter {
   /** @throws ServiceError INVALID_ARGUMENT above 64 bytes; EvidenceSourceError */
   getQuote(reportData: Uint8Array, options?: EvidenceOptions): Promise<QuoteAnswer>;
   /** As `getQuote`. @throws ServiceError UNSUPPORTED_PLATFORM without TDX */
-  getTdxQuote(reportData: Uint8Array, options?: EvidenceOptions): Promise<TdxQuoteAnswer>;
+  getTdxQuote(reportData: Uint8Array, options?: EvidenceOptions): Promise<QuoteAnswer>;
   /** Versioned attestation with the full event log. @throws as `getQuote` */
   attest(reportData: Uint8Array, options?: EvidenceOptions): Promise<Uint8Array>;
   /** As `attest`, always in the MessagePack form (spec/guest-api-v1.md section 7). */
@@ -68,8 +62,7 @@ export function createQuoter({ evidence, vmConfig, simulatorForm }: QuoterOption
     getQuote,
     async getTdxQuote(given, options) {
       if (!hasTdx(evidence)) throw unsupportedPlatform(evidence.variant, 'A TDX quote', insteadOfQuote(evidence));
-      const answer = await getQuote(given, options);
-      return { ...answer, rtmrs: tdReportOf(answer.quote).rtmrs };
+      return getQuote(given, options);
     },
     async attest(given, options) {
       const [attestation] = await attestPadded(given, options);

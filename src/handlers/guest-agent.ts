@@ -16,7 +16,7 @@ import { inTurn } from './in-turn.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../files/build-version.js';
 import { getAttestationUrl } from './plain/get-attestation-url.js';
-import { getQuoteUrl } from './plain/get-quote-url.js';
+import { getQuoteUrl, registersOf } from './plain/get-quote-url.js';
 import { metricsUrl, type MetricsText } from './plain/metrics-url.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
 import { wantedCertificate } from './wanted-certificate.js';
@@ -76,6 +76,7 @@ export function guestAgentService(
 
       getQuote: anonymous(({ reportData }, call) => quoter.getQuote(reportData, evidenceOptions(call)), {
         mainFields: ['report_data'],
+        moreForGet: registersOf,
       }),
 
       getAttestation: anonymous(

@@ -46,6 +46,8 @@ export interface MethodOptions<O extends DescMessage> {
    * refused, since that field is misspelt (default: unknown fields are ignored).
    */
   readonly mainFields?: readonly string[];
+  /** Further members of the JSON answer to a GET on the prpc route at `/`. Versioned routes are frozen. */
+  readonly moreForGet?: (response: MessageShape<O>) => Readonly<Record<string, string>>;
   /** Body for `Accept: application/octet-stream` on the prpc route; JSON and protobuf only when absent. */
   readonly rawBody?: (response: MessageShape<O>) => Uint8Array;
 }

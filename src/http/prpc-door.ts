@@ -12,7 +12,7 @@ import type { MethodBinding } from './method.js';
 import type { Pipeline } from './pipeline.js';
 import { decodeBody, decodeQuery } from './prpc/decode-request.js';
 import { encodePrpcErrorBinary, encodePrpcErrorJson } from './prpc/encode-error.js';
-import { encodePrpcJson } from './prpc/encode-json.js';
+import { asciiJsonString, encodePrpcJson } from './prpc/encode-json.js';
 import { prpcMethodName } from './prpc/method-name.js';
 import { methodTable } from './prpc/method-table.js';
 import type { PrpcEntry, PrpcStatuses, PrpcTable } from './prpc/method-table.js';
@@ -146,7 +146,7 @@ export class PrpcDoor {
       this.#responder.send(exchange, 200, BINARY_TYPE, raw);
       return;
     }
-    const body = encoding === 'json' ? encodePrpcJson(output, answer) : toBinary(output, create(output, answer));
+    const body = encoding === 'json' ? jsonOf(exchange, entry, answer) : toBinary(output, create(output, answer));
     this.#pipeline.settle(call, null);
     this.#responder.send(exchange, 200, encoding === 'json' ? JSON_TYPE : BINARY_TYPE, body);
   }
@@ -160,6 +160,17 @@ export class PrpcDoor {
     else
       this.#responder.send(exchange, status, BINARY_TYPE, encodePrpcErrorBinary(wire.message, binaryCode(wire.code)));
   }
+}
+
+function jsonOf(
+  { request }: Exchange,
+  { method, moreForGet }: PrpcEntry,
+  answer: MessageInitShape<DescMessage>,
+): string {
+  const json = encodePrpcJson(method.output, answer);
+  if (moreForGet === null || request.method === 'POST') return json;
+  const more = Object.entries(moreForGet(create(method.output, answer) as never));
+  return `${json.slice(0, -1)}${more.map(([name, text]) => `,"${name}":${asciiJsonString(text)}`).join('')}}`;
 }
 
 /** An unknown method is answered in protobuf without a code, so that the bytes equal those of the existing services. */

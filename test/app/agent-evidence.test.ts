@@ -41,8 +41,11 @@ describe('GET /GetQuote', () => {
   it('is the prpc form with ?encoding=hex', async () => {
     const running = await startAgent();
     const { json } = await onSocket(running, '/GetQuote?report_data=ab&encoding=hex');
-    expect(Object.keys(json)).toEqual(['quote', 'event_log', 'report_data', 'vm_config']);
-    expect(Object.keys((await onSocket(running, '/GetQuote', { report_data: 'ab' })).json)).toEqual(Object.keys(json));
+    const ofPost = ['quote', 'event_log', 'report_data', 'vm_config'];
+    expect(Object.keys((await onSocket(running, '/GetQuote', { report_data: 'ab' })).json)).toEqual(ofPost);
+    expect(Object.keys(json)).toEqual([...ofPost, 'rtmr0', 'rtmr1', 'rtmr2', 'rtmr3']);
+    for (const i of [0, 1, 2, 3])
+      expect(json[`rtmr${i}`]).toBe(String(json['quote']).slice(2 * (376 + 48 * i), 2 * (424 + 48 * i)));
     expect(String(json['quote']).slice(568 * 2, 569 * 2)).toBe('ab');
   });
 
@@ -52,6 +55,26 @@ describe('GET /GetQuote', () => {
     expect(String(json['quote']).slice(568 * 2, 569 * 2)).toBe('ab');
     const { json: documented } = await onSocket(running, '/GetQuote?report_data=ab&encoding=base64');
     expect(base64(documented['quote'])[568]).toBe(0xab);
+    for (const name of ['rtmr0', 'rtmr1', 'rtmr2', 'rtmr3']) expect(json[name]).toBe(documented[name]);
+  });
+
+  it('has no registers in hex where there is no quote', async () => {
+    const running = await startAgent({}, { default: { core: { simulator: { machine: 'sev-snp' } } } });
+    const { json } = await onSocket(running, '/GetQuote?encoding=hex');
+    expect(Object.keys(json)).toEqual(['quote', 'event_log', 'report_data', 'vm_config', 'attestation']);
+  });
+
+  it.each([1, 2])('has an event log of version %i whose digests add up to all four registers', async (version) => {
+    const running = await startAgent({ compose: { event_log_version: version } });
+    await onSocket(running, '/EmitEvent', { event: 'of the application', payload: 'abcd' });
+    const { json } = await onSocket(running, '/GetQuote');
+    const registers = [0, 1, 2, 3].map(() => Buffer.alloc(48));
+    for (const { imr, digest } of JSON.parse(String(json['event_log'])) as { imr: number; digest: string }[])
+      registers[imr] = createHash('sha384')
+        .update(registers[imr] ?? '')
+        .update(digest, 'hex')
+        .digest();
+    expect(registers.map((value) => value.toString('hex'))).toEqual([0, 1, 2, 3].map((i) => json[`rtmr${i}`]));
   });
 
   it.each([

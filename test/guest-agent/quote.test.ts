@@ -64,17 +64,16 @@ describe('createQuoter', () => {
     expect(answer.attestation).toHaveLength(0);
     const log = JSON.parse(answer.eventLog) as { imr: number; event: string; digest: string; event_payload: string }[];
     const appId = log.find(({ event }) => event === 'app-id');
-    expect(appId).toMatchObject({ imr: 3, digest: '', event_payload: '11'.repeat(20) });
+    expect(appId).toMatchObject({
+      imr: 3,
+      digest: expect.stringMatching(/^[0-9a-f]{96}$/),
+      event_payload: '11'.repeat(20),
+    });
     expect(
       log
         .filter(({ imr, event_payload }) => imr < 3 && event_payload !== '')
         .map(({ event_payload }) => bytes(event_payload).toString()),
     ).toHaveLength(3);
-  });
-
-  it('reads the registers out of the quote it returns', async () => {
-    const { quote, rtmrs } = await device.getTdxQuote(new Uint8Array());
-    expect(rtmrs.map(hex)).toEqual([0, 1, 2, 3].map((i) => hex(quote.subarray(376 + 48 * i, 424 + 48 * i))));
   });
 
   it('answers in the form of the simulator where it is one', async () => {

@@ -1,6 +1,6 @@
 import { hex } from '../../encoding/hex.js';
 import { isAcpiData } from '../event-log/ccel.js';
-import { eventPreimage, RUNTIME_EVENT_TYPE, RUNTIME_IMR } from '../event-log/runtime-event.js';
+import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE, RUNTIME_IMR } from '../event-log/runtime-event.js';
 import type { Attestation, TdxEvent } from '../evidence/attestation.js';
 
 const EMPTY = new Uint8Array();
@@ -23,19 +23,27 @@ export function stripForCertificate(attestation: Attestation): Attestation {
 }
 
 /**
- * The `event_log` of GetQuote: every event, boot events without payload (except the ACPI DATA markers), run-time events
- * without digest, V2 events with their preimage (spec/attestation.md section 2.6).
+ * The `event_log` of GetQuote: every event, boot events without payload (except the ACPI DATA markers), V2 events with
+ * their preimage (spec/attestation.md section 2.6). Every event has its digest, from which the published SDKs replay the
+ * registers.
  */
 export function stripForQuoteAnswer(events: readonly TdxEvent[]): TdxEvent[] {
-  return events.map((event) => (isAcpiData(event) ? event : withPreimage(stripEvent(event))));
+  return events.map((event) => {
+    if (event.eventType === RUNTIME_EVENT_TYPE) return completed(event);
+    return isAcpiData(event) ? event : stripEvent(event);
+  });
 }
 
 function stripEvent(event: TdxEvent): TdxEvent {
   return event.eventType === RUNTIME_EVENT_TYPE ? { ...event, digest: EMPTY } : { ...event, eventPayload: EMPTY };
 }
 
-function withPreimage(event: TdxEvent): TdxEvent {
-  if (event.eventType !== RUNTIME_EVENT_TYPE || event.version !== 2) return event;
-  const preimage = eventPreimage({ event: event.event, payload: event.eventPayload, version: 2 });
-  return { ...event, preimage: hex(preimage) };
+/** Evidence that came through another agent may lack digest and preimage. */
+function completed(event: TdxEvent): TdxEvent {
+  const measured = { event: event.event, payload: event.eventPayload, version: event.version };
+  return {
+    ...event,
+    digest: event.digest.length > 0 ? event.digest : eventDigest(measured, 'sha384'),
+    preimage: event.version === 2 ? hex(eventPreimage(measured)) : event.preimage,
+  };
 }

@@ -1,5 +1,6 @@
+import { tdReportOf } from '../../attestation/tdx/quote.js';
 import { hex } from '../../encoding/hex.js';
-import type { Quoter, TdxQuoteAnswer } from '../../guest-agent/quote.js';
+import type { Quoter, QuoteAnswer } from '../../guest-agent/quote.js';
 import type { PlainRoute } from '../../http/plain-route.js';
 import { evidenceOptions } from '../evidence-options.js';
 import { base64Text, jsonAnswer } from './json-answer.js';
@@ -27,13 +28,16 @@ export function getQuoteUrl(quoter: Quoter, encoding: 'base64' | 'hex'): PlainRo
   };
 }
 
-function documented({ quote, rtmrs, eventLog, reportData, vmConfig }: TdxQuoteAnswer): Record<string, string> {
+/** `rtmr0` to `rtmr3` of both encodings, read from the quote itself; none without a quote. */
+export function registersOf({ quote }: { readonly quote: Uint8Array }): Record<string, string> {
+  if (quote.length === 0) return {};
+  return Object.fromEntries(tdReportOf(quote).rtmrs.map((value, index) => [`rtmr${index}`, hex(value)]));
+}
+
+function documented({ quote, eventLog, reportData, vmConfig }: QuoteAnswer): Record<string, string> {
   return {
     quote: base64Text(quote),
-    rtmr0: hex(rtmrs[0]),
-    rtmr1: hex(rtmrs[1]),
-    rtmr2: hex(rtmrs[2]),
-    rtmr3: hex(rtmrs[3]),
+    ...registersOf({ quote }),
     event_log: eventLog,
     report_data: hex(reportData),
     vm_config: vmConfig,

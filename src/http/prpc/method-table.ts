@@ -15,6 +15,7 @@ export interface PrpcEntry {
   readonly method: DescMethodUnary;
   readonly handler: MethodBinding['handler'];
   readonly postOnly: boolean;
+  readonly moreForGet: ((response: never) => Readonly<Record<string, string>>) | null;
   readonly rawBody: ((response: never) => Uint8Array) | null;
   readonly unread: UnreadData;
   readonly statuses: PrpcStatuses;
@@ -41,6 +42,7 @@ export function methodTable(mount: PrpcMount, bindings: readonly MethodBinding[]
       method,
       handler: refusing(removed[method.name]) ?? handler,
       postOnly: options.postOnly ?? false,
+      moreForGet: mount.mount === '/' ? (options.moreForGet ?? null) : null,
       rawBody: options.rawBody ?? null,
       unread: new UnreadData(method, options.mainFields),
       statuses,

@@ -317,8 +317,7 @@ describe('stripped forms (spec/attestation.md section 2.6)', () => {
     expect(log.map((event) => [event.imr, event.event])).toEqual(
       platform.eventLog.map((event) => [event.imr, event.event]),
     );
-    for (const event of log)
-      expect(event.imr === 3 ? event.digest : event.digest.length).toEqual(event.imr === 3 ? new Uint8Array() : 48);
+    for (const event of log) expect(event.digest).toHaveLength(48);
     expect(log.filter((event) => event.imr !== 3 && event.eventPayload.length > 0).map((event) => event.event)).toEqual(
       platform.eventLog
         .filter((event) => Buffer.from(event.eventPayload).toString() === 'ACPI DATA')
@@ -330,11 +329,12 @@ describe('stripped forms (spec/attestation.md section 2.6)', () => {
   it('GetQuote form of V2 events carries the preimage', () => {
     const event: RuntimeEvent = { event: 'app-id', payload: unhex('deadbeef'), version: 2 };
     const [stripped2] = stripForQuoteAnswer([asTdxEvent(event, { withPreimage: false })]);
-    expect(stripped2?.digest).toHaveLength(0);
+    expect(stripped2?.digest).toHaveLength(48);
     expect(Buffer.from(stripped2?.preimage ?? '', 'hex').toString()).toBe(
       '{"name":"app-id","payload":"deadbeef","type":134217729}',
     );
-    expect(parseEventLog(formatEventLog(stripped2 ? [stripped2] : []))).toEqual([stripped2]);
+    const text = formatEventLog(stripped2 ? [stripped2] : []);
+    expect(formatEventLog(parseEventLog(text))).toBe(text);
   });
 });
 

@@ -80,8 +80,8 @@ async function quotes(client, challenge, check) {
     assert.equal(quoted.reportData, hex(challenge).padEnd(128, '0'));
     assert.equal(quote.report_data, quoted.reportData);
   });
-  await check('DstackClient.getQuote: the boot events replay to the quoted registers', () => {
-    assert.deepEqual(quote.replayRtmrs().slice(0, 3), quoted.rtmrs.slice(0, 3));
+  await check('DstackClient.getQuote: the events replay to the quoted registers', () => {
+    assert.deepEqual(quote.replayRtmrs(), quoted.rtmrs);
   });
   return quoted.rtmrs;
 }

@@ -64,6 +64,7 @@ def _evidence(client: DstackClient, system: dict) -> None:
             client.emit_event("interop-python", b"payload")
             [event] = [event for event in client.info().tcb_info.event_log if event.event == "interop-python"]
             equal((event.imr, event.event_payload), (3, b"payload".hex()))
+        true(_quotes(client, challenge)[3] != rtmrs[3], "RTMR3 has not changed")
     with check("dstack-sdk version and is_reachable"):
         true(client.version().version != "", "no version")
         equal(client.is_reachable(), True)
@@ -71,11 +72,11 @@ def _evidence(client: DstackClient, system: dict) -> None:
 
 def _quotes(client: DstackClient, challenge: bytes) -> list[str]:
     """The registers in the quote."""
-    with check("dstack-sdk get_quote: the challenge is in the quote, the boot events replay to its registers"):
+    with check("dstack-sdk get_quote: the challenge is in the quote, the events replay to all four registers"):
         quote = client.get_quote(challenge)
         quoted = read_quote(quote.decode_quote())
         equal(quoted.report_data, challenge)
-        equal([quote.replay_rtmrs()[index] for index in range(3)], quoted.rtmrs[:3])
+        equal([quote.replay_rtmrs()[index] for index in range(4)], quoted.rtmrs)
     return quoted.rtmrs
 
 

@@ -16,22 +16,25 @@ describe('byte-exact both ways', () => {
 });
 
 describe('stripped forms (spec/attestation.md section 2.6)', () => {
-  it('GetQuote form keeps every event, and is what the existing agent answers', () => {
+  it('GetQuote form keeps every event, and is what the existing agent answers but for the digests', () => {
     const { platform } = decodeAttestation(capture('guest-agent/attestation.bin'));
     if (platform.kind !== 'tdx') throw new Error('not TDX');
     const log = stripForQuoteAnswer(platform.eventLog);
     expect(log.map((event) => [event.imr, event.event])).toEqual(
       platform.eventLog.map((event) => [event.imr, event.event]),
     );
-    for (const event of log)
-      expect(event.imr === 3 ? event.digest : event.digest.length).toEqual(event.imr === 3 ? new Uint8Array() : 48);
+    for (const event of log) expect(event.digest).toHaveLength(48);
     expect(log.filter((event) => event.imr !== 3 && event.eventPayload.length > 0).map((event) => event.event)).toEqual(
       platform.eventLog
         .filter((event) => Buffer.from(event.eventPayload).toString() === 'ACPI DATA')
         .map((event) => event.event),
     );
     const recorded = parseEventLog(captureJson<{ event_log: string }>('guest-agent/getquote-2.json').event_log);
-    expect(stripForQuoteAnswer(recorded)).toEqual(recorded);
+    const answered = stripForQuoteAnswer(recorded);
+    for (const event of answered) expect(event.digest).toHaveLength(48);
+    expect(answered.map((event) => (event.imr === 3 ? { ...event, digest: new Uint8Array() } : event))).toEqual(
+      recorded,
+    );
   });
 
   it('the recorded stripped attestation is the certificate form of the GetQuote answer of its boot', () => {

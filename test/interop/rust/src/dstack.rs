@@ -12,8 +12,9 @@ pub async fn checks(system: &System) -> Result<()> {
     let client = DstackClient::new(Some(&system.agent_socket));
     check("DstackClient::get_key: the key all clients agree on", gives_key(&client, system)).await?;
     if system.has_quotes {
-        check("DstackClient::get_quote: the challenge is in the quote, the boot events replay to its registers", quotes(&client)).await?;
+        check("DstackClient::get_quote: the challenge is in the quote, the events replay to all four registers", quotes(&client)).await?;
         check("DstackClient::emit_event: the event is measured", measures(&client)).await?;
+        check("DstackClient::get_quote: the new event replays too", quotes(&client)).await?;
     } else {
         check("DstackClient::get_quote: an empty quote and an empty log", quotes_nothing(&client)).await?;
     }
@@ -42,7 +43,7 @@ async fn quotes(client: &DstackClient) -> Result<()> {
     let quote = answer.decode_quote()?;
     equal(report_data(&quote), &[&[0xa5; 48][..], &[0; 16][..]].concat()[..])?;
     let replayed = answer.replay_rtmrs()?;
-    for index in 0..3 {
+    for index in 0..4 {
         equal(&replayed[&(index as u8)], &rtmr(&quote, index))?;
     }
     Ok(())
