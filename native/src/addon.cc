@@ -8,6 +8,7 @@
 #include "inherited-listener.h"
 #include "nsm-request.h"
 #include "nvml-evidence.h"
+#include "nvml-figures.h"
 #include "p256-public-key.h"
 #include "peer-credentials.h"
 #include "qgs-exchange.h"
@@ -34,6 +35,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   exports.Set("sysfsExtendRtmr", Napi::Function::New(env, dstack::SysfsExtendRtmr, "sysfsExtendRtmr"));
   exports.Set("nsmRequest", Napi::Function::New(env, dstack::NsmRequest, "nsmRequest"));
   exports.Set("nvmlEvidence", Napi::Function::New(env, dstack::NvmlEvidence, "nvmlEvidence"));
+  exports.Set("nvmlFigures", Napi::Function::New(env, dstack::NvmlFigures, "nvmlFigures"));
   exports.Set("qgsExchange", Napi::Function::New(env, dstack::QgsExchange, "qgsExchange"));
   exports.Set("execute", Napi::Function::New(env, dstack::Execute, "execute"));
   exports.Set("peerCredentials", Napi::Function::New(env, dstack::PeerCredentials, "peerCredentials"));

@@ -15,8 +15,6 @@ namespace dstack {
 
 namespace {
 
-constexpr uint32_t kMaxGpus = 64;
-
 struct Gpu {
   uint32_t architecture;
   std::vector<uint8_t> report;
@@ -44,7 +42,7 @@ class NvmlEvidenceWorker final : public DeviceWorker {
     uint32_t count = 0;
     if (auto failure = nvml.Check("counting GPUs", nvml.count(&count))) return failure;
     if (count == 0) return Failure{FailureCode::kAbsent, 0, "NVML finds no GPU"};
-    if (count > kMaxGpus) return Failure{FailureCode::kFailed, 0, "NVML finds more than 64 GPUs"};
+    if (count > Nvml::kMaxGpus) return Failure{FailureCode::kFailed, 0, "NVML finds more than 64 GPUs"};
     Nvml::State state{};
     if (auto failure = nvml.Check("reading the mode", nvml.state(&state))) return failure;
     if (state.confidential == 0 && !IsProtectedPcie(nvml)) {

@@ -30,6 +30,7 @@ std::optional<Failure> OpenNvml(const std::string& path, Nvml* nvml) {
     dlclose(library);
     return Failure{FailureCode::kAbsent, 0, path + " is of a driver without confidential computing"};
   }
+  nvml->library = library;
   FindFunction(library, "nvmlSystemGetConfComputeSettings", &nvml->settings);
   return nvml->Check("initialising", init());
 }

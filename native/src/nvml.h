@@ -14,6 +14,8 @@ namespace dstack {
 struct Nvml {
   using Device = void*;
 
+  static constexpr uint32_t kMaxGpus = 64;
+
   struct State {
     uint32_t environment;
     uint32_t confidential;
@@ -43,6 +45,8 @@ struct Nvml {
     uint8_t other[0x1000];
   };
 
+  // Handle of dlopen(3), for further functions.
+  void* library;
   const char* (*error_text)(int status);
   int (*state)(State*);
   // null in drivers that have no protected-PCIe mode.

@@ -63,7 +63,8 @@ const READINESS = {
 export const PLAIN_URLS = {
   'plain/GetQuote': {
     operationId: 'quote',
-    summary: 'A TDX quote in base64, with its measurement registers. Intel TDX only.',
+    summary:
+      'A TDX quote in base64 (in hex with `encoding=hex`, and in OS images), with its measurement registers. Intel TDX only.',
     parameters: [parameter('report_data', "At most 64 bytes, padded with zeros on the right. Never a caller's bytes.")],
     responses: answers({
       quote: base64('TDX quote.'),

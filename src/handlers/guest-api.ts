@@ -1,7 +1,9 @@
-import { GuestApi } from '../../gen/dstack/guestagent/v1/guest_api_pb.js';
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { type GpuTelemetrySchema, GuestApi } from '../../gen/dstack/guestagent/v1/guest_api_pb.js';
 import type { Peer } from '../caller/caller.js';
 import { ServiceError } from '../errors/service-error.js';
 import type { Containers } from '../guest-agent/containers.js';
+import type { GpuSample } from '../guest-agent/gpu-sampler.js';
 import type { InstanceInfo } from '../guest-agent/info.js';
 import type { Machine, SystemFigures } from '../guest-agent/machine.js';
 import type { BuildVersion } from '../files/build-version.js';
@@ -10,6 +12,7 @@ import { anonymous, rpcs, type Served } from './rpcs.js';
 export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'readNetwork'> {
   /** Instance information without what `public_tcbinfo` hides: the host is as much a stranger as anybody. */
   readonly getInfo: () => Promise<InstanceInfo>;
+  readonly sampleGpus: () => Promise<GpuSample>;
   readonly listContainers: Containers['list'];
   /** Returns at once. */
   readonly shutDown: () => void;
@@ -20,7 +23,7 @@ export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'read
 
 /** What the host of the machine may ask and do (spec/guest-agent.md section 10). It can always take the power away. */
 export function guestApiService(dependencies: GuestApiDependencies): Served {
-  const { getInfo, readSystem, readNetwork, listContainers, shutDown, hostCid, build } = dependencies;
+  const { getInfo, readSystem, sampleGpus, readNetwork, listContainers, shutDown, hostCid, build } = dependencies;
   return rpcs(
     GuestApi,
     {
@@ -31,6 +34,8 @@ export function guestApiService(dependencies: GuestApiDependencies): Served {
       }),
 
       sysInfo: anonymous(async () => systemMessage(await readSystem())),
+
+      gpuInfo: anonymous(async () => gpuMessage(await sampleGpus())),
 
       networkInfo: anonymous(async () => {
         const { dnsServers, gateways, interfaces, wireguard } = await readNetwork();
@@ -77,6 +82,21 @@ export function guestApiService(dependencies: GuestApiDependencies): Served {
 function assertHost(peer: Peer, hostCid: number): void {
   if (peer.kind === 'vsock' && peer.cid !== hostCid)
     throw new ServiceError('UNAUTHORIZED', 'only the host of this machine may shut it down');
+}
+
+function gpuMessage({ gpus, ageMs, ...state }: GpuSample): MessageInitShape<typeof GpuTelemetrySchema> {
+  const big = (value: number | undefined): bigint | undefined => (value === undefined ? undefined : BigInt(value));
+  return {
+    ...state,
+    sampleAgeMs: big(ageMs),
+    gpus: gpus.map((gpu) => ({
+      ...gpu,
+      memoryTotalBytes: big(gpu.memoryTotalBytes),
+      memoryUsedBytes: big(gpu.memoryUsedBytes),
+      memoryFreeBytes: big(gpu.memoryFreeBytes),
+      errors: [...gpu.errors],
+    })),
+  };
 }
 
 function systemMessage({ memory, swap, load, disks, ...system }: SystemFigures) {

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import type { GpuSource } from '../attestation/evidence/gpu-source.js';
+import type { GpuReading, GpuSource } from '../attestation/evidence/gpu-source.js';
 import type { GpuAnswers, GpuQuestion } from '../attestation/gpu/options.js';
 import { certificateQuestions, GpuMemory, ReferenceQuestion } from '../attestation/gpu/questions.js';
 import { recordedGpuAnswer } from '../attestation/gpu/recorded-answers.js';
@@ -16,6 +16,7 @@ import { developmentFwid, developmentGpuChain, developmentGpuRoots, developmentR
 import { signReference } from './gpu-reference.js';
 import { DEVELOPMENT_DRIVER, DEVELOPMENT_VBIOS, signGpuReport } from './gpu-report.js';
 import { type DevelopmentStatus, signStatus } from './gpu-status.js';
+import { seededBytes } from './seeded-keys.js';
 
 /** Reference measurements by their id. */
 const LISTED: Readonly<Record<string, { readonly version: string; readonly indices: readonly number[] }>> = {
@@ -82,7 +83,15 @@ export function createDevelopmentGpus({
     roots,
     collect,
     boot,
-    source: { collect: async (nonce) => [nvidiaEvidence(collect(nonce))], bootRecord: async () => boot.record },
+    source: {
+      collect: async (nonce) => [nvidiaEvidence(collect(nonce))],
+      bootRecord: async () => boot.record,
+      figures: async () => ({
+        gpus: range(0, count).map((index) => idleGpu(seed, index)),
+        ccReady: true,
+        ccEnabled: true,
+      }),
+    },
     answers: { lookUp: async (question) => answerTo(question) },
     recording() {
       const memory = new GpuMemory();
@@ -96,6 +105,25 @@ export function createDevelopmentGpus({
       const distinct = new Map(questions.map((question) => [question.key, question]));
       return [...distinct.values()].map((question) => recordedGpuAnswer(question, answerTo(question)));
     },
+  };
+}
+
+/** The load of an H100 with 80 GB that has no work. */
+function idleGpu(seed: Uint8Array, index: number): GpuReading {
+  const id = hex(seededBytes(seed, `gpu-uuid-${index}`, 16));
+  const memoryBytes = 81_559 * 2 ** 20;
+  return {
+    index,
+    uuid: `GPU-${id.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-')}`,
+    pciBusId: `00000000:${hex(Uint8Array.of(index + 1)).toUpperCase()}:00.0`,
+    utilizationGpu: 0,
+    utilizationMemory: 0,
+    memoryTotalBytes: memoryBytes,
+    memoryUsedBytes: 0,
+    memoryFreeBytes: memoryBytes,
+    temperatureC: 32,
+    powerUsageMw: 70_000,
+    errors: [],
   };
 }
 

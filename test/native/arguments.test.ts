@@ -18,6 +18,7 @@ const VALID: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
   sysfsExtendRtmr: { directory: '/nowhere/measurements', index: 3, digest: bytes(48), deadlineMs: 100 },
   nsmRequest: { devicePath: '/nowhere/nsm', request: bytes(1), deadlineMs: 100 },
   nvmlEvidence: { libraryPath: '/nowhere/libnvidia-ml.so.1', nonce: bytes(32), deadlineMs: 100 },
+  nvmlFigures: { libraryPath: '/nowhere/libnvidia-ml.so.1' },
   qgsExchange: { cid: 2, port: 4050, message: bytes(1), deadlineMs: 100 },
   lockFile: { path: '/nowhere/lock', pollIntervalMs: 1, deadlineMs: 100 },
   openTpm: { devicePath: '/nowhere/tpmrm0', deadlineMs: 100 },
@@ -169,6 +170,7 @@ describe('arguments of the addon', () => {
     'p256PublicKey',
     // dlopen(3) gives no errno.
     'nvmlEvidence',
+    'nvmlFigures',
   ]);
   test.each(Object.keys(VALID).filter((name) => !WITHOUT_PATH.has(name)))(
     '%s with valid arguments fails on the missing path only',

@@ -6,6 +6,7 @@ import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { createAppKeyAttester } from '../../guest-agent/app-key-attestation.js';
 import type { AppKeys } from '../../guest-agent/app-keys.js';
 import { createGpuPage } from '../../guest-agent/gpu-page.js';
+import { createGpuSampler } from '../../guest-agent/gpu-sampler.js';
 import { createAttestationPage } from '../../guest-agent/attestation-page.js';
 import type { CertSigner } from '../../guest-agent/cert-signer.js';
 import { createDemoCertificate, type DemoCertificate } from '../../guest-agent/demo-cert.js';
@@ -127,6 +128,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const listed = new Recent(containers.list, { maxAgeMs: PUBLIC_MS, now });
   const domainKeys = createDomainKeyDeriver(keys);
   const epochKeys = createEpochDomainKeys(keys, inputs.keysOfEpochs);
+  const sampleGpus = createGpuSampler(gpus, { now });
   const allowGpus = createFreshLimit(now, GPU_LIMIT);
   const getGpuPage = createGpuPage({
     ...facts,
@@ -162,6 +164,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
     guestApi: {
       getInfo: getWorkerInfo,
       readSystem: machine.readSystem,
+      sampleGpus,
       readNetwork: machine.readNetwork,
       listContainers: containers.list,
       shutDown: inputs.shutDown,
@@ -177,7 +180,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       readSystem,
       compose,
     }),
-    publicUrls: publicUrls({ compose, readSystem, logs: containers.logs, clock: inputs.clock }),
+    publicUrls: publicUrls({ compose, readSystem, sampleGpus, logs: containers.logs, clock: inputs.clock }),
     scopeGrants:
       inputs.access === null
         ? null

@@ -8,7 +8,32 @@ export interface GpuEvidence {
   readonly evidence: Uint8Array;
 }
 
-/** Port: has the GPUs of this machine sign 32 bytes. */
+/** The load of one GPU. A figure that could not be read is missing, and `errors` says why. */
+export interface GpuReading {
+  readonly index: number;
+  readonly uuid: string;
+  readonly pciBusId: string;
+  /** Percent. */
+  readonly utilizationGpu?: number;
+  readonly utilizationMemory?: number;
+  readonly memoryTotalBytes?: number;
+  readonly memoryUsedBytes?: number;
+  readonly memoryFreeBytes?: number;
+  readonly temperatureC?: number;
+  readonly powerUsageMw?: number;
+  readonly errors: readonly string[];
+}
+
+/** What the driver says about the GPUs. Nobody signs it. */
+export interface GpuFigures {
+  readonly gpus: readonly GpuReading[];
+  /** The confidential GPUs accept work. */
+  readonly ccReady?: boolean;
+  /** Confidential mode is on. */
+  readonly ccEnabled?: boolean;
+}
+
+/** Port: the GPUs of this machine. */
 export interface GpuSource {
   /**
    * Evidence made for this call. Switches between GPUs have a bundle of their own.
@@ -17,4 +42,9 @@ export interface GpuSource {
   collect(nonce: Uint8Array, options?: EvidenceOptions): Promise<readonly GpuEvidence[]>;
   /** The record of their attestation at boot, to the byte; empty without one. Never fails. */
   bootRecord(): Promise<Uint8Array>;
+  /**
+   * Their load now; null on a machine without GPUs. With a hung driver it may never settle.
+   * @throws EvidenceSourceError
+   */
+  figures(): Promise<GpuFigures | null>;
 }

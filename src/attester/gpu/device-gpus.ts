@@ -1,6 +1,9 @@
 import { existsSync } from 'node:fs';
+import { readdir, readFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import { MAX_BOOT_RECORD } from '../../attestation/gpu/boot-record.js';
+import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
 import { readWholeFile } from '../../files/read-file.js';
 import { noGpuEvidence } from './no-gpus.js';
 import { nvidiaEvidence } from './nvidia-bundle.js';
@@ -15,6 +18,10 @@ export interface GpuDeviceOptions {
   readonly bootRecord: string;
   /** Milliseconds after which a collection is given up. Callers leave earlier, at their own deadlines. */
   readonly timeoutMs: number;
+  /** The same for a reading of their load. */
+  readonly figuresTimeoutMs: number;
+  /** Has a folder for each PCI device. */
+  readonly pciDevices: string;
 }
 
 /** Places in the measured image. No search path chooses the code whose answer the machine vouches for. */
@@ -24,10 +31,13 @@ export const GPU_DEFAULTS: GpuDeviceOptions = {
   nvml: ['lib/x86_64-linux-gnu', 'lib/aarch64-linux-gnu', 'lib64', 'lib'].map((lib) => `/usr/${lib}/libnvidia-ml.so.1`),
   bootRecord: '/run/nvidia-gpu-attestation/attestation.out',
   timeoutMs: 300_000,
+  figuresTimeoutMs: 20_000,
+  pciDevices: '/sys/bus/pci/devices',
 };
 
 /** The NVIDIA GPUs of this machine. They are looked for at each call: the driver may be loaded after the agent. */
-export function deviceGpus({ driver, nvattest, nvml, bootRecord, timeoutMs } = GPU_DEFAULTS): GpuSource {
+export function deviceGpus(options = GPU_DEFAULTS): GpuSource {
+  const { driver, nvattest, nvml, bootRecord, timeoutMs } = options;
   return {
     async collect(nonce) {
       if (!existsSync(driver)) throw noGpuEvidence("NVIDIA's driver is not loaded");
@@ -42,5 +52,24 @@ export function deviceGpus({ driver, nvattest, nvml, bootRecord, timeoutMs } = G
     },
     // An unreadable record must not cost an application its keys or quotes. Verifiers refuse GPUs without one.
     bootRecord: () => readWholeFile(bootRecord, MAX_BOOT_RECORD).catch(() => new Uint8Array()),
+    async figures() {
+      if (!existsSync(driver)) {
+        if (!(await hasNvidiaCard(options.pciDevices))) return null;
+        throw new EvidenceSourceError('DEVICE_ABSENT', 'NVIDIA driver is not loaded');
+      }
+      const library = nvml.find((path) => existsSync(path));
+      if (library === undefined) throw new EvidenceSourceError('DEVICE_ABSENT', 'this image has no libnvidia-ml.so.1');
+      const { readNvmlFigures } = await import('./nvml-figures.js');
+      return readNvmlFigures(library, options.figuresTimeoutMs);
+    },
   };
+}
+
+/** A display or 3D controller of NVIDIA. */
+async function hasNvidiaCard(pciDevices: string): Promise<boolean> {
+  for (const device of await readdir(pciDevices).catch(() => [])) {
+    const read = (name: string): Promise<string> => readFile(join(pciDevices, device, name), 'latin1').catch(() => '');
+    if ((await read('vendor')).trim() === '0x10de' && (await read('class')).startsWith('0x03')) return true;
+  }
+  return false;
 }

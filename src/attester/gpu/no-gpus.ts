@@ -3,9 +3,14 @@ import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
 
 /** The source of a machine without GPUs. */
 export function noGpus(reason: string): GpuSource {
-  return { collect: () => Promise.reject(noGpuEvidence(reason)), bootRecord: async () => new Uint8Array() };
+  return {
+    collect: () => Promise.reject(noGpuEvidence(reason)),
+    bootRecord: async () => new Uint8Array(),
+    figures: async () => null,
+  };
 }
 
+/** Upstream's SDKs look for the first words. */
 export function noGpuEvidence(reason: string): EvidenceSourceError {
-  return new EvidenceSourceError('NOT_THIS_PLATFORM', `no evidence of GPUs: ${reason}`);
+  return new EvidenceSourceError('NOT_THIS_PLATFORM', `GPU attestation is not available: ${reason}`);
 }

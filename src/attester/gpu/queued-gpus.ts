@@ -13,5 +13,6 @@ export function queuedGpus(source: GpuSource, queue: QuoteService): GpuSource {
       return queue.ask({ key: hex(own), task: () => source.collect(own) }, options);
     },
     bootRecord: () => source.bootRecord(),
+    figures: () => source.figures(),
   };
 }

@@ -5,7 +5,7 @@ import type { GpuEvidence, GpuSource } from '../../../src/attestation/evidence/g
 import { parseGpuBundle } from '../../../src/attestation/gpu/evidence.js';
 import { parseReport } from '../../../src/attestation/gpu/report.js';
 import { judgeGpus, verifyGpus } from '../../../src/attestation/gpu/verify.js';
-import { deviceGpus, type GpuDeviceOptions } from '../../../src/attester/gpu/device-gpus.js';
+import { deviceGpus, GPU_DEFAULTS, type GpuDeviceOptions } from '../../../src/attester/gpu/device-gpus.js';
 import { encodeBundle } from '../../../src/attester/gpu/nvidia-bundle.js';
 import { hex } from '../../../src/encoding/hex.js';
 import { defaultAddonPath } from '../../../src/native/addon-path.js';
@@ -24,7 +24,7 @@ beforeEach(async () => void (folder = await scratch()));
 
 function source(changes: Partial<GpuDeviceOptions> = {}): GpuSource {
   const places = { nvattest: [at('nvattest')], nvml: ['/nowhere', at('nvml.so')], bootRecord: at('record') };
-  return deviceGpus({ driver: folder, ...places, timeoutMs: 10_000, ...changes });
+  return deviceGpus({ ...GPU_DEFAULTS, driver: folder, ...places, timeoutMs: 10_000, ...changes });
 }
 
 async function expectBothGpus(bundles: readonly GpuEvidence[]): Promise<void> {

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <cstdio>
+#include <cstdlib>
 #include <cstring>
 
 // Returns the length of the whole file, which may be more than `max`.
@@ -31,7 +32,9 @@ extern "C" {
 
 int nvmlInit_v2() { return Is("no driver") ? 9 : 0; }
 
-const char* nvmlErrorString(int status) { return status == 9 ? "Driver Not Loaded" : "GPU is lost"; }
+const char* nvmlErrorString(int status) {
+  return status == 9 ? "Driver Not Loaded" : status == 3 ? "Not Supported" : "GPU is lost";
+}
 
 int nvmlSystemGetConfComputeState(uint32_t* state) {
   state[1] = !Is("off") && !Is("protected PCIe");
@@ -50,7 +53,52 @@ int nvmlDeviceGetCount_v2(uint32_t* count) {
 
 int nvmlDeviceGetHandleByIndex_v2(uint32_t index, size_t* device) {
   *device = index;
+  return Is("lost") && index == 0 ? 15 : 0;
+}
+
+int nvmlSystemGetConfComputeGpusReadyState(uint32_t* ready) {
+  *ready = 1;
+  return Is("off") ? 3 : 0;
+}
+
+int nvmlDeviceGetUUID(size_t device, char* uuid, uint32_t length) {
+  if (length < 96) return 7;
+  snprintf(uuid, length, "GPU-5f9c0000-0000-0000-0000-00000000000%zu", device);
   return 0;
+}
+
+int nvmlDeviceGetPciInfo_v3(size_t device, char* answer) {
+  memset(answer, 'x', 68);
+  snprintf(answer + 36, 32, "00000000:0%d:00.0", static_cast<int>(device % 8) + 1);
+  return 0;
+}
+
+int nvmlDeviceGetUtilizationRates(size_t device, uint32_t* rates) {
+  while (Is("hung")) usleep(10000);
+  if (Is("crash")) abort();
+  printf("a warning without a line end");
+  rates[0] = 37 * device;
+  rates[1] = 12;
+  return 0;
+}
+
+int nvmlDeviceGetMemoryInfo_v2(size_t, uint64_t* memory) {
+  if (static_cast<uint32_t>(memory[0]) != 0x02000028) return 25;
+  memory[1] = 80ull << 30;
+  memory[2] = 1ull << 30;
+  memory[3] = 70ull << 30;
+  memory[4] = 9ull << 30;
+  return 0;
+}
+
+int nvmlDeviceGetTemperature(size_t, uint32_t sensor, uint32_t* celsius) {
+  *celsius = 41;
+  return sensor == 0 ? 0 : 2;
+}
+
+int nvmlDeviceGetPowerUsage(size_t device, uint32_t* milliwatts) {
+  *milliwatts = 70100;
+  return device == 1 ? 3 : 0;
 }
 
 int nvmlDeviceGetArchitecture(size_t, uint32_t* architecture) {

@@ -12,7 +12,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/guestagent/v1/guest_api.proto.
  */
 export const file_dstack_guestagent_v1_guest_api: GenFile = /*@__PURE__*/
-  fileDesc("CiRkc3RhY2svZ3Vlc3RhZ2VudC92MS9ndWVzdF9hcGkucHJvdG8SFGRzdGFjay5ndWVzdGFnZW50LnYxIngKCUd1ZXN0SW5mbxIPCgd2ZXJzaW9uGAEgASgJEg4KBmFwcF9pZBgCIAEoDBITCgtpbnN0YW5jZV9pZBgDIAEoDBIQCghhcHBfY2VydBgEIAEoCRIQCgh0Y2JfaW5mbxgFIAEoCRIRCglkZXZpY2VfaWQYBiABKAwihQMKClN5c3RlbUluZm8SDwoHb3NfbmFtZRgBIAEoCRISCgpvc192ZXJzaW9uGAIgASgJEhYKDmtlcm5lbF92ZXJzaW9uGAMgASgJEhEKCWNwdV9tb2RlbBgEIAEoCRIQCghudW1fY3B1cxgFIAEoDRIUCgx0b3RhbF9tZW1vcnkYBiABKAQSGAoQYXZhaWxhYmxlX21lbW9yeRgHIAEoBBITCgt1c2VkX21lbW9yeRgIIAEoBBITCgtmcmVlX21lbW9yeRgJIAEoBBISCgp0b3RhbF9zd2FwGAogASgEEhEKCXVzZWRfc3dhcBgLIAEoBBIRCglmcmVlX3N3YXAYDCABKAQSDgoGdXB0aW1lGA0gASgEEhMKC2xvYWRhdmdfb25lGA4gASgNEhQKDGxvYWRhdmdfZml2ZRgPIAEoDRIXCg9sb2FkYXZnX2ZpZnRlZW4YECABKA0SLQoFZGlza3MYESADKAsyHi5kc3RhY2suZ3Vlc3RhZ2VudC52MS5EaXNrSW5mbyJaCghEaXNrSW5mbxIMCgRuYW1lGAEgASgJEhMKC21vdW50X3BvaW50GAIgASgJEhIKCnRvdGFsX3NpemUYAyABKAQSEQoJZnJlZV9zaXplGAUgASgESgQIBBAFIqABChJOZXR3b3JrSW5mb3JtYXRpb24SEwoLZG5zX3NlcnZlcnMYASADKAkSLwoIZ2F0ZXdheXMYAiADKAsyHS5kc3RhY2suZ3Vlc3RhZ2VudC52MS5HYXRld2F5EjMKCmludGVyZmFjZXMYAyADKAsyHy5kc3RhY2suZ3Vlc3RhZ2VudC52MS5JbnRlcmZhY2USDwoHd2dfaW5mbxgEIAEoCSIaCgdHYXRld2F5Eg8KB2FkZHJlc3MYASABKAkilwEKCUludGVyZmFjZRIMCgRuYW1lGAEgASgJEjIKCWFkZHJlc3NlcxgCIAMoCzIfLmRzdGFjay5ndWVzdGFnZW50LnYxLklwQWRkcmVzcxIQCghyeF9ieXRlcxgDIAEoBBIQCgh0eF9ieXRlcxgEIAEoBBIRCglyeF9lcnJvcnMYBSABKAQSEQoJdHhfZXJyb3JzGAYgASgEIiwKCUlwQWRkcmVzcxIPCgdhZGRyZXNzGAEgASgJEg4KBnByZWZpeBgCIAEoDSJNChZMaXN0Q29udGFpbmVyc1Jlc3BvbnNlEjMKCmNvbnRhaW5lcnMYASADKAsyHy5kc3RhY2suZ3Vlc3RhZ2VudC52MS5Db250YWluZXIifQoJQ29udGFpbmVyEgoKAmlkGAEgASgJEg0KBW5hbWVzGAIgAygJEg0KBWltYWdlGAMgASgJEhAKCGltYWdlX2lkGAQgASgJEg8KB2NyZWF0ZWQYBiABKAMSDQoFc3RhdGUYByABKAkSDgoGc3RhdHVzGAggASgJSgQIBRAGMvUCCghHdWVzdEFwaRI/CgRJbmZvEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmd1ZXN0YWdlbnQudjEuR3Vlc3RJbmZvEkMKB1N5c0luZm8SFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIC5kc3RhY2suZ3Vlc3RhZ2VudC52MS5TeXN0ZW1JbmZvEk8KC05ldHdvcmtJbmZvEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiguZHN0YWNrLmd1ZXN0YWdlbnQudjEuTmV0d29ya0luZm9ybWF0aW9uElYKDkxpc3RDb250YWluZXJzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiwuZHN0YWNrLmd1ZXN0YWdlbnQudjEuTGlzdENvbnRhaW5lcnNSZXNwb25zZRI6CghTaHV0ZG93bhIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eUIjWiFkc3RhY2svZ3Vlc3RhZ2VudC92MTtndWVzdGFnZW50djFiBnByb3RvMw", [file_google_protobuf_empty]);
+  fileDesc("CiRkc3RhY2svZ3Vlc3RhZ2VudC92MS9ndWVzdF9hcGkucHJvdG8SFGRzdGFjay5ndWVzdGFnZW50LnYxIngKCUd1ZXN0SW5mbxIPCgd2ZXJzaW9uGAEgASgJEg4KBmFwcF9pZBgCIAEoDBITCgtpbnN0YW5jZV9pZBgDIAEoDBIQCghhcHBfY2VydBgEIAEoCRIQCgh0Y2JfaW5mbxgFIAEoCRIRCglkZXZpY2VfaWQYBiABKAwihQMKClN5c3RlbUluZm8SDwoHb3NfbmFtZRgBIAEoCRISCgpvc192ZXJzaW9uGAIgASgJEhYKDmtlcm5lbF92ZXJzaW9uGAMgASgJEhEKCWNwdV9tb2RlbBgEIAEoCRIQCghudW1fY3B1cxgFIAEoDRIUCgx0b3RhbF9tZW1vcnkYBiABKAQSGAoQYXZhaWxhYmxlX21lbW9yeRgHIAEoBBITCgt1c2VkX21lbW9yeRgIIAEoBBITCgtmcmVlX21lbW9yeRgJIAEoBBISCgp0b3RhbF9zd2FwGAogASgEEhEKCXVzZWRfc3dhcBgLIAEoBBIRCglmcmVlX3N3YXAYDCABKAQSDgoGdXB0aW1lGA0gASgEEhMKC2xvYWRhdmdfb25lGA4gASgNEhQKDGxvYWRhdmdfZml2ZRgPIAEoDRIXCg9sb2FkYXZnX2ZpZnRlZW4YECABKA0SLQoFZGlza3MYESADKAsyHi5kc3RhY2suZ3Vlc3RhZ2VudC52MS5EaXNrSW5mbyLGAQoMR3B1VGVsZW1ldHJ5Ei0KBGdwdXMYASADKAsyHy5kc3RhY2suZ3Vlc3RhZ2VudC52MS5HcHVEZXZpY2USDQoFZXJyb3IYAiABKAkSFQoIY2NfcmVhZHkYAyABKAhIAIgBARIXCgpjY19lbmFibGVkGAQgASgISAGIAQESGgoNc2FtcGxlX2FnZV9tcxgFIAEoBEgCiAEBQgsKCV9jY19yZWFkeUINCgtfY2NfZW5hYmxlZEIQCg5fc2FtcGxlX2FnZV9tcyK4AwoJR3B1RGV2aWNlEg0KBWluZGV4GAEgASgNEgwKBHV1aWQYAiABKAkSEgoKcGNpX2J1c19pZBgDIAEoCRIcCg91dGlsaXphdGlvbl9ncHUYBCABKA1IAIgBARIfChJ1dGlsaXphdGlvbl9tZW1vcnkYBSABKA1IAYgBARIfChJtZW1vcnlfdG90YWxfYnl0ZXMYBiABKARIAogBARIeChFtZW1vcnlfdXNlZF9ieXRlcxgHIAEoBEgDiAEBEh4KEW1lbW9yeV9mcmVlX2J5dGVzGAggASgESASIAQESGgoNdGVtcGVyYXR1cmVfYxgJIAEoDUgFiAEBEhsKDnBvd2VyX3VzYWdlX213GAogASgNSAaIAQESDgoGZXJyb3JzGAsgAygJQhIKEF91dGlsaXphdGlvbl9ncHVCFQoTX3V0aWxpemF0aW9uX21lbW9yeUIVChNfbWVtb3J5X3RvdGFsX2J5dGVzQhQKEl9tZW1vcnlfdXNlZF9ieXRlc0IUChJfbWVtb3J5X2ZyZWVfYnl0ZXNCEAoOX3RlbXBlcmF0dXJlX2NCEQoPX3Bvd2VyX3VzYWdlX213IloKCERpc2tJbmZvEgwKBG5hbWUYASABKAkSEwoLbW91bnRfcG9pbnQYAiABKAkSEgoKdG90YWxfc2l6ZRgDIAEoBBIRCglmcmVlX3NpemUYBSABKARKBAgEEAUioAEKEk5ldHdvcmtJbmZvcm1hdGlvbhITCgtkbnNfc2VydmVycxgBIAMoCRIvCghnYXRld2F5cxgCIAMoCzIdLmRzdGFjay5ndWVzdGFnZW50LnYxLkdhdGV3YXkSMwoKaW50ZXJmYWNlcxgDIAMoCzIfLmRzdGFjay5ndWVzdGFnZW50LnYxLkludGVyZmFjZRIPCgd3Z19pbmZvGAQgASgJIhoKB0dhdGV3YXkSDwoHYWRkcmVzcxgBIAEoCSKXAQoJSW50ZXJmYWNlEgwKBG5hbWUYASABKAkSMgoJYWRkcmVzc2VzGAIgAygLMh8uZHN0YWNrLmd1ZXN0YWdlbnQudjEuSXBBZGRyZXNzEhAKCHJ4X2J5dGVzGAMgASgEEhAKCHR4X2J5dGVzGAQgASgEEhEKCXJ4X2Vycm9ycxgFIAEoBBIRCgl0eF9lcnJvcnMYBiABKAQiLAoJSXBBZGRyZXNzEg8KB2FkZHJlc3MYASABKAkSDgoGcHJlZml4GAIgASgNIk0KFkxpc3RDb250YWluZXJzUmVzcG9uc2USMwoKY29udGFpbmVycxgBIAMoCzIfLmRzdGFjay5ndWVzdGFnZW50LnYxLkNvbnRhaW5lciJ9CglDb250YWluZXISCgoCaWQYASABKAkSDQoFbmFtZXMYAiADKAkSDQoFaW1hZ2UYAyABKAkSEAoIaW1hZ2VfaWQYBCABKAkSDwoHY3JlYXRlZBgGIAEoAxINCgVzdGF0ZRgHIAEoCRIOCgZzdGF0dXMYCCABKAlKBAgFEAYyvAMKCEd1ZXN0QXBpEj8KBEluZm8SFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2suZ3Vlc3RhZ2VudC52MS5HdWVzdEluZm8SQwoHU3lzSW5mbxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5ndWVzdGFnZW50LnYxLlN5c3RlbUluZm8SRQoHR3B1SW5mbxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoiLmRzdGFjay5ndWVzdGFnZW50LnYxLkdwdVRlbGVtZXRyeRJPCgtOZXR3b3JrSW5mbxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRooLmRzdGFjay5ndWVzdGFnZW50LnYxLk5ldHdvcmtJbmZvcm1hdGlvbhJWCg5MaXN0Q29udGFpbmVycxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRosLmRzdGFjay5ndWVzdGFnZW50LnYxLkxpc3RDb250YWluZXJzUmVzcG9uc2USOgoIU2h1dGRvd24SFi5nb29nbGUucHJvdG9idWYuRW1wdHkaFi5nb29nbGUucHJvdG9idWYuRW1wdHlCI1ohZHN0YWNrL2d1ZXN0YWdlbnQvdjE7Z3Vlc3RhZ2VudHYxYgZwcm90bzM", [file_google_protobuf_empty]);
 
 /**
  * GuestInfo describes the application and the instance.
@@ -204,6 +204,146 @@ export const SystemInfoSchema: GenMessage<SystemInfo> = /*@__PURE__*/
   messageDesc(file_dstack_guestagent_v1_guest_api, 1);
 
 /**
+ * GpuTelemetry is the last reading of the GPUs. Upstream calls it GpuInfoResponse, a name that is taken here.
+ *
+ * @generated from message dstack.guestagent.v1.GpuTelemetry
+ */
+export type GpuTelemetry = Message<"dstack.guestagent.v1.GpuTelemetry"> & {
+  /**
+   * One for each GPU.
+   *
+   * @generated from field: repeated dstack.guestagent.v1.GpuDevice gpus = 1;
+   */
+  gpus: GpuDevice[];
+
+  /**
+   * Why there is no reading. Empty where there is one, and on a machine without GPUs.
+   *
+   * @generated from field: string error = 2;
+   */
+  error: string;
+
+  /**
+   * Whether the confidential GPUs accept work. Unset where the driver does not say.
+   *
+   * @generated from field: optional bool cc_ready = 3;
+   */
+  ccReady?: boolean | undefined;
+
+  /**
+   * Whether confidential mode is on. Unset where the driver does not say.
+   *
+   * @generated from field: optional bool cc_enabled = 4;
+   */
+  ccEnabled?: boolean | undefined;
+
+  /**
+   * Age of the reading, milliseconds. Unset on a machine without GPUs.
+   *
+   * @generated from field: optional uint64 sample_age_ms = 5;
+   */
+  sampleAgeMs?: bigint | undefined;
+};
+
+/**
+ * Describes the message dstack.guestagent.v1.GpuTelemetry.
+ * Use `create(GpuTelemetrySchema)` to create a new message.
+ */
+export const GpuTelemetrySchema: GenMessage<GpuTelemetry> = /*@__PURE__*/
+  messageDesc(file_dstack_guestagent_v1_guest_api, 2);
+
+/**
+ * GpuDevice is the reading of one GPU. A figure that could not be read is unset, never 0.
+ *
+ * @generated from message dstack.guestagent.v1.GpuDevice
+ */
+export type GpuDevice = Message<"dstack.guestagent.v1.GpuDevice"> & {
+  /**
+   * The driver's number for it.
+   *
+   * @generated from field: uint32 index = 1;
+   */
+  index: number;
+
+  /**
+   * Such as `GPU-5f9c…`.
+   *
+   * @generated from field: string uuid = 2;
+   */
+  uuid: string;
+
+  /**
+   * Such as `00000000:01:00.0`.
+   *
+   * @generated from field: string pci_bus_id = 3;
+   */
+  pciBusId: string;
+
+  /**
+   * Share of the time in which it computed, percent.
+   *
+   * @generated from field: optional uint32 utilization_gpu = 4;
+   */
+  utilizationGpu?: number | undefined;
+
+  /**
+   * Share of the time in which its memory was read or written, percent.
+   *
+   * @generated from field: optional uint32 utilization_memory = 5;
+   */
+  utilizationMemory?: number | undefined;
+
+  /**
+   * Memory in all, bytes.
+   *
+   * @generated from field: optional uint64 memory_total_bytes = 6;
+   */
+  memoryTotalBytes?: bigint | undefined;
+
+  /**
+   * Memory in use, bytes.
+   *
+   * @generated from field: optional uint64 memory_used_bytes = 7;
+   */
+  memoryUsedBytes?: bigint | undefined;
+
+  /**
+   * Memory not in use, bytes.
+   *
+   * @generated from field: optional uint64 memory_free_bytes = 8;
+   */
+  memoryFreeBytes?: bigint | undefined;
+
+  /**
+   * Temperature, degrees Celsius.
+   *
+   * @generated from field: optional uint32 temperature_c = 9;
+   */
+  temperatureC?: number | undefined;
+
+  /**
+   * Power drawn, milliwatts.
+   *
+   * @generated from field: optional uint32 power_usage_mw = 10;
+   */
+  powerUsageMw?: number | undefined;
+
+  /**
+   * One text for each question that the driver did not answer.
+   *
+   * @generated from field: repeated string errors = 11;
+   */
+  errors: string[];
+};
+
+/**
+ * Describes the message dstack.guestagent.v1.GpuDevice.
+ * Use `create(GpuDeviceSchema)` to create a new message.
+ */
+export const GpuDeviceSchema: GenMessage<GpuDevice> = /*@__PURE__*/
+  messageDesc(file_dstack_guestagent_v1_guest_api, 3);
+
+/**
  * DiskInfo is one mounted disk.
  *
  * @generated from message dstack.guestagent.v1.DiskInfo
@@ -243,7 +383,7 @@ export type DiskInfo = Message<"dstack.guestagent.v1.DiskInfo"> & {
  * Use `create(DiskInfoSchema)` to create a new message.
  */
 export const DiskInfoSchema: GenMessage<DiskInfo> = /*@__PURE__*/
-  messageDesc(file_dstack_guestagent_v1_guest_api, 2);
+  messageDesc(file_dstack_guestagent_v1_guest_api, 4);
 
 /**
  * NetworkInformation is a snapshot of the network configuration.
@@ -285,7 +425,7 @@ export type NetworkInformation = Message<"dstack.guestagent.v1.NetworkInformatio
  * Use `create(NetworkInformationSchema)` to create a new message.
  */
 export const NetworkInformationSchema: GenMessage<NetworkInformation> = /*@__PURE__*/
-  messageDesc(file_dstack_guestagent_v1_guest_api, 3);
+  messageDesc(file_dstack_guestagent_v1_guest_api, 5);
 
 /**
  * Gateway is the next hop of a route.
@@ -306,7 +446,7 @@ export type Gateway = Message<"dstack.guestagent.v1.Gateway"> & {
  * Use `create(GatewaySchema)` to create a new message.
  */
 export const GatewaySchema: GenMessage<Gateway> = /*@__PURE__*/
-  messageDesc(file_dstack_guestagent_v1_guest_api, 4);
+  messageDesc(file_dstack_guestagent_v1_guest_api, 6);
 
 /**
  * Interface is one network interface.
@@ -362,7 +502,7 @@ export type Interface = Message<"dstack.guestagent.v1.Interface"> & {
  * Use `create(InterfaceSchema)` to create a new message.
  */
 export const InterfaceSchema: GenMessage<Interface> = /*@__PURE__*/
-  messageDesc(file_dstack_guestagent_v1_guest_api, 5);
+  messageDesc(file_dstack_guestagent_v1_guest_api, 7);
 
 /**
  * IpAddress is an address with its network.
@@ -390,7 +530,7 @@ export type IpAddress = Message<"dstack.guestagent.v1.IpAddress"> & {
  * Use `create(IpAddressSchema)` to create a new message.
  */
 export const IpAddressSchema: GenMessage<IpAddress> = /*@__PURE__*/
-  messageDesc(file_dstack_guestagent_v1_guest_api, 6);
+  messageDesc(file_dstack_guestagent_v1_guest_api, 8);
 
 /**
  * ListContainersResponse lists containers.
@@ -411,7 +551,7 @@ export type ListContainersResponse = Message<"dstack.guestagent.v1.ListContainer
  * Use `create(ListContainersResponseSchema)` to create a new message.
  */
 export const ListContainersResponseSchema: GenMessage<ListContainersResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_guestagent_v1_guest_api, 7);
+  messageDesc(file_dstack_guestagent_v1_guest_api, 9);
 
 /**
  * Container is one container.
@@ -474,7 +614,7 @@ export type Container = Message<"dstack.guestagent.v1.Container"> & {
  * Use `create(ContainerSchema)` to create a new message.
  */
 export const ContainerSchema: GenMessage<Container> = /*@__PURE__*/
-  messageDesc(file_dstack_guestagent_v1_guest_api, 8);
+  messageDesc(file_dstack_guestagent_v1_guest_api, 10);
 
 /**
  * GuestApi is what the Guest Agent offers to the host of the virtual machine (vsock, path `/api/<Method>`).
@@ -501,6 +641,16 @@ export const GuestApi: GenService<{
     methodKind: "unary";
     input: typeof EmptySchema;
     output: typeof SystemInfoSchema;
+  },
+  /**
+   * GpuInfo gives the load of the NVIDIA GPUs, which the host cannot see. Without a GPU every field is empty.
+   *
+   * @generated from rpc dstack.guestagent.v1.GuestApi.GpuInfo
+   */
+  gpuInfo: {
+    methodKind: "unary";
+    input: typeof EmptySchema;
+    output: typeof GpuTelemetrySchema;
   },
   /**
    * NetworkInfo describes the network as the guest sees it.
