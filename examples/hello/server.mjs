@@ -6,7 +6,8 @@ import { createServer, request } from 'node:http';
 import { json } from 'node:stream/consumers';
 
 const { SIGNING_KEY, API_KEY, HOST = '127.0.0.1', PORT = '3000' } = process.env;
-if (!SIGNING_KEY || !API_KEY) throw new Error('SIGNING_KEY or API_KEY is missing: start this with `dstack run`');
+if (!SIGNING_KEY) throw new Error('SIGNING_KEY is missing: start this with `dstack run --key SIGNING_KEY=signing`');
+if (!API_KEY) throw new Error('API_KEY is missing or empty: seal it with `dstack env seal`');
 const signingKey = Buffer.from(SIGNING_KEY, 'hex');
 const socketPath = process.env['DSTACK_SIMULATOR_ENDPOINT'] ?? '/var/run/dstack.sock';
 
@@ -21,9 +22,12 @@ function sign(message, authorization) {
   return [200, { mac: createHmac('sha256', signingKey).update(message).digest('hex') }];
 }
 
-/** @type {(challenge: string) => Promise<Reply>} */
+/**
+ * With the SDK this is one call, `answerChallenge`. This example installs no package.
+ * @type {(challenge: string) => Promise<Reply>}
+ */
 async function attest(challenge) {
-  if (!/^([0-9a-f]{2}){0,64}$/i.test(challenge)) return [400, { error: 'challenge must be at most 64 bytes of hex' }];
+  if (!/^([0-9a-f]{2}){1,64}$/i.test(challenge)) return [400, { error: 'the challenge must be 1 to 64 bytes, in hex' }];
   // Never attest a client's bytes unhashed: evidence over a TLS key of theirs would get them the application's keys.
   const reportData = createHash('sha512').update('app-data:').update(challenge, 'hex').digest('hex');
   const call = request({
@@ -46,12 +50,15 @@ async function route({ url = '/', headers }) {
   return [pathname === '/' ? 200 : 404, { paths: ['/sign?message=', '/attestation?challenge='] }];
 }
 
+// Process 1 of a container ignores every signal that it has no handler for.
+for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => process.exit(0));
+
 createServer(async (incoming, response) => {
   try {
     const [status, body] = await route(incoming);
     response.writeHead(status, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`);
   } catch (error) {
     process.stderr.write(`${String(error)}\n`);
-    response.writeHead(503).end();
+    response.writeHead(503, { 'retry-after': '1' }).end();
   }
 }).listen(Number(PORT), HOST, () => process.stdout.write(`listening on http://${HOST}:${PORT}\n`));
