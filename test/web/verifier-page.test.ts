@@ -1,9 +1,11 @@
 import { execFile } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { extname, join, resolve } from 'node:path';
 import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
+import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { hex } from '../../src/encoding/hex.js';
 import { createDevelopmentNitroPki } from '../../src/simulator/nitro-pki.js';
@@ -14,6 +16,7 @@ import { publishedApplication } from '../support/attestation/published-applicati
 import { sampleGpu } from '../support/attestation/sample-gpu.js';
 import { NOW, pem } from '../support/attestation/mini-amd.js';
 import { machine } from '../support/attestation/snp-machine.js';
+import { PLATFORMS, startMachine } from '../support/cli/machines.js';
 import { crl } from '../support/mini-ca.js';
 import { needChromium, type Page, serve, withPage } from '../support/chromium.js';
 import { clock, SEED } from '../support/development-kms.js';
@@ -120,7 +123,7 @@ test('the page says first which application it is, or the one reason why not', a
       ['2', 'ab'.repeat(32), /^Refused: /],
       ['', hex(CHALLENGE), /^This says it is application/],
     ] as const) {
-      await Promise.all([enter('evidence', ''), enter('gpus', count), enter('report-data', challenge)]);
+      await Promise.all([enter('evidence', ''), enter('gpus', count), enter('challenge', challenge)]);
       expect((await verdictOn(page, at('answer.json'))).headline).toMatch(headline);
     }
     const facts = await page.evaluate(
@@ -131,7 +134,7 @@ test('the page says first which application it is, or the one reason why not', a
     const { attestation } = JSON.parse(await readFile(at('answer.json'), 'utf8')) as { attestation: string };
     const payload = `{"evidence_list":${await readFile(at('bare.json'), 'utf8')}}`;
     await writeFile(at('saved.json'), `\ufeff${JSON.stringify({ attestation, nvidia_payload: payload })}`, 'utf16le');
-    await Promise.all([enter('evidence', ''), enter('gpus', '2'), enter('report-data', ''), enter('app-id', APP_ID)]);
+    await Promise.all([enter('evidence', ''), enter('gpus', '2'), enter('challenge', ''), enter('app-id', APP_ID)]);
     const saved = await verdictOn(page, at('saved.json'));
     expect(saved.headline).toMatch(/^Refused: reports of 2 genuine GPUs.*binds them to this machine/);
     expect(saved.checks.join()).toContain('an id alone proves no code');
@@ -218,3 +221,26 @@ test('pasted evidence is judged by an expect file', async (context) => {
     await text('headline').toMatch(/^Refused: .*GPU/);
   });
 }, 90_000);
+
+test('an answer of the SDK passes for its own challenge only, on every platform', async (context) => {
+  needChromium(context);
+  await withPage(`${site?.origin}/index.html`, join(folder, 'challenge-profile'), async (page) => {
+    for (const platform of PLATFORMS) {
+      const { agent, trust } = await startMachine(platform);
+      const client = new DstackClient(agent.directory.dstackSock);
+      await page.evaluate("document.getElementById('form').reset()");
+      await choose(page, 'collateral', [String(trust.collateral)]);
+      await choose(page, 'roots', trust.roots);
+      const judged = async (answer: object, challenge: string): ReturnType<typeof verdictOn> => {
+        const file = join(agent.directory.path, `${randomUUID()}.json`);
+        await writeFile(file, JSON.stringify(answer));
+        await page.evaluate(`document.getElementById('challenge').value = '${challenge}'`);
+        return verdictOn(page, file);
+      };
+      const answer = await client.answerChallenge(CHALLENGE);
+      expect((await judged(answer, hex(CHALLENGE))).checks.join(), platform).toMatch(/Passed\s*challenge/i);
+      expect((await judged(answer, 'ab')).headline).toMatch(/^Refused: the evidence was not made for this challenge/);
+      expect((await judged(await client.attest(CHALLENGE), hex(CHALLENGE))).headline).toContain('the raw challenge');
+    }
+  });
+}, 180_000);

@@ -12,15 +12,19 @@ import { VerificationError } from '../../src/errors/verification-error.ts';
  */
 export function withGpus(answer, count, options) {
   const { bundles, challenge: repeated } = gpusInAnswer(answer);
-  const { reportData, ...expected } = options.expected;
-  const challenge = challengeOf(reportData);
+  const { challenge: _challenge, reportData: _reportData, ...expected } = options.expected;
+  const challenge = challengeOf(options.expected);
   if (bundles.length > 0 && (challenge ?? repeated) === null)
-    throw new Error('enter the challenge that this machine was sent, under "What you expect of it"');
+    throw new Error('enter the challenge that this machine was sent');
   const gpus = expectedGpus(answer, count, challenge);
   return { demands: { ...options, expected, gpus }, freshBy: challenge === null ? 'nothing' : 'challenge' };
 }
 
-function challengeOf(text) {
+/** With GPUs, either field takes the challenge. */
+function challengeOf({ challenge, reportData }) {
+  if (challenge !== undefined && reportData !== undefined)
+    throw new Error('enter a challenge or report data, not both');
+  const text = challenge ?? reportData;
   if (text === undefined) return null;
   const bytes = bytesOfHex(text.trim());
   if (bytes?.length !== 32) throw new Error('a challenge to GPUs is 64 hex digits');
@@ -31,7 +35,7 @@ function challengeOf(text) {
 export async function judgeGpuFile({ bundle, nonce }, count, { at, sources, expected, roots }) {
   try {
     const evidence = parseGpuBundle(bundle);
-    const wanted = challengeOf(expected.reportData);
+    const wanted = challengeOf(expected);
     const verdict = await judgeGpus(evidence, {
       now: at.getTime() / 1000,
       // Without an expected nonce, the devices must at least agree on one.

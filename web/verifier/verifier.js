@@ -49,7 +49,7 @@ async function optionsFromForm() {
   const [measurements] = element('measurements').files;
   const [collateral] = element('collateral').files;
   const [minimum] = element('snp-minimum').files;
-  const texts = { appId: 'app-id', reportData: 'report-data', osImageHash: 'os-image' };
+  const texts = { challenge: 'challenge', appId: 'app-id', reportData: 'report-data', osImageHash: 'os-image' };
   const given = Object.entries(texts).filter(([, id]) => element(id).value.trim() !== '');
   const expected = Object.fromEntries(given.map(([name, id]) => [name, element(id).value]));
   if (compose !== undefined)

@@ -14,14 +14,16 @@ import { CollateralError } from '../../errors/collateral-error.js';
 import { readOrThrow } from '../../errors/format-error.js';
 import { VerificationError } from '../../errors/verification-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { equalBytes } from '../../encoding/bytes.js';
 import { hex } from '../../encoding/hex.js';
 import { certificateCheck } from './certificate.js';
+import { answersTo } from './challenge.js';
 import { checksOfUnverified } from './check.js';
 import { type Confirmed, examine, type Examination } from './examine.js';
 import { demandedGpus, gpuBinding, judgeMachineGpus } from './gpus.js';
 import { bindingCheck, expectedChecks } from './expected.js';
-import { readExpected } from './expected-values.js';
-import type { ExpectedGpus, JudgeOptions } from './options.js';
+import { type ExpectedBytes, readExpected } from './expected-values.js';
+import type { Expected, ExpectedGpus, JudgeOptions } from './options.js';
 import type { Check, EvidenceVerdict, MeasuredApplication, Refusal } from './verdict.js';
 
 export interface DetailedVerdict {
@@ -32,7 +34,7 @@ export interface DetailedVerdict {
 
 /** `judgeEvidence`, with what the verdict was made from. Not part of the library. */
 export async function judgeInDetail(evidence: Uint8Array, options: JudgeOptions): Promise<DetailedVerdict> {
-  const request = readOptions(options);
+  const request = readOptions(options, evidence);
   const found = readEvidence(evidence);
   try {
     const confirmed = await verifyUnderAny(examine(found), request);
@@ -58,22 +60,25 @@ interface Request {
   readonly explicit: readonly ExplicitRoot[];
   readonly sevSnp: Required<SnpInputs>;
   readonly policy: AppraisalPolicy;
-  readonly expected: ReturnType<typeof readExpected>;
+  readonly expected: ExpectedBytes;
   readonly images: ImageRules;
   readonly gpus: ExpectedGpus | null;
 }
 
-function readOptions({
-  at,
-  sources = NO_SOURCES,
-  roots = [],
-  amdCertificates = [],
-  sevSnpTcbRequirements: requirements,
-  tcb = {},
-  expected = {},
-  images = NO_KNOWN_IMAGES,
-  gpus,
-}: JudgeOptions): Request {
+function readOptions(
+  {
+    at,
+    sources = NO_SOURCES,
+    roots = [],
+    amdCertificates = [],
+    sevSnpTcbRequirements: requirements,
+    tcb = {},
+    expected = {},
+    images = NO_KNOWN_IMAGES,
+    gpus,
+  }: JudgeOptions,
+  evidence: Uint8Array,
+): Request {
   const now = at instanceof Date ? at.getTime() / 1000 : Number.NaN;
   if (Number.isNaN(now)) throw new VerifyInputError('USAGE', 'the time to judge at is not a valid Date');
   return {
@@ -91,10 +96,22 @@ function readOptions({
             ),
     },
     policy: { ...STRICT_POLICY, ...tcb, measurements: ANY_MEASUREMENT, insecureAllowDebug: false },
-    expected: readExpected(gpus === undefined ? expected : { ...expected, ...gpuBinding(gpus, expected) }),
+    expected: expectedOf(expected, gpus, evidence),
     images,
     gpus: demandedGpus(gpus, expected),
   };
+}
+
+/** The expected values, with the report data that a challenge or evidence of GPUs stands for. */
+function expectedOf(expected: Expected, gpus: ExpectedGpus | undefined, evidence: Uint8Array): ExpectedBytes {
+  const read = readExpected(expected);
+  const { challenge } = read;
+  const bound = gpus === undefined ? {} : gpuBinding(gpus, expected);
+  if (gpus === undefined || bound.reportData === undefined)
+    return challenge === null ? read : { ...read, reportData: answersTo(challenge, evidence) };
+  if (challenge !== null && !equalBytes(challenge, gpus.challenge))
+    throw new VerifyInputError('USAGE', 'expected values: the challenge is not that of the option gpus');
+  return { ...read, reportData: readExpected(bound).reportData };
 }
 
 async function verdictOn(

@@ -6,13 +6,16 @@ import type { Expected } from './options.js';
 export type OneOf = readonly Uint8Array[] | null;
 
 /** `Expected`, checked and decoded. */
-export type ExpectedBytes = Readonly<Record<'reportData' | 'appId' | 'composeHash' | 'osImageHash' | 'kmsRoot', OneOf>>;
+export type ExpectedBytes = Readonly<
+  Record<'reportData' | 'appId' | 'composeHash' | 'osImageHash' | 'kmsRoot', OneOf>
+> & { readonly challenge: Uint8Array | null };
 
 export const REPORT_DATA_BYTES = 64;
 const MAX_VALUES = 256;
 const MAX_GPUS = 64;
 /** The least and most bytes of a value. */
 const LENGTHS = {
+  challenge: [1, 64],
   reportData: [0, REPORT_DATA_BYTES],
   appId: [20, 20],
   composeHash: [32, 32],
@@ -33,7 +36,8 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
     const found = typeof value === 'string' ? bytesOfHex(value) : value;
     const [least, most] = LENGTHS[name];
     if (found instanceof Uint8Array && found.length >= least && found.length <= most) return found;
-    throw usage(`${place} is not ${least === most ? most : `at most ${most}`} bytes, or their hex`);
+    const range = least === 0 ? `at most ${most}` : `${least} to ${most}`;
+    throw usage(`${place} is not ${least === most ? most : range} bytes, or their hex`);
   };
   const one = (name: Name): OneOf => (has(name) ? [bytes(name, expected[name])] : null);
   const list = (name: Name): OneOf => {
@@ -52,7 +56,9 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
   const { gpus = 0 } = expected;
   if (has('gpus') && !(Number.isInteger(gpus) && gpus >= 1 && gpus <= MAX_GPUS))
     throw usage(`gpus is not a number of 1 to ${MAX_GPUS}`);
+  if (has('challenge') && has('reportData')) throw usage('give challenge or reportData, not both');
   return {
+    challenge: one('challenge')?.[0] ?? null,
     reportData: one('reportData'),
     appId: one('appId'),
     composeHash: either('composeHash', 'composeHashes'),

@@ -9,6 +9,7 @@ import { hex, parseHex } from '../../encoding/hex.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { readJson } from '../../encoding/json.js';
 import { tryRead } from '../../errors/format-error.js';
+import { whyNoAnswer } from './challenge.js';
 import type { Confirmed } from './examine.js';
 import { type ExpectedBytes, type OneOf, REPORT_DATA_BYTES } from './expected-values.js';
 import type { Check, CheckName, Refusal } from './verdict.js';
@@ -42,7 +43,7 @@ export async function expectedChecks(
   return [
     check('report-data', expected.reportData?.map(padded) ?? null, reportData && padded(reportData), {
       missing: () => mismatch('the evidence has no report data'),
-      other: () => (vouchesForGpus ? notVouchedFor() : mismatch('report data are not the expected ones')),
+      other: (found) => (vouchesForGpus ? notVouchedFor() : otherReportData(found, expected.challenge)),
     }),
     check('app-id', expected.appId, application?.appId ?? null, {
       missing: () => notMeasured('application id'),
@@ -122,6 +123,10 @@ function padded(reportData: Uint8Array): Uint8Array {
 
 function mismatch(detail: string): VerificationError {
   return new VerificationError('REPORT_DATA_MISMATCH', detail);
+}
+
+function otherReportData(found: string, challenge: Uint8Array | null): VerificationError {
+  return mismatch(challenge === null ? 'report data are not the expected ones' : whyNoAnswer(challenge, found));
 }
 
 function notVouchedFor(): VerificationError {

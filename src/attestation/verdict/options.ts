@@ -59,7 +59,9 @@ export interface ExpectedGpus extends Pick<
  * signature. Without any, a verdict says that a TEE runs somebody's application.
  */
 export interface Expected {
-  /** At most 64 bytes, padded with zeros as the guest agent pads them. */
+  /** The 1 to 64 random bytes that were sent to `/attestation?challenge=`. Shows that the evidence is fresh. */
+  readonly challenge?: Uint8Array | string;
+  /** In place of `challenge`, for data that the application chose: at most 64 bytes, padded with zeros. */
   readonly reportData?: Uint8Array | string;
   /** 20 bytes. */
   readonly appId?: Uint8Array | string;

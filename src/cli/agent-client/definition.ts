@@ -30,7 +30,7 @@ export function quoteCommand(): Command {
     'quote',
     'print evidence of this machine, for `dstack verify`: bytes to a file or pipe, hex to a terminal',
   )
-    .option('--report-data <hex>', 'data for the hardware to sign, at most 64 bytes', '')
+    .option('--report-data <hex>', "data for the hardware to sign, at most 64 bytes; never a caller's bytes", '')
     .action(async (options: AgentOptions & { reportData: string }) => {
       const { getQuote } = await import('./quote.js');
       await ask(options, (agent) => getQuote(agent, options.reportData));

@@ -21,5 +21,5 @@ export async function askSocket(socket: string, withGpus: boolean): Promise<Serv
   });
   if (withGpus && NO_GPUS.includes(answer.status)) return askSocket(socket, false);
   if (answer.status !== 200) throw new CommandError('UNAVAILABLE', `${socket} gives no evidence: ${refusalOf(answer)}`);
-  return { evidence: answer.body, challenge, reportData: challenge, certificate: null, isLocal: true };
+  return { evidence: answer.body, challenge, fresh: { reportData: challenge }, certificate: null, isLocal: true };
 }

@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../crypto/report-data.js';
+import type { Expected } from '../../attestation/verdict/options.js';
 import { CommandError } from '../../errors/command-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 
@@ -17,8 +17,8 @@ export interface ServerEvidence {
   /** In any form. */
   readonly evidence: Uint8Array;
   readonly challenge: Uint8Array;
-  /** Report data that only fresh evidence has, without GPUs; null for evidence in the server's certificate. */
-  readonly reportData: Uint8Array | null;
+  /** What only fresh evidence has, without GPUs; null for evidence in the server's certificate. */
+  readonly fresh: Pick<Expected, 'challenge' | 'reportData'> | null;
   /** Certificate of the TLS server, DER; null over plain HTTP. */
   readonly certificate: Uint8Array | null;
   /** The URL that answered 404, where the evidence is from the certificate instead. */
@@ -44,14 +44,13 @@ export async function askUrl(text: string, withGpus = false): Promise<ServerEvid
   if (withGpus) url.searchParams.set('gpus', 'true');
   const answer = await getPage(url);
   const { status, body, certificate } = answer;
-  const reportData = taggedReportData(REPORT_DATA_TAG.appData, challenge);
-  if (status === 200) return { evidence: body, challenge, reportData, certificate, isLocal: false };
+  if (status === 200) return { evidence: body, challenge, fresh: { challenge }, certificate, isLocal: false };
   if (withGpus && NO_GPUS.includes(status)) return askUrl(text);
   if (status === 404 && certificate !== null)
     return {
       evidence: certificate,
       challenge,
-      reportData: null,
+      fresh: null,
       certificate,
       notFound: url.origin + url.pathname,
       isLocal: false,

@@ -3,7 +3,7 @@ import { ANY_TCB } from '../../attestation/appraisal/policy.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
 import { parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
-import type { JudgeOptions } from '../../attestation/verdict/options.js';
+import type { Expected, JudgeOptions } from '../../attestation/verdict/options.js';
 import { printable, printableJson } from '../../encoding/printable.js';
 import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
@@ -35,7 +35,7 @@ export interface VerifyCommandOptions extends ExpectedOptions, ImageOptions, Snp
   readonly dev?: boolean;
   /** Number of GPUs that the machine must have. */
   readonly gpus?: string | null;
-  /** The challenge that a file with evidence of GPUs answers, hex. */
+  /** The challenge that saved evidence answers, hex. */
   readonly challenge?: string | null;
   /** Deviations of GPUs that are accepted. */
   readonly gpuTolerate?: readonly string[];
@@ -58,7 +58,8 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     const simulated = dev ? { ...developmentSystem().verification, online: null } : {};
     const given = await readOptions({ ...options, ...simulated }, compose, io);
     const { expected, count } = withPublished(published, given.expected ?? {}, gpuCount(options.gpus ?? null));
-    const judgement = await judge(options.file, { ...given, expected }, wantedGpus(count, options), io);
+    const demands = { ...given, expected: { ...expected, ...(count === null ? challengeOf(options) : {}) } };
+    const judgement = await judge(options.file, demands, wantedGpus(count, options), io);
     const { verdict, hint = composeHint(verdict, compose) } = judgement;
     for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint)) io.out(line);
     if (verdict.accepted) return 0;
@@ -95,12 +96,18 @@ async function readOptions(
   };
 }
 
+/** With GPUs, the challenge is part of the demands on them. */
+function challengeOf({ challenge = null, reportData }: VerifyCommandOptions): Pick<Expected, 'challenge'> {
+  if (challenge === null) return {};
+  if (reportData !== null) throw new CommandError('USAGE', 'give --challenge or --report-data, not both');
+  return { challenge: hexOption('--challenge', challenge, 1, 64) };
+}
+
 function wantedGpus(count: number | null, { challenge = null, gpuTolerate = [] }: VerifyCommandOptions): WantedGpus {
-  if (count === null && (challenge !== null || gpuTolerate.length > 0))
-    throw new CommandError('USAGE', '--challenge and --gpu-tolerate need --gpus');
+  if (count === null && gpuTolerate.length > 0) throw new CommandError('USAGE', '--gpu-tolerate needs --gpus');
   return {
     count,
-    challenge: challenge === null ? null : hexOption('--challenge', challenge, 32),
+    challenge: challenge === null || count === null ? null : hexOption('--challenge', challenge, 32),
     tolerance: gpuTolerance(gpuTolerate),
     allowUnbound: gpuTolerate.includes('unbound'),
   };
@@ -127,15 +134,15 @@ async function judgeServer(
   { count, challenge: given, tolerance }: WantedGpus,
 ): Promise<Judgement> {
   const { expected = {}, ...others } = options;
-  if (expected.reportData !== undefined || given !== null)
+  if ((expected.reportData ?? expected.challenge) !== undefined || given !== null)
     throw new CommandError(
       'USAGE',
       'a machine is asked over a challenge of its own, not over --report-data or --challenge',
     );
-  const { evidence, challenge, reportData, certificate, notFound, isLocal } = await ask();
+  const { evidence, challenge, fresh, certificate, notFound, isLocal } = await ask();
   const demands =
     count === null
-      ? { expected: reportData === null ? expected : { ...expected, reportData } }
+      ? { expected: { ...expected, ...fresh } }
       : { expected, gpus: { ...expectedGpus(evidence, count, challenge), ...tolerance } };
   const judged = await judgeInDetail(evidence, { ...others, ...demands }).catch((cause: unknown) => {
     if (notFound === undefined || !(cause instanceof VerifyInputError)) throw cause;
@@ -143,7 +150,7 @@ async function judgeServer(
   });
   const { verdict } = judged;
   const fallback = `${notFound} answers 404: this is the evidence in the server's certificate, made earlier`;
-  const rows = rowsOf(verdict, reportData === null ? 'report data' : 'challenge').map((row) =>
+  const rows = rowsOf(verdict, fresh === null ? 'report data' : 'challenge').map((row) =>
     row.name === 'challenge' && notFound !== undefined ? { ...row, detail: fallback } : row,
   );
   if (!verdict.accepted || isLocal) return { ...judged, rows };

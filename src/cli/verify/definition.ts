@@ -30,6 +30,7 @@ Exit status: 0 accepted, 1 refused, 2 unreadable or used wrongly, 3 no verdict b
 Examples:
   dstack verify https://app.example.com --expect expect.json
   dstack verify https://app.example.com --compose app-compose.json --os-image <hash>
+  dstack verify answer.json --challenge <hex> --online --expect expect.json
   dstack quote | dstack verify - --online --compose app-compose.json`;
 
 const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
@@ -49,9 +50,9 @@ export function verifyCommand(): Command {
       '--os-image <hash>',
       'the OS image it runs on, or the image of a Nitro Enclave; or the folder of an OS image',
     )
+    .option('--challenge <hex>', 'for a saved answer of /attestation: the challenge you sent; with --gpus, 32 bytes')
     .option('--report-data <hex>', 'the data it attests, zero-padded to 64 bytes')
     .option('--gpus <count>', 'this many NVIDIA GPUs, genuine and with firmware that NVIDIA published')
-    .option('--challenge <hex>', 'the 32 bytes that a file with evidence of GPUs was made for')
     .option(
       '--gpu-tolerate <what>',
       'index of a measurement that may differ, signer-on-hold, trailing-zeros or unbound; may be repeated',

@@ -29,7 +29,7 @@ async function judgeContent(evidence: Uint8Array, options: JudgeOptions, gpus: W
     if (Object.keys(options.expected ?? {}).length > 0)
       throw new VerifyInputError(
         'USAGE',
-        'this is evidence of GPUs alone: it has no application, image or report data',
+        'this is evidence of GPUs alone: it has no application, image or report data, and --challenge needs --gpus',
       );
     const { verdict, row } = await judgeUnboundGpus(unbound, null, options, gpus);
     return { verdict, confirmed: null, rows: [row] };
@@ -40,7 +40,7 @@ async function judgeContent(evidence: Uint8Array, options: JudgeOptions, gpus: W
     return { ...judged, rows: rowsOf(judged.verdict, gpus.challenge === null ? 'nothing' : 'challenge') };
   }
   const machine = await judgeInDetail(evidence, options);
-  const rows = rowsOf(machine.verdict, 'report data');
+  const rows = rowsOf(machine.verdict, options.expected?.challenge === undefined ? 'report data' : 'challenge');
   if (unbound === null || !machine.verdict.accepted) return { ...machine, rows };
   const { verdict, row } =
     gpus.count === null

@@ -145,7 +145,7 @@ it.each([
   { gpus: 'two' },
   { gpus: '2', challenge: 'ab' },
   { gpus: '2', gpuTolerate: ['everything'] },
-  { challenge: 'cd'.repeat(32) },
+  { gpuTolerate: ['unbound'] },
 ])('refuses %j as a mistake', async (options) => {
   writeFileSync(at('good.json'), await answerWithGpus(MACHINE, GPUS, { record: RECORD }));
   expect(await verify({ trust }, at('good.json'), options)).toEqual({ status: 2, lines: [] });

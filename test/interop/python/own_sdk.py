@@ -11,6 +11,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from importlib.metadata import distributions, requires
 from pathlib import Path
 
@@ -29,6 +30,7 @@ def checks(system: dict, snippet: str) -> None:
     client = DstackClient(system["agentSocket"])
     _keys(client, system)
     _evidence(client, system)
+    _challenges(system)
     _certificates(client, system)
     _signs(client)
     _v1(DstackClientV1(system["agentSocket"]), system)
@@ -59,6 +61,35 @@ def _evidence(client: DstackClient, system: dict) -> None:
     with check("dstack-node version, gpu_info, is_reachable"):
         true(client.version().version != "", "no version")
         equal((client.gpu_info().attestation, client.is_reachable()), ("", True))
+
+
+def _challenges(system: dict) -> None:
+    challenge = os.urandom(32)
+    tagged = hashlib.sha512(b"app-data:" + challenge).digest()
+    # The v1 API answers in MessagePack, where bytes are a list of numbers.
+    listed = b"".join(bytes([byte] if byte < 0x80 else [0xCC, byte]) for byte in tagged)
+    with check("dstack-node answer_challenge: evidence over the tagged hash, as JSON"):
+        for client, data in ((DstackClient(system["agentSocket"]), tagged), (DstackClientV1(system["agentSocket"]), listed)):
+            for given in (challenge, challenge.hex(), f"0x{challenge.hex().upper()}"):
+                answer = json.loads(json.dumps(client.answer_challenge(given)))
+                equal(list(answer), ["attestation"])
+                true(data.hex() in answer["attestation"], "other data")
+    with check("dstack-node answer_challenge: a caller's mistake is no outage"):
+        absent = DstackClient("/nowhere")
+        for given in (None, "", "0x", "abc", "xy", "ab\n", "ab cd", "00" * 65, b"", bytes(65), ["ab"], 12):
+            equal(raises(DstackError, lambda: absent.answer_challenge(given)).code, "INVALID_CHALLENGE")
+        for _ in range(6):
+            equal(raises(DstackError, lambda: absent.answer_challenge("00" * 64)).code, "UNREACHABLE")
+    with check("dstack-node answer_challenge: four at a time"), tempfile.TemporaryDirectory() as directory:
+        with socket.socket(socket.AF_UNIX) as slow, ThreadPoolExecutor(4) as pool:
+            slow.bind(f"{directory}/agent.sock")
+            slow.listen()
+            calls = [pool.submit(DstackClient(slow.getsockname()).answer_challenge, "ab") for _ in range(4)]
+            waiting = [slow.accept()[0] for _ in calls]
+            equal(raises(DstackError, lambda: absent.answer_challenge("ab")).code, "RESOURCE_EXHAUSTED")
+            slow.close()
+            for connection in waiting:
+                connection.close()
 
 
 def _certificates(client: DstackClient, system: dict) -> None:

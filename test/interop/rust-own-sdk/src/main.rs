@@ -52,6 +52,7 @@ fn main() -> Outcome {
         equal(v1.attest(&[0xa5; 64], true)?.boottime_gpu_evidence, vec![])?;
         equal((v1.info()?.app_id.as_str(), v1.version()?), (text("appId"), client.version()?))
     })?;
+    check("dstack-node answer_challenge", || challenges(&client, &v1))?;
     check("dstack-node: errors say what to do", || failures(&client))
 }
 
@@ -67,6 +68,39 @@ fn evidence(client: &DstackClient, app_id: &str) -> Outcome {
     equal(info.tcb_info.rtmr3, Some(hex(&quote.quote[520..568])))?;
     let event = info.tcb_info.event_log.last().ok_or("no events")?;
     equal((event.event.as_str(), event.event_payload.as_str()), ("own-rust", hex(b"payload").as_str()))
+}
+
+fn challenges(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
+    // printf 'app-data:\x12\x34\xde\xad\xbe\xef' | sha512sum
+    let tagged =
+        "47e7f84b16a9336b087cdadacf435c98dde1487bc159282d52382107e36ff3f0dce0b68905375d1a20fafee58ed745bb2f2f7f304a4590f16d59327889873972";
+    let bytes = [0x12, 0x34, 0xde, 0xad, 0xbe, 0xef];
+    // The v1 API answers in MessagePack, where bytes are a list of numbers.
+    let number = |digits: &str| if digits < "80" { digits.to_owned() } else { format!("cc{digits}") };
+    let listed: String = (0..128).step_by(2).map(|at| number(&tagged[at..at + 2])).collect();
+    for (answer, data) in [
+        (client.answer_challenge("1234deadbeef")?, tagged),
+        (client.answer_challenge(&bytes)?, tagged),
+        (v1.answer_challenge("0x1234DEADBEEF")?, &listed),
+    ] {
+        equal((answer.starts_with("{\"attestation\":\""), answer.contains(data)), (true, true))?;
+    }
+    let absent = DstackClient::at("/nowhere")?;
+    let code = |challenge: &str| absent.answer_challenge(challenge).expect_err("an answer from nowhere").code().to_owned();
+    for challenge in ["", "0x", "abc", "xy", "ab\n", &"00".repeat(65)] {
+        equal(code(challenge).as_str(), "INVALID_CHALLENGE")?;
+    }
+    let path = std::env::temp_dir().join(format!("own-sdk-slow-{}.sock", std::process::id()));
+    let (listener, slow) = (UnixListener::bind(&path)?, DstackClient::at(&path.to_string_lossy())?);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| slow.answer_challenge("ab"));
+        }
+        let _waiting: Vec<_> = listener.incoming().take(4).collect();
+        std::fs::remove_file(&path)?;
+        equal(code("ab").as_str(), "RESOURCE_EXHAUSTED")
+    })?;
+    equal(code("ab").as_str(), "UNREACHABLE")
 }
 
 fn failures(client: &DstackClient) -> Outcome {

@@ -1,0 +1,39 @@
+import { reportDataDigest } from '../../crypto/report-data-hash.js';
+import { REPORT_DATA_TAG, taggedReportData } from '../../crypto/report-data.js';
+import { hex } from '../../encoding/hex.js';
+import { gpusInAnswer } from '../forms/gpu-answer.js';
+import { gpuBindingReportData } from '../gpu/binding.js';
+
+const GPU_CHALLENGE_BYTES = 32;
+const RIGHT = 'SHA-512("app-data:" ‖ challenge)';
+
+/**
+ * The report data that answer a challenge (spec/api.md section 1.3). An answer with GPUs binds the challenge together
+ * with their evidence, which shows that it is fresh whether or not anybody judges the GPUs.
+ * @throws VerifyInputError INPUT_UNREADABLE
+ */
+export function answersTo(challenge: Uint8Array, answer: Uint8Array): readonly Uint8Array[] {
+  const { bundles } = gpusInAnswer(answer);
+  return [
+    taggedReportData(REPORT_DATA_TAG.appData, challenge),
+    ...(bundles.length > 0 && challenge.length === GPU_CHALLENGE_BYTES
+      ? [gpuBindingReportData(challenge, undefined, bundles)]
+      : []),
+  ];
+}
+
+/**
+ * Why report data do not answer a challenge. Names the mistakes that let a caller choose them.
+ * @param found hex, padded with zeros
+ */
+export function whyNoAnswer(challenge: Uint8Array, found: string): string {
+  const is = (data: Uint8Array): boolean => hex(data).padEnd(found.length, '0') === found;
+  const texts = [hex(challenge), hex(challenge).toUpperCase()].flatMap((digits) => [digits, `0x${digits}`]);
+  const forms = [challenge, ...texts.map((text) => new TextEncoder().encode(text))];
+  const unsafe = (what: string): string =>
+    `the service attested ${what}, not ${RIGHT}. That is unsafe: a caller who has the hardware vouch for a TLS key of ` +
+    "their own gets the application's keys. The service must use its SDK's answerChallenge (answer_challenge)";
+  if (forms.some(is)) return unsafe('the raw challenge');
+  if (forms.some((form) => is(reportDataDigest('sha512', form)))) return unsafe("the challenge's hash without a tag");
+  return `the evidence was not made for this challenge: its report data are not ${RIGHT}`;
+}
