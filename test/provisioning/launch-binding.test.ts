@@ -6,7 +6,7 @@ import { createMachine } from '../../src/simulator/machines.js';
 import { mrConfigDocument } from '../../src/simulator/mr-config.js';
 import { clock, IMAGE, SEED } from '../support/development-kms.js';
 
-const compose = { hash: Buffer.alloc(32, 1), keyProviderId: Buffer.from('abcd', 'hex') };
+const compose = { hash: Buffer.alloc(32, 1), keyProviderId: Buffer.from('abcd', 'hex'), text: '{}' };
 const other = { ...compose, hash: Buffer.alloc(32, 9) };
 const app = {
   appId: Buffer.alloc(20, 2),
@@ -45,4 +45,33 @@ it('refuses a document that was not measured, another KMS and an unknown version
   const repinned = { ...compose, keyProviderId: Buffer.of(1) };
   await expect(checkLaunchBinding({ evidence, compose: repinned, sys })).rejects.toThrow('key_provider_id');
   await expect(checkLaunchBinding({ evidence: await tdx(4, compose.hash), compose, sys })).rejects.toThrow('version 4');
+});
+
+const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');
+const FULL = JSON.stringify({ init_script: ['a', 'b'], requirements: { gpu_policy: { rego: 'é', attest_gpu: true } } });
+
+it.each<[string, object, string | null]>([
+  ['{}', { gpu_policy_hash: sha256('{}'), init_script_hashes: [] }, null],
+  ['{"init_script":"a"}', { init_script_hashes: [sha256('a')] }, null],
+  [FULL, {}, null],
+  [
+    FULL,
+    { gpu_policy_hash: sha256('{"attest_gpu":true,"rego":"é"}'), init_script_hashes: ['a', 'b'].map(sha256) },
+    null,
+  ],
+  [FULL, { gpu_policy_hash: sha256('{}') }, 'gpu_policy_hash'],
+  [FULL, { init_script_hashes: ['b', 'a'].map(sha256) }, 'init_script_hashes'],
+  [FULL, { init_script_hashes: [sha256('a')] }, 'init_script_hashes'],
+  [FULL, { init_script_hashes: [] }, 'init_script_hashes'],
+  ['{}', { init_script_hashes: [sha256('a')] }, 'init_script_hashes'],
+  ['{}', { instance_id: '04'.repeat(20) }, 'instance_id'],
+  ['{}', { instance_id: undefined }, null],
+  ['{"no_instance_id":true}', {}, 'instance_id'],
+  ['{}', { app_id: '04'.repeat(20) }, 'app_id'],
+])('compares every field that is present: %s with %j', async (text, fields, wrong) => {
+  const mrConfig = JSON.stringify({ ...JSON.parse(sys.mrConfig), ...fields });
+  const evidence = await tdx(3, Buffer.from(sha256(`dstack-mr-config-v3:\0${mrConfig}`), 'hex'));
+  const checked = checkLaunchBinding({ evidence, compose: { ...compose, text }, sys: { mrConfig } });
+  if (wrong === null) await expect(checked).resolves.toBeUndefined();
+  else await expect(checked).rejects.toThrow(`${wrong} of mr_config is`);
 });

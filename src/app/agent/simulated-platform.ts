@@ -7,6 +7,7 @@ import { noGpus } from '../../attester/gpu/no-gpus.js';
 import { readConfiguredFile } from '../../config/load-file.js';
 import { hex } from '../../encoding/hex.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
+import { parseJsonDocument } from '../../guest-agent/json-document.js';
 import { developmentBanner } from '../../simulator/banner.js';
 import type { DevelopmentApp } from '../../simulator/boot-events.js';
 import { createFixtureEvidence } from '../../simulator/fixture-platform.js';
@@ -55,9 +56,7 @@ export function developmentPlatform({ core, compose, vmConfig, clock }: Platform
     vmConfig,
     appId,
     composeHash: compose.hash,
-    // There is one machine for each seed, so an application's instance id on it is always the same: SHA-256(seed ‖ app
-    // id), as in the boot flow.
-    instanceId: Uint8Array.from(createHash('sha256').update(seed).update(appId).digest().subarray(0, 20)),
+    instanceId: instanceIdOf(seed, appId, compose),
     gpuEvent: gpus?.boot.event,
     keyProvider: keyProviderOf(compose),
     tdxQuoteFormat: core.simulator.tdxQuoteFormat,
@@ -86,4 +85,13 @@ function slowed<T extends EvidenceSource>(evidence: T, delayMs: number): T {
 
 function keyProviderOf({ keyProvider, keyProviderId }: AppCompose): NonNullable<DevelopmentApp['keyProvider']> {
   return { name: keyProvider === 'local' ? 'local-sgx' : keyProvider, id: hex(keyProviderId) };
+}
+
+/**
+ * There is one machine for each seed, so an application's instance id on it is always the same: SHA-256(seed ‖ app id), as
+ * in the boot flow.
+ */
+function instanceIdOf(seed: Uint8Array, appId: Uint8Array, { text }: AppCompose): Uint8Array {
+  if (parseJsonDocument(text || '{}', 'app compose').value('no_instance_id') === true) return new Uint8Array();
+  return Uint8Array.from(createHash('sha256').update(seed).update(appId).digest().subarray(0, 20));
 }

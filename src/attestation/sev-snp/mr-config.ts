@@ -70,7 +70,7 @@ export function mrConfigText(config: MrConfig, gpuPolicyHash: Uint8Array | null 
  * Reads the document: a JSON object of known keys, each once, at most 65536 characters.
  * @throws VerificationError MR_CONFIG_MALFORMED naming the key
  */
-export function parseMrConfig(document: string): MrConfig {
+export function parseMrConfig(document: string): MrConfig & { readonly gpuPolicyHash: Uint8Array } {
   const fields = JsonFields.parse(document, NAME, MAX_CHARACTERS, malformed);
   checkKeys(document);
   const version = fields.value('version');
@@ -81,12 +81,13 @@ export function parseMrConfig(document: string): MrConfig {
   const keyProvider =
     typeof provider === 'string' && Object.hasOwn(PROVIDERS, provider) ? PROVIDERS[provider] : undefined;
   if (keyProvider === undefined) throw fields.refusal('key_provider', 'is none of none, kms, local, tpm');
-  optionalHex(fields, 'gpu_policy_hash', 32);
+  const gpuPolicyHash = optionalHex(fields, 'gpu_policy_hash', 32);
   const composeHash = optionalHex(fields, 'compose_hash', 32);
   if (composeHash.length === 0) throw fields.refusal('compose_hash', 'is missing');
   return {
     appId: optionalHex(fields, 'app_id', 20),
     composeHash,
+    gpuPolicyHash,
     instanceId: optionalHex(fields, 'instance_id', 20),
     initScriptHashes: fields.has('init_script_hashes') ? initScriptHashes(fields) : null,
     keyProvider,

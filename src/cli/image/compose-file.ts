@@ -1,3 +1,4 @@
+import { gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.js';
 import { sha256 } from '../../crypto/sha256.js';
 import { JsonFields } from '../../encoding/json-fields.js';
 import { readJson, reportRepeats } from '../../encoding/json.js';
@@ -5,7 +6,6 @@ import { decodeExactText } from '../../encoding/text.js';
 import { CommandError } from '../../errors/command-error.js';
 import { readOrThrow } from '../../errors/format-error.js';
 
-const MAX_SCRIPTS = 5;
 /** Names of key providers in compose files → in measurements. */
 const PROVIDERS: Readonly<Record<string, string>> = { none: 'none', kms: 'kms', local: 'local-sgx', tpm: 'tpm' };
 
@@ -47,30 +47,16 @@ export function readCompose(file: Uint8Array): MeasuredCompose {
   const requirements = fields.optionalObject('requirements');
   return {
     hash: sha256(file),
-    initScripts: initScripts(fields).map((script) => sha256(script)),
+    initScripts: initScriptHashes(fields),
     keyProvider: keyProvider(fields),
     keyProviderId: fields.has('key_provider_id') ? fields.hex('key_provider_id', null) : new Uint8Array(),
     hasInstanceId: !fields.boolean('no_instance_id', false),
-    gpuPolicyHash: sha256(canonicalPolicy(requirements)),
+    gpuPolicyHash: gpuPolicyHash(fields),
     attestsGpus: requirements?.optionalObject('gpu_policy')?.boolean('attest_gpu', true) ?? true,
     storage: fields.optionalString('storage_fs') ?? 'zfs',
     manifestVersion: Number(fields.value('manifest_version')),
     eventVersion: version,
   };
-}
-
-/** RFC 8785. A policy has only texts and booleans, so sorting its keys is enough. */
-function canonicalPolicy(requirements: JsonFields | null): string {
-  const policy = requirements?.optionalObject('gpu_policy') ?? null;
-  if (policy === null) return '{}';
-  const nested = policy.keys.find((key) => policy.value(key) instanceof Object);
-  if (nested !== undefined) throw policy.refusal(nested, 'is a list or an object');
-  return JSON.stringify(requirements?.value('gpu_policy'), policy.keys.toSorted());
-}
-
-function initScripts(fields: JsonFields): readonly string[] {
-  const value = fields.value('init_script') ?? [];
-  return typeof value === 'string' ? [value] : fields.strings('init_script', MAX_SCRIPTS, 'optional');
 }
 
 function keyProvider(fields: JsonFields): string {

@@ -1,0 +1,27 @@
+import { sha256 } from '../../crypto/sha256.js';
+import type { JsonFields } from '../../encoding/json-fields.js';
+
+// Parts of `app-compose.json` that a machine measures one by one (spec/guest-agent.md section 3.2).
+
+const MAX_SCRIPTS = 5;
+
+/** SHA-256 of each init script. @throws the refusals of `compose` */
+export function initScriptHashes(compose: JsonFields): readonly Uint8Array[] {
+  const value = compose.value('init_script') ?? [];
+  const scripts = typeof value === 'string' ? [value] : compose.strings('init_script', MAX_SCRIPTS, 'optional');
+  return scripts.map((script) => sha256(script));
+}
+
+/** SHA-256 of `requirements.gpu_policy`, or of `{}`. @throws the refusals of `compose` */
+export function gpuPolicyHash(compose: JsonFields): Uint8Array {
+  return sha256(canonicalPolicy(compose.optionalObject('requirements')));
+}
+
+/** RFC 8785. A policy has only texts and booleans, so sorting its keys is enough. */
+function canonicalPolicy(requirements: JsonFields | null): string {
+  const policy = requirements?.optionalObject('gpu_policy') ?? null;
+  if (policy === null) return '{}';
+  const nested = policy.keys.find((key) => policy.value(key) instanceof Object);
+  if (nested !== undefined) throw policy.refusal(nested, 'is a list or an object');
+  return JSON.stringify(requirements?.value('gpu_policy'), policy.keys.toSorted());
+}
