@@ -1,5 +1,4 @@
 import { execFile, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -7,9 +6,11 @@ import { promisify } from 'node:util';
 import { parse as parseToml } from 'smol-toml';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { parseAgentConfig } from '../../src/config/agent-config.js';
+import { hex } from '../../src/encoding/hex.js';
 import { SEED } from '../support/agent-directory.js';
 import { scratch } from '../support/native/addon.js';
 import { call } from '../support/running-agent.js';
+import { ROOT_KEY, startTestKms, type TestKmsOptions } from '../support/test-kms.js';
 
 // What deploy/nitro/ puts into the image of an enclave.
 
@@ -40,6 +41,7 @@ test('the image runs its agent when it is started as nitro-cli starts it', async
   const folder = await scratch();
   const [agent, files] = [join(folder, 'agent'), join(folder, 'files')];
   mkdirSync(join(agent, 'bin'), { recursive: true });
+  addNode(agent);
   writeDevelopmentConfig(folder);
   const launcher = `#!/bin/sh\ncd '${folder}' && exec '${process.execPath}' '${root}bin/dstack-guest-agent.mjs'\n`;
   writeFileSync(join(agent, 'bin/dstack-guest-agent'), launcher, { mode: 0o755 });
@@ -63,7 +65,7 @@ test('the image runs its agent when it is started as nitro-cli starts it', async
   // and no network. This machine stands for the base image.
   const command = [...Env, ...(Cmd ?? Entrypoint ?? [])];
   const run = await scratch();
-  const init = `mount -t overlay none -o 'lowerdir=${files}/usr/bin:/usr/bin' /usr/bin && mount --bind '${run}' /run && exec env -i "$@"`;
+  const init = `mount -t overlay none -o 'lowerdir=${files}/usr:/usr' /usr && mount --bind '${run}' /run && exec env -i "$@"`;
   const namespaces = ['--mount-proc', '--net', '--pid', '--kill-child'];
   const child = spawn('unshare', [...namespaces, 'sh', '-c', init, 'init', ...command], { cwd: '/', stdio: 'ignore' });
   onTestFinished(() => void child.kill('SIGKILL'));
@@ -74,35 +76,60 @@ test('the image runs its agent when it is started as nitro-cli starts it', async
   expect(version.json).toHaveProperty('version');
 });
 
-function writeDevelopmentConfig(folder: string): void {
-  const provisioning = { kms_urls: ['https://localhost:1'], key_provider_id: '3059', app_id: '0a'.repeat(20) };
+/** Where `npm run image` has it. */
+function addNode(agent: string): void {
+  mkdirSync(join(agent, 'lib/dstack'), { recursive: true });
+  symlinkSync(process.execPath, join(agent, 'lib/dstack/node'));
+}
+
+function writeDevelopmentConfig(folder: string, url = 'https://localhost:1', more = {}): void {
+  const provisioning = {
+    kms_urls: [url],
+    key_provider_id: hex(ROOT_KEY.spki),
+    app_id: '0a'.repeat(20),
+    insecure_allow_unattested_kms: true,
+    ...more,
+  };
   const simulator = { machine: 'nitro-enclave', mock_attestation_seed: SEED };
   const core = { platform: 'development', simulator, provisioning, compose_file: '/none', sys_config_file: '/none' };
   writeFileSync(join(folder, 'dstack.json'), JSON.stringify({ default: { core }, external: { enabled: false } }));
 }
 
-/** Arguments of unshare(1) to run the start script on an empty /run, with an agent of a development enclave. */
-async function enclave(application: readonly string[]): Promise<readonly [readonly string[], object]> {
+/** Runs the start script on an empty /run, with an agent of a development enclave. */
+async function enclave(application: readonly string[], answers: TestKmsOptions['answers'] = {}, provisioning = {}) {
+  const kms = await startTestKms({ evidence: null, answers });
+  onTestFinished(() => kms.stop());
   const folder = await scratch();
-  symlinkSync(join(root, 'bin/dstack-guest-agent.mjs'), join(folder, 'dstack-guest-agent'));
-  writeDevelopmentConfig(folder);
+  mkdirSync(join(folder, 'bin'));
+  symlinkSync(join(root, 'bin/dstack-guest-agent.mjs'), join(folder, 'bin/dstack-guest-agent'));
+  addNode(folder);
+  writeDevelopmentConfig(folder, kms.url, provisioning);
   const script = 'mount -t tmpfs none /run && exec "$@"';
   const user = process.getuid?.() === 0 ? [] : ['--map-root-user'];
   const start = ['bash', join(root, 'deploy/nitro/start'), ...application];
-  const env = { ...process.env, PATH: `${folder}${delimiter}${process.env['PATH']}` };
-  return [['--mount', ...user, 'sh', '-c', script, 'sh', ...start], { cwd: folder, env }];
+  const env = { ...process.env, PATH: `${join(folder, 'bin')}${delimiter}${process.env['PATH']}` };
+  const args = ['--mount', ...user, 'sh', '-c', script, 'sh', ...start];
+  const ended = promisify(execFile)('unshare', args, { cwd: folder, env });
+  onTestFinished(() => void ended.child.kill());
+  return { kms, ended };
 }
 
-test('the application starts when the agent can be called, and the enclave ends with it', async () => {
-  const ask = `require('http').get({socketPath:'/var/run/dstack.sock',path:'/Version'},(r)=>r.pipe(process.stdout))`;
-  const [args, options] = await enclave([process.execPath, '-e', ask]);
-  const { stdout } = await promisify(execFile)('unshare', args, options);
-  expect(JSON.parse(stdout)).toHaveProperty('version');
+const GET_KEY = `require('http').get({socketPath:'/var/run/dstack.sock',path:'/GetKey?path=a'},(r)=>r.pipe(process.stdout))`;
+
+test('the application starts when the agent has keys, however late, and the enclave ends with it', async () => {
+  const answers: Record<string, { status: number; body: string }> = { GetAppKey: { status: 503, body: '{}' } };
+  const { kms, ended } = await enclave([process.execPath, '-e', GET_KEY], answers);
+  await vi.waitUntil(() => kms.calls.filter(({ method }) => method === 'GetAppKey').length >= 2, 40_000);
+  delete answers['GetAppKey'];
+  expect(JSON.parse((await ended).stdout)).toHaveProperty('key');
+});
+
+test('the application does not start when the agent cannot', async () => {
+  const { ended } = await enclave(['echo', 'started'], {}, { app_id: 'none' });
+  await expect(ended).rejects.toMatchObject({ stdout: '', stderr: expect.stringContaining('app_id') });
 });
 
 test('the enclave ends when the agent does', async () => {
-  const [args, options] = await enclave(['sh', '-c', 'kill $(pgrep -o -P $PPID); exec sleep 600']);
-  const child = spawn('unshare', args, { ...options, stdio: 'ignore' });
-  onTestFinished(() => void child.kill('SIGKILL'));
-  await once(child, 'exit');
+  const { ended } = await enclave(['sh', '-c', 'echo started; kill $(pgrep -o -P $PPID); exec sleep 600']);
+  expect((await ended).stdout).toBe('started\n');
 });
