@@ -5,6 +5,7 @@ import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { getAppKeys } from '../../src/cli/kms-client/app-keys.js';
 import { getKeyFromKms } from '../../src/cli/kms-client/key.js';
 import type { KmsOptions } from '../../src/cli/kms-client/kms-options.js';
+import { P256Key } from '../../src/crypto/p256.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { bytes, hex } from '../support/agent-fixture.js';
@@ -112,7 +113,13 @@ it('both present the launch ticket in a file, and take nothing else for one', as
 
 it.each<[string, Partial<KmsOptions>, number, RegExp]>([
   ['without a root', {}, 2, /--root-ca is missing/],
-  ['of a KMS with another root', { rootCa: hex(TEMP_KEY.spki) }, 1, /Unexpected key provider id/],
+  [
+    'of a KMS with another root',
+    { rootCa: hex(new P256Key(bytes('07'.repeat(32))).spki) },
+    1,
+    /Unexpected key provider id: 3059/,
+  ],
+  ['with its temporary CA for a root', { rootCa: hex(TEMP_KEY.spki) }, 1, /pin is the temporary CA .* \(ca_cert\)/],
   ['for half an id', { insecureAllowUnpinnedKms: true, appId: '0x00' }, 2, /--app-id must be hex of 20 bytes/],
   ['without a KMS', { kmsUrl: [] }, 2, /--kms-url is missing/],
 ])('there are no keys %s', async (_, more, status, reason) => {

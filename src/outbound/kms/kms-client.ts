@@ -9,7 +9,7 @@ import type { KmsAppKeys, KmsKeySource } from '../../guest-agent/provision.js';
 import { type ClientCertificateOptions, makeClientCertificate, readTempCa, type TempCa } from './client-certificate.js';
 import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
-import { checkKmsServer, checkKmsUsage, checkRootPin, successorOfPin } from './kms-server-trust.js';
+import { checkKmsServer, checkKmsUsage, checkRootPin, refuseTemporaryCa, successorOfPin } from './kms-server-trust.js';
 
 /** Client of a KMS for an attested instance. Every method may throw KmsClientError or EvidenceSourceError. */
 export interface KmsClient extends KmsKeySource {
@@ -77,7 +77,12 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     const trust = options.rootPem === null ? { rootPem: null, check: async () => null } : trustOf(options.rootPem);
     const answer = await call('GetTempCaCert', {}, { trust, client: null, bind: false }, deadline());
     const found = readTempCa(answer);
-    checkRootPin(found.caCert, successorOfPin(options.rootSpki, answer));
+    try {
+      checkRootPin(found.caCert, successorOfPin(options.rootSpki, answer));
+    } catch (error) {
+      refuseTemporaryCa(options.rootSpki, found.tempCaCert);
+      throw error;
+    }
     return found;
   }, reused);
   const clientCertificate = new Recent(async () => makeClientCertificate(await tempCa.get(), options), reused);

@@ -78,6 +78,18 @@ export function checkRootPin(rootPem: string, pin: Uint8Array | null): Uint8Arra
 }
 
 /**
+ * Some guides make the pin from `temp_ca_cert`. The KMS hands that CA's private key to anybody, so it proves nothing.
+ * @throws KmsClientError KMS_NOT_TRUSTED when the pin is the key of `tempCaPem`
+ */
+export function refuseTemporaryCa(pin: Uint8Array | null, tempCaPem: string): void {
+  if (pin === null || !Buffer.from(rootCertificate(tempCaPem).spki).equals(pin)) return;
+  throw notTrusted(
+    'Unexpected key provider id: the pin is the temporary CA of this KMS (temp_ca_cert), whose private key is public. ' +
+      'Pin its root CA (ca_cert)',
+  );
+}
+
+/**
  * The root that a pinned one was rotated to, by the links in an answer to GetTempCaCert; without any, the pin.
  * @throws KmsClientError KMS_ANSWER_INVALID
  */
