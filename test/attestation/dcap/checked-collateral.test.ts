@@ -136,3 +136,10 @@ describe('checked collateral', () => {
     expect(attestationKeys(checked).size + checkedChains(checked).size).toBe(0);
   });
 });
+
+test('a quote is not called forged because the collateral has the chain of another machine', () => {
+  const withChain = { ...collateral(), pckCertificateChain: pem(pckLeaf, pckCa) };
+  const verify = (): unknown =>
+    verifyQuoteWith(checkCollateral(withChain, options), quote({ pckKey: testKey('other') }), NOW);
+  expect(verify).toThrow('the PCK key in the collateral, which may be that of another machine');
+});
