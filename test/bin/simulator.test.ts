@@ -89,6 +89,9 @@ test('reads the file of the existing simulator, and serves on TCP too', async ()
   const answer = await call(null, `http://127.0.0.1:${port}/GetKey`, { path: 'test' });
   expect(answer.json['key']).toBe(KEY);
   expect(answer.headers['server']).toBe('dstack Simulator');
+  const derived = await call(null, `http://127.0.0.1:${port}/prpc/Tappd.DeriveKey?json`, { path: 'test' });
+  expect(derived.json['key']).toContain('BEGIN PRIVATE KEY');
+  expect((await call(null, `http://127.0.0.1:${port}/prpc/Tappd.Info?json`)).json).toHaveProperty('app_id');
 });
 
 test('completes its start, and ends with status 0 on SIGTERM', async () => {

@@ -71,6 +71,8 @@ export interface AgentOverrides {
   readonly build?: BuildVersion;
   /** Sockets that a service manager listens on, in place of the configured ones: dstack.sock, tappd.sock. */
   readonly sockets?: readonly (PassedSocket | null)[];
+  /** Serve Tappd on dstack.sock too, for clients of a simulator that know one address. */
+  readonly tappdBesideGuest?: boolean;
   /** Unix seconds. */
   readonly clock?: () => number;
   /** Milliseconds, monotonic. */
@@ -115,7 +117,12 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     peerCredentials: peerCredentials(log),
     openVsock: (request, accepted) => listenOnVsock(loadNative(), request, accepted),
   } satisfies Partial<ListenerInputs>;
-  const sockets = new GuestSockets({ ...common, passed: overrides.sockets ?? [], build });
+  const sockets = new GuestSockets({
+    ...common,
+    passed: overrides.sockets ?? [],
+    build,
+    tappdBesideGuest: overrides.tappdBesideGuest ?? false,
+  });
   let external: Listener | null = null;
   let guestApi: Listener | null = null;
   const listeners = (): AgentListeners => ({

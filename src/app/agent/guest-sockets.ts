@@ -39,6 +39,8 @@ export interface GuestSocketsInputs extends Transports {
   readonly passed: readonly (PassedSocket | null)[];
   readonly audit: Audit;
   readonly build: BuildVersion;
+  /** Serve Tappd on the first socket too. */
+  readonly tappdBesideGuest: boolean;
 }
 
 /**
@@ -98,7 +100,7 @@ export class GuestSockets {
     this.#answer(
       guest(guestAgent),
       guest(keyless(guestAgent)),
-      together(tappdService(tappd), urls(openapiUrl('tappd'))),
+      tappdService(tappd),
       mountsOn(guestAgent.evidence, GUEST_MOUNTS),
     );
   }
@@ -115,7 +117,7 @@ export class GuestSockets {
 
   /** @param keylessGuest for sockets that give no keys */
   #answer(guest: Served, keylessGuest: Served, tappd: Served, mounts: readonly PrpcMount[]): void {
-    const { config, audit } = this.#inputs;
+    const { config, audit, tappdBesideGuest } = this.#inputs;
     const answer = (served: Served, prpc: readonly PrpcMount[]): RequestHandler =>
       createRequestHandler({
         ...served,
@@ -125,8 +127,11 @@ export class GuestSockets {
         headers: { Server: config.ident },
         showCauses: true,
       });
-    this.#internal.become(answer(together(guest, urls(openapiUrl('guest-agent'))), mounts));
-    this.#internalV0.become(answer(tappd, TAPPD_MOUNTS));
+    const first = together(guest, urls(openapiUrl('guest-agent')));
+    this.#internal.become(
+      tappdBesideGuest ? answer(together(first, tappd), [...mounts, ...TAPPD_MOUNTS]) : answer(first, mounts),
+    );
+    this.#internalV0.become(answer(together(tappd, urls(openapiUrl('tappd'))), TAPPD_MOUNTS));
     for (const { socket, handler } of this.#limited) {
       const { methods } = socket;
       const limited = only(methods, methods.has('GetKey') ? guest : keylessGuest, notOnThisSocket);

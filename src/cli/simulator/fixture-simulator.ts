@@ -8,7 +8,7 @@ import type { Listener } from '../../http/listen/listener.js';
 import { type AgentOverrides, createGuestAgentApp } from '../../app/agent/guest-agent.js';
 
 /** Options of `dstack simulator`. */
-export interface FixtureSimulatorOptions extends Pick<AgentOverrides, 'log' | 'build'> {
+export interface FixtureSimulatorOptions extends Pick<AgentOverrides, 'log' | 'build' | 'tappdBesideGuest'> {
   /** Folder with the recording: `appkeys.json`, `app-compose.json`, `sys-config.json` and `attestation.bin`. */
   readonly fixtureDir?: string | null;
   /** Folder in which `dstack.sock`, `tappd.sock`, `external.sock` and `guest.sock` are created. */
@@ -39,8 +39,9 @@ type Document = Record<string, unknown>;
  * @throws ConfigError for files that cannot be read, VerificationError for a malformed recording
  */
 export async function startFixtureSimulator(options: FixtureSimulatorOptions): Promise<FixtureSimulator> {
-  const { log, build } = options;
+  const { log, build, tappdBesideGuest = false } = options;
   const app = createGuestAgentApp(simulatorConfig(options), {
+    tappdBesideGuest,
     ...(log === undefined ? {} : { log }),
     ...(build === undefined ? {} : { build }),
   });

@@ -28,7 +28,7 @@ export async function runSimulator(options: SimulatorOptions, logLevel: string):
   let simulator: FixtureSimulator | null = null;
   await serve(service, {
     async start() {
-      simulator = await startFixtureSimulator({ ...options, log: service.log });
+      simulator = await startFixtureSimulator({ ...options, log: service.log, tappdBesideGuest: tcp !== null });
       for (const [at, { address }] of simulator.listeners.entries()) {
         if (address.kind !== 'unix') {
           say(`port ${address.port}`);
