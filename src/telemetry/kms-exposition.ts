@@ -5,6 +5,9 @@ import { gauge, type Metric, metricsText } from '../metrics/metric.js';
 
 let registry: Registry | undefined;
 
+/** prom-client's sample for the mean of no observations. Not every reader knows that spelling. */
+const NO_VALUE = /^\w+ Nan\n/gm;
+
 /** Anybody may scrape, and collecting lists every file descriptor. With none to spare it fails; the rest is still served. */
 const processText = new Recent(() => (registry ??= processRegistry()).metrics().catch(() => ''), { maxAgeMs: 1_000 });
 
@@ -16,7 +19,7 @@ export function kmsExposition(
   return {
     async text() {
       const [report, ofProcess] = await Promise.all([readiness.report(), processText.get()]);
-      return metricsText([...own(), ...readinessMetrics(report)]) + ofProcess;
+      return metricsText([...own(), ...readinessMetrics(report)]) + ofProcess.replace(NO_VALUE, '');
     },
   };
 }
