@@ -1,17 +1,53 @@
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { it, onTestFinished } from 'vitest';
-import { follow } from '../support/page.js';
+import { expect, it, onTestFinished } from 'vitest';
+import { OWNER } from '../../src/dev/chain/development-chain.js';
+import { startService } from '../support/bin/service.js';
+import { startTestChain } from '../support/chain/test-chain.js';
+import { createMachine } from '../support/development-machine.js';
+import { blocksOf, follow } from '../support/page.js';
+import { TlsClient } from '../support/tls-client.js';
 
-it('an application is revoked and registered again on the development chain', { timeout: 180_000 }, async () => {
+const PAGE = 'docs/guides/on-chain-policy.md';
+
+it('an application is revoked on the development chain, and a KMS is deployed on another', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'chain-'));
   onTestFinished(() => rmSync(folder, { recursive: true, maxRetries: 5 }));
   const kmsUrl = (): string =>
     (JSON.parse(readFileSync(join(folder, 'demo/system.json'), 'utf8')) as { kmsUrl: string }).kmsUrl;
-  const stop = await follow('docs/guides/on-chain-policy.md', {
+
+  const node = await startTestChain();
+  onTestFinished(node.stop);
+  const { workspace, port, settings, measurement, images } = await createMachine(join(folder, 'machine'));
+  const policy = String(blocksOf(PAGE).find(({ language }) => language === 'toml')?.text)
+    .replace(/rpc_urls = .*/, `rpc_urls = ["${node.chain.url}"]`)
+    .replace(/0x\w{40}/, node.kms)
+    .replace('8453', '31337\nblock_tag = "latest"');
+  writeFileSync(join(folder, 'kms.toml'), `[core]\ncert_dir = "keys"\n${policy}${settings}`);
+  await startService(['kms'], { cwd: folder }).logged('serving Onboard');
+  const shown = await fetch(`http://127.0.0.1:${port}/prpc/Onboard.GetAttestationInfo?json`);
+  const { device_id: DEVICE } = (await shown.json()) as { device_id: string };
+
+  const firstStep = 'dstack chain register -c kms.toml --os-image $IMAGE --mr';
+  const stop = await follow(PAGE, {
     folder,
-    own: { '--dir demo': '--dir demo --kms-port 0 --agent-port 0', 'https://localhost:12001': kmsUrl },
+    env: { IMAGE: images[0], MR: measurement, DEVICE, OWNER, ETH_FROM: OWNER, RPC: node.chain.url },
+    own: {
+      '--dir demo': '--dir demo --kms-port 0 --agent-port 0',
+      'https://localhost:12001': kmsUrl,
+      [firstStep]: `cd .. && ${firstStep}`,
+      // The KMS sees a transaction a second after it at the latest.
+      '--ledger': '--unlocked > receipt && sleep 1',
+      '--online': `--collateral ${workspace.paths.collateral} --root ${workspace.paths.rootCa.tdx}`,
+      'kms.example:8000': `localhost:${port}`,
+      'kms.example': 'localhost',
+    },
   });
   await stop();
-});
+
+  const client = new TlsClient(port);
+  onTestFinished(() => client.close());
+  expect((await client.call('GetMeta')).json()).toMatchObject({ chain_id: 31_337 });
+  expect(readFileSync(join(folder, 'receipt'), 'utf8')).toMatch(/^status +1/m);
+}, 240_000);

@@ -2,10 +2,11 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
-import { onTestFinished } from 'vitest';
+import { expect, onTestFinished } from 'vitest';
 import { freePort } from '../../src/dev/free-port.js';
 import { type RunningService, startService } from './bin/service.js';
 import { createMachine } from './development-machine.js';
+import { post } from './kms/onboard-client.js';
 import { type Reader } from './page.js';
 import { TlsClient } from './tls-client.js';
 
@@ -49,6 +50,28 @@ export async function documentedFleet(name: string): Promise<DocumentedFleet> {
   own['<root public key>'] = String((await client.call('GetMeta')).json()['k256_pubkey']);
   client.close();
   return { folder, own, first };
+}
+
+/**
+ * Starts one more KMS of the fleet, which is told once where to get the keys and so has no `core.join`.
+ * @param core more of its settings
+ */
+export async function startReplica(
+  { folder, own }: Pick<DocumentedFleet, 'folder' | 'own'>,
+  name: string,
+  source: string,
+  core: object = {},
+): Promise<RunningService> {
+  const settings = dotted({ auth_api: { type: 'file', file: { path: 'policy.json' } }, ...core });
+  writeFileSync(join(folder, `${name}.toml`), `${own[`[core]\ncert_dir = "${name}"\n`]}${settings}`);
+  const replica = startService(['kms', '--config', `${name}.toml`], { cwd: folder });
+  await replica.logged('serving Onboard');
+  const port = Number(String(own[`${name}.example.com:8000`]).split(':')[1]);
+  const request = { source_url: `https://${own[`${source}.example.com:8000`]}`, domain: 'localhost' };
+  expect(await post(port, 'Onboard', request)).toMatchObject({ status: 200 });
+  await post(port, 'Finish', {});
+  await replica.logged('serving the KMS over RA-TLS');
+  return replica;
 }
 
 /** TOML in which every line has the whole path of its key, so that it fits into any table. */
