@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
 import { machineShapeOf } from '../../attestation/launch/acpi/shape.js';
 import { acpiDigests } from '../../attestation/launch/acpi/tables.js';
 import { snpLaunchDigest } from '../../attestation/launch/snp-digest.js';
@@ -43,6 +45,11 @@ const CONFIG_ID_ASSUMED = 'a TDX host has not turned MRCONFIGID off (--no-config
 
 /** `dstack image measure`: what to register for an unpacked OS image, and for an application on it. */
 export async function measureImage(folder: string, options: MeasureOptions): Promise<CommandResult> {
+  if (existsSync(join(folder, 'auth_hash.txt')) && !existsSync(join(folder, 'sha256sum.txt')))
+    throw new CommandError(
+      'USAGE',
+      `${folder} is an image for GCP, which this command cannot measure. Its os_image_hash is in auth_hash.txt; for mr_aggregated see docs/guides/gcp.md`,
+    );
   try {
     return await measure(await ImageFolder.open(folder), options);
   } catch (error) {

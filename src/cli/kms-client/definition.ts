@@ -1,4 +1,4 @@
-import { Command, Option } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import type { KmsOptions } from './kms-options.js';
 import { terminalIo } from '../terminal-io.js';
 
@@ -18,7 +18,11 @@ const several = (value: string, before: readonly string[]): readonly string[] =>
 export function getKeysCommand(): Command {
   return clientCommand('get-keys', 'print all keys of this application, as JSON')
     .option('-o, --output <file>', 'write them to a file that only its owner can read')
-    .option('--show-mrs <eif>', 'ask no KMS, but print what to register for this image of an enclave, as JSON')
+    .option(
+      '--show-mrs <eif>',
+      'ask no KMS, but print what to register for this image of an enclave, as JSON',
+      imageFile,
+    )
     .action(async ({ showMrs, ...options }: KmsOptions & { readonly output?: string; readonly showMrs?: string }) => {
       if (showMrs !== undefined) return measure(showMrs);
       const { getAppKeys } = await import('./app-keys.js');
@@ -34,6 +38,13 @@ export function getKeyCommand(): Command {
       const { getKeyFromKms } = await import('./key.js');
       process.exitCode = await getKeyFromKms(name, options, terminalIo());
     });
+}
+
+/** Scripts of the dstack-cloud guides have a flag of this name that takes no file. */
+function imageFile(path: string): string {
+  if (path.startsWith('--'))
+    throw new InvalidArgumentError('It must be the file that `nitro-cli build-enclave` wrote.');
+  return path;
 }
 
 async function measure(path: string): Promise<void> {
