@@ -2,7 +2,7 @@
 // Debian, root or a user namespace, and the package buildah.
 //   node scripts/container.mjs [--base <image>] [<archive instead of build/dstack-kms.tar>]
 import { spawnSync } from 'node:child_process';
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -39,9 +39,19 @@ try {
   rmSync(archive, { force: true });
   const digest = join(scratch, 'digest');
   buildah('push', '--quiet', '--digestfile', digest, 'dstack-kms', `oci-archive:${archive}:dstack-kms`);
+  addDockerManifest(readFileSync(digest, 'utf8'));
   console.log(`${archive}\n${readFileSync(digest, 'utf8')}`);
 } finally {
   rmSync(scratch, { recursive: true, force: true });
+}
+
+/** Without containerd's image store, `docker load` reads only this list of the archive's blobs, and no OCI index. */
+function addDockerManifest(digest) {
+  const pathOf = (blob) => `blobs/${blob.digest.replace(':', '/')}`;
+  const { config, layers } = JSON.parse(run('tar', ['-xOf', archive, pathOf({ digest })]));
+  const image = { Config: pathOf(config), RepoTags: ['dstack-kms:latest'], Layers: layers.map(pathOf) };
+  writeFileSync(join(scratch, 'manifest.json'), JSON.stringify([image]));
+  run('tar', ['-rf', archive, '-C', scratch, 'manifest.json']);
 }
 
 /** An image with nothing but the libraries of this Debian release. */

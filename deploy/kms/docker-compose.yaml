@@ -1,6 +1,27 @@
-# A KMS as a dstack application: this text is the `docker_compose_file` of its app-compose.json, so all of it is measured.
-# Replace what stands in <angle brackets>. The measurement of the machine changes with every change here:
-# docs/guides/registering-a-kms.md says how to compute and register it.
+# A KMS as a dstack application (docs/guides/kms-in-containers.md). Replace what stands in <angle brackets>.
+# All of this text is measured, and the key of the machine's disk depends on it. NEVER EDIT IT FOR A RUNNING KMS: that
+# machine could no longer open the disk with the root keys. Start a second KMS from the new file, and let it join.
+
+x-configuration: &configuration |
+  [core]
+  cert_dir = "/var/lib/kms/keys"
+  # The first KMS has none of the next three settings: it waits for Onboard.Bootstrap. Every other gets its keys by them.
+  expected_root = "<root public key>"
+  join = ["https://<another KMS>"]
+  onboard.auto_bootstrap_domain = "<DNS name of this KMS>"
+  # For the Onboard page in a browser.
+  onboard.allowed_hosts = ["<DNS name of this KMS>"]
+
+  [core.auth_api]
+  type = "webhook"
+  # Says which applications and which KMSs get keys. It cannot stand in this file: it lists the measurement of this
+  # KMS, which covers this file.
+  webhook.url = "https://<policy service>"
+
+  [core.image]
+  # Guests before dstack 0.6 are compared with the files of their OS image, which are checked against its hash.
+  download_url = "https://download.dstack.org/os-images/mr_{OS_IMAGE_HASH}.tar.gz"
+  cache_dir = "/var/lib/kms/cache"
 
 services:
   kms:
@@ -17,6 +38,9 @@ services:
     configs:
       - source: kms.toml
         target: /etc/kms/kms.toml
+    labels:
+      # Compose keeps a container when only the content of a config changes, but replaces it when a label does.
+      configuration: *configuration
     # Not `read_only`: Compose copies the configuration into the container, and refuses that for a read-only service.
     # The KMS runs as an unprivileged user, and root owns its program and its configuration.
     cap_drop: [ALL]
@@ -30,19 +54,4 @@ volumes:
 
 configs:
   kms.toml:
-    content: |
-      [core]
-      cert_dir = "/var/lib/kms/keys"
-      # `k256_pubkey` of the root. Leave this line out only until the first KMS has made one.
-      expected_root = "<root public key>"
-      # KMSs with that root. An empty KMS gets its keys from them. Leave the line out for the first KMS.
-      join = ["https://<another KMS>:8000"]
-
-      [core.onboard]
-      auto_bootstrap_domain = "<DNS name of this KMS>"
-
-      [core.auth_api]
-      type = "webhook"
-      # Says which applications and which KMSs get keys. It cannot stand in this file: it lists the measurement of this
-      # KMS, which covers this file.
-      webhook.url = "https://<policy service>"
+    content: *configuration

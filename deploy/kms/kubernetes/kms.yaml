@@ -104,7 +104,11 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: keys, mountPath: /var/lib/kms }
+            - { name: cache, mountPath: /var/lib/kms/cache }
       volumes:
         # In the memory of the confidential machine. Any other volume lies on a disk that the host can read.
         - name: keys
           emptyDir: { medium: Memory, sizeLimit: 64Mi }
+        # OS images are public, too large for the memory, and compared with their hash at each use.
+        - name: cache
+          emptyDir: {}
