@@ -38,6 +38,17 @@ describe.each([
   });
 });
 
+it('a KMS that cannot store images says so at its start, and serves the machines that need none', async () => {
+  const file = join(temporaryFolder({ file: new Uint8Array() }), 'file');
+  const errors: string[] = [];
+  const image = { download_url: 'http://127.0.0.1:1/{OS_IMAGE_HASH}', cache_dir: file };
+  const port = await startKms(image, {}, { ...SILENT, error: (_, text) => void errors.push(text ?? '') });
+  expect(errors).toContain(
+    `core.image.cache_dir: ${file} is not a folder, so machines whose OS image must be downloaded get no keys`,
+  );
+  expect(await getKey(port, tdxLiteGuest())).toHaveProperty('key');
+});
+
 it('ACPI tables that do not fit the machine are refused, unless the operator allows any for its image', async () => {
   const moreCpus = (config: string): string => config.replace('"cpu_count":2', '"cpu_count":3');
   const machine = reconfigured(tdxLiteGuest(), moreCpus);

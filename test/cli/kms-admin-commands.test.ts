@@ -70,6 +70,20 @@ describe('dstack kms check', () => {
     ];
   }
 
+  it('names the folders that could not be written, and makes none', async () => {
+    const { core, directory } = createWorkspace();
+    const [file, missing] = [join(directory, 'file'), join(directory, 'missing/cache')];
+    writeFileSync(file, '');
+    const image = { download_url: 'https://127.0.0.1:1/{OS_IMAGE_HASH}', cache_dir: join(file, 'cache') };
+    const attestation = { urls: { pccs: 'http://127.0.0.1:1' }, collateral_cache_dir: missing };
+    const [, checks] = await check({ ...core, image, attestation, audit: { directory: file } });
+    expect(Object.entries(checks).filter(([subject]) => subject.startsWith('core.'))).toEqual([
+      [`core.image.cache_dir ${file}/cache/images`, expect.stringContaining(`warning: ${file} is not a folder, so `)],
+      [`core.audit.directory ${file}`, expect.stringContaining('no key is released')],
+    ]);
+    expect(readdirSync(directory)).not.toContain('missing');
+  });
+
   it('names each thing that a new replica would not find, and changes nothing', async () => {
     const { core, keys, policyFile } = createWorkspace();
     const source = await startSource();

@@ -9,6 +9,7 @@ import { QuoteService } from '../../attester/quote-service.js';
 import type { TrustRoots } from '../../attestation/trust-roots.js';
 import type { ConfigNews } from '../../config/config-files.js';
 import type { KmsConfig } from '../../config/kms-config.js';
+import { unwritableFolders } from '../../config/unwritable-folders.js';
 import { ConfigError } from '../../errors/config-error.js';
 import type { BuildVersion } from '../../files/build-version.js';
 import type { AdmissionRules } from '../../kms/admit.js';
@@ -100,6 +101,8 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const environment = overrides.environment ?? {};
   if (overrides.roots === undefined) assertDevelopmentApart(config);
   logSettings(config, log);
+  for (const { setting, folder, problem } of await unwritableFolders(config))
+    log.error({ directory: folder }, `${setting}: ${problem}`);
   logEnvironmentProxy(environment, log);
   warnOfRelaxations(config, log);
   const servesRealMachines = config.authApi.type !== 'dev' || config.authApi.insecureAllowVendorRoots;

@@ -1,6 +1,7 @@
 import { sourceOf, type ConfigDocument } from '../../../config/config-files.js';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../config/kms-config.js';
 import { kmsMistakes } from '../../../config/mistakes.js';
+import { unwritableFolders } from '../../../config/unwritable-folders.js';
 import { CommandError } from '../../../errors/command-error.js';
 import { ConfigError } from '../../../errors/config-error.js';
 import type { CommandResult } from '../../command-result.js';
@@ -32,6 +33,12 @@ export async function checkKms(
       says: problems.join('; ') || 'valid',
     },
     ...config.withoutEffect.map((says) => ({ subject: 'configuration', tried: '', status: 'warning' as const, says })),
+    ...(await unwritableFolders(config)).map(({ setting, folder, problem }) => ({
+      subject: setting,
+      tried: folder,
+      status: 'warning' as const,
+      says: problem,
+    })),
     ...(await Promise.all([
       tryKeyDirectory(config),
       tryPolicy(config),

@@ -1,6 +1,7 @@
 import { constants } from 'node:fs';
 import { access } from 'node:fs/promises';
 import type { KmsConfig } from '../../../config/kms-config.js';
+import { whyUnwritable } from '../../../files/why-unwritable.js';
 import { inspectKeyDirectory } from '../../../outbound/store/disk-key-store.js';
 import { inspectKeyring } from '../../../outbound/store/keyring-store.js';
 import { type Trial, trial } from './trial.js';
@@ -31,6 +32,9 @@ export function tryKeyDirectory({
         : { status: 'warning', says: 'has root keys, but is read-only: renewed certificates are kept in memory' };
     }
     const missing = state === 'absent' ? 'does not exist' : 'has no keys';
+    const unwritable = (await whyUnwritable(keyringDir ?? certDir)) ?? (await whyUnwritable(certDir));
+    const wouldWrite = join.length > 0 || (expectedRoots === null && onboard.enabled);
+    if (wouldWrite && unwritable !== null) return { status: 'failed', says: `${missing}, and ${unwritable}` };
     if (join.length > 0) return { says: `${missing}: the keys will come from a KMS of core.join` };
     if (expectedRoots !== null)
       return { status: 'failed', says: `${missing}, but core.expected_root is set: mount the volume that has them` };
