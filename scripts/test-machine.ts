@@ -5,7 +5,8 @@ import { run } from './machine/cache.ts';
 import { requireTools, runInSite } from './machine/site.ts';
 
 process.chdir(dirname(import.meta.dirname));
-requireTools({ buildah: 'buildah' });
-run('npm', 'run', '-s', 'build');
+requireTools({ buildah: 'buildah', strip: 'binutils' });
+// These need the network, which the machines do not have.
+for (const script of ['build', 'image', 'container']) run('npm', 'run', '-s', script);
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--config', 'vitest.machine.config.ts'];
 process.exit(await runInSite([process.execPath, ...vitest, ...process.argv.slice(2)]));

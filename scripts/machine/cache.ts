@@ -6,7 +6,7 @@ import { join, resolve } from 'node:path';
 
 const RECIPES = 'test/support/machine';
 /** What the stand-in for Python's image can install without a network. */
-const REQUIREMENTS = ['examples/python/requirements.txt', `${RECIPES}/requirements.txt`];
+const REQUIREMENTS = `${RECIPES}/requirements.txt`;
 
 export function fail(problem: string): never {
   console.error(problem);
@@ -39,8 +39,7 @@ function cached(name: string, inputs: readonly string[], args: readonly string[]
 /** @returns the root file system, and the storage of a registry that has the base images */
 export function machineParts(): { readonly root: string; readonly images: string } {
   const debian = cached('root', [], []);
-  const requirements = REQUIREMENTS.filter((path) => existsSync(path));
-  const inputs = [debian.slice(-12), process.version, ...requirements.map((path) => readFileSync(path, 'utf8'))];
-  const images = cached('images', inputs, [debian, process.execPath, ...requirements]);
+  const inputs = [debian.slice(-12), process.version, readFileSync(REQUIREMENTS, 'utf8')];
+  const images = cached('images', inputs, [debian, process.execPath, REQUIREMENTS]);
   return { root: join(debian, 'root'), images: join(images, 'registry') };
 }

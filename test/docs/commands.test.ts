@@ -4,13 +4,17 @@ import { fileURLToPath } from 'node:url';
 import type { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
 import { createProgram } from '../../src/cli/program.js';
-import { blocksOf, examplesOf } from '../support/page.js';
+import { type Block, blocksOf, examplesOf, isFollowed } from '../support/page.js';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const PAGES = globSync('{guides,reference}/*.md', { cwd: join(root, 'docs') });
-const commandsOf = (page: string, elsewhere: boolean): readonly string[] =>
+const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { scripts: object };
+const MACHINE_TESTS = globSync('test/{machine,support/machine}/*.ts', { cwd: root })
+  .map((path) => readFileSync(join(root, path), 'utf8'))
+  .join('');
+const commandsOf = (page: string, isWanted: (block: Block) => boolean): readonly string[] =>
   blocksOf(page)
-    .filter(({ language, mark }) => language === 'console' && (mark === 'elsewhere') === elsewhere)
+    .filter((block) => block.language === 'console' && isWanted(block))
     .flatMap((block) => examplesOf(block).map(({ command }) => command));
 
 /** What commander says about the words of a `dstack` command, or null. */
@@ -38,13 +42,21 @@ describe.each(PAGES)('docs/%s', (name) => {
       `test/docs/${basename(page, '.md')}.test.ts`,
       `test/interop/${basename(page, '.md')}/guide.test.ts`,
     ].some((test) => existsSync(join(root, test)));
-    expect(commandsOf(page, false).length === 0 || isRun).toBe(true);
+    expect(commandsOf(page, isFollowed).length === 0 || isRun).toBe(true);
+    const onMachines = commandsOf(page, ({ mark }) => mark === 'machine');
+    expect(onMachines.length === 0 || MACHINE_TESTS.includes(`'${page}'`)).toBe(true);
+  });
+
+  it('marks its commands only in ways that a test knows', () => {
+    const known = ['', 'stays', 'machine', 'elsewhere', ...Object.keys(scripts).map((script) => `by ${script}`)];
+    expect(commandsOf(page, ({ mark }) => !known.includes(mark))).toEqual([]);
   });
 
   it('names commands and options that exist, also where they are not run', () => {
-    const named = commandsOf(page, true).flatMap((command) => [...command.matchAll(/\bdstack ([^|>]*)/g)]);
+    const named = commandsOf(page, (block) => !isFollowed(block)).flatMap((command) => [
+      ...command.matchAll(/(?<![\w/.-])dstack ([^|>)]*)/g),
+    ]);
     expect(named.map(([, words = '']) => mistake(words.trim().split(/\s+/))).filter(Boolean)).toEqual([]);
-    const { scripts } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { scripts: object };
     const run = [...readFileSync(join(root, page), 'utf8').matchAll(/npm run ([\w:]+)/g)].map(([, script]) => script);
     expect(run.filter((script = '') => !(script in scripts))).toEqual([]);
   });

@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process';
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,19 +12,29 @@ const root = fileURLToPath(new URL('../../', import.meta.url));
 /** A fenced block of a page; CONTRIBUTING.md explains the words behind the three backquotes. */
 export interface Block {
   readonly language: string;
-  /** `stays`, `elsewhere`, or the name of a file. */
+  /** `stays`, `machine`, `elsewhere`, `by <script>`, or the name of a file. */
   readonly mark: string;
   readonly text: string;
 }
 
-export function blocksOf(path: string): readonly Block[] {
-  const page = readFileSync(join(root, path), 'utf8');
+/** The blocks of a page, or those from one of its headings up to another. */
+export function blocksOf(path: string, from?: string, to?: string): readonly Block[] {
+  const whole = readFileSync(join(root, path), 'utf8');
+  const [start, end] = [from, to].map((heading) => {
+    if (heading !== undefined) expect(whole, path).toContain(`# ${heading}\n`);
+    return heading === undefined ? undefined : whole.indexOf(`# ${heading}\n`);
+  });
+  const page = whole.slice(start, end);
   return [...page.matchAll(/^```(\S*) ?(.*)\n([^]*?)^```$/gm)].map(([, language = '', mark = '', text = '']) => ({
     language,
     mark,
     text,
   }));
 }
+
+/** True for the commands that `follow` runs. */
+export const isFollowed = ({ language, mark }: Block): boolean =>
+  language === 'console' && ['', 'stays'].includes(mark);
 
 export interface Example {
   readonly command: string;
@@ -49,8 +59,7 @@ export interface Reader {
 
 /** Does what a page says, from its first block to its last. Returns a function that ends the commands that stay. */
 export async function follow(path: string, { folder, own = {}, env = {} }: Reader): Promise<() => Promise<void>> {
-  const isRun = ({ language, mark }: Block): boolean => language === 'console' && mark !== 'elsewhere';
-  expect(blocksOf(path).some(isRun), `${path} has commands to run`).toBe(true);
+  expect(blocksOf(path).some(isFollowed), `${path} has commands to run`).toBe(true);
   const replaced = (text: string): string =>
     Object.entries(own).reduce(
       (result, [name, value]) =>
@@ -60,7 +69,7 @@ export async function follow(path: string, { folder, own = {}, env = {} }: Reade
   const bin = mkdtempSync(join(tmpdir(), 'bin-'));
   symlinkSync(join(root, 'bin/dstack.mjs'), join(bin, 'dstack'));
   const options = { cwd: folder, env: { ...process.env, ...env, PATH: `${bin}${delimiter}${process.env['PATH']}` } };
-  const shell = new Shell(options);
+  const shell = new Shell(spawn('bash', ['--norc'], options));
   const staying: Staying[] = [];
   const stop = async (): Promise<void> => {
     await shell.end();
@@ -73,7 +82,7 @@ export async function follow(path: string, { folder, own = {}, env = {} }: Reade
         if (block.mark !== '') writeAt(join(folder, replaced(block.mark)), replaced(block.text));
         continue;
       }
-      if (block.mark === 'elsewhere') continue;
+      if (!isFollowed(block)) continue;
       for (const { command, output } of examplesOf(block).map((example) => ({
         command: replaced(example.command),
         output: replaced(example.output),
@@ -105,7 +114,7 @@ function writeAt(path: string, text: string): void {
  * `…` in the output of a page stands for the rest of a hash or of a line; on a line of its own, for any lines. Dates
  * may be others.
  */
-function patternOf(output: string): RegExp {
+export function patternOf(output: string): RegExp {
   const lines = output
     .trimEnd()
     .split('\n')
@@ -127,13 +136,13 @@ interface Place {
 }
 
 /** One terminal: what a command changes in its folder and variables holds for the next. */
-class Shell {
+export class Shell {
   readonly #process;
   #output = '';
   #errors = '';
 
-  constructor(place: Place) {
-    this.#process = spawn('bash', ['--norc'], { ...place, stdio: 'pipe' });
+  constructor(bash: ChildProcessWithoutNullStreams) {
+    this.#process = bash;
     this.#process.stdout.on('data', (chunk: Buffer) => (this.#output += chunk.toString()));
     this.#process.stderr.on('data', (chunk: Buffer) => (this.#errors += chunk.toString()));
   }

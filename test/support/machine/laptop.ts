@@ -10,8 +10,13 @@ export const CHECKOUT = '/opt/dstack-node';
 /**
  * A developer's machine: an engine, `node` and `dstack`, and no part of a guest. Commands run as a user of the group docker.
  * @param home a folder of the test that becomes the user's home
+ * @param files more texts by absolute path
  */
-export async function startLaptop(name = 'laptop', home = mkdtempSync(join(tmpdir(), 'home-'))): Promise<Machine> {
+export async function startLaptop(
+  name = 'laptop',
+  home = mkdtempSync(join(tmpdir(), 'home-')),
+  files: Readonly<Record<string, string>> = {},
+): Promise<Machine> {
   chownSync(home, USER.id, USER.id);
   const npm = process.env['npm_execpath'];
   const laptop = new Machine({
@@ -23,6 +28,7 @@ export async function startLaptop(name = 'laptop', home = mkdtempSync(join(tmpdi
       ...(npm !== undefined && { '/opt/npm': { source: dirname(dirname(realpathSync(npm))) } }),
     },
     files: {
+      ...files,
       '/etc/systemd/system/laptop.service': `[Service]
 Type=oneshot
 RemainAfterExit=yes

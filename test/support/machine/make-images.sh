@@ -1,10 +1,9 @@
 #!/bin/bash
 # Fills <folder>/registry with stand-ins for Docker Hub's images, since test machines reach no other network. They are
 # Debian 13 with the same programs in the same places. Runs in namespaces of its own.
-#   make-images.sh <folder> <folder of make-root.sh> <node> <requirements file>...
+#   make-images.sh <folder> <folder of make-root.sh> <node> <requirements file>
 set -euo pipefail
-folder=$1 debian=$2 node=$3
-shift 3
+folder=$1 debian=$2 node=$3 requirements=$4
 layers=$folder/layers
 mkdir -p "$folder"/{registry,root} "$layers"/{node/usr/local/bin,python/{etc,usr/local/bin,opt/wheels},busybox/{bin,tmp}}
 
@@ -17,9 +16,7 @@ echo 'node:x:1000:' >>"$layers/node/etc/group"
 
 ln -s /usr/bin/python3 "$layers/python/usr/local/bin/python"
 printf '[global]\nno-index = true\nfind-links = /opt/wheels\nbreak-system-packages = true\n' >"$layers/python/etc/pip.conf"
-for requirements; do
-  pip3 download --quiet --dest "$layers/python/opt/wheels" --python-version 3.13 --only-binary :all: --requirement "$requirements"
-done
+pip3 download --quiet --dest "$layers/python/opt/wheels" --python-version 3.13 --only-binary :all: --requirement "$requirements"
 
 cp "$debian/root/usr/bin/busybox" "$layers/busybox/bin/"
 chroot "$layers/busybox" /bin/busybox --install -s /bin

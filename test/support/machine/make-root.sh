@@ -28,7 +28,7 @@ install_packages ca-certificates python3 python3-pip python3-venv
 keep_layer python
 
 install_packages systemd dbus docker.io docker-cli docker-buildx docker-compose docker-registry iptables iproute2 \
-  dnsmasq-base skopeo busybox-static curl git jq openssl procps python3-cryptography xxd
+  dnsmasq-base skopeo busybox-static curl git jq openssl procps python3-cryptography swtpm xxd
 chroot "$root" apt-get clean
 umount "$root/proc"
 : >"$root/etc/resolv.conf"

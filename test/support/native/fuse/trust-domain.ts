@@ -18,12 +18,15 @@ const TD_INFO_OFFSET = 512;
 /** The state the TDX module keeps for a guest: its registers, and the reports over them. */
 export class TrustDomain {
   readonly #boot;
+  readonly #mrConfigId: Uint8Array;
   readonly #quoter = createDevelopmentQuoter(seed, createDevelopmentTdxPki(seed));
   #rtmr2: Uint8Array;
   #rtmr3: Uint8Array = ZERO_48;
 
-  constructor(imageHash: Uint8Array) {
-    this.#boot = developmentBoot(imageHash);
+  /** @param vmConfig with a measurement document in it, the firmware measures what that describes */
+  constructor(imageHash: Uint8Array, vmConfig: string | null = null, mrConfigId: Uint8Array = ZERO_48) {
+    this.#boot = developmentBoot(imageHash, vmConfig);
+    this.#mrConfigId = mrConfigId;
     this.#rtmr2 = this.#boot.rtmrs[2];
   }
 
@@ -51,7 +54,7 @@ export class TrustDomain {
   quote(reportData: Uint8Array): Uint8Array {
     const measurements = {
       mrTd: this.#boot.mrTd,
-      mrConfigId: ZERO_48,
+      mrConfigId: this.#mrConfigId,
       mrOwner: ZERO_48,
       mrOwnerConfig: ZERO_48,
       rtmrs: this.rtmrs,
@@ -64,7 +67,15 @@ export class TrustDomain {
     report[0] = 0x81; // a TD's
     report.set(reportData, REPORT_DATA_OFFSET);
     report.set(
-      Buffer.concat([DEFAULT_TD_ATTRIBUTES, DEFAULT_XFAM, this.#boot.mrTd, ZERO_48, ZERO_48, ZERO_48, ...this.rtmrs]),
+      Buffer.concat([
+        DEFAULT_TD_ATTRIBUTES,
+        DEFAULT_XFAM,
+        this.#boot.mrTd,
+        this.#mrConfigId,
+        ZERO_48,
+        ZERO_48,
+        ...this.rtmrs,
+      ]),
       TD_INFO_OFFSET,
     );
     return report;

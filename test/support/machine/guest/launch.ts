@@ -1,0 +1,21 @@
+import { readFileSync } from 'node:fs';
+
+export const LAUNCH_FILE = '/opt/test/launch/launch.json';
+
+/** What the hardware and the OS image of a guest know without the host's files. */
+export interface Launch {
+  readonly platform: 'tdx' | 'gcp-tdx';
+  /** Hex. */
+  readonly imageHash: string;
+  /** A VM configuration whose measurement document says what the firmware measures; null for any values. */
+  readonly measured: string | null;
+  /** Hex. */
+  readonly mrConfigId: string;
+  /** Whose boot flow runs: that of dstack 0.5, of 0.6.0 to 0.6.3, or of 0.6.4 and later. */
+  readonly release: '0.5' | '0.6' | '0.6.4';
+}
+
+/** MRENCLAVE of the host's local key provider. */
+export const LOCAL_KEY_PROVIDER = '6b'.repeat(32);
+
+export const readLaunch = (): Launch => JSON.parse(readFileSync(LAUNCH_FILE, 'utf8')) as Launch;

@@ -1,0 +1,48 @@
+import { createHash } from 'node:crypto';
+import { hashOf, type ImageFiles, published, SMALL_IMAGE } from '../images/small-image.js';
+import type { Launch } from './guest/launch.js';
+
+/** An OS image as its publisher ships it. Its files are too small to boot, but are measured like real ones. */
+export interface OsImage extends Pick<Launch, 'platform' | 'release'> {
+  readonly hash: string;
+  readonly files: ImageFiles;
+}
+
+function tdxImage(version: string, release: Launch['release']): OsImage {
+  const metadata = JSON.parse(new TextDecoder().decode(SMALL_IMAGE['metadata.json'])) as object;
+  const text = JSON.stringify({ ...metadata, version, ...(release === '0.6.4' && { sealed_env: true }) });
+  const files = published({ ...SMALL_IMAGE, 'metadata.json': Buffer.from(text) });
+  return { platform: 'tdx', release, hash: hashOf(files), files };
+}
+
+export const OS_IMAGES = {
+  'dstack-0.5.11': tdxImage('0.5.11', '0.5'),
+  'dstack-0.6.1': tdxImage('0.6.1', '0.6'),
+  'dstack-0.6.4': tdxImage('0.6.4', '0.6.4'),
+  // Named after the digest of its kernel image, which GCP_BOOT measures.
+  'dstack-cloud-0.6.0': {
+    platform: 'gcp-tdx',
+    release: '0.6',
+    hash: createHash('sha256').update('unified kernel image').digest('hex'),
+    files: {},
+  },
+} as const satisfies Record<string, OsImage>;
+
+export type OsImageName = keyof typeof OS_IMAGES;
+
+export interface Shape {
+  readonly vcpu: number;
+  /** MiB. */
+  readonly memory: number;
+}
+
+/** The VM configuration that the host writes, and the one that describes what the firmware measures. */
+export function vmConfigs({ platform, release, hash, files }: OsImage, { vcpu, memory }: Shape) {
+  if (platform === 'gcp-tdx')
+    return { written: JSON.stringify({ spec_version: 2, os_image_hash: hash }), measured: null };
+  const base64 = (name: string): string => Buffer.from(files[name] ?? []).toString('base64');
+  const machine = { os_image_hash: hash, cpu_count: vcpu, memory_size: memory * 2 ** 20, qemu_version: '9.2.1' };
+  const document = { checksum_file: base64('sha256sum.txt'), measurement: base64('measurement.tdx.cbor') };
+  const measured = JSON.stringify({ ...machine, tdx_attestation_variant: 'lite', tdx_measurement: document });
+  return { written: release === '0.5' ? JSON.stringify(machine) : measured, measured };
+}

@@ -1,0 +1,123 @@
+import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { expect } from 'vitest';
+import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
+import { IMAGE_URL, startFront } from './front.js';
+import { LOCAL_KEY_PROVIDER } from './guest/launch.js';
+import { CHECKOUT, startLaptop } from './laptop.js';
+import { type Machine, REGISTRY } from './machine.js';
+import { OS_IMAGES } from './os-images.js';
+import { GCP_PCR0, VENDOR_FOLDER, VENDOR_OPTIONS, VENDOR_SETTINGS, vendorFiles } from './vendors.js';
+import { Vmm, VMM_TOKEN, VMM_URL } from './vmm.js';
+
+export const KMS_URL = 'https://kms.example.com:12001';
+
+/** What every reader of the guides puts in place of their words. */
+const OWN = {
+  '~/.local/lib/node_modules/dstack-node': CHECKOUT,
+  '<MRENCLAVE of the key provider>': LOCAL_KEY_PROVIDER,
+  '--online': VENDOR_OPTIONS,
+};
+
+/** One terminal of the laptop. */
+export interface Terminal {
+  /** Does what the blocks marked `machine` say, and writes the files that blocks name. */
+  follow(page: string, part?: Part): Promise<void>;
+  /** @returns what the command prints, without the last line break; fails the test if the command does */
+  run(command: string): Promise<string>;
+}
+
+interface Part {
+  /** Headings. The part ends before `to`. */
+  readonly from?: string;
+  readonly to?: string;
+}
+
+/** A reader's laptop, a dstack host with its gateway, and a policy service that reads ~/policy.json of the laptop. */
+export class Production {
+  readonly vmm = new Vmm();
+  readonly #home = mkdtempSync(join(tmpdir(), 'home-'));
+  #laptop: Machine | undefined;
+  #stopFront: (() => void) | undefined;
+
+  get laptop(): Machine {
+    if (this.#laptop === undefined) throw new Error('not started');
+    return this.#laptop;
+  }
+
+  async start(): Promise<void> {
+    const policy = { gatewayAppId: '9a'.repeat(20), osImages: [], kms: { mrAggregated: [] }, apps: {} };
+    this.write('policy.json', JSON.stringify(policy));
+    for (const [name, { hash, files }] of Object.entries(OS_IMAGES))
+      for (const [file, content] of Object.entries({ ...files, 'digest.txt': `${hash}\n` }))
+        this.write(join(name, file), content);
+    this.#laptop = await startLaptop('laptop', this.#home, vendorFiles());
+    await this.laptop.run('chown -R user: /home/user', 'root');
+    await this.vmm.start();
+    this.#stopFront = await startFront({
+      guests: () => this.vmm.guests(),
+      policyFile: join(this.#home, 'policy.json'),
+    });
+  }
+
+  async stop(): Promise<void> {
+    this.#stopFront?.();
+    await this.vmm.stop();
+    await this.#laptop?.stop();
+  }
+
+  /** Reads a file of the laptop's home. */
+  read(path: string): string {
+    return readFileSync(join(this.#home, path), 'utf8');
+  }
+
+  write(path: string, content: string | Uint8Array): void {
+    mkdirSync(dirname(join(this.#home, path)), { recursive: true });
+    writeFileSync(join(this.#home, path), content);
+  }
+
+  /** @param own more words of the pages, with what this reader puts in their place */
+  async terminal(folder: string, own: Readonly<Record<string, string>> = {}): Promise<Terminal> {
+    const shell = new Shell(this.laptop.spawn('exec bash --norc'));
+    const replaced = (text: string): string =>
+      Object.entries({ ...OWN, ...own }).reduce((result, [word, value]) => result.replaceAll(word, value), text);
+    const run = async (command: string): Promise<string> => {
+      const { status, output } = await shell.run(command);
+      expect(status, `${command}\n${output}`).toBe(0);
+      await this.vmm.settle();
+      return output.trimEnd();
+    };
+    const variables = `DSTACK_VMM_URL=${VMM_URL} DSTACK_VMM_TOKEN=${VMM_TOKEN} NODE_EXTRA_CA_CERTS=${VENDOR_FOLDER}/site-ca.pem`;
+    await run(`set -o pipefail; cd ${folder}; export ${variables}`);
+    const follow = async (page: string, { from, to }: Part = {}): Promise<void> => {
+      const blocks = blocksOf(page, from, to);
+      expect(blocks.map(({ mark }) => mark)).toContain('machine');
+      for (const block of blocks) {
+        if (block.language !== 'console' && block.mark !== '')
+          await run(`cat >${block.mark} <<'END'\n${replaced(block.text)}END`);
+        if (block.mark !== 'machine') continue;
+        for (const { command, output } of examplesOf(block)) {
+          const printed = await run(replaced(command));
+          if (output !== '') expect(`${printed}\n`, command).toMatch(patternOf(replaced(output)));
+          if (command.startsWith('skopeo copy')) await this.#trustSimulatedHardware();
+        }
+      }
+    };
+    return { follow, run };
+  }
+
+  /** Adds one layer to the published image of the KMS, so that its measured Compose file can stay as it is shipped. */
+  async #trustSimulatedHardware(): Promise<void> {
+    const core = { attestation: VENDOR_SETTINGS, image: { gcp_pcr0: [GCP_PCR0], download_url: IMAGE_URL } };
+    const image = `${REGISTRY}/dstack-kms:1`;
+    await this.laptop.run(`cd $(mktemp -d)
+      cp -r ${VENDOR_FOLDER} vendors
+      echo '${JSON.stringify({ core })}' >kms.json
+      printf '%s\\n' 'FROM ${image}' 'COPY vendors ${VENDOR_FOLDER}' 'COPY kms.json /etc/kms/' \\
+        'ENV NODE_EXTRA_CA_CERTS=${VENDOR_FOLDER}/site-ca.pem' >Dockerfile
+      docker pull --quiet ${image}
+      docker build --quiet --tag ${image} .
+      docker push --quiet ${image}`);
+  }
+}

@@ -1,0 +1,37 @@
+import { readFileSync } from 'node:fs';
+import { replayPcr } from '../../../src/attestation/tpm/pcrs.js';
+import { recordingJson } from '../../../src/attestation/recording.js';
+import { hex } from '../../../src/encoding/hex.js';
+import { developmentRootFiles } from '../../../src/simulator/roots.js';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { GCP_BOOT, measured } from '../native/fuse/firmware-log.js';
+import { seed } from '../native/fuse/machine.js';
+import { SITE_TLS } from './machine.js';
+
+// All that differs from production: whoever verifies evidence trusts the simulated hardware's roots, and has its collateral.
+
+export const VENDOR_FOLDER = '/etc/simulated-vendors';
+
+export function vendorFiles(): Readonly<Record<string, string>> {
+  const roots = developmentRootFiles(seed);
+  return {
+    [`${VENDOR_FOLDER}/tdx-root.pem`]: roots['tdx-root.pem'],
+    [`${VENDOR_FOLDER}/gcp-tpm-root.pem`]: roots['gcp-tpm-root.pem'],
+    [`${VENDOR_FOLDER}/collateral.json`]: recordingJson(vendorAnswers(seed, { now: Math.floor(Date.now() / 1000) })),
+    [`${VENDOR_FOLDER}/site-ca.pem`]: readFileSync(SITE_TLS.ca, 'utf8'),
+  };
+}
+
+/** Settings of a KMS's `core.attestation`, and of an agent's `default.core`. */
+export const VENDOR_SETTINGS = {
+  insecure_allow_external_trust_anchors: true,
+  collateral_file: `${VENDOR_FOLDER}/collateral.json`,
+  root_ca: { tdx: `${VENDOR_FOLDER}/tdx-root.pem`, gcp_tpm: `${VENDOR_FOLDER}/gcp-tpm-root.pem` },
+} as const;
+
+/** The same for `dstack verify`. */
+export const VENDOR_OPTIONS = `--collateral ${VENDOR_SETTINGS.collateral_file} --root ${VENDOR_SETTINGS.root_ca.tdx} --root ${VENDOR_SETTINGS.root_ca.gcp_tpm}`;
+
+export const GCP_PCR0: string = hex(
+  replayPcr(GCP_BOOT.filter(({ pcr }) => pcr === 0).map((event) => ({ pcrIndex: 0, digest: measured(event) }))),
+);

@@ -1,0 +1,208 @@
+import { createHash, randomUUID } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer as createHttpServer, type IncomingMessage } from 'node:http';
+import { connect, createServer, type Server, type Socket } from 'node:net';
+import { json } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Guest } from './guest.js';
+import { SITE_ADDRESS } from './machine.js';
+import { OS_IMAGES, type OsImageName } from './os-images.js';
+
+export const VMM_URL = 'http://vmm.example.com:9080';
+export const VMM_TOKEN = 'token-of-the-vmm';
+
+/** The fields of `VmConfiguration` and `UpdateVmRequest` that this host knows. Like a real one, it ignores others. */
+interface VmRequest {
+  readonly id?: string;
+  readonly name?: string;
+  readonly image?: string;
+  readonly compose_file?: string;
+  readonly app_id?: string | null;
+  readonly vcpu?: number;
+  readonly memory?: number;
+  readonly kms_urls?: readonly string[];
+  readonly update_kms_urls?: boolean;
+  readonly ports?: readonly { protocol: string; host_address: string; host_port: number; vm_port: number }[];
+  readonly encrypted_env?: string;
+  readonly sealed_env?: string;
+  readonly user_config?: string;
+  readonly stopped?: boolean;
+}
+
+interface Vm {
+  readonly name: string;
+  readonly guest: Guest;
+  readonly forwards: readonly Server[];
+  status: 'running' | 'exited' | 'stopped';
+  progress: string;
+  error: string;
+  /** The boot or shutdown in progress. */
+  busy: Promise<unknown>;
+}
+
+export function forward(from: Socket, host: string, port: number): void {
+  const to = connect({ host, port, allowHalfOpen: true });
+  for (const socket of [from, to]) socket.on('error', () => [from, to].map((one) => one.destroy()));
+  from.pipe(to).pipe(from);
+}
+
+/** Stands in for dstack-vmm: its JSON API over guests of this site. As there, no call waits for a boot or a shutdown. */
+export class Vmm {
+  /** False for a VMM before dstack 0.6.4, which drops that field without an error. */
+  knowsSealedEnv = true;
+  readonly #vms = new Map<string, Vm>();
+  #created = 0;
+  readonly #server = createHttpServer((request, response) => {
+    this.#answer(request).then(
+      (answer) => response.setHeader('content-type', 'application/json').end(JSON.stringify(answer)),
+      (error: unknown) => response.writeHead(400).end(JSON.stringify({ error: String(error) })),
+    );
+  });
+
+  async start(): Promise<void> {
+    await once(this.#server.listen(Number(new URL(VMM_URL).port), SITE_ADDRESS), 'listening');
+  }
+
+  async stop(): Promise<void> {
+    this.#server.close().closeAllConnections();
+    for (const id of this.#vms.keys()) await this.#remove(id);
+  }
+
+  /** Those that run. */
+  guests(): readonly Guest[] {
+    return [...this.#vms.values()].filter(({ status }) => status === 'running').map(({ guest }) => guest);
+  }
+
+  guest(name: string): Guest {
+    return this.#vm([...this.#vms].find(([, vm]) => vm.name === name)?.[0]).guest;
+  }
+
+  async remove(name: string): Promise<void> {
+    for (const [id, vm] of this.#vms) if (vm.name === name) await this.#remove(id);
+  }
+
+  /** Waits, as a person would, until boots and shutdowns are over. Rejects if a boot failed. */
+  async settle(): Promise<void> {
+    for (const vm of this.#vms.values()) {
+      await vm.busy;
+      if (vm.error !== '') throw new Error(`${vm.name} did not boot: ${vm.error}`);
+    }
+  }
+
+  async #answer(request: IncomingMessage): Promise<object | null> {
+    if (request.headers.authorization !== `Bearer ${VMM_TOKEN}`) throw new Error('unauthorized');
+    const method = /^\/prpc\/(\w+)\?json$/.exec(request.url ?? '')?.[1];
+    const message = (await json(request)) as VmRequest;
+    if (method === 'CreateVm') return { id: await this.#create(message) };
+    const vm = this.#vm(message.id);
+    if (method === 'GetInfo') {
+      const { name, status, progress, error, guest } = vm;
+      const { id } = message;
+      return {
+        found: true,
+        info: { id, name, status, app_id: guest.deployment.appId, boot_progress: progress, boot_error: error },
+      };
+    }
+    if (method === 'UpdateVm' || method === 'UpgradeApp') return { id: this.#update(vm, message) };
+    if (method === 'StartVm') this.#start(vm);
+    else if (method === 'ShutdownVm') vm.busy = vm.guest.shutDown().then(() => (vm.status = 'exited'));
+    else throw new Error(`Service not found: ${method}`);
+    return null;
+  }
+
+  #vm(id: string | undefined): Vm {
+    const vm = this.#vms.get(id ?? '');
+    if (vm === undefined) throw new Error('VM not found');
+    return vm;
+  }
+
+  async #create(request: VmRequest): Promise<string> {
+    const { name = '', compose_file: composeFile = '', vcpu = 0, memory = 0, kms_urls: kmsUrls = [] } = request;
+    const appId = request.app_id ?? firstAppId(composeFile);
+    const deployment = {
+      image: imageOf(request.image),
+      composeFile,
+      appId,
+      vcpu,
+      memory,
+      kmsUrls,
+      userConfig: request.user_config ?? '',
+    };
+    const guest = new Guest(`vm-${++this.#created}`, { ...deployment, sealed: this.#sealedFiles(request) ?? {} });
+    const forwards = (request.ports ?? []).map(({ host_address, host_port, vm_port }) =>
+      createServer({ allowHalfOpen: true }, (socket) => forward(socket, guest.address, vm_port)).listen(
+        host_port,
+        host_address,
+      ),
+    );
+    const vm: Vm = { name, guest, forwards, status: 'stopped', progress: '', error: '', busy: Promise.resolve() };
+    const id = randomUUID();
+    this.#vms.set(id, vm);
+    await Promise.all(forwards.map((server) => once(server, 'listening')));
+    if (request.stopped !== true) this.#start(vm);
+    return id;
+  }
+
+  /** @returns what would be the id of a new application with that compose file; the guest keeps its own */
+  #update({ guest: { deployment } }: Vm, request: VmRequest): string {
+    deployment.composeFile = request.compose_file || deployment.composeFile;
+    deployment.sealed = this.#sealedFiles(request) ?? deployment.sealed;
+    if (request.image !== undefined) deployment.image = imageOf(request.image);
+    if (request.update_kms_urls === true) deployment.kmsUrls = request.kms_urls ?? [];
+    return request.compose_file ? firstAppId(request.compose_file) : '';
+  }
+
+  #sealedFiles({ encrypted_env: legacy, sealed_env }: VmRequest): Record<string, Buffer> | null {
+    const sealed = this.knowsSealedEnv ? sealed_env : undefined;
+    if (legacy && sealed) throw new Error('give sealed_env or encrypted_env, not both');
+    const hex = sealed || legacy;
+    if (!hex) return null;
+    if (!/^([0-9a-f]{2})+$/i.test(hex)) throw new Error('bytes must be hex');
+    return { [sealed ? '.sealed-env' : '.encrypted-env']: Buffer.from(hex, 'hex') };
+  }
+
+  #start(vm: Vm): void {
+    if (vm.status === 'running') throw new Error('VM is already running');
+    Object.assign(vm, { status: 'running', progress: 'booting', error: '' });
+    const boot = async (): Promise<void> => {
+      const failed = await vm.guest.boot();
+      if (failed.length > 0) throw new Error(`${failed.join(' ')}\n${await vm.guest.journal(...failed)}`);
+      await portsAnswer(vm.guest);
+      vm.progress = 'done';
+    };
+    vm.busy = boot().catch((error: unknown) => (vm.error = String(error)));
+  }
+
+  async #remove(id: string): Promise<void> {
+    const { busy, forwards, guest } = this.#vm(id);
+    this.#vms.delete(id);
+    await busy.catch(() => {});
+    for (const server of forwards) server.close();
+    await guest.stop();
+  }
+}
+
+const firstAppId = (composeFile: string): string => createHash('sha256').update(composeFile).digest('hex').slice(0, 40);
+
+function imageOf(name = ''): OsImageName {
+  if (!Object.hasOwn(OS_IMAGES, name)) throw new Error(`no image ${name}`);
+  return name as OsImageName;
+}
+
+/** Waits until the containers listen on the ports that the Compose file publishes. */
+export async function portsAnswer(guest: Guest): Promise<void> {
+  const published = await guest.run(
+    `docker ps --all --quiet | xargs -r docker inspect | jq '.[].HostConfig.PortBindings[]?[].HostPort | tonumber'`,
+  );
+  const deadline = Date.now() + 120_000;
+  for (const port of published.match(/\d+/g) ?? []) {
+    for (;;) {
+      const socket = connect(Number(port), guest.address);
+      const isOpen = await once(socket, 'connect').then(Boolean, () => false);
+      socket.destroy();
+      if (isOpen) break;
+      if (Date.now() > deadline) throw new Error(await guest.run('cd /dstack; docker logs $(docker ps -aq) 2>&1'));
+      await delay(100);
+    }
+  }
+}
