@@ -1,11 +1,13 @@
 // `npm run test:machine [-- <vitest's arguments>]`: runs test/machine on machines with systemd, Docker and Compose, in
 // private namespaces. Needs root and Debian.
+import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { run } from './machine/cache.ts';
+import { fail, run } from './machine/cache.ts';
 import { requireTools, runInSite } from './machine/site.ts';
 
 process.chdir(dirname(import.meta.dirname));
 requireTools({ buildah: 'buildah', strip: 'binutils' });
+if (!existsSync('/dev/fuse')) fail('the simulated devices of guests need /dev/fuse');
 // These need the network, which the machines do not have.
 for (const script of ['build', 'image', 'container']) run('npm', 'run', '-s', script);
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--config', 'vitest.machine.config.ts'];

@@ -32,7 +32,7 @@ export type OsImageName = keyof typeof OS_IMAGES;
 
 export interface Shape {
   readonly vcpu: number;
-  /** MiB. */
+  /** MiB: 2048, or 2816 and more. With other sizes QEMU patches the kernel otherwise than the firmware here assumes. */
   readonly memory: number;
 }
 

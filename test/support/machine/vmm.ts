@@ -33,7 +33,7 @@ interface Vm {
   readonly name: string;
   readonly guest: Guest;
   readonly forwards: readonly Server[];
-  status: 'running' | 'exited' | 'stopped';
+  status: 'running' | 'stopped';
   progress: string;
   error: string;
   /** The boot or shutdown in progress. */
@@ -105,7 +105,7 @@ export class Vmm {
     }
     if (method === 'UpdateVm' || method === 'UpgradeApp') return { id: this.#update(vm, message) };
     if (method === 'StartVm') this.#start(vm);
-    else if (method === 'ShutdownVm') vm.busy = vm.guest.shutDown().then(() => (vm.status = 'exited'));
+    else if (method === 'ShutdownVm') vm.busy = vm.guest.shutDown().then(() => (vm.status = 'stopped'));
     else throw new Error(`Service not found: ${method}`);
     return null;
   }
