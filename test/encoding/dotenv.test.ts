@@ -37,3 +37,16 @@ it('any text survives double quotes', () => {
     void expect(parseDotenv(`A="${value.replaceAll(/["\\]/g, String.raw`\$&`)}"`).get('A')).toBe(value);
   fc.assert(fc.property(text, survives), { seed: 1, numRuns: 500 });
 });
+
+it.each([
+  ['a.b=hunter2', 'a name may have only'],
+  ['1A=hunter2', 'cannot begin with a digit'],
+  ['A: hunter=2', 'not a colon'],
+  ['hunter2', 'a name needs ='],
+  ['// hunter2', 'a comment begins with #'],
+  ['A\u200b=hunter2', 'invisible character'],
+  [String.raw`A='hunter\'2'`, 'a backslash escapes a quote only in double quotes'],
+  ['A=-----BEGIN KEY-----\nhunter+2==', 'several lines'],
+])('names the mistake in %j', (text, reason) => {
+  expect(() => parseDotenv(text)).toThrow(new RegExp(`^(?!.*hunter).*${reason}`));
+});

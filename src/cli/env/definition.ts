@@ -12,7 +12,7 @@ export function envCommand(): Command {
   const seal = new Command('seal')
     .description('encrypt a .env file so that only one application can read it')
     .argument('[file]', '- for standard input', '.env')
-    .option('-k, --kms-url <url>', 'the KMS (default: that of `dstack dev` in $DSTACK_DEV_DIR)')
+    .option('-k, --kms-url <url>', 'the KMS (default: that of `dstack dev`, or kms_url in dstack-app.toml)')
     .option('--compose <file>', 'the application', 'app-compose.json')
     .option('--app-id <hex>', 'its id (default: that in expect.json beside the compose file)', hexArgument(20))
     .option('--legacy', 'write the format of dstack before 0.6.4', false)

@@ -1,19 +1,31 @@
 import { existsSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import { sealEnv } from '../../client/seal-env.js';
 import { decodeEnvelope, MAX_ENVELOPE_BYTES } from '../../crypto/sealed-env/envelope.js';
-import { checkAllowed } from '../../crypto/sealed-env/variables.js';
-import { parseDotenv } from '../../encoding/dotenv.js';
+import { checkAllowed, type Variables } from '../../crypto/sealed-env/variables.js';
+import { dotenvEntries } from '../../encoding/dotenv.js';
 import { hex } from '../../encoding/hex.js';
+import { printable } from '../../encoding/printable.js';
 import { decodeText } from '../../encoding/text.js';
 import { CommandError } from '../../errors/command-error.js';
 import { FormatError, readOrThrow, tryRead } from '../../errors/format-error.js';
 import { readWholeFileSync } from '../../files/read-file.js';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
-import { selectedSystem } from '../dev/system-file.js';
-import { appIdOf, readAppCompose } from '../init/project.js';
+import { developmentSystem } from '../dev/system-file.js';
+import { interpolate, MissingVariable } from '../init/compose/template.js';
+import { eachText } from '../init/compose/tree.js';
+import { composeInside } from '../init/docker-compose.js';
+import { readPrevious } from '../init/manifest.js';
+import { APP_COMPOSE, appIdOf, readAppCompose, readExpectIn } from '../init/project.js';
+import { readSettings, SETTINGS } from '../init/settings.js';
+import { inDevelopmentShell, isDevelopmentRoot, siteOf } from '../init/target.js';
+import { listed } from '../init/warnings/application.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
+import { checkEntrySize } from '../run/entry-size.js';
+import { valueWarnings } from './value-warnings.js';
 
 export interface SealOptions {
   readonly kmsUrl?: string;
@@ -24,30 +36,85 @@ export interface SealOptions {
 }
 
 export async function sealFile(file: string, options: SealOptions, io: CommandIo): Promise<CommandResult> {
-  const { legacy, output = legacy ? '.encrypted-env' : '.sealed-env' } = options;
+  const hostFile = options.legacy ? '.encrypted-env' : '.sealed-env';
+  const { legacy, output = hostFile } = options;
   const compose = readAppCompose(options.compose);
-  if (compose.keyProvider !== 'kms' || compose.keyProviderId.length === 0)
-    throw new CommandError(
-      'USAGE',
-      `${options.compose} pins no KMS in key_provider_id, so no public key can be verified`,
-    );
+  const root = pinnedRoot(compose, options.compose);
   const appId = options.appId ?? appIdOf(options.compose, compose);
   const bytes = await readInput(file, io);
-  const variables = readNamed(file, () => parseDotenv(bytes));
+  const entries = readNamed(file, () => dotenvEntries(bytes));
+  const variables = new Map(entries.map(({ name, value }) => [name, value]));
   if (variables.size === 0) throw new CommandError('USAGE', `${file} sets no variable`);
+  for (const [name, value] of variables) checkEntrySize(name, value);
+  // With `init -o`, the settings stay in the project's folder.
+  const project = [dirname(options.compose), '.'].find((folder) => existsSync(join(folder, SETTINGS)));
   readOrThrow(
     () => checkAllowed(variables, compose.allowedEnvs),
     (reason) =>
       new CommandError(
         'REFUSED',
-        `${file} ${reason}. Add the name under environment in the Compose file, then run \`dstack init --force\``,
+        `${file} ${reason}. For a container, add the name under environment in the Compose file. For the pre-launch script alone, add it to allowed_envs in ${SETTINGS}. Then run \`dstack init --force\``,
       ),
   );
   checkReplaceable(output);
-  const url = options.kmsUrl ?? selectedSystem('--kms-url').kmsUrl;
-  await replaceUserFile(output, await sealEnv(variables, { url, root: hex(compose.keyProviderId), appId, legacy }));
+  if (options.output === undefined) checkSameSite(output, root);
+  const url = options.kmsUrl ?? kmsUrlOf(root, project, options.compose);
+  await replaceUserFile(output, await sealEnv(variables, { url, root, appId, legacy }));
+
   const names = [...variables.keys()];
-  return { text: [`sealed ${names.join(', ')} for application ${appId} in ${output}`], json: { appId, names, output } };
+  const unset = compose.allowedEnvs.filter((name) => !variables.has(name));
+  const empty = names.filter((name) => variables.get(name) === '');
+  const warnings = [...valueWarnings(entries, decodeText(bytes)), ...missingWarnings(compose, variables)];
+  if (['.sealed-env', '.encrypted-env'].includes(basename(output)) && basename(output) !== hostFile)
+    warnings.push(`${output} has the format of ${hostFile}, and a machine cannot open it under its present name`);
+  for (const warning of warnings) io.err(printable(`warning: ${warning}`));
+  return {
+    text: [
+      `sealed ${names.join(', ')} for application ${appId} in ${output}`,
+      legacy
+        ? `the host needs it as ${hostFile}, which every version of dstack opens unless a .sealed-env lies beside it`
+        : `the host needs it as ${hostFile}, which dstack opens from 0.6.4 on; for an older OS image, seal with --legacy`,
+      ...(unset.length > 0 ? [`allowed but not set: ${unset.join(', ')}`] : []),
+      ...(empty.length > 0 ? [`empty: ${empty.join(', ')}`] : []),
+    ],
+    json: { appId, names, output, hostFile, unset, empty, warnings },
+  };
+}
+
+function pinnedRoot({ keyProvider, keyProviderId }: AppCompose, path: string): string {
+  if (keyProvider !== 'kms')
+    throw new CommandError('USAGE', `${path} has the key provider ${keyProvider}, but only a KMS has a key to seal to`);
+  if (keyProviderId.length === 0)
+    throw new CommandError('USAGE', `${path} pins no KMS in key_provider_id, so no public key can be verified`);
+  return hex(keyProviderId);
+}
+
+/** The pin decides between development and production, not the shell. */
+function kmsUrlOf(root: string, project: string | undefined, path: string): string {
+  const isDevelopment = isDevelopmentRoot(root);
+  if (isDevelopment && inDevelopmentShell()) return developmentSystem().kmsUrl;
+  const remembered = project === undefined ? undefined : readSettings(project).production.kms_url;
+  if (remembered !== undefined) return remembered;
+  // That also says so if the shell's system is gone.
+  if (inDevelopmentShell()) developmentSystem();
+  throw new CommandError(
+    'USAGE',
+    isDevelopment
+      ? `--kms-url is missing. To use \`dstack dev\`, which ${path} pins, run: eval "$(dstack dev env)"`
+      : `--kms-url is missing: ${path} does not pin the KMS of \`dstack dev\`, and ${SETTINGS} has no kms_url under [production]`,
+  );
+}
+
+/** Variables such as `${NAME:?}`, without which Compose starts nothing. */
+function missingWarnings(compose: AppCompose, variables: Variables): string[] {
+  const missing = new Set<string>();
+  eachText(composeInside(compose.text)?.document, (text) => {
+    const result = tryRead(() => interpolate(text, (name) => variables.get(name)?.slice(0, 1)));
+    if (result instanceof MissingVariable) missing.add(result.variable);
+  });
+  return missing.size === 0
+    ? []
+    : [`the Compose file demands a value of ${listed(missing, 32)}, and starts nothing without`];
 }
 
 /** A slip in `--output` must not destroy the only readable copy of the secrets. */
@@ -61,5 +128,16 @@ function checkReplaceable(path: string): void {
     throw new CommandError(
       'REFUSED',
       `${path} exists and is no sealed environment: remove it, or give another --output`,
+    );
+}
+
+/** What is sealed for `dstack dev` must not take the place of the file that production gets. */
+function checkSameSite(output: string, root: string): void {
+  if (!existsSync(output) || !existsSync(APP_COMPOSE) || !isDevelopmentRoot(root)) return;
+  if (hex(readAppCompose(APP_COMPOSE).keyProviderId) === root) return;
+  if (siteOf(readPrevious('.'), readExpectIn('.')) === 'production')
+    throw new CommandError(
+      'REFUSED',
+      `${output} lies beside the ${APP_COMPOSE} of production: give another --output for dstack dev`,
     );
 }

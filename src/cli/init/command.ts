@@ -16,6 +16,7 @@ import { LOCK, makeManifest, type Lock, type Members, type Previous, readPreviou
 import { APP_COMPOSE, EXPECT, readExpectIn } from './project.js';
 import { readSettings } from './settings.js';
 import { isDevelopmentImage, pinOf, siteOf, type Target, targetOf, type TargetOptions } from './target.js';
+import { warningsOf } from './warnings/all.js';
 
 export interface InitOptions extends TargetOptions, ExpectOptions {
   readonly output?: string;
@@ -84,7 +85,12 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const isRehearsal = !target.isDevelopment && expected.osImages?.some(isDevelopmentImage) === true;
   await writeLock(join(folder, LOCK), { ...manifest.lock, ...(isRehearsal ? { production: true } : {}) });
 
-  const warnings = [...filesLeftOut(file, given === undefined), ...compose.warnings, ...ofExpected, ...costs];
+  const warnings = [
+    ...filesLeftOut(file, given === undefined),
+    ...warningsOf(compose, manifest.members),
+    ...ofExpected,
+    ...costs,
+  ];
   if (options.forcedLikeCompose === true && replaced.length > 0)
     warnings.push(`-f means --force here, unlike in Compose: ${replaced.join(' and ')} now describe ${file}`);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));

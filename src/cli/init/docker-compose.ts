@@ -1,105 +1,71 @@
-import { parseDocument } from 'yaml';
 import { isVariableName } from '../../crypto/sealed-env/variables.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { decodeText, positionIn } from '../../encoding/text.js';
-import { messageChain } from '../../errors/base.js';
-import { FormatError } from '../../errors/format-error.js';
+import { readJson } from '../../encoding/json.js';
+import { decodeText } from '../../encoding/text.js';
+import { FormatError, tryRead } from '../../errors/format-error.js';
+import { type Services, servicesOf } from './compose/extends.js';
+import { variablesIn } from './compose/template.js';
+import { assignmentsOf, eachText, type Table, tableOf } from './compose/tree.js';
+import { validate } from './compose/validate.js';
+import { readYaml } from './compose/yaml.js';
+import { warningsOf } from './warnings/all.js';
 
-type Table = Readonly<Record<string, unknown>>;
-
-export interface DockerCompose {
-  /** Parsed, with aliases and merge keys resolved. Variables are not interpolated. */
-  readonly document: Table;
+export interface ComposeSource {
   /** With LF line ends and no byte order mark, so that every checkout gives the same hash. */
   readonly text: string;
+  /** Parsed, with aliases and merge keys resolved. Variables are not interpolated. Aliases share their value. */
+  readonly document: Table;
+  /** With what they inherit through `extends`. */
+  readonly services: Services;
   /** Its `name`, else that of the first service. Docker's default, the folder, differs between checkouts. */
   readonly name: string;
   /** The variables that it takes from the environment, sorted. */
   readonly variables: readonly string[];
+}
+
+export interface DockerCompose extends ComposeSource {
+  /** For an application without settings. `warningsOf` takes them into account. */
   readonly warnings: readonly string[];
 }
 
-export type ComposeSource = Omit<DockerCompose, 'warnings'>;
-export const readComposeSource: (bytes: Uint8Array) => ComposeSource = readDockerCompose;
-
 const MAX_BYTES = 256 * 1024;
-const AGENT_SOCKET = /^(\/var)?\/run\/(dstack\.sock|tappd\.sock|dstack(\/[^:]*)?)(:|$)/;
-/** Well-known variables that make a program load other code. */
-const LOADS_CODE = /^(LD_\w+|PATH|NODE_OPTIONS|NODE_PATH|PYTHONPATH|BASH_ENV|JAVA_TOOL_OPTIONS|PERL5OPT|RUBYOPT)$/;
 
-/** @throws FormatError */
+/** Reads a file that is to be measured, and refuses what Compose would. @throws FormatError */
 export function readDockerCompose(bytes: Uint8Array): DockerCompose {
-  if (bytes.length > MAX_BYTES) throw new FormatError(`is larger than ${MAX_BYTES / 1024} KiB`);
-  const text = decodeText(bytes).replaceAll(/\r\n?/g, '\n');
-  const document = parseYaml(text);
-  const services = Object.entries(tableOf(document['services'])).map(([name, service]) => {
-    if (!isJsonObject(service)) throw new FormatError(`has no settings under services.${name}`);
-    return { name, service };
-  });
-  const [first] = services;
-  if (first === undefined) throw new FormatError('is no Docker Compose file: it has no services');
-  const secrets = [document['secrets'], document['configs']].flatMap((table) => Object.values(tableOf(table)));
-  const names = [
-    ...interpolated(document),
-    ...services.flatMap(({ service }) => passedThrough(service['environment'])),
-    ...secrets.map((secret) => String(tableOf(secret)['environment'] ?? '')),
-  ];
-  const variables = [...new Set(names.filter(isVariableName))].toSorted();
-  const warnings = [
-    ...services.flatMap(({ name, service }) => [...serviceWarnings(service)].map((line) => `service ${name}: ${line}`)),
-    ...variables.filter((name) => LOADS_CODE.test(name)).map((name) => `anybody can seal ${name}, and it loads code`),
-  ];
-  if ('include' in document) warnings.push('include refers to files that are not measured');
-  if (!services.some(({ service }) => mountsAgent(service)))
-    warnings.push('no service can get keys: add /var/run/dstack.sock:/var/run/dstack.sock to its volumes');
+  const source = readComposeSource(bytes, validate);
   return {
-    document,
-    text,
-    name: typeof document['name'] === 'string' ? document['name'] : first.name,
-    variables,
-    warnings,
+    ...source,
+    get warnings() {
+      return warningsOf(source, { allowed_envs: source.variables, key_provider: 'kms' });
+    },
   };
 }
 
-function parseYaml(text: string): Table {
-  try {
-    const document = parseDocument(text, { merge: true, prettyErrors: false, logLevel: 'error' });
-    const [error] = document.errors;
-    if (error !== undefined) throw new Error(`${positionIn(text, error.pos[0])}: ${error.message}`);
-    // The round trip refuses an anchor that contains itself.
-    return tableOf(JSON.parse(JSON.stringify(document.toJS({ maxAliasCount: 1000 }))));
-  } catch (error) {
-    throw new FormatError(`is not valid YAML, ${messageChain(error).split('\n', 1).join('')}`);
-  }
+/** The Compose file in the text of an `app-compose.json`, whatever Compose thinks of it. Null if none can be read. */
+export function composeInside(appCompose: string): ComposeSource | null {
+  const source = tryRead(() =>
+    readComposeSource(Buffer.from(String(tableOf(readJson(appCompose, () => undefined))['docker_compose_file']))),
+  );
+  return source instanceof FormatError ? null : source;
 }
 
-const tableOf = (value: unknown): Table => (isJsonObject(value) ? value : {});
-
-/** Names in `$NAME` and `${NAME…}` of all values; `$$` is a dollar sign. */
-function interpolated(value: unknown): string[] {
-  if (typeof value === 'string')
-    return [...value.matchAll(/\$(?:\$|\{?([A-Za-z_]\w*))/g)].flatMap(([, name]) => name ?? []);
-  return typeof value === 'object' && value !== null ? Object.values(value).flatMap(interpolated) : [];
+function readComposeSource(bytes: Uint8Array, judge?: typeof validate): ComposeSource {
+  if (bytes.length > MAX_BYTES) throw new FormatError(`is larger than ${MAX_BYTES / 1024} KiB`);
+  const text = decodeText(bytes).replaceAll(/\r\n?/g, '\n');
+  const document = tableOf(readYaml(text));
+  const services = servicesOf(document);
+  judge?.(document, services);
+  const [first] = services.keys();
+  if (first === undefined) throw new FormatError('is no Docker Compose file: it has no services');
+  const name = typeof document['name'] === 'string' ? document['name'] : first;
+  return { text, document, services, name, variables: variablesOf(document) };
 }
 
-/** Entries of `environment` without a value. */
-function passedThrough(environment: unknown): string[] {
-  if (Array.isArray(environment))
-    return environment.filter((entry) => typeof entry === 'string' && !entry.includes('='));
-  return Object.entries(tableOf(environment)).flatMap(([name, value]) => (value === null ? [name] : []));
-}
-
-function* serviceWarnings(service: Table): Iterable<string> {
-  const { image } = service;
-  if (typeof image === 'string' && !/@sha256:[0-9a-f]{64}$/.test(image))
-    yield `image ${image} has no digest, so its code can change under the same compose hash; add @sha256:…`;
-  for (const key of ['build', 'env_file']) if (key in service) yield `${key} refers to files that are not measured`;
-  if ('file' in tableOf(service['extends'])) yield 'extends refers to a file that is not measured';
-  for (const key of ['image', 'entrypoint', 'command', 'volumes'])
-    for (const name of new Set(interpolated(service[key]))) yield `anybody can seal ${name}, and it changes ${key}`;
-}
-
-function mountsAgent({ volumes }: Table): boolean {
-  const sources = Array.isArray(volumes) ? volumes.map((one) => (isJsonObject(one) ? one['source'] : one)) : [];
-  return sources.some((source) => typeof source === 'string' && AGENT_SOCKET.test(source));
+function variablesOf(document: Table): string[] {
+  const names = new Set<string>();
+  eachText(document, (text) => variablesIn(text).forEach((name) => names.add(name)));
+  for (const service of Object.values(tableOf(document['services'])))
+    for (const [name, value] of assignmentsOf(tableOf(service)['environment'])) if (value === null) names.add(name);
+  for (const kind of ['secrets', 'configs'])
+    for (const entry of Object.values(tableOf(document[kind]))) names.add(String(tableOf(entry)['environment'] ?? ''));
+  return [...names].filter(isVariableName).toSorted();
 }

@@ -5,11 +5,12 @@ import { z } from 'zod';
 import { loadConfigFile, parseConfig } from '../../config/load-file.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { readJson } from '../../encoding/json.js';
+import { decodeText } from '../../encoding/text.js';
 import { CommandError } from '../../errors/command-error.js';
-import { FormatError, readOrThrow, tryRead } from '../../errors/format-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
 import { readWholeFileSync } from '../../files/read-file.js';
 import { MAX_COMPOSE_BYTES } from '../../guest-agent/app-compose.js';
-import { type ComposeSource, readComposeSource } from './docker-compose.js';
+import { composeInside, type ComposeSource } from './docker-compose.js';
 import { APP_COMPOSE } from './project.js';
 import type { Settings } from './settings.js';
 
@@ -57,13 +58,12 @@ export function readPrevious(folder: string): Previous | null {
     new CommandError('USAGE', `${path} ${reason}. Mend it to keep what it sets, or remove it`);
   const members = readOrThrow(() => readJson(bytes), unreadable);
   if (!isJsonObject(members)) throw unreadable('is no JSON object');
-  const compose = tryRead(() => readComposeSource(Buffer.from(String(members['docker_compose_file']))));
   const implied = members['kms_enabled'] ? 'kms' : members['local_key_provider_enabled'] ? 'local' : 'none';
   return {
     bytes,
     members,
     keyProvider: String(members['key_provider'] ?? implied),
-    compose: compose instanceof FormatError ? null : compose,
+    compose: composeInside(decodeText(bytes)),
     lock: existsSync(lock) ? parseConfig(lockFile, loadConfigFile(lock), lock) : { members: [], allowed_envs: [] },
   };
 }

@@ -19,6 +19,7 @@ export function runProgramCommand(): Command {
       new Option('--key-encoding <name>', 'of those keys').choices(['hex', 'base64', 'base64url']).default('hex'),
     )
     .option('--sealed-env <file>', 'set the variables in a file of `dstack env seal`; may be repeated', several, [])
+    .option('--service <name>', 'set exactly the environment of this service of the Compose file')
     .addOption(
       new Option('--endpoint <address>', 'unix socket or URL of the guest agent (default: /var/run/dstack.sock)').env(
         'DSTACK_SIMULATOR_ENDPOINT',

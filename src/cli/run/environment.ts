@@ -3,37 +3,66 @@ import { DstackClient } from '../../../sdk/typescript/src/index.js';
 import { MAX_ENVELOPE_BYTES } from '../../crypto/sealed-env/envelope.js';
 import { isVariableName, type Variables } from '../../crypto/sealed-env/variables.js';
 import { hex } from '../../encoding/hex.js';
+import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
 import { readWholeFile } from '../../files/read-file.js';
+import { checkEntrySize } from './entry-size.js';
 
 export interface RunOptions {
   /** `VAR=name` each. */
   readonly key: readonly string[];
   readonly keyEncoding: 'hex' | 'base64' | 'base64url';
   readonly sealedEnv: readonly string[];
+  readonly service?: string;
   readonly endpoint?: string;
 }
 
-/** Linux's MAX_ARG_STRLEN, for `NAME=value` with its NUL. */
-const MAX_ENTRY_BYTES = 131_072;
-
 /** The variables to add, from the guest agent. Each is set once, so that nobody seals a value in place of a key. */
-export async function fetchVariables({ key, keyEncoding, sealedEnv, endpoint }: RunOptions): Promise<Variables> {
-  const variables = new Map<string, string>();
-  const add = (name: string, value: string): void => {
-    if (variables.has(name)) throw new CommandError('USAGE', `${name} is set twice by --key or --sealed-env`);
-    if (Buffer.byteLength(`${name}=${value}`) >= MAX_ENTRY_BYTES)
-      throw new CommandError('USAGE', `${name} is too long for an environment variable (128 KiB)`);
+export async function fetchVariables(options: RunOptions, warn: (warning: string) => void): Promise<Variables> {
+  const { key, keyEncoding, sealedEnv, endpoint } = options;
+  const [keys, sealed] = [new Map<string, string>(), new Map<string, string>()];
+  const add = (variables: Map<string, string>, name: string, value: string): void => {
+    if (keys.has(name) || sealed.has(name))
+      throw new CommandError('USAGE', `${name} is set twice by --key or --sealed-env`);
     variables.set(name, value);
   };
   for (const [variable, name] of key.map(readAssignment))
-    add(variable, Buffer.from((await new DstackClient(endpoint).getKey(name)).key).toString(keyEncoding));
+    add(keys, variable, Buffer.from((await new DstackClient(endpoint).getKey(name)).key).toString(keyEncoding));
   for (const file of sealedEnv) {
     const request = { sealed_env: hex(await readWholeFile(file, MAX_ENVELOPE_BYTES)) };
     const answer = await new AgentConnection(endpoint, {}).call('/OpenSealedEnv', request);
-    for (const entry of answer.answers('env')) add(entry.text('key'), entry.text('value', ''));
+    for (const entry of answer.answers('env')) add(sealed, entry.text('key'), entry.text('value', ''));
   }
+  const needsCompose = sealedEnv.length > 0 || options.service !== undefined;
+  const variables = new Map([...(needsCompose ? await asComposeSets(sealed, options, warn) : []), ...keys]);
+  for (const [name, value] of variables) checkEntrySize(name, value);
   return variables;
+}
+
+/** The Compose file comes from the agent, so it is the measured one. */
+async function asComposeSets(
+  sealed: Variables,
+  { service, endpoint }: RunOptions,
+  warn: (warning: string) => void,
+): Promise<Variables> {
+  const [{ composeInside }, { environmentOf, environmentOfAny }] = await Promise.all([
+    import('../init/docker-compose.js'),
+    import('./service-environment.js'),
+  ]);
+  const appCompose = await new DstackClient(endpoint).info().then(
+    (info) => info.tcb_info.app_compose,
+    (error: unknown) => {
+      if (service !== undefined) throw error;
+      warn(`sealed values are set under their own names, since the Compose file is not known: ${messageChain(error)}`);
+      return '';
+    },
+  );
+  const services = composeInside(appCompose)?.services;
+  if (services === undefined && service !== undefined)
+    throw new CommandError('USAGE', '--service needs an application with a Compose file, and the agent has none');
+  if (services === undefined) return sealed;
+  const situation = { services, sealed, present: process.env, warn };
+  return service === undefined ? environmentOfAny(situation) : environmentOf(service, situation);
 }
 
 function readAssignment(text: string): readonly [variable: string, name: string] {

@@ -1,0 +1,33 @@
+import { listOf, type Table, textsOf } from '../compose/tree.js';
+
+import type { Application } from './application.js';
+import { clearSecretWarnings } from './clear-secrets.js';
+import { configWarnings } from './configs.js';
+import { imageWarnings } from './images.js';
+import { pathWarnings } from './paths.js';
+import { sealableWarnings } from './sealable.js';
+
+const MAX_OF_A_KIND = 25;
+
+/**
+ * What the compose hash does not fix, and what will not work on a machine (docs/reference/application-settings.md).
+ * @param members of `app-compose.json`
+ */
+export function warningsOf(
+  { document, services }: Pick<Application, 'document' | 'services'>,
+  members: Table,
+): string[] {
+  const application: Application = {
+    document,
+    services,
+    allowed: new Set(textsOf(members['allowed_envs'])),
+    script: [...listOf(members['init_script']), ...listOf(members['pre_launch_script'])].join('\n'),
+    keyProvider: String(members['key_provider']),
+    isPublic: members['public_tcbinfo'] !== false,
+  };
+  return [imageWarnings, sealableWarnings, clearSecretWarnings, configWarnings, pathWarnings].flatMap((kind) => {
+    const all = [...kind(application)];
+    const more = all.length - MAX_OF_A_KIND;
+    return more > 0 ? [...all.slice(0, MAX_OF_A_KIND), `and ${more} more of that kind`] : all;
+  });
+}

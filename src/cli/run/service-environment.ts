@@ -1,0 +1,91 @@
+import type { Variables } from '../../crypto/sealed-env/variables.js';
+import { CommandError } from '../../errors/command-error.js';
+import { FormatError, tryRead } from '../../errors/format-error.js';
+import type { Services } from '../init/compose/extends.js';
+import { hasVariable, interpolate, variablesIn } from '../init/compose/template.js';
+import { assignmentsOf, type Table } from '../init/compose/tree.js';
+import { listed } from '../init/warnings/application.js';
+
+// What the measured Compose file makes of sealed values: it may rename them, join them, or fix a name for one service.
+
+export interface Situation {
+  readonly services: Services;
+  readonly sealed: Variables;
+  /** What the process has already, from Compose or from a shell. */
+  readonly present: Readonly<Record<string, string | undefined>>;
+  readonly warn: (warning: string) => void;
+}
+
+/** An entry of `environment`. */
+interface Entry {
+  readonly name: string;
+  /** Undefined for a name without a value that is not sealed; an error if Compose would stop. */
+  readonly value: string | FormatError | undefined;
+  /** What Compose gives where no boot flow opened the sealed file. */
+  readonly unsealed: string | FormatError | undefined;
+  readonly sources: readonly string[];
+}
+
+/** Exactly what Compose gives one service. @throws CommandError */
+export function environmentOf(name: string, situation: Situation): Variables {
+  const service = situation.services.get(name);
+  if (service === undefined)
+    throw new CommandError(
+      'USAGE',
+      `--service ${name} is none of the application's: ${listed(situation.services.keys(), 32)}`,
+    );
+  const variables = new Map<string, string>();
+  for (const entry of entriesOf(service, situation.sealed)) {
+    if (entry.value instanceof FormatError)
+      throw new CommandError('USAGE', `${entry.name} of service ${name} ${entry.value.message}`);
+    if (entry.value !== undefined && isNews(entry, situation)) variables.set(entry.name, entry.value);
+  }
+  return variables;
+}
+
+/** Every sealed value, except over one that the Compose file fixed; and what its only service makes of them. */
+export function environmentOfAny(situation: Situation): Variables {
+  const { services, sealed, present, warn } = situation;
+  const variables = new Map(sealed);
+  const entries = [...services.values()].flatMap((service) => entriesOf(service, sealed));
+  const missed = new Set<string>();
+  for (const entry of entries) {
+    const { name, value, unsealed, sources } = entry;
+    if (value === sealed.get(name)) continue;
+    if (services.size > 1) {
+      // The environment shows whether this is the container of the service that sets the name otherwise.
+      if (present[name] === undefined || present[name] === '') {
+        if (sources.length > 0 && !sealed.has(name)) missed.add(name);
+      } else if (sealed.has(name) && (present[name] === value || (sources.length === 0 && present[name] === unsealed)))
+        variables.delete(name);
+      else if (present[name] === unsealed && unsealed !== value) missed.add(name);
+    } else if (value instanceof FormatError) warn(`${name} of the Compose file ${value.message}`);
+    else if (value !== undefined && (sealed.has(name) || (sources.length > 0 && isNews(entry, situation))))
+      variables.set(name, value);
+  }
+  if (missed.size > 0)
+    warn(`the program does not get ${listed(missed, 32)} as the Compose file sets them: add --service`);
+  const takes = (service: Table): Set<string> => new Set(entriesOf(service, sealed).flatMap(({ sources }) => sources));
+  if (
+    services.size > 1 &&
+    new Set([...services.values()].map((one) => [...takes(one)].toSorted().join()).filter(Boolean)).size > 1
+  )
+    warn('the program gets the sealed values of all services: add --service');
+  return variables;
+}
+
+/** A constant or a default gives way to what the process has: the boot flow may have delivered the real value. */
+function isNews({ name, sources }: Entry, { sealed, present }: Situation): boolean {
+  return present[name] === undefined || sources.some((source) => sealed.has(source));
+}
+
+function entriesOf(service: Table, sealed: Variables): Entry[] {
+  const isList = Array.isArray(service['environment']);
+  return assignmentsOf(service['environment']).flatMap(([name, text]): Entry[] => {
+    // An entry whose name is sealed could set anything, and no variable has an empty name.
+    if (name === '' || name.includes('=') || (isList && hasVariable(name))) return [];
+    if (text === null) return [{ name, value: sealed.get(name), unsealed: undefined, sources: [name] }];
+    const value = tryRead(() => interpolate(text, (source) => sealed.get(source)));
+    return [{ name, value, unsealed: tryRead(() => interpolate(text, () => undefined)), sources: variablesIn(text) }];
+  });
+}

@@ -1,0 +1,57 @@
+import { expect, it } from 'vitest';
+import { developmentShell } from '../../support/cli/development-shell.js';
+import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.js';
+
+const COMPOSE = `services:
+  web:
+    image: ${IMAGE}
+    volumes: [${SOCKET}]
+    environment: {TOKEN: 'Bearer \${A}', B: , C: , D: '\${D:?}'}
+`;
+
+it('seals for the system that the file pins, and says what the host needs', { timeout: 120_000 }, async () => {
+  const p = await project({
+    'compose.yaml': COMPOSE,
+    'dstack-app.toml': 'public_logs = true\n',
+    '.env': 'A=hunter$2x$y\nB=\nD=1',
+  });
+  const dstack = await developmentShell(p.folder);
+  expect(dstack('init')).toMatchObject({ status: 0, stderr: '' });
+  expect(p.read('app-compose.json')).toBe(p.read('system/apps/web/app-compose.json'));
+  expect(dstack('env seal')).toMatchObject({
+    stdout: expect.stringMatching(/as \.sealed-env.*0\.6\.4.*--legacy\nallowed but not set: C\nempty: B\n$/),
+    stderr: expect.stringMatching(/^warning: A: (?!.*hunter).*single quotes.*\n$/),
+  });
+  expect(dstack('run --sealed-env .sealed-env printenv A TOKEN')).toMatchObject({
+    stdout: 'hunter$2x$y\nBearer hunter$2x$y\n',
+    stderr: '',
+  });
+  expect(dstack('run --sealed-env .sealed-env --service web printenv A')).toMatchObject({ status: 1, stdout: '' });
+
+  // The longest entry that Linux passes to a program.
+  p.write('.env', `A=1\nB=${'b'.repeat(131_070)}`);
+  expect(dstack('env seal')).toMatchObject({ status: 2, stderr: expect.stringContaining('B is too long') });
+  p.write('.env', `A=1\nB=${'b'.repeat(131_069)}`);
+  expect(JSON.parse(dstack('env seal --legacy --json').stdout)).toMatchObject({
+    hostFile: '.encrypted-env',
+    warnings: [expect.stringContaining('demands a value of D')],
+  });
+  expect(dstack('run --sealed-env .encrypted-env printenv B').stdout).toHaveLength(131_070);
+
+  // The image of the real system gives its files away where that system is unknown.
+  await p.init({ rootCa: newRoot(), force: true, keepPrevious: true });
+  expect(p.expected().kmsRoots).toHaveLength(1);
+  expect(dstack('env seal')).toMatchObject({
+    status: 2,
+    stderr: expect.stringContaining('no kms_url under [production]'),
+  });
+  const { kmsUrl } = JSON.parse(p.read('system/system.json')) as { kmsUrl: string };
+  p.write('dstack-app.toml', `public_logs = true\n[production]\nkms_url = "${kmsUrl}"`);
+  expect(dstack('env seal')).toMatchObject({ status: 1, stderr: expect.stringMatching(/root|pin|trust/) });
+  expect(dstack('init -o dev').status).toBe(0);
+  expect(dstack('env seal --compose dev/app-compose.json')).toMatchObject({
+    status: 1,
+    stderr: expect.stringContaining('of production'),
+  });
+  expect(dstack('env seal --compose dev/app-compose.json -o dev/.sealed-env').status).toBe(0);
+});

@@ -1,0 +1,52 @@
+// A folder with an application's files, and `dstack init` run on it in this process.
+import { generateKeyPairSync } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { vi } from 'vitest';
+import { init, type InitOptions } from '../../../src/cli/init/command.js';
+import { readExpectIn } from '../../../src/cli/init/project.js';
+import { cleanups } from '../cleanups.js';
+import { scratch } from '../native/addon.js';
+
+export const newRoot = (): string =>
+  generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
+
+export const IMAGE = `web@sha256:${'ab'.repeat(32)}`;
+export const SOCKET = '/var/run/dstack.sock:/var/run/dstack.sock';
+
+/** The shell is not one of `dstack dev`, and the user has no development system, until `enterDevelopment`. */
+export async function project(files: Record<string, string> = {}) {
+  const folder = await scratch();
+  const at = (name: string): string => join(folder, name);
+  const write = (name: string, text: string): void => writeFileSync(at(name), text);
+  const read = (name: string): string => readFileSync(at(name), 'utf8');
+  for (const [name, text] of Object.entries(files)) write(name, text);
+  vi.stubEnv('DSTACK_DEV_DIR', '').stubEnv('HOME', folder);
+  cleanups.push(() => void vi.unstubAllEnvs());
+  const io = { readFile: (path: string) => readFile(path), now: () => 0, out() {}, err() {} };
+  return {
+    folder,
+    at,
+    write,
+    read,
+    has: (name: string) => existsSync(at(name)),
+    members: () => JSON.parse(read('app-compose.json')) as Record<string, unknown>,
+    expected: () => readExpectIn(folder),
+    async init(options: Partial<InitOptions> = {}, file = 'compose.yaml') {
+      const { text, json } = await init(at(file), { osImage: [], keepPrevious: false, force: false, ...options }, io);
+      return { text, ...(json as { warnings: string[]; changes: string[]; kept: string[]; written: string[] }) };
+    },
+    /** Leaves the `system.json` of a development system, and makes this its shell. */
+    enterDevelopment(osImage: string, kmsRoot = newRoot()): string {
+      const verification = { roots: [], collateral: '', knownMeasurements: '', gcpPcr0: [] };
+      mkdirSync(at('system'), { recursive: true });
+      write(
+        'system/system.json',
+        JSON.stringify({ kmsUrl: '', kmsRoot, policyFile: '', osImage, gpus: 2, verification }),
+      );
+      vi.stubEnv('DSTACK_DEV_DIR', at('system'));
+      return kmsRoot;
+    },
+  };
+}
