@@ -21,6 +21,8 @@ const commandsOf = (page: string, isWanted: (block: Block) => boolean): readonly
 function mistake(words: readonly string[]): string | null {
   let command: Command = createProgram();
   for (const word of words) {
+    // Another program's words follow.
+    if (word === '--') break;
     const next = command.commands.find((one) => one.name() === word);
     if (next !== undefined) command = next;
     else if (word.startsWith('--') && !command.options.some(({ long }) => long === word))

@@ -2,6 +2,7 @@ import { once } from 'node:events';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { startLaptop } from '../support/machine/laptop.js';
 import type { Machine } from '../support/machine/machine.js';
+import { blocksOf, examplesOf, patternOf } from '../support/page.js';
 
 // `dstack dev --up` on a real engine, as an ordinary user.
 
@@ -49,7 +50,7 @@ describe('a rehearsal that stays', () => {
   async function start(): Promise<void> {
     output = '';
     dev = laptop.spawn('cd shop; echo $$ > ../pid; LOG=debug exec dstack dev --compose compose.yaml --up');
-    dev.stdout?.on('data', (chunk: Buffer) => (output += chunk.toString()));
+    dev.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
     await says('\nready\n');
     project = /docker compose -p (\S+) ps/.exec(output)?.[1] ?? '';
   }
@@ -110,6 +111,18 @@ describe('a rehearsal that stays', () => {
     expect(await laptop.attempt('grep -rl größe .dstack-dev')).toMatchObject({ stdout: '' });
     await laptop.run('docker compose --project-name shop down');
   });
+});
+
+it('the guide runs its application, and then a command against it', async () => {
+  const blocks = blocksOf('docs/guides/rehearsing.md');
+  for (const { language, mark, text } of blocks) if (language !== 'console') await write(`guide/${mark}`, text);
+  const [stays, brief] = blocks.flatMap(examplesOf);
+  let output = '';
+  const dev = laptop.spawn(`cd guide; echo $$ > ../pid; exec ${stays?.command}`);
+  dev.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
+  await vi.waitFor(() => void expect(output).toMatch(patternOf(stays?.output ?? '')), 120_000);
+  await Promise.all([once(dev, 'exit'), laptop.run('kill -INT "$(cat pid)"')]);
+  expect(await laptop.run(`cd guide; ${brief?.command}`)).toMatch(patternOf(brief?.output ?? ''));
 });
 
 describe('a rehearsal around a command', () => {
