@@ -22,6 +22,15 @@ export function addOnlineOptions(command: Command): Command {
 
 /** Options of commands that always use the network. */
 export function addPlaceOptions(command: Command): Command {
+  return addCollateralServices(command).addOption(
+    new Option('--nvidia-proxy <url>', "has /v1/rim/<id> and /ocsp, in place of NVIDIA's services about GPUs")
+      .argParser(httpUrl)
+      .implies(ASKING),
+  );
+}
+
+/** The same without those about GPUs. */
+export function addCollateralServices(command: Command): Command {
   return addCertificateHosts(command, ASKING)
     .addOption(
       new Option('--pccs <url>', 'collateral service; may be repeated, asked in order')
@@ -31,11 +40,6 @@ export function addPlaceOptions(command: Command): Command {
     )
     .addOption(
       new Option('--amd-kds <url>', 'AMD key service').argParser(httpUrl).default(DEFAULT_AMD_KDS_URL).implies(ASKING),
-    )
-    .addOption(
-      new Option('--nvidia-proxy <url>', "has /v1/rim/<id> and /ocsp, in place of NVIDIA's services about GPUs")
-        .argParser(httpUrl)
-        .implies(ASKING),
     );
 }
 

@@ -30,18 +30,20 @@ export interface OnlineContext {
   readonly tdxRoots: readonly Uint8Array[];
   /** Unix seconds. */
   readonly clock: () => number;
+  /** In place of a client of their own; the signal aborts its requests. */
+  readonly network?: { readonly http: HttpClient; readonly signal: AbortSignal };
 }
 
 /** Sources that use the network and cache nothing. */
 export function createOnlineSources(
   { pccsUrls, certificateHosts, gpus }: OnlinePlaces,
-  { tdxRoots, clock }: OnlineContext,
+  { tdxRoots, clock, network }: OnlineContext,
 ): { readonly collateral: CollateralGetter; readonly certificates: CertificateFetcher; readonly gpus: GpuAnswers } {
   const accept = acceptUnderAny(tdxRoots, clock);
-  const pccs = createPccs({ urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls, accept });
+  const pccs = createPccs({ urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls, accept, ...network });
   return {
     collateral: { getCollateral: async (wanted) => (await pccs.fetch(wanted)).collateral },
-    certificates: new CertificateCache({ hosts: certificateHosts, clock }),
+    certificates: new CertificateCache({ hosts: certificateHosts, clock, ...network }),
     gpus: onlineGpuAnswers(gpus),
   };
 }

@@ -10,6 +10,7 @@ import { applyHabits } from './command-habits.js';
 import { completionCommand } from './completion/definition.js';
 import { configCommand } from './config/definition.js';
 import { devCommand } from './dev/definition.js';
+import { doctorCommand } from './doctor/definition.js';
 import { envCommand } from './env/definition.js';
 import { initCommand } from './init/definition.js';
 import { getKeyCommand, getKeysCommand } from './kms-client/definition.js';
@@ -59,6 +60,7 @@ export function createProgram(): Command {
     .addCommand(simulatorCommand())
     .addCommand(configCommand())
     .commandsGroup('Other:')
+    .addCommand(doctorCommand())
     .addCommand(completionCommand())
     .addCommand(
       new Command('version')

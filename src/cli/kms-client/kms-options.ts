@@ -90,7 +90,8 @@ function epochOf(option: string, text: string | undefined): number | undefined {
   return Number(text);
 }
 
-async function rootOf(root: string, io: CommandIo): Promise<string> {
+/** The text of `--root-ca`, which is hex or names a file. */
+export async function rootOf(root: string, io: CommandIo): Promise<string> {
   return root !== '' && tryRead(() => readHex(root)) instanceof Uint8Array ? root : readInputText(root, io);
 }
 

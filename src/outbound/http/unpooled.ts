@@ -24,6 +24,8 @@ export interface UnpooledResponse {
   readonly body: Buffer;
   /** From `Retry-After`, if the server sent it. */
   readonly retryAfterMs?: number;
+  /** The header `Date`, if the server sent it. */
+  readonly date?: string;
 }
 
 /** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */
@@ -58,7 +60,7 @@ export function requestOver(
       const { 'retry-after': after = '', date = '' } = response.headers;
       const pause = retryAfterMs({ 'retry-after': after, date });
       const head = { status: response.statusCode ?? 0, ...(pause === null ? {} : { retryAfterMs: pause }) };
-      resolve(boundedBytes(response, maxBytes).then((bytes) => ({ ...head, body: bytes })));
+      resolve(boundedBytes(response, maxBytes).then((bytes) => ({ ...head, ...(date === '' ? {} : { date }), body: bytes })));
     });
     request.end(body ?? '');
   });

@@ -1,0 +1,90 @@
+import { statSync } from 'node:fs';
+import { agentAddress } from '../../../sdk/typescript/src/agent-address.js';
+import { DstackClient, type InfoResponse } from '../../../sdk/typescript/src/index.js';
+import { parseHex } from '../../encoding/hex.js';
+import { isJsonObject } from '../../encoding/json-fields.js';
+import { readJson } from '../../encoding/json.js';
+import { messageChain } from '../../errors/base.js';
+import { tryRead } from '../../errors/format-error.js';
+import { keySource } from '../agent-client/describe.js';
+import { codeOf, failure, type Finding } from './finding.js';
+import type { Settings } from './settings.js';
+
+export interface AgentState {
+  readonly finding: Finding;
+  /** null unless it serves. */
+  readonly client: DstackClient | null;
+  readonly version: string | null;
+  /** Root of the KMS that it says its keys are from; null for none. */
+  readonly kmsRoot: Uint8Array | null;
+}
+
+const OUTAGES = ['NOT_READY', 'UNREACHABLE', 'TIMEOUT', 'INVALID_ANSWER'];
+
+/** Asks what `dstack status` asks. */
+export async function tryAgent(settings: Settings, timeoutMs: number): Promise<AgentState> {
+  const client = new DstackClient(settings.endpoint, { timeoutMs });
+  let version: string | null = null;
+  try {
+    version = await client.version().then(
+      (answer) => answer.version,
+      // Older agents have no such method, and say so.
+      (error: unknown) => (OUTAGES.includes(codeOf(error)) ? Promise.reject(error) : null),
+    );
+    const info = await client.info();
+    const keys = keySource(info.key_provider_info);
+    const says = `${versionText(version)} serves application ${info.app_id}${keys === '' ? '' : `, keys from ${keys}`}`;
+    return { finding: { subject: 'agent', status: 'ok', says }, client, version, kmsRoot: kmsRootOf(info) };
+  } catch (error) {
+    if (OUTAGES.includes(codeOf(error)))
+      return { finding: outage(error, settings), client: null, version, kmsRoot: null };
+    // A socket with fewer rights may still give evidence, and a failing device shows there with its remedy.
+    const says = `${versionText(version)} answers, but refuses Info: ${messageChain(error)}`;
+    return { finding: { subject: 'agent', status: 'warning', says }, client, version, kmsRoot: null };
+  }
+}
+
+function versionText(version: string | null): string {
+  return version === null ? 'an agent of unknown version' : `version ${version}`;
+}
+
+function kmsRootOf({ key_provider_info: text }: InfoResponse): Uint8Array | null {
+  const provider = tryRead(() => readJson(text));
+  const id = isJsonObject(provider) && provider['name'] === 'kms' ? provider['id'] : null;
+  return typeof id === 'string' && id !== '' ? parseHex(id) : null;
+}
+
+function outage(error: unknown, { endpoint, isDevelopment }: Settings): Finding {
+  const start = isDevelopment ? 'Start `dstack dev`' : 'Start the guest agent (`systemctl status dstack-guest-agent`)';
+  if (codeOf(error) === 'NOT_READY')
+    return failure(
+      'agent',
+      error,
+      'The agent keeps asking for its keys. If the KMS refuses them, `dstack kms refused` there shows what to allow.',
+    );
+  const address = agentAddress(endpoint);
+  if (codeOf(error) !== 'UNREACHABLE' || 'url' in address)
+    return failure('agent', error, "Check that this is the agent's address, read the agent's log, and restart it.");
+  const { socketPath } = address;
+  const cause = error instanceof Error && error.cause instanceof Error && 'code' in error.cause ? error.cause.code : '';
+  const mend = (says: string, remedy: string): Finding => failure('agent', error, remedy, says);
+  if (cause === 'EACCES')
+    return mend(`no permission to use ${socketPath}`, 'Run as a user who may write to the socket.');
+  if (cause === 'ENOENT')
+    return mend(
+      `there is no socket at ${socketPath}`,
+      isDevelopment
+        ? `${start}.`
+        : `${start}. In a container, mount /var/run/dstack.sock. Without a TEE, start \`dstack dev\` and add --dev.`,
+    );
+  if (cause !== 'ECONNREFUSED') return failure('agent', error, "Check the socket's path, and read the agent's log.");
+  if (statSync(socketPath, { throwIfNoEntry: false })?.isDirectory() === true)
+    return mend(
+      `${socketPath} is a folder, which Docker makes when a container starts before the socket exists`,
+      'Remove that folder on the machine, start the guest agent, and create the container again.',
+    );
+  return mend(
+    `nothing listens at ${socketPath}`,
+    `${start}. If it runs, restart this container, which has the socket of an earlier start.`,
+  );
+}

@@ -1,0 +1,116 @@
+import { randomBytes } from 'node:crypto';
+import type { CommandIo } from '../command-io.js';
+import type { CommandResult, ExitStatus } from '../command-result.js';
+import { replaceUserFile } from '../replace-file.js';
+import { table } from '../table.js';
+import { CHALLENGE_BYTES } from '../verify/ask-url.js';
+import { tryAgent } from './agent.js';
+import { Witnesses } from './clock.js';
+import { collateralFinding } from './collateral.js';
+import { makeEvidence } from './evidence-source.js';
+import { tryEvidence } from './evidence.js';
+import { codeOf, type Finding, notChecked, type Subject, withoutCredentials } from './finding.js';
+import { tryKms } from './kms.js';
+import { reportText } from './report.js';
+import { type DoctorOptions, type Environment, readSettings } from './settings.js';
+import { Verifier } from './verifier.js';
+
+export interface Surroundings {
+  readonly io: CommandIo;
+  readonly environment: Environment;
+  /** Milliseconds for each step. */
+  readonly timeoutMs?: number;
+}
+
+const TIMEOUT_MS = 15_000;
+/** Causes come before their effects. */
+const MENDING_ORDER: readonly Subject[] = [
+  'configuration',
+  'devices',
+  'clock',
+  'agent',
+  'collateral',
+  'evidence',
+  'KMS',
+];
+const NO_ANSWER =
+  /^(UNREACHABLE|TIMEOUT|UNAVAILABLE|INVALID_ANSWER|NOT_READY|RESOURCE_EXHAUSTED|DEADLINE_EXCEEDED|DEVICE_(BUSY|TIMEOUT)|KMS_UNREACHABLE|COLLATERAL_UNAVAILABLE)$/;
+
+/** `dstack doctor`. @throws CommandError, VerifyInputError for wrong options */
+export async function runDoctor(options: DoctorOptions, surroundings: Surroundings): Promise<CommandResult> {
+  const { io, environment, timeoutMs = TIMEOUT_MS } = surroundings;
+  const settings = await readSettings(options, environment, io);
+  const witnesses = new Witnesses(() => io.now());
+  const verifier = new Verifier(settings, io, witnesses, timeoutMs);
+  const context = { settings, verifier, witnesses };
+  const challenge = randomBytes(CHALLENGE_BYTES);
+
+  const agent = await tryAgent(settings, timeoutMs);
+  const { devices, evidence, agentFailure } = await makeEvidence(agent, settings, {
+    challenge,
+    environment,
+    timeoutMs,
+  });
+  const at = io.now();
+  const [own, replicas] = await Promise.all([
+    evidence === null ? null : tryEvidence(evidence, challenge, context),
+    tryKms({ ...context, pin: settings.pin ?? agent.kmsRoot, timeoutMs }),
+  ]).finally(() => verifier.close());
+  const judged = own === null ? replicas : [own, ...replicas];
+  const findings = [
+    settings.finding,
+    devices,
+    agent.finding,
+    ...(agentFailure === null ? [] : [agentFailure]),
+    ...(own === null ? [] : [own.finding]),
+    ...(own === null && agentFailure === null
+      ? [notChecked('evidence', 'neither an agent nor a device made any')]
+      : []),
+    collateralFinding(judged, context),
+    witnesses.finding(judged.some(({ error }) => isNotYetValid(error))),
+    ...replicas.map(({ finding }) => finding),
+  ].map((finding): Finding => ({ ...finding, says: withoutCredentials(finding.says) }));
+
+  if (options.report !== undefined) {
+    const answers = [...verifier.answers.values()];
+    await replaceUserFile(
+      options.report,
+      reportText({ findings, evidence, challenge, answers, agentVersion: agent.version, at }),
+    );
+    io.err(`wrote ${options.report}`);
+  }
+  return resultOf(findings);
+}
+
+function isNotYetValid(error: unknown): boolean {
+  return error instanceof Error && (codeOf(error).endsWith('_NOT_YET_VALID') || isNotYetValid(error.cause));
+}
+
+function resultOf(findings: readonly Finding[]): CommandResult {
+  // An agent without keys only waits for whatever else has failed.
+  const rank = ({ subject, code }: Finding): number =>
+    code === 'NOT_READY' ? MENDING_ORDER.length : MENDING_ORDER.indexOf(subject);
+  const [first] = findings.filter(({ status }) => status === 'failed').toSorted((a, b) => rank(a) - rank(b));
+  const open = [...new Set(findings.filter(({ status }) => status === 'not checked').map(({ subject }) => subject))];
+  const summary =
+    first === undefined
+      ? `Nothing failed.${open.length === 0 ? '' : ` Not checked: ${open.join(', ')}.`}`
+      : `Mend first: ${first.subject} (${first.code}). ${first.remedy}`;
+  const checks = findings.map(({ subject, status, says, code = null, remedy = null }) => ({
+    subject,
+    status,
+    says,
+    code,
+    remedy,
+  }));
+  return {
+    text: [...table(findings.map(({ status, subject, says }) => [status, subject, says])), '', summary],
+    json: { ok: first === undefined, mend: first === undefined ? null : checks[findings.indexOf(first)], checks },
+    status: statusOf(first),
+  };
+}
+
+function statusOf(first: Finding | undefined): ExitStatus {
+  if (first === undefined) return 0;
+  return NO_ANSWER.test(first.code ?? '') ? 3 : 1;
+}

@@ -1,0 +1,115 @@
+import { ANY_TCB } from '../../attestation/appraisal/policy.js';
+import { readEvidence } from '../../attestation/forms/read-evidence.js';
+import { parseNsmDocument } from '../../attestation/nitro/document.js';
+import { readRoot } from '../../attestation/roots/given-roots.js';
+import { vendorRoots } from '../../attestation/roots/vendor-roots.js';
+import { examine } from '../../attestation/verdict/examine.js';
+import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
+import { decodeAttestation } from '../../attestation/wire/decode.js';
+import { equalBytes } from '../../encoding/bytes.js';
+import { AppraisalError } from '../../errors/appraisal-error.js';
+import { VerificationError } from '../../errors/verification-error.js';
+import { parseCertificate } from '../../x509/certificate.js';
+import { hardwareOf, rowsOf } from '../verify/rows.js';
+import type { Witnesses } from './clock.js';
+import { isOfCollateral } from './collateral.js';
+import { codeOf, failure, type Finding, notChecked } from './finding.js';
+import type { Settings } from './settings.js';
+import type { Verifier } from './verifier.js';
+
+/** The result of verifying one machine's evidence. */
+export interface Judged {
+  readonly finding: Finding;
+  /** null unless the evidence was accepted. */
+  readonly verdict: EvidenceVerdict | null;
+  /** Why it was not. */
+  readonly error: unknown;
+}
+
+export interface JudgingContext {
+  readonly settings: Settings;
+  readonly verifier: Verifier;
+  readonly witnesses: Witnesses;
+}
+
+const SIMULATED =
+  'If the hardware is simulated, add --dev, or name its root with --root and its collateral with --collateral.';
+const REMEDIES: Readonly<Record<string, string>> = {
+  ISSUER_UNKNOWN: `${SIMULATED} Otherwise distrust the host.`,
+  REPORT_DATA_MISMATCH:
+    'The agent gives recorded evidence, as `dstack simulator` can. Use `dstack dev` or real hardware.',
+  RTMR3_MISMATCH: 'Another program has extended a register without logging it. Remove that program, and reboot.',
+};
+
+/** Verifies fresh evidence as `dstack verify` does, without expecting any application. */
+export async function tryEvidence(
+  evidence: Uint8Array,
+  challenge: Uint8Array,
+  context: JudgingContext,
+): Promise<Judged> {
+  const { settings, verifier, witnesses } = context;
+  try {
+    noteTime(evidence, witnesses);
+    checkRootIsKnown(evidence, settings.roots);
+    const verdict = await verifier.judge(evidence, { expected: { reportData: challenge }, tcb: ANY_TCB });
+    if (verdict.refusal !== null) throw verdict.refusal;
+    return { finding: accepted(verdict, verifier.hasOwnRoots), verdict, error: null };
+  } catch (error) {
+    if (isOfCollateral(error))
+      return {
+        finding: notChecked('evidence', 'it was made, but cannot be verified without collateral'),
+        verdict: null,
+        error,
+      };
+    const code = codeOf(error);
+    const remedy =
+      REMEDIES[code] ?? `See ${code} in docs/reference/refusals.md. If the machine is genuine, send in a --report.`;
+    // Refusals of the event log or the configuration may quote them.
+    const isPublic =
+      (error instanceof VerificationError || error instanceof AppraisalError) && !/EVENT|CONFIG/.test(code);
+    return { finding: { ...failure('evidence', error, remedy), isPublic }, verdict: null, error };
+  }
+}
+
+/** Nitro hardware signs the time. */
+function noteTime(evidence: Uint8Array, witnesses: Witnesses): void {
+  const { platform } = decodeAttestation(evidence);
+  if (platform.kind !== 'nitro-enclave' && platform.kind !== 'aws-nitro-tpm') return;
+  const { timestampMs } = parseNsmDocument(
+    platform.kind === 'nitro-enclave' ? platform.nsmQuote : platform.attestationDoc,
+  );
+  witnesses.add('the time in the evidence', timestampMs / 1000);
+}
+
+/** Simulated evidence would otherwise be blamed on the collateral, which no vendor has for it. */
+function checkRootIsKnown(evidence: Uint8Array, given: readonly Uint8Array[]): void {
+  const { sevSnp, ...others } = vendorRoots();
+  const vendors = [...Object.values(sevSnp), ...Object.values(others)].filter((root) => root instanceof Uint8Array);
+  const known = [...vendors, ...given].map((root) => readRoot(root, 'a root').subjectRaw);
+  for (const anchor of examine(readEvidence(evidence)).anchors) {
+    const chain = anchor.certificates().map((der) => parseCertificate(der));
+    const root = chain.find(({ issuerRaw, subjectRaw }) => equalBytes(issuerRaw, subjectRaw));
+    if (root !== undefined && !known.some((name) => equalBytes(name, root.subjectRaw)))
+      throw new VerificationError(
+        'ISSUER_UNKNOWN',
+        "it is signed under a root that is neither a vendor's nor a given one",
+      );
+  }
+}
+
+function accepted(verdict: EvidenceVerdict, hasOwnRoots: boolean): Finding {
+  const hardware = hardwareOf(verdict.checks.find(({ name }) => name === 'hardware') ?? { value: null });
+  const firmware = rowsOf(verdict, 'challenge').find(({ name }) => name === 'firmware');
+  const says = [
+    hasOwnRoots
+      ? `fresh, of ${hardware} under a root that is not the vendor's, so it may be simulated`
+      : `fresh, signed by ${hardware}`,
+    firmware?.result === 'passed' ? 'firmware up to date' : null,
+    firmware?.result === 'warning'
+      ? `firmware ${firmware.detail}, which a KMS refuses unless it is set to accept that`
+      : null,
+    firmware?.result === 'not checked' ? 'firmware not checked' : null,
+  ];
+  const status = hasOwnRoots || firmware?.result === 'warning' ? 'warning' : 'ok';
+  return { subject: 'evidence', status, says: says.filter((part) => part !== null).join('; '), isPublic: true };
+}

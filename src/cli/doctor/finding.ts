@@ -1,0 +1,55 @@
+import { DstackError as ClientError } from '../../../sdk/typescript/src/index.js';
+import { DstackError, messageChain } from '../../errors/base.js';
+import { CommandError } from '../../errors/command-error.js';
+import type { TrialStatus } from '../kms/check/trial.js';
+
+export type Subject = 'configuration' | 'devices' | 'agent' | 'evidence' | 'collateral' | 'clock' | 'KMS';
+
+/** What was found about one thing. */
+export interface Finding {
+  readonly subject: Subject;
+  readonly status: TrialStatus | 'not checked';
+  readonly says: string;
+  /** Of a failure. */
+  readonly code?: string;
+  readonly remedy?: string;
+  /** True when `says` is known to quote no configuration and no service's answer, either of which may hold a secret. */
+  readonly isPublic?: boolean;
+}
+
+export function failure(subject: Subject, error: unknown, remedy: string, says = messageChain(error)): Finding {
+  return { subject, status: 'failed', says, code: codeOf(error), remedy };
+}
+
+export function notChecked(subject: Subject, says: string): Finding {
+  return { subject, status: 'not checked', says, isPublic: true };
+}
+
+export function codeOf(error: unknown): string {
+  const code = error instanceof DstackError || error instanceof ClientError ? String(error.code) : '';
+  // The SDK passes on whatever an agent calls its code.
+  return /^[A-Z][A-Z0-9_]{0,47}$/.test(code) ? code : 'UNKNOWN';
+}
+
+/** Gives up on work that may never end. @throws CommandError UNAVAILABLE */
+export async function within<T>(ms: number, what: string, work: Promise<T>): Promise<T> {
+  let timer;
+  const late = new Promise<never>((_, reject) => {
+    timer = setTimeout(() => reject(new CommandError('UNAVAILABLE', `${what} took more than ${ms / 1000} s`)), ms);
+  });
+  try {
+    return await Promise.race([work, late]);
+  } finally {
+    clearTimeout(timer);
+  }
+}
+
+/** People paste the output into tickets, so URLs lose their user, password and query. */
+export function withoutCredentials(text: string): string {
+  return text.replaceAll(/(:\/\/)[^\s/]*@/g, '$1').replaceAll(/(:\/\/[^\s?#]*)[?#]\S*?(?=[:,]?(\s|$))/g, '$1');
+}
+
+/** A time in Unix seconds, for people. */
+export function timeText(seconds: number): string {
+  return new Date(Math.floor(seconds) * 1000).toISOString().replace('.000', '');
+}

@@ -1,0 +1,146 @@
+import { hex } from '../../encoding/hex.js';
+import { JsonFields } from '../../encoding/json-fields.js';
+import { readJson } from '../../encoding/json.js';
+import { messageChain } from '../../errors/base.js';
+import { tryRead } from '../../errors/format-error.js';
+import { KmsClientError } from '../../errors/kms-client-error.js';
+import { evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.js';
+import { prpcUrl } from '../../guest-agent/provision.js';
+import { requestOver } from '../../outbound/http/unpooled.js';
+import {
+  checkKmsUsage,
+  checkRootPin,
+  onlyRoot,
+  refuseTemporaryCa,
+  successorOfPin,
+} from '../../outbound/kms/kms-server-trust.js';
+import { raTlsConnect } from '../../outbound/kms/ra-tls-connect.js';
+import { borrow } from '../../outbound/prpc-call.js';
+import { destinationOf } from '../../outbound/proxy/transport.js';
+import { PATIENCE_MS } from '../kms/check/trial.js';
+import { isOfCollateral } from './collateral.js';
+import type { Judged, JudgingContext } from './evidence.js';
+import { failure, type Finding, notChecked } from './finding.js';
+
+const MAX_ANSWER = 1024 * 1024;
+/** The host writes the list. */
+const MAX_REPLICAS = 16;
+
+export interface KmsContext extends JudgingContext {
+  /** SubjectPublicKeyInfo that the root must have, or have been rotated from; null for any. */
+  readonly pin: Uint8Array | null;
+  readonly timeoutMs: number;
+}
+
+/** Tries each replica as an agent does before it asks for keys, and stops there. */
+export async function tryKms(context: KmsContext): Promise<readonly Judged[]> {
+  const urls = [...new Set(context.settings.kmsUrls)];
+  const skipped = (says: string): Judged => ({ finding: notChecked('KMS', says), verdict: null, error: null });
+  if (urls.length === 0) return [skipped('nothing here names one; give --kms-url')];
+  const tried = await Promise.all(urls.slice(0, MAX_REPLICAS).map((url) => tryReplica(url, context)));
+  const oneServes = tried.some(({ error }) => error === null);
+  // The agent goes on to the next replica, so one that is down is no outage.
+  const isSpare = ({ code }: Finding): boolean => oneServes && code === 'KMS_UNREACHABLE';
+  return [
+    ...tried.map((one): Judged =>
+      isSpare(one.finding) ? { ...one, finding: { ...one.finding, status: 'warning' } } : one,
+    ),
+    ...(urls.length > MAX_REPLICAS ? [skipped(`${urls.length - MAX_REPLICAS} more replicas`)] : []),
+  ];
+}
+
+async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
+  const { settings, verifier, pin } = context;
+  const { acceptedTcbStatuses, acceptedAdvisoryIds, provisioning } = settings.config.core;
+  const url = URL.parse(text);
+  const name = url?.protocol === 'https:' ? url.origin : 'an address';
+  let remedy = 'Check its address, the network and the proxy, and that the KMS runs and has been bootstrapped.';
+  try {
+    if (url?.protocol !== 'https:') throw new KmsClientError('KMS_UNREACHABLE', 'it is not an https URL');
+    const answer = await askForRoot(url, context);
+    const rootPem = onlyRoot(answer.string('ca_cert'));
+    remedy =
+      "This is not the pinned KMS. Correct the address, or get the pin (ca_pubkey) from the KMS's operator, never from the host.";
+    refuseTemporaryCa(pin, answer.string('temp_ca_cert'));
+    const root = checkRootPin(rootPem, successorOfPin(pin, answer));
+    remedy = 'Use the host name that the KMS was bootstrapped with, and let no proxy end TLS in front of it.';
+    const certificate = await certificateUnder(rootPem, url, context);
+    remedy =
+      "Tell the KMS's operator: agents refuse a KMS whose evidence is missing, not genuine or of outdated firmware.";
+    const isUnattested = evidenceInCertificate(certificate, null) === null;
+    if (isUnattested && !provisioning.insecureAllowUnattestedKms)
+      throw new KmsClientError('KMS_NOT_TRUSTED', 'its certificate has no evidence');
+    const verdict = isUnattested
+      ? null
+      : await verifier.judge(certificate, { tcb: { acceptedTcbStatuses, acceptedAdvisoryIds } });
+    if (verdict?.refusal) throw verdict.refusal;
+    const says = [
+      pin === null
+        ? `${name} has a root ending in ${hex(root).slice(-16)}, which nothing here pins,`
+        : `${name} has the pinned root`,
+      isUnattested ? 'and no evidence;' : 'and valid evidence;',
+      'its policy was not asked',
+    ].join(' ');
+    return {
+      finding: { subject: 'KMS', status: pin === null || isUnattested ? 'warning' : 'ok', says },
+      verdict,
+      error: null,
+    };
+  } catch (error) {
+    const finding: Finding = isOfCollateral(error)
+      ? {
+          subject: 'KMS',
+          status: 'not checked',
+          says: `${name} answers, but its evidence cannot be verified without collateral`,
+        }
+      : failure('KMS', error, remedy, `${name}: ${messageChain(error)}`);
+    return { finding, verdict: null, error };
+  }
+}
+
+function connection(url: URL, { settings, timeoutMs }: KmsContext) {
+  const { host, port } = destinationOf(url);
+  const limits = { connectTimeoutMs: Math.min(PATIENCE_MS, timeoutMs), signal: AbortSignal.timeout(timeoutMs) };
+  return { host, port, client: null, openTransport: settings.route, ...limits };
+}
+
+/** The answer of GetTempCaCert, which is public, over a connection that nothing vouches for yet. */
+async function askForRoot(url: URL, context: KmsContext): Promise<JsonFields> {
+  const target = connection(url, context);
+  const { socket } = await raTlsConnect({ ...target, trust: { rootPem: null, check: async () => null } });
+  try {
+    const asked = new URL(`${prpcUrl(url.origin + url.pathname)}/GetTempCaCert?json`);
+    const request = {
+      body: '{}',
+      headers: { 'content-type': 'application/json' },
+      maxBytes: MAX_ANSWER,
+      signal: target.signal,
+    };
+    const { status, body, date } = await requestOver(borrow(socket), asked, request).catch((cause: unknown) => {
+      throw new KmsClientError('KMS_UNREACHABLE', 'it gives no answer', { cause });
+    });
+    context.witnesses.addHeader(url.host, { date });
+    if (status !== 200)
+      throw new KmsClientError(
+        status === 429 || status >= 500 ? 'KMS_UNREACHABLE' : 'KMS_ANSWER_INVALID',
+        `it answers with status ${status}`,
+      );
+    const invalid = (detail: string): Error => new KmsClientError('KMS_ANSWER_INVALID', detail);
+    return new JsonFields(
+      tryRead(() => readJson(body)),
+      'GetTempCaCert',
+      invalid,
+    );
+  } finally {
+    socket.destroy();
+  }
+}
+
+/** The server's certificate, once TLS has shown that it is a KMS's, for this host name and under this root. */
+async function certificateUnder(rootPem: string, url: URL, context: KmsContext): Promise<Uint8Array> {
+  const trust = { rootPem, check: async (der: Uint8Array) => (checkKmsUsage(der), null) };
+  const { socket } = await raTlsConnect({ ...connection(url, context), trust });
+  const { raw } = socket.getPeerCertificate();
+  socket.destroy();
+  return raw;
+}

@@ -1,0 +1,148 @@
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { z } from 'zod';
+import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
+import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../config/agent-config.js';
+import { readConfigFiles, sourceOf } from '../../config/config-files.js';
+import { loadConfigFile } from '../../config/load-file.js';
+import { ConfigError } from '../../errors/config-error.js';
+import { CommandError } from '../../errors/command-error.js';
+import { type AppCompose, ENCLAVE_COMPOSE } from '../../guest-agent/app-compose.js';
+import { NO_SYS_CONFIG, type SysConfig } from '../../guest-agent/sys-config.js';
+import { SILENT } from '../../log/log.js';
+import { readRootPin } from '../../outbound/kms/root-pin.js';
+import { proxyRoute, defaultRoute } from '../../outbound/proxy/route.js';
+import type { OpenTransport } from '../../outbound/proxy/transport.js';
+import { kmsUrlsOf } from '../../provisioning/agent-keys.js';
+import { pinOf } from '../../provisioning/key-source.js';
+import { readCompose, readSysConfig } from '../../provisioning/machine-files.js';
+import { siteServices } from '../../provisioning/site-services.js';
+import { type CommandIo, readInput } from '../command-io.js';
+import { type DevelopmentSystem, developmentSystem } from '../dev/system-file.js';
+import { rootOf } from '../kms-client/kms-options.js';
+import type { OnlineOptions } from '../online-options.js';
+import type { OnlinePlaces } from '../online-sources.js';
+import { readNamed } from '../run-command.js';
+import { failure, type Finding } from './finding.js';
+
+export interface DoctorOptions extends OnlineOptions {
+  readonly report?: string;
+  readonly endpoint?: string;
+  readonly config?: string;
+  readonly dev?: boolean;
+  readonly kmsUrl: readonly string[];
+  readonly rootCa?: string;
+  readonly root: readonly string[];
+  readonly collateral?: string;
+}
+
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+/** What the agent of this machine reads; its defaults where a file is missing or unusable. */
+interface MachineFiles {
+  readonly config: AgentConfig;
+  readonly compose: AppCompose;
+  readonly sys: SysConfig;
+  /** SubjectPublicKeyInfo of the KMS root; null when nothing here pins one. */
+  readonly pin: Uint8Array | null;
+  readonly finding: Finding;
+}
+
+/** What to try, and what to trust. */
+export interface Settings extends MachineFiles {
+  /** undefined for the usual socket. */
+  readonly endpoint: string | undefined;
+  readonly isDevelopment: boolean;
+  readonly kmsUrls: readonly string[];
+  /** Files of trust anchors that replace the vendors'. */
+  readonly roots: readonly Uint8Array[];
+  /** File or directory that replaces the network; null for the network. */
+  readonly collateral: string | null;
+  readonly places: OnlinePlaces;
+  readonly route: OpenTransport | undefined;
+}
+
+/** An option wins over the development system, and that over the agent's files. @throws CommandError USAGE */
+export async function readSettings(options: DoctorOptions, environment: Environment, io: CommandIo): Promise<Settings> {
+  checkOptions(options);
+  const isDevelopment =
+    options.dev === true || (options.config === undefined && Boolean(environment['DSTACK_DEV_DIR']));
+  const system = isDevelopment ? development() : null;
+  const files = system === null ? machineFiles(options.config ?? null) : developmentFiles(system);
+  const { core, internal } = files.config;
+  const site = siteServices(core, files.sys, SILENT);
+  const rootCa = options.rootCa === undefined ? null : await rootOf(options.rootCa, io);
+  const configuredRoots = system?.roots ?? Object.values(core.rootCa).filter((path) => path !== null);
+  const namesService =
+    options.pccs.length + options.certificateHost.length > 0 || options.amdKds !== DEFAULT_AMD_KDS_URL;
+  const socket = internal?.address.kind === 'unix' ? internal.address.path : undefined;
+  return {
+    ...files,
+    isDevelopment,
+    // Without a setting, the SDK also looks where other OS images have the socket.
+    endpoint: options.endpoint || system?.agentSocket || (socket === '/var/run/dstack.sock' ? undefined : socket),
+    kmsUrls: or(options.kmsUrl, system === null ? kmsUrlsOf(files) : [system.kmsUrl]),
+    pin: rootCa === null ? files.pin : readNamed('--root-ca', () => readRootPin(rootCa)),
+    roots: await Promise.all([...new Set(or(options.root, configuredRoots))].map((path) => readInput(path, io))),
+    collateral: options.collateral ?? (namesService ? null : (system?.verification.collateral ?? core.collateralFile)),
+    places: {
+      pccsUrls: or(options.pccs, site.pccsUrls),
+      amdKdsUrl: options.amdKds === DEFAULT_AMD_KDS_URL ? site.amdKdsUrl : options.amdKds,
+      certificateHosts: [...core.certificateHosts, ...options.certificateHost],
+    },
+    route: core.proxy === null ? defaultRoute(environment) : proxyRoute(core.proxy, environment),
+  };
+}
+
+function or(given: readonly string[], otherwise: readonly string[]): readonly string[] {
+  return given.length > 0 ? given : otherwise;
+}
+
+function checkOptions({ kmsUrl, endpoint = '', config, report }: DoctorOptions): void {
+  const usage = (message: string): Error => new CommandError('USAGE', message);
+  if (kmsUrl.some((url) => URL.parse(url)?.protocol !== 'https:')) throw usage('--kms-url is not an https URL');
+  if (/^https?:\/\//.test(endpoint) && !URL.canParse(endpoint)) throw usage('--endpoint is not a URL');
+  if (config !== undefined && !existsSync(config)) throw usage(`there is no file ${config}`);
+  if (report !== undefined && !existsSync(dirname(report)))
+    throw usage(`there is no folder ${dirname(report)} for the report`);
+}
+
+function development(): DevelopmentSystem & { readonly agentSocket: string; readonly roots: readonly string[] } {
+  const system = developmentSystem();
+  const { collateral, roots } = system.verification;
+  const file = loadConfigFile(join(dirname(collateral), 'system.json'));
+  const { agentSocket } = z.object({ agentSocket: z.string() }).parse(file);
+  // Its KMS runs on TDX, whatever its applications run on.
+  return { ...system, agentSocket, roots: [...roots, join(dirname(collateral), 'tdx-root.pem')] };
+}
+
+function defaults(): Omit<MachineFiles, 'finding'> {
+  return { config: parseAgentConfig({}, 'defaults'), compose: ENCLAVE_COMPOSE, sys: NO_SYS_CONFIG, pin: null };
+}
+
+function developmentFiles({ kmsRoot }: DevelopmentSystem): MachineFiles {
+  const finding: Finding = { subject: 'configuration', status: 'ok', says: 'that of `dstack dev`', isPublic: true };
+  return { ...defaults(), pin: readRootPin(kmsRoot), finding };
+}
+
+function machineFiles(file: string | null): MachineFiles {
+  let found = defaults();
+  try {
+    const document = readConfigFiles(file, DEFAULT_CONFIG_FILES);
+    const config = parseAgentConfig(document.value, sourceOf(document));
+    found = { ...found, config };
+    const { sysConfigFile, composeFile } = config.core;
+    if (existsSync(sysConfigFile)) found = { ...found, sys: readSysConfig(config) };
+    if (existsSync(composeFile)) found = { ...found, compose: readCompose(config, () => undefined) };
+    const read = [...document.files, ...[sysConfigFile, composeFile].filter((path) => existsSync(path))];
+    const finding: Finding =
+      read.length === 0
+        ? { subject: 'configuration', status: 'not checked', says: "none of the agent's files is here", isPublic: true }
+        : { subject: 'configuration', status: 'ok', says: `read ${read.join(', ')}` };
+    return { ...found, pin: pinOf(found), finding };
+  } catch (error) {
+    if (!(error instanceof ConfigError)) throw error;
+    const remedy = "Correct the file, or run as the agent's user. `dstack config check agent` lists every mistake.";
+    return { ...found, finding: failure('configuration', error, remedy) };
+  }
+}

@@ -1,0 +1,122 @@
+import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, isOfKeyService } from '../../attestation/certificate-fetcher.js';
+import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.js';
+import { assignRoots, readRoot, replacementWarnings, tdxRoots } from '../../attestation/roots/given-roots.js';
+import type { Sources } from '../../attestation/sources.js';
+import { judgeEvidence } from '../../attestation/verdict/judge-evidence.js';
+import type { JudgeOptions } from '../../attestation/verdict/options.js';
+import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
+import { DstackError } from '../../errors/base.js';
+import { CollateralError } from '../../errors/collateral-error.js';
+import { HttpClient, type HttpResponse } from '../../outbound/http/client.js';
+import type { Answer } from '../collateral/record.js';
+import type { CommandIo } from '../command-io.js';
+import { createOnlineSources } from '../online-sources.js';
+import { sourcesOf } from '../verify/sources.js';
+import type { Witnesses } from './clock.js';
+import { codeOf, within } from './finding.js';
+import type { Settings } from './settings.js';
+
+/** Recordings are read by path and query, and the true address may hold a credential. */
+const RECORDED_PCCS = 'https://pccs.invalid';
+
+/** Judges evidence with this machine's roots and collateral, and keeps the collateral that it used. */
+export class Verifier {
+  /** By URL. */
+  readonly answers = new Map<string, Answer>();
+  /** True when a vendor's root is replaced. */
+  readonly hasOwnRoots: boolean;
+  /** True once the agent's cache stood in for a service. */
+  usedCache = false;
+  readonly #settings: Settings;
+  readonly #io: CommandIo;
+  readonly #timeoutMs: number;
+  readonly #http: HttpClient;
+  readonly #closed = new AbortController();
+  readonly #explicit;
+  #sources: Promise<Sources> | null = null;
+
+  /** @throws VerifyInputError for a root that is no certificate */
+  constructor(settings: Settings, io: CommandIo, witnesses: Witnesses, timeoutMs: number) {
+    this.#settings = settings;
+    this.#io = io;
+    this.#timeoutMs = timeoutMs;
+    this.#explicit = assignRoots(settings.roots.map((file, index) => readRoot(file, `root ${index + 1}`)));
+    this.hasOwnRoots = replacementWarnings(this.#explicit).length > 0;
+    this.#http = new (class extends HttpClient {
+      override async request(...wanted: Parameters<HttpClient['request']>): Promise<HttpResponse> {
+        const response = await super.request(...wanted);
+        witnesses.addHeader(new URL(wanted[0]).host, response.headers);
+        return response;
+      }
+    })(settings.route);
+  }
+
+  /** @throws CollateralError when there is no verdict in time, VerifyInputError for what is no evidence */
+  async judge(evidence: Uint8Array, demands: Pick<JudgeOptions, 'expected' | 'tcb'>): Promise<EvidenceVerdict> {
+    const under = async (sources: Promise<Sources>): Promise<EvidenceVerdict> => {
+      const options = { ...demands, roots: this.#settings.roots, at: this.#now() };
+      const judged = sources.then((found) => judgeEvidence(evidence, { ...options, sources: this.#recording(found) }));
+      const verdict = await within(this.#timeoutMs, 'looking it up', judged).catch((cause: unknown) => {
+        throw codeOf(cause) === 'UNAVAILABLE' ? unavailable('no collateral came', cause) : cause;
+      });
+      if (verdict.refusal instanceof CollateralError) throw verdict.refusal;
+      return verdict;
+    };
+    const { collateral, config } = this.#settings;
+    const cache = collateral === null ? config.core.collateralCache.directory : null;
+    return under((this.#sources ??= this.#open(collateral))).catch(async (error: unknown) => {
+      if (cache === null || codeOf(error) !== 'COLLATERAL_UNAVAILABLE') throw error;
+      const verdict = await under(this.#open(cache)).catch(() => Promise.reject(error));
+      this.usedCache = true;
+      return verdict;
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#closed.abort();
+    await this.#http.close();
+  }
+
+  #now(): Date {
+    return new Date(this.#io.now() * 1000);
+  }
+
+  /** @param collateral a file or directory; null for the network */
+  async #open(collateral: string | null): Promise<Sources> {
+    const [explicit, { places }] = [this.#explicit, this.#settings];
+    if (collateral !== null)
+      return sourcesOf({ collateral }, { explicit, at: this.#now() }, this.#io).catch((cause: unknown) => {
+        if (!(cause instanceof DstackError)) throw cause;
+        throw new CollateralError('COLLATERAL_ANSWER_INVALID', 'it cannot be used', { cause });
+      });
+    const network = { http: this.#http, signal: this.#closed.signal };
+    const online = createOnlineSources(places, { tdxRoots: tdxRoots(explicit), clock: () => this.#io.now(), network });
+    return { ...online, amdKdsUrl: places.amdKdsUrl };
+  }
+
+  #recording({ collateral, certificates, amdKdsUrl = DEFAULT_AMD_KDS_URL }: Sources): Sources {
+    const fetch: CertificateFetcher['fetch'] = async (asked, kind) => {
+      const body = await certificates.fetch(asked, kind);
+      const url = isOfKeyService(kind)
+        ? DEFAULT_AMD_KDS_URL + asked.slice(amdKdsUrl.replace(/\/+$/, '').length)
+        : asked;
+      this.answers.set(url, { url, status: 200, headers: {}, body });
+      return body;
+    };
+    return {
+      amdKdsUrl,
+      certificates: { allows: (url) => certificates.allows(url), fetch },
+      collateral: {
+        getCollateral: async (wanted) => {
+          const found = await collateral.getCollateral(wanted);
+          for (const answer of answersOfCollateral(found, wanted, RECORDED_PCCS)) this.answers.set(answer.url, answer);
+          return found;
+        },
+      },
+    };
+  }
+}
+
+function unavailable(message: string, cause: unknown): CollateralError {
+  return new CollateralError('COLLATERAL_UNAVAILABLE', message, { cause });
+}
