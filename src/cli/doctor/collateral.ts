@@ -1,7 +1,7 @@
 import { messageChain } from '../../errors/base.js';
 import { CollateralError } from '../../errors/collateral-error.js';
-import type { Judged, JudgingContext } from './evidence.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
+import type { Judged, JudgingContext } from './verifier.js';
 
 /** True for a failure that says nothing about the evidence itself. */
 export function isOfCollateral(error: unknown): boolean {

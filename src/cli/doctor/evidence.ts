@@ -14,23 +14,7 @@ import { hardwareOf, rowsOf } from '../verify/rows.js';
 import type { Witnesses } from './clock.js';
 import { isOfCollateral } from './collateral.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
-import type { Settings } from './settings.js';
-import type { Verifier } from './verifier.js';
-
-/** The result of verifying one machine's evidence. */
-export interface Judged {
-  readonly finding: Finding;
-  /** null unless the evidence was accepted. */
-  readonly verdict: EvidenceVerdict | null;
-  /** Why it was not. */
-  readonly error: unknown;
-}
-
-export interface JudgingContext {
-  readonly settings: Settings;
-  readonly verifier: Verifier;
-  readonly witnesses: Witnesses;
-}
+import type { Judged, JudgingContext } from './verifier.js';
 
 const SIMULATED =
   'If the hardware is simulated, add --dev, or name its root with --root and its collateral with --collateral.';

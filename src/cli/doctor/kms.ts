@@ -19,8 +19,8 @@ import { borrow } from '../../outbound/prpc-call.js';
 import { destinationOf } from '../../outbound/proxy/transport.js';
 import { PATIENCE_MS } from '../kms/check/trial.js';
 import { isOfCollateral } from './collateral.js';
-import type { Judged, JudgingContext } from './evidence.js';
 import { failure, type Finding, notChecked } from './finding.js';
+import type { Judged, JudgingContext } from './verifier.js';
 
 const MAX_ANSWER = 1024 * 1024;
 /** The host writes the list. */

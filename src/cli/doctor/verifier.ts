@@ -13,8 +13,23 @@ import type { CommandIo } from '../command-io.js';
 import { createOnlineSources } from '../online-sources.js';
 import { sourcesOf } from '../verify/sources.js';
 import type { Witnesses } from './clock.js';
-import { codeOf, within } from './finding.js';
+import { codeOf, type Finding, within } from './finding.js';
 import type { Settings } from './settings.js';
+
+/** The result of verifying one machine's evidence. */
+export interface Judged {
+  readonly finding: Finding;
+  /** null unless the evidence was accepted. */
+  readonly verdict: EvidenceVerdict | null;
+  /** Why it was not. */
+  readonly error: unknown;
+}
+
+export interface JudgingContext {
+  readonly settings: Settings;
+  readonly verifier: Verifier;
+  readonly witnesses: Witnesses;
+}
 
 /** Recordings are read by path and query, and the true address may hold a credential. */
 const RECORDED_PCCS = 'https://pccs.invalid';
