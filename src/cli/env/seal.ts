@@ -7,8 +7,10 @@ import { dotenvEntries } from '../../encoding/dotenv.js';
 import { hex } from '../../encoding/hex.js';
 import { printable } from '../../encoding/printable.js';
 import { decodeText } from '../../encoding/text.js';
+import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
 import { FormatError, readOrThrow, tryRead } from '../../errors/format-error.js';
+import { KmsClientError } from '../../errors/kms-client-error.js';
 import { readWholeFileSync } from '../../files/read-file.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { type CommandIo, readInput } from '../command-io.js';
@@ -35,6 +37,8 @@ export interface SealOptions {
   readonly output?: string;
 }
 
+const NO_URL = `--kms-url is missing, and ${SETTINGS} has no kms_url under [production]`;
+
 export async function sealFile(file: string, options: SealOptions, io: CommandIo): Promise<CommandResult> {
   const hostFile = options.legacy ? '.encrypted-env' : '.sealed-env';
   const { legacy, output = hostFile } = options;
@@ -58,8 +62,16 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   );
   checkReplaceable(output);
   if (options.output === undefined) checkSameSite(output, root);
-  const url = options.kmsUrl ?? kmsUrlOf(root, project, options.compose);
-  await replaceUserFile(output, await sealEnv(variables, { url, root, appId, legacy }));
+  const { url, isGuess } =
+    options.kmsUrl === undefined ? kmsUrlOf(root, project) : { url: options.kmsUrl, isGuess: false };
+  const sealed = await sealEnv(variables, { url, root, appId, legacy }).catch((error: unknown) => {
+    if (!isGuess || !(error instanceof KmsClientError) || error.code !== 'KMS_NOT_TRUSTED') throw error;
+    throw new CommandError(
+      'REFUSED',
+      `${NO_URL}. ${options.compose} does not pin the KMS of \`dstack dev\`: ${messageChain(error)}`,
+    );
+  });
+  await replaceUserFile(output, sealed);
 
   const names = [...variables.keys()];
   const unset = compose.allowedEnvs.filter((name) => !variables.has(name));
@@ -90,19 +102,12 @@ function pinnedRoot({ keyProvider, keyProviderId }: AppCompose, path: string): s
 }
 
 /** The pin decides between development and production, not the shell. */
-function kmsUrlOf(root: string, project: string | undefined, path: string): string {
-  const isDevelopment = isDevelopmentRoot(root);
-  if (isDevelopment && inDevelopmentShell()) return developmentSystem().kmsUrl;
-  const remembered = project === undefined ? undefined : readSettings(project).production.kms_url;
-  if (remembered !== undefined) return remembered;
-  // That also says so if the shell's system is gone.
-  if (inDevelopmentShell()) developmentSystem();
-  throw new CommandError(
-    'USAGE',
-    isDevelopment
-      ? `--kms-url is missing. To use \`dstack dev\`, which ${path} pins, run: eval "$(dstack dev env)"`
-      : `--kms-url is missing: ${path} does not pin the KMS of \`dstack dev\`, and ${SETTINGS} has no kms_url under [production]`,
-  );
+function kmsUrlOf(root: string, project: string | undefined): { url: string; isGuess: boolean } {
+  const isDevelopment = inDevelopmentShell() && isDevelopmentRoot(root);
+  const remembered = isDevelopment || project === undefined ? undefined : readSettings(project).production.kms_url;
+  if (remembered !== undefined) return { url: remembered, isGuess: false };
+  if (inDevelopmentShell()) return { url: developmentSystem().kmsUrl, isGuess: !isDevelopment };
+  throw new CommandError('USAGE', `${NO_URL}. To use \`dstack dev\` instead, run: eval "$(dstack dev env)"`);
 }
 
 /** Variables such as `${NAME:?}`, without which Compose starts nothing. */

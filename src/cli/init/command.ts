@@ -1,5 +1,5 @@
-import { existsSync, mkdirSync, readFileSync, rmSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { existsSync, mkdirSync, readFileSync, rmSync, statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import { sha256 } from '../../crypto/sha256.js';
 import { hex } from '../../encoding/hex.js';
 import { printable } from '../../encoding/printable.js';
@@ -10,6 +10,7 @@ import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
 import { manifestChanges, memberChanges } from './changes.js';
+import { filesLeftOut, usualComposeFile } from './compose-files.js';
 import { readDockerCompose } from './docker-compose.js';
 import { expectations, type ExpectOptions } from './expectations.js';
 import { LOCK, makeManifest, type Lock, type Members, type Previous, readPrevious } from './manifest.js';
@@ -25,16 +26,8 @@ export interface InitOptions extends TargetOptions, ExpectOptions {
   readonly forcedLikeCompose?: boolean;
 }
 
-/** In the order in which Compose looks for them. */
-const USUAL_NAMES = ['compose.yaml', 'compose.yml', 'docker-compose.yml', 'docker-compose.yaml'];
-const OVERRIDE_NAMES = ['compose', 'docker-compose'].flatMap((stem) => [
-  `${stem}.override.yml`,
-  `${stem}.override.yaml`,
-]);
-
 export async function init(given: string | undefined, options: InitOptions, io: CommandIo): Promise<CommandResult> {
-  const file = given ?? USUAL_NAMES.find((name) => existsSync(name));
-  if (file === undefined) throw new CommandError('USAGE', `this folder has none of ${USUAL_NAMES.join(', ')}`);
+  const file = given ?? usualComposeFile();
   const bytes = await readInput(file, io);
   const compose = readNamed(file, () => readDockerCompose(bytes));
   const folder = options.output ?? dirname(file);
@@ -43,8 +36,8 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const target = await targetOf(file, settings, previous, options, io);
   if (target.isDevelopment && siteOf(previous, published) === 'production') throw productionFilesIn(folder);
 
-  // `dstack dev` keeps the edits of the file beside the Compose file, so a new folder for it starts with those too.
-  const edited = previous ?? (target.isDevelopment ? readPrevious(dirname(file)) : null);
+  // `dstack dev` keeps the edits of the file beside the Compose file, so its files in another folder have those too.
+  const edited = (target.isDevelopment ? readPrevious(dirname(file)) : null) ?? previous;
   const manifest = makeManifest(compose, settings, edited, target);
   const composeHash = hex(sha256(manifest.text));
   const { expected, warnings: ofExpected } = expectations(
@@ -94,6 +87,9 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   if (options.forcedLikeCompose === true && replaced.length > 0)
     warnings.push(`-f means --force here, unlike in Compose: ${replaced.join(' and ')} now describe ${file}`);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));
+  const hasDotenv =
+    manifest.allowedEnvs.length > 0 &&
+    statSync(join(dirname(file), '.env'), { throwIfNoEntry: false })?.isFile() === true;
   const [{ appId }, { allowedEnvs, kept }, written] = [expected, manifest, stale.map(([path]) => path)];
   return {
     text: [
@@ -104,6 +100,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
         ['allowed_envs', allowedEnvs.join(', ') || 'none'],
         ['KMS', target.label],
         ['public', publicParts(manifest.members)],
+        ...(hasDotenv ? [['left out', '.env; its values reach the machine through `dstack env seal`']] : []),
         ...(kept.length > 0 ? [['kept', `${kept.join(', ')}, from the previous ${APP_COMPOSE}`]] : []),
       ]),
       ...(changes.length > 0 ? ['changes', ...table(changes)] : []),
@@ -143,20 +140,6 @@ async function writeLock(path: string, lock: Lock): Promise<void> {
   const text = `${JSON.stringify(lock, null, 2)}\n`;
   if (lock.members.length + lock.allowed_envs.length === 0 && lock.production !== true) rmSync(path, { force: true });
   else if (!existsSync(path) || readFileSync(path, 'utf8') !== text) await replaceUserFile(path, text);
-}
-
-/** The files that a plain `docker compose up` in that folder would read or mention. */
-function* filesLeftOut(file: string, wasFound: boolean): Iterable<string> {
-  if (!USUAL_NAMES.includes(basename(file))) return;
-  const present = (names: readonly string[]): string[] =>
-    names.filter((name) => name !== basename(file) && existsSync(join(dirname(file), name)));
-  if (wasFound) {
-    for (const name of present(USUAL_NAMES)) yield `took ${file}, as Compose does, and left out ${name}`;
-    const chosen = process.env['COMPOSE_FILE'];
-    if (chosen && chosen !== file) yield `took ${file}, but Compose would read ${chosen}, which COMPOSE_FILE names`;
-  }
-  for (const name of present(OVERRIDE_NAMES))
-    yield `${name} is left out: Compose merges it on your computer, but the machine gets only ${file}`;
 }
 
 function publicParts(members: Members): string {

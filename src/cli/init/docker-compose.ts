@@ -53,7 +53,8 @@ function readComposeSource(bytes: Uint8Array, judge?: typeof validate): ComposeS
   const text = decodeText(bytes).replaceAll(/\r\n?/g, '\n');
   const document = tableOf(readYaml(text));
   const services = servicesOf(document);
-  judge?.(document, services);
+  // A misspelt `services` gets the better message there.
+  if (Object.keys(document).some((key) => /serv/i.test(key))) judge?.(document, services);
   const [first] = services.keys();
   if (first === undefined) throw new FormatError('is no Docker Compose file: it has no services');
   const name = typeof document['name'] === 'string' ? document['name'] : first;

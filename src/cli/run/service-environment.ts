@@ -36,40 +36,46 @@ export function environmentOf(name: string, situation: Situation): Variables {
     );
   const variables = new Map<string, string>();
   for (const entry of entriesOf(service, situation.sealed)) {
+    if (!isNews(entry, situation)) continue;
     if (entry.value instanceof FormatError)
       throw new CommandError('USAGE', `${entry.name} of service ${name} ${entry.value.message}`);
-    if (entry.value !== undefined && isNews(entry, situation)) variables.set(entry.name, entry.value);
+    if (entry.value !== undefined) variables.set(entry.name, entry.value);
   }
   return variables;
 }
 
 /** Every sealed value, except over one that the Compose file fixed; and what its only service makes of them. */
 export function environmentOfAny(situation: Situation): Variables {
-  const { services, sealed, present, warn } = situation;
-  const variables = new Map(sealed);
-  const entries = [...services.values()].flatMap((service) => entriesOf(service, sealed));
-  const missed = new Set<string>();
-  for (const entry of entries) {
-    const { name, value, unsealed, sources } = entry;
+  const [only = [], ...others] = [...situation.services.values()].map((service) =>
+    entriesOf(service, situation.sealed),
+  );
+  if (others.length > 0) return forUnknownService([only, ...others], situation);
+  const variables = new Map(situation.sealed);
+  for (const entry of only) {
+    const { name, value, sources } = entry;
+    if (!variables.has(name) && (sources.length === 0 || !isNews(entry, situation))) continue;
+    if (value instanceof FormatError) situation.warn(`${name} of the Compose file ${value.message}`);
+    else if (value !== undefined) variables.set(name, value);
+  }
+  return variables;
+}
+
+/** Only what the process has already shows whose container this is. */
+function forUnknownService(services: readonly (readonly Entry[])[], { sealed, present, warn }: Situation): Variables {
+  const [variables, missed] = [new Map(sealed), new Set<string>()];
+  for (const { name, value, unsealed, sources } of services.flat()) {
     if (value === sealed.get(name)) continue;
-    if (services.size > 1) {
-      // The environment shows whether this is the container of the service that sets the name otherwise.
-      if (present[name] === undefined || present[name] === '') {
-        if (sources.length > 0 && !sealed.has(name)) missed.add(name);
-      } else if (sealed.has(name) && (present[name] === value || (sources.length === 0 && present[name] === unsealed)))
-        variables.delete(name);
-      else if (present[name] === unsealed && unsealed !== value) missed.add(name);
-    } else if (value instanceof FormatError) warn(`${name} of the Compose file ${value.message}`);
-    else if (value !== undefined && (sealed.has(name) || (sources.length > 0 && isNews(entry, situation))))
-      variables.set(name, value);
+    if (present[name] === value) variables.delete(name);
+    else if (sources.length > 0 && [undefined, unsealed].includes(present[name])) missed.add(name);
   }
   if (missed.size > 0)
     warn(`the program does not get ${listed(missed, 32)} as the Compose file sets them: add --service`);
-  const takes = (service: Table): Set<string> => new Set(entriesOf(service, sealed).flatMap(({ sources }) => sources));
-  if (
-    services.size > 1 &&
-    new Set([...services.values()].map((one) => [...takes(one)].toSorted().join()).filter(Boolean)).size > 1
-  )
+  const takes = (entries: readonly Entry[]): string =>
+    [...new Set(entries.flatMap(({ sources }) => sources))]
+      .filter((name) => sealed.has(name))
+      .toSorted()
+      .join();
+  if (new Set(services.map(takes).filter(Boolean)).size > 1)
     warn('the program gets the sealed values of all services: add --service');
   return variables;
 }

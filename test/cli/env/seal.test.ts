@@ -42,7 +42,7 @@ it('seals for the system that the file pins, and says what the host needs', { ti
   await p.init({ rootCa: newRoot(), force: true, keepPrevious: true });
   expect(p.expected().kmsRoots).toHaveLength(1);
   expect(dstack('env seal')).toMatchObject({
-    status: 2,
+    status: 1,
     stderr: expect.stringContaining('no kms_url under [production]'),
   });
   const { kmsUrl } = JSON.parse(p.read('system/system.json')) as { kmsUrl: string };

@@ -47,6 +47,16 @@ it('names an override file that it leaves out', async () => {
   expect((await p.init(production, 'other.yaml')).warnings).toEqual([]);
 });
 
+it('names the .env file that Compose would read, and warns if it steers Compose', async () => {
+  const p = await project({ 'compose.yaml': COMPOSE, '.env': 'TOKEN=a' });
+  expect(await p.init(production)).toMatchObject({
+    warnings: [],
+    text: expect.arrayContaining([expect.stringMatching(/left out +\.env/)]),
+  });
+  p.write('.env', 'export COMPOSE_FILE=a.yaml:b.yaml');
+  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('its COMPOSE_FILE')]);
+});
+
 describe('settings', () => {
   it('become members, and go again with their lines', async () => {
     const p = await app();

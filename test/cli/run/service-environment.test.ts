@@ -51,5 +51,6 @@ it('says what it cannot know of several services, and keeps a value that one of 
 it('names a variable that the Compose file demands', () => {
   const demanding = '  web: {image: a, environment: ["A=${B:?}"]}';
   expect(run(demanding).warnings).toEqual(['A of the Compose file needs a value of B']);
+  expect(run(demanding, { A: 'delivered' }, 'web').environment).toEqual({ A: 'delivered' });
   expect(() => run(demanding, {}, 'web')).toThrow('needs a value of B');
 });

@@ -26,7 +26,7 @@ export function check(shape: Shape, value: unknown, path: Path): void {
       : 'text' in shape.kinds && kindOf(value) !== 'list'
         ? '; put it in quotes if it is text'
         : '';
-  throw mistakeAt(path, `must be ${shape.name}${hint}`);
+  throw mistakeAt(path, `must be ${shape.name}${hint}${typeof value === 'string' ? invisible(value) : ''}`);
 }
 
 function kindOf(value: unknown): Kind {
@@ -109,7 +109,7 @@ export function fields(groups: Readonly<Record<string, Shape>>, { isOpen = false
 }
 
 const invisible = (key: string): string =>
-  /[^\S ]|\p{Cf}/u.test(key) ? '; it has a non-breaking space or another invisible character' : '';
+  /[^\S \n]|\p{Cf}/u.test(key) ? '; it has a non-breaking space or another invisible character' : '';
 
 /** A known key that differs by case, by dashes, by two letters swapped, or by one letter more, less or other. */
 function suggestion(key: string, known: readonly string[]): string {

@@ -157,6 +157,7 @@ const invalidAt = (text: string, offset: number, reason: string): FormatError =>
 /** The library's reason names a rule of YAML. What breaks it is often a character that cannot be seen. */
 function explained(text: string, offset: number, message: string): string {
   const reason = message.replace(/(: | in YAML| ")[^]*/, '').replace(/ \\.*/s, '');
+  if (text.startsWith('```', offset)) return 'take out the ``` lines of Markdown';
   const [before, after] = [text.slice(0, offset).split('\n').slice(-2), text.slice(offset).split('\n', 2)];
   const lines = `${before.join('\n')}${after.join('\n')}`.replaceAll(/#.*/g, '');
   if (/[\u00a0\u2000-\u200a\u202f\u3000\p{Cf}]/u.test(lines))
