@@ -10,6 +10,7 @@ const UNDERSTOOD: ReadonlySet<string> = new Set([
   EXTENSION_OID.basicConstraints,
   EXTENSION_OID.crlDistributionPoints,
   EXTENSION_OID.extendedKeyUsage,
+  EXTENSION_OID.nameConstraints,
 ]);
 
 /** Constraints that one certificate's extensions set on a path (RFC 5280 section 4.2.1). */
@@ -26,13 +27,13 @@ export interface PathConstraints {
 }
 
 /**
- * Reads what a path check needs from a certificate's extensions. Name constraints are not applied by
- * this verifier, so a certificate that has them is refused, critical or not.
+ * Reads what a path check needs from a certificate's extensions. Name constraints are left to the caller: the CA of
+ * an application has them, and only a check that vouches for names is concerned.
  * @throws VerificationError CRITICAL_EXTENSION_UNKNOWN, EXTENSION_MALFORMED
  */
 export function pathConstraintsOf(certificate: Certificate): PathConstraints {
   for (const [oid, { critical }] of certificate.extensions) {
-    if ((critical && !UNDERSTOOD.has(oid)) || oid === EXTENSION_OID.nameConstraints) {
+    if (critical && !UNDERSTOOD.has(oid)) {
       throw new VerificationError('CRITICAL_EXTENSION_UNKNOWN', `certificate extension ${oid} is not understood`);
     }
   }

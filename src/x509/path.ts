@@ -2,6 +2,7 @@ import { perObject } from '../cache/per-object.js';
 import { equalBytes } from '../encoding/bytes.js';
 import { VerificationError } from '../errors/verification-error.js';
 import type { Certificate } from './certificate.js';
+import { EXTENSION_OID } from './oids.js';
 import { pathConstraintsOf } from './path-constraints.js';
 import type { PathConstraints } from './path-constraints.js';
 import { importSpki } from './public-key.js';
@@ -114,6 +115,12 @@ class PathSearch {
 /** Makes the checks that need only one certificate and its position. `position` 0 is the leaf. */
 function checkLink(certificate: Certificate, position: number, request: PathRequest): Link {
   const constraints = pathConstraintsOf(certificate);
+  // They are not applied here, so a path that has them is refused, critical or not.
+  if (certificate.extensions.has(EXTENSION_OID.nameConstraints))
+    throw new VerificationError(
+      'CRITICAL_EXTENSION_UNKNOWN',
+      `certificate extension ${EXTENSION_OID.nameConstraints} is not understood`,
+    );
   const window: TimeWindow = {
     from: certificate.notBefore - (request.notBeforeToleranceSeconds ?? 0),
     until: certificate.notAfter,

@@ -4,12 +4,16 @@ import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
+import { certificateCheck } from '../../src/attestation/verdict/certificate.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { runVerify } from '../../src/cli/verify/command.js';
 import { hex } from '../../src/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../src/simulator/gcp-firmware.js';
 import { createDevelopmentGcpTdx } from '../../src/simulator/gcp-tdx-platform.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.js';
+import { parseCertificate } from '../../src/x509/certificate.js';
+import { EXTENSION_OID } from '../../src/x509/oids.js';
+import { parsePemChain } from '../../src/x509/pem.js';
 import { GCP_CONFIG, machineNamed } from '../support/any-platform.js';
 import { cleanups } from '../support/cleanups.js';
 import {
@@ -99,6 +103,12 @@ describe('machines of the dstack-cloud guides, with image verification on', () =
     );
     expect((await onSocket(agent, '/GetKey', { path: 'my-api-key' })).json['key']).toMatch(/^[0-9a-f]{64}$/);
     expect((await onSocket(agent, '/Info', {})).json['vm_config']).toBe(JSON.stringify(VM_CONFIG));
+
+    // Outside `dstack dev`, the CA of an application has name constraints.
+    const { json } = await onSocket(agent, '/GetTlsKey', { subject: 'app.example', usage_ra_tls: true });
+    const chain = parsePemChain((json['certificate_chain'] as string[]).join(''), 3);
+    expect(chain.some((der) => parseCertificate(der).extensions.has(EXTENSION_OID.nameConstraints))).toBe(true);
+    expect(certificateCheck(chain, Date.now() / 1000)).toMatchObject({ tier: 'affirming' });
   });
 
   it('hand the root keys to each other', async () => {
