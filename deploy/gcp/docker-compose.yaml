@@ -1,0 +1,59 @@
+# The KMS for step 5 of the dstack-cloud guide "Run a dstack-kms CVM on GCP". It is complete once that guide's auth service
+# is added at the end, and what stands in <angle brackets> is replaced: docs/guides/gcp.md has the commands.
+# All of this text is measured, and the vTPM opens the machine's disk only for that measurement. NEVER EDIT IT FOR A RUNNING
+# KMS: the root keys are on that disk. Start a second KMS from the new file, and let it join.
+
+x-configuration: &configuration |
+  [core]
+  cert_dir = "/var/lib/kms/keys"
+  # The first KMS has none of the next three settings: it waits for Onboard.Bootstrap. Every other gets its keys by them.
+  expected_root = "<root public key>"
+  join = ["https://<another KMS>:12001"]
+  onboard.auto_bootstrap_domain = "<DNS name of this KMS>"
+  # For the Onboard page in a browser.
+  onboard.allowed_hosts = ["<DNS name of this KMS>"]
+
+  [core.auth_api]
+  type = "webhook"
+  # Plain HTTP, since the call does not leave this machine.
+  webhook.url = "http://auth-api:8000"
+
+  [core.image]
+  # Only for guests on hosts of your own, before dstack 0.6. Those on GCP and enclaves need no files.
+  download_url = "https://download.dstack.org/os-images/mr_{OS_IMAGE_HASH}.tar.gz"
+  cache_dir = "/var/lib/kms/cache"
+
+configs:
+  kms.toml:
+    content: *configuration
+
+volumes:
+  keys:
+  # Of the auth service.
+  auth-state:
+
+services:
+  kms:
+    # By digest: a tag can be moved to another image after the measurement was registered.
+    image: <registry>/dstack-kms@sha256:<digest>
+    restart: always
+    depends_on: [auth-api]
+    ports:
+      - "12001:8000"
+    volumes:
+      # The guest agent, which makes the evidence of this KMS.
+      - /var/run/dstack.sock:/var/run/dstack.sock
+      # The root keys, on the encrypted disk of the machine.
+      - keys:/var/lib/kms
+    configs:
+      - source: kms.toml
+        target: /etc/kms/kms.toml
+    labels:
+      # Compose keeps a container when only the content of a config changes, but replaces it when a label does.
+      configuration: *configuration
+    cap_drop: [ALL]
+    security_opt: ["no-new-privileges:true"]
+    logging:
+      driver: json-file
+      options: { max-size: 50m, max-file: "4" }
+

@@ -1,0 +1,38 @@
+import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { freePort } from '../../src/dev/free-port.js';
+import { startService } from '../support/bin/service.js';
+import { follow } from '../support/page.js';
+
+it('an image is measured, and an enclave gets its keys through the relay', async () => {
+  const folder = mkdtempSync(join(tmpdir(), 'nitro-'));
+  onTestFinished(() => rmSync(folder, { recursive: true, maxRetries: 5 }));
+  const at = (name: string): string => join(folder, name);
+  copyFileSync(new URL('../vectors/nitro/signed.eif', import.meta.url), at('my-enclave.eif'));
+  const [kmsPort, relayPort] = [await freePort(0), await freePort(0)];
+  const ports = ['--kms-port', String(kmsPort), '--agent-port', '0'];
+  const dev = startService(['dev', '--platform', 'nitro', '--dir', at('dev'), ...ports]);
+  onTestFinished(async () => void (dev.child.kill(), await dev.ended));
+  const system = (): { appId: string } => JSON.parse(readFileSync(at('dev/system.json'), 'utf8')) as { appId: string };
+  await expect.poll(system, { timeout: 100_000 }).toHaveProperty('appId');
+
+  // The agent of the development system stands in for the enclave's device, and TCP for vsock.
+  const relay = `http://127.0.0.1:${relayPort}`;
+  const simulated =
+    '--agent dev/agent/dstack.sock --insecure-tdx-root dev/tdx-root.pem --collateral dev/collateral.json';
+  const stop = await follow('docs/guides/nitro-enclaves.md', {
+    folder,
+    env: { APP_ID: system().appId, NO_PROXY: '', no_proxy: '' },
+    own: {
+      'kms.example.com:12001': `localhost:${kmsPort}`,
+      'dstack relay': `dstack relay --listen ${relay}`,
+      'jq -r .ca_cert': `node -p 'JSON.parse(fs.readFileSync(0)).ca_cert'`,
+      'vsock://3:3128': relay,
+      '--output keys.json': `--output keys.json ${simulated}`,
+    },
+  });
+  await stop();
+  expect(JSON.parse(readFileSync(at('keys.json'), 'utf8'))).toHaveProperty('k256_key');
+}, 180_000);
