@@ -13,6 +13,9 @@ services:
       - '8443:8443'
     volumes:
       - /var/run/dstack.sock:/var/run/dstack.sock
+    healthcheck:
+      test: [CMD, python3, -c, "import socket; socket.create_connection(('127.0.0.1', 8443))"]
+      interval: 5s
     read_only: true
     tmpfs:
       - /tmp

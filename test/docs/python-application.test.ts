@@ -1,8 +1,13 @@
-import { it, onTestFinished } from 'vitest';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { parse } from 'yaml';
 import { freePort } from '../../src/dev/free-port.js';
 import { scratch } from '../support/native/addon.js';
 import { installPacked } from '../support/packed-package.js';
-import { follow } from '../support/page.js';
+import { blocksOf, examplesOf, follow } from '../support/page.js';
+
+const PAGE = 'docs/guides/python-application.md';
 
 it('leads from the installed package to a verified Python service that passes its own tests', async () => {
   const [folder, installed] = [await scratch(), await installPacked(await scratch())];
@@ -16,5 +21,13 @@ it('leads from the installed package to a verified Python service that passes it
     ':8444': `:${other}`,
     'PORT=8444': `PORT=${other}`,
   };
-  onTestFinished(await follow('docs/guides/python-application.md', { folder, env: { HOME: folder, PORT: port }, own }));
+  onTestFinished(await follow(PAGE, { folder, env: { HOME: folder, PORT: port }, own }));
+
+  // The job that came with the example runs a command that has just passed.
+  const { steps } = parse(readFileSync(join(folder, '.github/workflows/test.yml'), 'utf8')).jobs.test;
+  expect(
+    blocksOf(PAGE)
+      .flatMap(examplesOf)
+      .map(({ command }) => command),
+  ).toContain(`${steps.at(-1).run} 2>&1`);
 }, 240_000);

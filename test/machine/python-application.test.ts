@@ -1,0 +1,15 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { CHECKOUT, startLaptop } from '../support/machine/laptop.js';
+import { blocksOf, examplesOf, patternOf } from '../support/page.js';
+
+it('the guide runs the container of the Python example on an engine, with its secret', async () => {
+  const laptop = await startLaptop();
+  onTestFinished(() => laptop.stop());
+  await laptop.run(`mkdir signer && cp -R ${CHECKOUT}/examples/python/. ${CHECKOUT}/sdk/python/dstack signer`);
+  const blocks = blocksOf('docs/guides/python-application.md').filter(({ mark }) => mark === 'machine');
+  expect(blocks).not.toEqual([]);
+  for (const { command, output } of blocks.flatMap(examplesOf)) {
+    const printed = await laptop.run(`cd signer; ${command} 2>&1`);
+    if (output !== '') expect(`${printed}\n`, command).toMatch(patternOf(output));
+  }
+});
