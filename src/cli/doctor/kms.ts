@@ -36,7 +36,7 @@ export interface KmsContext extends JudgingContext {
 export async function tryKms(context: KmsContext): Promise<readonly Judged[]> {
   const urls = [...new Set(context.settings.kmsUrls)];
   const skipped = (says: string): Judged => ({ finding: notChecked('KMS', says), verdict: null, error: null });
-  if (urls.length === 0) return [skipped('nothing here names one; give --kms-url')];
+  if (urls.length === 0) return [skipped('nothing here names one as the source of keys; give --kms-url')];
   const tried = await Promise.all(urls.slice(0, MAX_REPLICAS).map((url) => tryReplica(url, context)));
   const oneServes = tried.some(({ error }) => error === null);
   // The agent goes on to the next replica, so one that is down is no outage.

@@ -81,7 +81,7 @@ export async function readSettings(options: DoctorOptions, environment: Environm
     isDevelopment,
     // Without a setting, the SDK also looks where other OS images have the socket.
     endpoint: options.endpoint || system?.agentSocket || (socket === '/var/run/dstack.sock' ? undefined : socket),
-    kmsUrls: or(options.kmsUrl, system === null ? kmsUrlsOf(files) : [system.kmsUrl]),
+    kmsUrls: or(options.kmsUrl, system === null ? usedKmsUrls(files) : [system.kmsUrl]),
     pin: rootCa === null ? files.pin : readNamed('--root-ca', () => readRootPin(rootCa)),
     roots: await Promise.all([...new Set(or(options.root, configuredRoots))].map((path) => readInput(path, io))),
     collateral: options.collateral ?? (namesService ? null : (system?.verification.collateral ?? core.collateralFile)),
@@ -92,6 +92,11 @@ export async function readSettings(options: DoctorOptions, environment: Environm
     },
     route: core.proxy === null ? defaultRoute(environment) : proxyRoute(core.proxy, environment),
   };
+}
+
+/** Hosts name their KMS to every guest, also to one whose keys come from elsewhere. */
+function usedKmsUrls(files: MachineFiles): readonly string[] {
+  return files.compose.keyProvider === 'kms' ? kmsUrlsOf(files) : [];
 }
 
 function or(given: readonly string[], otherwise: readonly string[]): readonly string[] {
@@ -139,7 +144,7 @@ function machineFiles(file: string | null): MachineFiles {
       read.length === 0
         ? { subject: 'configuration', status: 'not checked', says: "none of the agent's files is here", isPublic: true }
         : { subject: 'configuration', status: 'ok', says: `read ${read.join(', ')}` };
-    return { ...found, pin: pinOf(found), finding };
+    return { ...found, pin: found.compose.keyProvider === 'kms' ? pinOf(found) : null, finding };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
     const remedy = "Correct the file, or run as the agent's user. `dstack config check agent` lists every mistake.";

@@ -60,7 +60,9 @@ export function requestOver(
       const { 'retry-after': after = '', date = '' } = response.headers;
       const pause = retryAfterMs({ 'retry-after': after, date });
       const head = { status: response.statusCode ?? 0, ...(pause === null ? {} : { retryAfterMs: pause }) };
-      resolve(boundedBytes(response, maxBytes).then((bytes) => ({ ...head, ...(date === '' ? {} : { date }), body: bytes })));
+      resolve(
+        boundedBytes(response, maxBytes).then((bytes) => ({ ...head, ...(date === '' ? {} : { date }), body: bytes })),
+      );
     });
     request.end(body ?? '');
   });

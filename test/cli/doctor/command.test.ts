@@ -162,6 +162,17 @@ describe('the KMS', () => {
     expect(checks.at(-1)).toMatchObject({ status: 'warning', says: expect.stringContaining('nothing here pins') });
   });
 
+  it("is reached through the agent's proxy, as in an enclave", async () => {
+    const { config } = await site({}, { proxy: `http://${CLOSED}` });
+    expect((await doctor({ config })).checks.at(-1)).toMatchObject({ code: 'KMS_UNREACHABLE' });
+  });
+
+  it('of the host is left alone when the keys come from elsewhere', async () => {
+    const { config, kmsUrl } = await site({ compose: { key_provider: 'local', key_provider_id: 'ab'.repeat(32) } });
+    expect((await doctor({ config })).statuses['KMS']).toBe('not checked');
+    expect((await doctor({ config, kmsUrl: [kmsUrl] })).says('KMS')).toContain('nothing here pins');
+  });
+
   it('under another name than its own is refused', async () => {
     const { config, kmsUrl } = await running();
     const { mend } = await doctor({ config, kmsUrl: [kmsUrl.replace('localhost', '127.0.0.1')] });
