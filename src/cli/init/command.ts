@@ -85,7 +85,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     ...costs,
   ];
   if (options.forcedLikeCompose === true && replaced.length > 0)
-    warnings.push(`-f means --force here, unlike in Compose: ${replaced.join(' and ')} now describe ${file}`);
+    warnings.push(`-f means --force here, unlike in Compose: it replaced ${replaced.join(' and ')}`);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));
   const hasDotenv =
     manifest.allowedEnvs.length > 0 &&

@@ -6,7 +6,7 @@ import { shortened, type Table } from './tree.js';
 
 // The library parses. Aliases are resolved here, where what they expand to is counted and never copied.
 
-const MAX_TOKENS = 120_000;
+const MAX_TOKENS = 100_000;
 const MAX_DEPTH = 64;
 export const MAX_VALUES = 100_000;
 export const MAX_CHARACTERS = 2 * 1024 * 1024;
