@@ -52,6 +52,16 @@ describe('production', () => {
       await operator.follow('docs/reference/kms-configuration.md');
     });
 
+    it('is told by `kms check` that its user could not store the root keys', async () => {
+      production.write(
+        'check.toml',
+        'core = { cert_dir = "/var/lib/kms/keys", attestation.urls.pccs = "http://127.0.0.1:1" }',
+      );
+      const { status, stdout } = await production.laptop.attempt('dstack kms check --config check.toml');
+      expect(status).toBe(1);
+      expect(stdout).toMatch(/^ *failed +key directory .* user 1000 cannot write to \/var\/lib \(EACCES\)/m);
+    });
+
     it('cannot open its disk after an edit, and has its root again with the old file', async () => {
       const root = await rootOf(KMS_URL);
       const kms = vmm.guest('kms');

@@ -85,7 +85,7 @@ describe('the main job', () => {
     const verifies = `curl -sSk '${KMS_URL}/prpc/GetMeta?json' -d '{}' | jq .os_image_verification`;
     expect(await owner.run(verifies)).toBe('true');
     await owner.run(
-      `dstack policy allow --os-image ${hash} --policy ~/policy.json && dstack env seal --legacy example.env --kms-url ${KMS_URL}`,
+      `dstack policy allow --os-image ${hash} --policy ~/policy.json && dstack env seal --legacy example.env`,
     );
     await owner.run(`jq --rawfile compose app-compose.json --arg id "$APP_ID" --rawfile sealed <(basenc --base16 -w0 .encrypted-env) \\
       '. + {name: "gcp", image: "dstack-cloud-0.6.0", compose_file: $compose, app_id: $id, encrypted_env: $sealed}' vm.json | vmm CreateVm`);
