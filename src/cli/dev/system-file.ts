@@ -7,6 +7,8 @@ import { CommandError } from '../../errors/command-error.js';
 
 /** What other commands use of the `system.json` of `dstack dev`. */
 const systemFile = z.object({
+  directory: z.string(),
+  agentSocket: z.string(),
   kmsUrl: z.string(),
   kmsRoot: z.string(),
   policyFile: z.string(),

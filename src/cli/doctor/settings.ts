@@ -1,10 +1,8 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { z } from 'zod';
 import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
 import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../config/agent-config.js';
 import { readConfigFiles, sourceOf } from '../../config/config-files.js';
-import { loadConfigFile } from '../../config/load-file.js';
 import { ConfigError } from '../../errors/config-error.js';
 import { CommandError } from '../../errors/command-error.js';
 import { type AppCompose, ENCLAVE_COMPOSE } from '../../guest-agent/app-compose.js';
@@ -112,13 +110,10 @@ function checkOptions({ kmsUrl, endpoint = '', config, report }: DoctorOptions):
     throw usage(`there is no folder ${dirname(report)} for the report`);
 }
 
-function development(): DevelopmentSystem & { readonly agentSocket: string; readonly roots: readonly string[] } {
+function development(): DevelopmentSystem & { readonly roots: readonly string[] } {
   const system = developmentSystem();
-  const { collateral, roots } = system.verification;
-  const file = loadConfigFile(join(dirname(collateral), 'system.json'));
-  const { agentSocket } = z.object({ agentSocket: z.string() }).parse(file);
   // Its KMS runs on TDX, whatever its applications run on.
-  return { ...system, agentSocket, roots: [...roots, join(dirname(collateral), 'tdx-root.pem')] };
+  return { ...system, roots: [...system.verification.roots, join(system.directory, 'tdx-root.pem')] };
 }
 
 function defaults(): Omit<MachineFiles, 'finding'> {
