@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { SETTINGS } from '../cli/init/settings.js';
+import { readSettings, SETTINGS } from '../cli/init/settings.js';
 import { messageChain } from '../errors/base.js';
 import { answered } from './answers.js';
 import type { RunningSystem, System } from './bring-up.js';
@@ -106,7 +106,7 @@ export class ComposeAgents {
   #wasSaved(file: string): boolean {
     const { rehearsal } = this.#context;
     const secrets = rehearsal === undefined ? [] : secretFiles(file, rehearsal.secretsFile);
-    const times = [file, join(dirname(file), SETTINGS), ...secrets].map(
+    const times = [file, ...settingsFiles(file), ...secrets].map(
       (path) => statSync(path, { throwIfNoEntry: false })?.ctimeMs,
     );
     const before = this.#savedAt.get(file);
@@ -177,6 +177,19 @@ export class ComposeAgents {
     replaceFile(paths.system, JSON.stringify(system, null, 2), 0o644);
     updateFile(directory, environmentFile(directory), shellEnvironment(system));
     updateFile(directory, environmentFile(app.folder), shellEnvironment({ ...system, ...app }));
+  }
+}
+
+/** An `app-compose.json` is taken as it is, without them. */
+function settingsFiles(file: string): readonly string[] {
+  if (file.endsWith('.json')) return [];
+  const settings = join(dirname(file), SETTINGS);
+  try {
+    const { scriptFile } = readSettings(dirname(file));
+    return scriptFile === undefined ? [settings] : [settings, scriptFile];
+  } catch {
+    // The upgrade that follows says what is wrong with them.
+    return [settings];
   }
 }
 

@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, readFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { APP_COMPOSE, firstAppId, plainHex, readAppCompose, readExpectIn } from '../cli/init/project.js';
 import { readComposeFile } from '../cli/init/read-application.js';
+import { SETTINGS } from '../cli/init/settings.js';
 import { mergeDocuments } from '../config/merge.js';
 import { sha256 } from '../crypto/sha256.js';
 import { hex } from '../encoding/hex.js';
@@ -36,6 +37,10 @@ export function deploy(workspace: Workspace, file: string, agentPort: number, en
   const kmsRoot = caPublicKey(workspace);
   const compose = readComposeFile(file, kmsRoot);
   const newestRoot = hex(readRootPin(readFileSync(join(workspace.paths.keys, 'root-ca.crt'), 'utf8')));
+  if (compose.keyProvider !== 'kms' && !file.endsWith('.json'))
+    throw new Error(
+      `${SETTINGS} beside ${file} names the key provider "${compose.keyProvider}", and only "kms" is simulated`,
+    );
   if (compose.keyProvider !== 'kms' || ![kmsRoot, newestRoot].includes(hex(compose.keyProviderId)))
     throw new Error(
       `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${kmsRoot}`,

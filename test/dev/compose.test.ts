@@ -129,6 +129,25 @@ it('survives a broken edit, and keeps id and keys over an upgrade', async () => 
   expect(dstack(verify).stdout).toMatch(/^GENUINE, application, operating system and KMS as expected\n/);
 });
 
+it('upgrades when the settings or their script are saved', async () => {
+  const hashes = [system().composeHash];
+  const steps = [
+    () => (
+      writeFileSync(at('start.sh'), 'true\n'),
+      writeFileSync(at('dstack-app.toml'), 'pre_launch_script = "start.sh"')
+    ),
+    () => appendFileSync(at('start.sh'), 'true\n'),
+    () => rmSync(at('dstack-app.toml')),
+  ];
+  for (const step of steps) {
+    output = '';
+    step();
+    await Promise.all([says('web has its keys'), says('db has its keys')]);
+    hashes.push(system().composeHash);
+  }
+  expect([new Set(hashes).size, hashes.at(-1)]).toEqual([3, hashes[0]]);
+});
+
 it('opens both formats after a rotation of the application keys', async () => {
   const [{ policyFile, kmsRoot, appId }, key] = [system(), await keyOf('web')];
   const policy = JSON.parse(readFileSync(policyFile, 'utf8')) as { apps: Record<string, object> };

@@ -1,5 +1,7 @@
 import { once } from 'node:events';
+import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
+import { asDelivered, environmentFileText } from '../../src/dev/containers/environment-file.js';
 import { startLaptop } from '../support/machine/laptop.js';
 import type { Machine } from '../support/machine/machine.js';
 import { blocksOf, examplesOf, patternOf } from '../support/page.js';
@@ -31,6 +33,7 @@ services:
       - /dstack/app-compose.json:/app-compose.json:ro
       - ./files:/relative
       - /home/user/shop/files:/absolute
+      - /dstack/persistent:/disk:ro
       - data:/tmp
 volumes:
   data:`;
@@ -85,6 +88,7 @@ describe('a rehearsal that stays', () => {
   it('boots again with a sealed secret, and with an upgrade, keeping key and volume', async () => {
     const { key } = await ask('/GetKey?path=a');
     await inWeb('echo kept > /tmp/note');
+    await laptop.run('echo disk > .dstack-dev/apps/shop/guest/dstack/persistent/note');
     output = '';
     await laptop.run('cd shop; . ~/.dstack-dev/env; dstack init; dstack env seal');
     await says('shop has started its containers');
@@ -92,8 +96,8 @@ describe('a rehearsal that stays', () => {
     output = '';
     await write('shop/compose.yaml', WEB.replace(':-info', ':-warn'));
     await says('shop has started its containers');
-    expect([await inWeb('echo $LOG; cat /tmp/note'), (await ask('/GetKey?path=a'))['key']]).toEqual([
-      'warn\nkept',
+    expect([await inWeb('echo $LOG; cat /tmp/note /disk/note'), (await ask('/GetKey?path=a'))['key']]).toEqual([
+      'warn\nkept\ndisk',
       key,
     ]);
   });
@@ -111,6 +115,29 @@ describe('a rehearsal that stays', () => {
     expect(await laptop.attempt('grep -rl größe .dstack-dev')).toMatchObject({ stdout: '' });
     await laptop.run('docker compose --project-name shop down');
   });
+});
+
+it('changes a value as the boot flow and the real systemd do', async () => {
+  const value = fc.string({ unit: fc.constantFrom(...'ab \t"\'\\$`#=\n\rü'), maxLength: 6 });
+  const cases = fc.sample(fc.tuple(value, value), { seed: 1, numRuns: 150 }).map(
+    ([first, second]) =>
+      new Map([
+        ['V_FIRST', first],
+        ['V_SECOND', second],
+      ]),
+  );
+  const commands = cases.map(
+    (variables) => `echo ${Buffer.from(environmentFileText(variables)).toString('base64')} | base64 -d > /run/values
+      systemd-run --quiet --pipe --property EnvironmentFile=/run/values env -0 < /dev/null | base64 -w0; echo`,
+  );
+  const seen = (await laptop.run(commands.join('\n'), 'root')).split('\n').map((line) =>
+    Buffer.from(line, 'base64')
+      .toString()
+      .split('\0')
+      .filter((entry) => entry.startsWith('V_')),
+  );
+  const expected = cases.map((variables) => [...asDelivered(variables)].map(([name, text]) => `${name}=${text}`));
+  expect(seen).toEqual(expected.map((entries) => entries.filter((entry) => entry.startsWith('V_'))));
 });
 
 it('the guide runs its application, and then a command against it', async () => {

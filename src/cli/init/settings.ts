@@ -48,6 +48,8 @@ export interface Settings {
   /** For `app-compose.json`, under their names there. `pre_launch_script` is the script's text. */
   readonly members: z.infer<typeof members>;
   readonly production: z.infer<typeof production>;
+  /** Path of the pre-launch script. */
+  readonly scriptFile?: string | undefined;
 }
 
 /** True for a `ca_pubkey` in the place of a path. */
@@ -67,9 +69,10 @@ export function readSettings(folder: string): Settings {
       'CONFIG_INVALID',
       `${path}: key_provider_id is for key_provider = "local". A KMS is pinned by root_ca under [production]`,
     );
-  if (set.pre_launch_script !== undefined) set.pre_launch_script = readScript(resolve(folder, set.pre_launch_script));
+  const scriptFile = set.pre_launch_script && resolve(folder, set.pre_launch_script);
+  if (scriptFile !== undefined) set.pre_launch_script = readScript(scriptFile);
   if (site.root_ca !== undefined && !isKeyInHex(site.root_ca)) site.root_ca = resolve(folder, site.root_ca);
-  return { members: set, production: site };
+  return { members: set, production: site, scriptFile };
 }
 
 /** With LF line ends: every checkout must give the same hash, and bash takes a CR for part of a word. */

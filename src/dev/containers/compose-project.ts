@@ -4,6 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { stripVTControlCharacters } from 'node:util';
 import { z } from 'zod';
 import { readDockerCompose } from '../../cli/init/docker-compose.js';
+import { warningsOf } from '../../cli/init/warnings/all.js';
 import type { Variables } from '../../crypto/sealed-env/variables.js';
 import { readOrThrow } from '../../errors/format-error.js';
 import type { System } from '../bring-up.js';
@@ -134,7 +135,7 @@ function composeFileOf(
     () => readDockerCompose(Buffer.from(text)),
     (reason) => new Error(`the Compose file ${reason}`),
   );
-  for (const warning of read.warnings) warn(warning);
+  for (const warning of warningsOf(read, manifest)) warn(warning);
   return read;
 }
 

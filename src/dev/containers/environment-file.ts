@@ -10,9 +10,24 @@ export function environmentFileText(variables: Variables): string {
   return names.map((name) => `${name}=${written(variables.get(name) ?? '')}\n`).join('');
 }
 
+/** A part in double or single quotes, which the end of the file also closes. */
+const QUOTED = /[ \t]*(?:"((?:[^"\\]|\\[^])*)"?|'([^']*)'?)/g;
+/** Any number of quoted parts, and then text to the end of the line. A backslash can join lines. */
+const ASSIGNMENT = new RegExp(
+  String.raw`^(?<name>\w+)=(?<parts>(?:${QUOTED.source})*)(?<rest>(?:[^\\\r\n]|\\[^])*)`,
+  'gm',
+);
+
 /** The values that Compose gets from that file (systemd.exec(5), `EnvironmentFile=`). */
 export function asDelivered(variables: Variables): Variables {
-  const entries = environmentFileText(variables).matchAll(/^(\w+)=(?:"((?:[^"\\]|\\[^])*)"?)?([^\r\n]*)/gm);
-  const unescaped = (text: string): string => text.replaceAll(/\\(["\\`$])/g, '$1');
-  return new Map([...entries].map(([, name = '', quoted = '', rest = '']) => [name, unescaped(quoted) + rest]));
+  const delivered = new Map<string, string>();
+  for (const { groups = {} } of environmentFileText(variables).matchAll(ASSIGNMENT)) {
+    const { name = '', parts = '', rest = '' } = groups;
+    const quoted = parts.replaceAll(QUOTED, (_part, double?: string, single?: string) =>
+      double === undefined ? (single ?? '') : double.replaceAll(/\\(?:(["\\`$])|\n)/g, '$1'),
+    );
+    const unquoted = rest.replace(/^[ \t]+/, '').replaceAll(/\\[\r\n]|\\([^])|[ \t]+$/g, '$1');
+    delivered.set(name, quoted + unquoted);
+  }
+  return delivered;
 }

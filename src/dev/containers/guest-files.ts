@@ -19,6 +19,9 @@ import type { Secrets } from './secrets.js';
 const OF_THE_SYSTEM =
   /^\/(dev|proc|sys|lib\/modules|etc\/(hosts|resolv\.conf|localtime|timezone|os-release|ssl\/certs))(\/|$)/;
 
+/** The folder of /dstack that outlives a boot. */
+const DATA_DISK = 'persistent';
+
 export class GuestFiles {
   readonly root: string;
   /** Where a guest runs Compose. */
@@ -35,7 +38,10 @@ export class GuestFiles {
 
   /** The place on this machine of an absolute path of the guest. */
   locate(path: string): string {
-    const normal = posix.normalize(path).replace(/^\/var\/run(?=\/|$)/, '/run');
+    // Both are links on a guest.
+    const normal = posix
+      .normalize(path)
+      .replace(/^\/var(\/run|\/volatile(?=\/dstack))(?=\/|$)/, (link) => (link === '/var/run' ? '/run' : ''));
     if (normal === '/run/docker.sock') return this.#engineSocket;
     return OF_THE_SYSTEM.test(normal) ? normal : join(this.root, normal);
   }
@@ -44,7 +50,8 @@ export class GuestFiles {
   write(app: ComposeApplication, composeText: string, sysConfigFile: string, secrets: Secrets | null): void {
     this.clear();
     const shared = join(this.workFolder, '.host-shared');
-    for (const folder of [shared, join(this.root, 'run')]) mkdirSync(folder, { recursive: true });
+    for (const folder of [shared, join(this.workFolder, DATA_DISK), join(this.root, 'run')])
+      mkdirSync(folder, { recursive: true });
     const variables = secrets?.variables ?? new Map<string, string>();
     const files = {
       'app-compose.json': app.compose.text,
@@ -70,7 +77,8 @@ export class GuestFiles {
   clear(): void {
     // One by one, since a file that stays ends the removal of its folder.
     for (const folder of [this.workFolder, join(this.root, 'run')])
-      for (const name of existsSync(folder) ? readdirSync(folder) : []) removeOwn(join(folder, name));
+      for (const name of existsSync(folder) ? readdirSync(folder) : [])
+        if (name !== DATA_DISK) removeOwn(join(folder, name));
   }
 }
 

@@ -1,11 +1,13 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
+import { valueWarnings } from '../../cli/env/value-warnings.js';
 import { sealEnv } from '../../client/seal-env.js';
 import { MAX_ENVELOPE_BYTES } from '../../crypto/sealed-env/envelope.js';
 import type { Variables } from '../../crypto/sealed-env/variables.js';
-import { parseDotenv } from '../../encoding/dotenv.js';
+import { dotenvEntries } from '../../encoding/dotenv.js';
 import { hex } from '../../encoding/hex.js';
+import { decodeText } from '../../encoding/text.js';
 import { readOrThrow } from '../../errors/format-error.js';
 import { readWholeFileSync } from '../../files/read-file.js';
 import type { System } from '../bring-up.js';
@@ -26,12 +28,14 @@ export function secretFiles(composeFile: string, plainFile: string | undefined):
   return plainFile === undefined ? SEALED_NAMES.map((name) => join(dirname(composeFile), name)) : [plainFile];
 }
 
-export function readPlainSecrets(path: string): Variables {
+export function readPlainSecrets(path: string): { readonly variables: Variables; readonly warnings: string[] } {
   const bytes = readWholeFileSync(path, MAX_ENVELOPE_BYTES);
-  return readOrThrow(
-    () => parseDotenv(bytes),
+  const entries = readOrThrow(
+    () => dotenvEntries(bytes),
     (reason) => new Error(`${path} ${reason}`),
   );
+  const variables = new Map(entries.map(({ name, value }) => [name, value]));
+  return { variables, warnings: valueWarnings(entries, decodeText(bytes)) };
 }
 
 /** Seals a `.env` file as `dstack env seal` would. Names outside `allowed_envs` are left out, as a guest does. */
@@ -41,7 +45,9 @@ export async function sealSecrets(
   { kmsUrl }: System,
   warn: (line: string) => void,
 ): Promise<Secrets> {
-  const all = [...readPlainSecrets(path)];
+  const plain = readPlainSecrets(path);
+  for (const warning of plain.warnings) warn(warning);
+  const all = [...plain.variables];
   const variables = new Map(all.filter(([name]) => compose.allowedEnvs.includes(name)));
   const others = all.map(([name]) => name).filter((name) => !variables.has(name));
   if (others.length > 0) warn(`${others.join(', ')} of ${path} is left out: allowed_envs does not list it`);
