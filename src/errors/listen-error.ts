@@ -7,7 +7,7 @@ export type ListenCode =
   | 'ADDRESS_NOT_AVAILABLE'
   /** The kernel has no vsock. */
   | 'NO_VSOCK'
-  /** A file that is not a socket exists there; it is left alone. */
+  /** A file that is neither a socket nor an empty folder exists there; it is left alone. */
   | 'NOT_A_SOCKET'
   /** The folder for the socket does not exist, and could not be made. */
   | 'FOLDER_MISSING'
