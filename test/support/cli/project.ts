@@ -43,7 +43,16 @@ export async function project(files: Record<string, string> = {}) {
       mkdirSync(at('system'), { recursive: true });
       write(
         'system/system.json',
-        JSON.stringify({ kmsUrl: '', kmsRoot, policyFile: '', osImage, gpus: 2, verification }),
+        JSON.stringify({
+          directory: at('system'),
+          agentSocket: '',
+          kmsUrl: '',
+          kmsRoot,
+          policyFile: '',
+          osImage,
+          gpus: 2,
+          verification,
+        }),
       );
       vi.stubEnv('DSTACK_DEV_DIR', at('system'));
       return kmsRoot;
