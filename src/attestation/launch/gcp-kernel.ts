@@ -1,6 +1,7 @@
 import { vmConfigFields } from '../evidence/vm-config.js';
 import { ImageFields } from './image-fields.js';
 import { publishedDocument } from './published-document.js';
+import { notVerifiable } from './refusals.js';
 
 const FILE = 'measurement.gcp.cbor';
 const VERSION = 1;
@@ -19,7 +20,10 @@ const VERSION = 1;
  */
 export function gcpUkiDigest(config: string, osImageHash: string): Uint8Array {
   const copy = vmConfigFields(config).value('gcp_measurement') ?? null;
-  if (copy === null) return Uint8Array.from(Buffer.from(osImageHash, 'hex'));
+  if (copy === null) {
+    if (!/^[0-9a-f]{64}$/.test(osImageHash)) throw notVerifiable('os_image_hash is no SHA-256 digest');
+    return Uint8Array.from(Buffer.from(osImageHash, 'hex'));
+  }
   const document = publishedDocument(copy, 'gcp_measurement', FILE, osImageHash);
   return ImageFields.parse(document, FILE, VERSION).bytes('uki_auth', 32);
 }
