@@ -24,7 +24,7 @@ export interface GpuReading {
   readonly errors: readonly string[];
 }
 
-/** What the driver says about the GPUs. Nobody signs it. */
+/** The driver's readings of the GPUs. They are not signed. */
 export interface GpuFigures {
   readonly gpus: readonly GpuReading[];
   /** The confidential GPUs accept work. */

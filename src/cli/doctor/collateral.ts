@@ -8,7 +8,7 @@ export function isOfCollateral(error: unknown): boolean {
   return error instanceof CollateralError || /^(TCB_INFO|QE_IDENTITY|CRL)_/.test(codeOf(error));
 }
 
-/** What verifying this machine's and the KMS's evidence has shown about the vendors' data. */
+/** Reports the state of the collateral, as seen while verifying this machine's and the KMS's evidence. */
 export function collateralFinding(judged: readonly Judged[], { settings, verifier }: JudgingContext): Finding {
   const place = settings.collateral ?? 'the collateral services';
   const error = judged.find((one) => isOfCollateral(one.error))?.error;

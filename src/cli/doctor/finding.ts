@@ -5,7 +5,7 @@ import type { TrialStatus } from '../kms/check/trial.js';
 
 export type Subject = 'configuration' | 'devices' | 'agent' | 'evidence' | 'collateral' | 'clock' | 'KMS';
 
-/** What was found about one thing. */
+/** The result of one check. */
 export interface Finding {
   readonly subject: Subject;
   readonly status: TrialStatus | 'not checked';

@@ -36,7 +36,7 @@ export interface DoctorOptions extends OnlineOptions {
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** What the agent of this machine reads; its defaults where a file is missing or unusable. */
+/** The files that this machine's agent reads, with its defaults where one is missing or unusable. */
 interface MachineFiles {
   readonly config: AgentConfig;
   readonly compose: AppCompose;
@@ -46,7 +46,7 @@ interface MachineFiles {
   readonly finding: Finding;
 }
 
-/** What to try, and what to trust. */
+/** The endpoints to try, and the trust anchors to verify them with. */
 export interface Settings extends MachineFiles {
   /** undefined for the usual socket. */
   readonly endpoint: string | undefined;

@@ -136,7 +136,7 @@ function checkReplaceable(path: string): void {
     );
 }
 
-/** What is sealed for `dstack dev` must not take the place of the file that production gets. */
+/** A file sealed for `dstack dev` must not replace the one for production. */
 function checkSameSite(output: string, root: string): void {
   if (!existsSync(output) || !existsSync(APP_COMPOSE) || !isDevelopmentRoot(root)) return;
   if (hex(readAppCompose(APP_COMPOSE).keyProviderId) === root) return;

@@ -122,7 +122,7 @@ function productionFilesIn(folder: string): CommandError {
 /** These providers derive or seal the key of the disk under the measurement of the machine. */
 const holdsDiskKey = ({ keyProvider }: Previous): boolean => keyProvider === 'local' || keyProvider === 'tpm';
 
-/** What a machine that runs the previous file loses when it boots the new one. */
+/** Warns of the losses of a machine that ran the previous file and boots the new one. */
 function* costsOfChange(previous: Previous, members: Members, target: Target, folder: string): Iterable<string> {
   const lost = 'a machine that ran the previous file cannot open its disk with this one';
   if (holdsDiskKey(previous))

@@ -7,7 +7,7 @@ import { mistakeAt, type Path, shortened } from './tree.js';
 
 type Kind = 'text' | 'number' | 'boolean' | 'null' | 'list' | 'mapping';
 
-/** What a value may be: a check for each kind of value that is allowed. */
+/** The allowed kinds of a value, each with its check. */
 export interface Shape {
   /** Completes "must be …". */
   readonly name: string;
