@@ -143,7 +143,8 @@ it.each<[string, object, object?, object?]>([
   ['none of the files that a host can deliver', { volumes: ['/dstack/.host-shared/mine:/a'] }],
   ["all of the application's keys", { volumes: ['/dstack/persistent/../.host-shared/.appkeys.json:/a'] }],
 ])('says: %s', (warning, ...parts) => {
-  expect(warnings(...parts)).toEqual([expect.stringContaining(warning)]);
+  const said = warnings(...parts).filter((line) => !line.includes('too new'));
+  expect(said).toEqual([expect.stringContaining(warning)]);
   expect(warnings(...parts).join()).not.toContain('hunter2');
 });
 
@@ -164,3 +165,12 @@ it.each(['examples/hello', 'examples/python', 'deploy/kms'])(
     expect(readDockerCompose(Buffer.from(filled)).warnings).toEqual([]);
   },
 );
+
+it.each([
+  [{ pull_policy: 'daily' }, 'services.web.pull_policy'],
+  [{ networks: { default: { interface_name: 'eth1' } } }, 'services.web.networks.*.interface_name'],
+  [{ volumes: [{ type: 'image', source: IMAGE, target: '/a' }] }, 'services.web.volumes.*.type'],
+  [{ pre_start: [{ command: 'true' }] }, 'services.web.pre_start'],
+])('warns that a guest’s Compose lacks %j', (keys, place) => {
+  expect(warnings(keys)).toEqual([`${place}: too new for the Compose 2.26 of dstack's OS images`]);
+});

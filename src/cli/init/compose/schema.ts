@@ -12,6 +12,7 @@ import {
   scalar,
   type Shape,
   text,
+  wholeNumeral,
 } from './shape.js';
 import { isPortMapping, mountOf } from './short-forms.js';
 
@@ -25,6 +26,7 @@ const count = formed('a whole number that is not negative', matching(/^\+?\d[\d_
 const number = formed('a number', matching(/^[-+]?(\d[\d_]*(\.\d*)?|\.\d+)(e[-+]?\d+)?$/i), 'number');
 const isSize = matching(/^(-\d+|(\d[\d_]*(\.\d*)?|\.\d+)(e\d+)? ?([kmgtp](i?b)?|b)?)$/i);
 const size = formed('a size such as 512m', isSize, 'number');
+const wholeSize = { ...either(size, wholeNumeral), name: size.name };
 const duration = formed(
   'a duration such as 30s',
   matching(/^[-+]?(0|((\d+(\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h|d|w))+)$/),
@@ -37,13 +39,17 @@ const textOrList = either(text, texts);
 const assignments = either(named(either(scalar, nothing)), texts);
 const labels = either(named(either(scalar, nothing)), set);
 const options = named(textOrNumber);
-const command = either(formed('a command whose quotes are closed', hasClosedQuotes), texts, nothing);
+const command = either(
+  formed('a command whose quotes are closed, with no ( outside them', isSplittable),
+  texts,
+  nothing,
+);
 const resources = (item: Shape): Shape => named(item, /^[\w.-]+$/, 'may have only letters, digits, ".", "_" and "-"');
 
 /** Compose splits a command into words as a shell does, and reads no further than an unquoted operator. */
-function hasClosedQuotes(line: string): boolean {
+function isSplittable(line: string): boolean {
   const unquoted = line.replaceAll(/\\.|'[^']*'|"(?:\\.|[^"\\])*"/gs, '');
-  return !/^[^;&|<>`(]*(['"]|\\$)/.test(unquoted);
+  return !/^[^;&|<>`(]*(['"]|\\$|(?<!\$)\()/.test(unquoted);
 }
 
 const hosts = either(
@@ -73,11 +79,11 @@ const build = fields({
   'entitlements cache_from cache_to tags platforms': texts,
   'args labels': assignments,
   additional_contexts: either(named(text), list(formed('name=context', matching(/=/)))),
-  ssh: labels,
+  ssh: either(labels, list(formed('default or id=path', matching(/^default$|=/)), { unique: true })),
   'no_cache pull privileged': boolean,
   'provenance sbom': either(boolean, text),
   no_cache_filter: either(text, set),
-  shm_size: size,
+  shm_size: wholeSize,
   extra_hosts: hosts,
   secrets: grants,
   ulimits,
@@ -147,7 +153,7 @@ const port = either(
     'name mode protocol app_protocol': text,
     host_ip: formed('an IP address', (address) => isIP(address) !== 0),
     'target!': count,
-    published: textOrNumber,
+    published: either(text, wholeNumeral),
   }),
 );
 
@@ -170,7 +176,8 @@ export const serviceShape = fields({
   'cpu_shares cpu_quota cpu_period cpu_rt_period cpu_rt_runtime pids_limit': either(integer, numeral),
   'cpu_count scale': count,
   'cpus cpu_percent': number,
-  'mem_limit mem_reservation mem_swappiness memswap_limit shm_size': size,
+  'mem_limit memswap_limit shm_size': size,
+  'mem_reservation mem_swappiness': wholeSize,
   'annotations environment labels sysctls': assignments,
   'cap_add cap_drop dns_opt links profiles': texts,
   'device_cgroup_rules external_links security_opt volumes_from': set,
@@ -180,7 +187,9 @@ export const serviceShape = fields({
   'post_start pre_stop': list(fields({ 'command!': command, ...hook })),
   pre_start: list(fields({ command, image: text, per_replica: boolean, ...hook })),
   blkio_config: fields({
-    'device_read_bps device_read_iops device_write_bps device_write_iops': list(fields({ path: text, rate: size })),
+    'device_read_bps device_read_iops device_write_bps device_write_iops': list(
+      fields({ path: text, rate: wholeSize }),
+    ),
     weight: count,
     weight_device: list(fields({ path: text, weight: count })),
   }),
@@ -212,7 +221,7 @@ export const serviceShape = fields({
   logging: fields({ driver: text, options: named(either(textOrNumber, nothing)) }),
   models: either(set, named(either(fields({ 'endpoint_var model_var': text }), nothing))),
   networks: either(set, resources(either(attachment, nothing))),
-  oom_score_adj: formed('a number from -1000 to 1000', (value) => Math.abs(Number(value)) <= 1000, 'number'),
+  oom_score_adj: formed('a number from -1000 to 1000', matching(/^[-+]?(1000|\d{1,3})$/), 'number'),
   pid: either(text, nothing),
   ports: list(port),
   provider: fields({ 'type!': text, options: named(either(scalar, list(scalar))) }),
@@ -241,14 +250,19 @@ const network = fields({
   ipam: fields({ driver: text, config: list(subnet), options: named(text) }),
 });
 
+const inclusion = fields(
+  { 'path env_file': either(textOrList, nothing), project_directory: either(textOrNumber, nothing) },
+  { isOpen: true },
+);
+
 export const documentShape = fields({
   'version name': text,
-  include: either(list(either(text, anyMapping, nothing)), nothing),
+  include: either(list(either(text, inclusion, nothing)), nothing),
   // Their keys are checked once `extends` is resolved, since a service may inherit a key that it must have.
   services: resources(anyMapping),
   networks: named(either(network, nothing)),
   volumes: resources(either(fields({ ...resource, ...driver }), nothing)),
   secrets: resources(fields({ ...resource, ...driver, 'file environment template_driver': text })),
   configs: resources(fields({ ...resource, 'file environment content template_driver': text })),
-  models: named(fields({ 'name model!': text, context_size: numeral, runtime_flags: texts })),
+  models: named(fields({ 'name model!': text, context_size: wholeNumeral, runtime_flags: texts })),
 });

@@ -37,6 +37,14 @@ function kindOf(value: unknown): Kind {
 
 export const text: Shape = { name: 'text', kinds: { text: any } };
 export const numeral: Shape = { name: 'a number', kinds: { number: any } };
+export const wholeNumeral: Shape = {
+  name: 'a whole number',
+  kinds: {
+    number(value: number, path) {
+      if (!Number.isInteger(value)) throw mistakeAt(path, 'must be a whole number');
+    },
+  },
+};
 export const nothing: Shape = { name: 'empty', kinds: { null: any } };
 export const anyMapping: Shape = { name: 'a mapping', kinds: { mapping: any } };
 export const scalar: Shape = { name: 'text', kinds: { text: any, number: any, boolean: any } };

@@ -1,3 +1,4 @@
+import { isJsonObject } from '../../../encoding/json-fields.js';
 import { FormatError, tryRead } from '../../../errors/format-error.js';
 import { buildOf, type Services } from './extends.js';
 import { documentShape, serviceShape } from './schema.js';
@@ -96,9 +97,11 @@ function checkService(service: Table, at: Path): void {
   if (Array.isArray(test) && test.length > 0 && !/^(CMD|CMD-SHELL|NONE)$|\$/.test(test[0]))
     throw mistakeAt([...at, 'healthcheck', 'test'], 'must begin with CMD, CMD-SHELL or NONE');
   for (const [key, path] of Object.entries(TWINS)) {
-    const twin = path.reduce((value, step) => tableOf(value)[step], service['deploy']);
+    const group = path.slice(0, -1).reduce((value, step) => tableOf(value)[step], service['deploy']);
+    // A group of limits that lacks one has it as 0.
+    const twin = tableOf(group)[path.at(-1) ?? ''] ?? (key !== 'scale' && isJsonObject(group) ? 0 : undefined);
     if (Math.abs(amountOf(service[key]) - amountOf(twin)) > 0 && amountOf(service[key]) !== 0)
-      throw mistakeAt(at, `has different values in ${key} and deploy.${path.join('.')}`);
+      throw mistakeAt(at, `has different values in ${key} and deploy.${path.join('.')}; set it under deploy alone`);
   }
   if (service['container_name'] && Number(service['scale'] ?? tableOf(service['deploy'])['replicas']) > 1)
     throw mistakeAt(at, 'has a container_name, so it cannot have several replicas');

@@ -4,9 +4,11 @@ import type { Application } from './application.js';
 import { clearSecretWarnings } from './clear-secrets.js';
 import { configWarnings } from './configs.js';
 import { imageWarnings } from './images.js';
+import { newerKeyWarnings } from './newer-keys.js';
 import { pathWarnings } from './paths.js';
 import { sealableWarnings } from './sealable.js';
 
+const KINDS = [imageWarnings, sealableWarnings, clearSecretWarnings, configWarnings, pathWarnings, newerKeyWarnings];
 const MAX_OF_A_KIND = 25;
 
 /**
@@ -25,7 +27,7 @@ export function warningsOf(
     keyProvider: String(members['key_provider']),
     isPublic: members['public_tcbinfo'] !== false,
   };
-  return [imageWarnings, sealableWarnings, clearSecretWarnings, configWarnings, pathWarnings].flatMap((kind) => {
+  return KINDS.flatMap((kind) => {
     const all = [...kind(application)];
     const more = all.length - MAX_OF_A_KIND;
     return more > 0 ? [...all.slice(0, MAX_OF_A_KIND), `and ${more} more of that kind`] : all;
