@@ -83,14 +83,13 @@ export class ComposeAgents {
     }
   }
 
-  /** @param withData also removes the containers' volumes */
-  async stop(withData: boolean): Promise<void> {
+  async stop(): Promise<void> {
     const { say } = this.#context;
     this.#ended.abort();
     if (this.#projects.size > 0) say('stopping the containers …');
     // First, since an application may need its agent to shut down.
     for (const project of this.#projects.values())
-      await project.remove(withData).catch((error: unknown) => {
+      await project.remove().catch((error: unknown) => {
         say(
           `Containers may be left (${messageChain(error)}). Remove them with: docker compose -p ${project.name} down`,
         );

@@ -55,10 +55,14 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   for (const file of composeFiles) readComposeFile(file, '');
   if (secretsFile !== undefined) readPlainSecrets(secretsFile);
   const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
-  const rehearsal = run.withContainers ? { engine: await findEngine(), secretsFile } : undefined;
+  if (run.withContainers && directory.includes(':'))
+    throw new Error(`Docker cannot mount from ${typed(directory)}, which has a colon: give --dir another folder`);
+  const isTemporary = run.isTemporary ?? false;
+  const rehearsal = run.withContainers ? { engine: await findEngine(), secretsFile, isTemporary } : undefined;
   const workspace = await prepare(run);
   const logFile = join(directory, 'services.log');
   const log = openSync(logFile, 'w', 0o600);
+  let containersFailed = false;
   try {
     const withAgent = files.length === 0;
     const running = await Promise.race([bringUp(workspace, say, log, { withAgent }), stopped]);
@@ -68,7 +72,10 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
       if (withAgent) updateFile(directory, environmentFile(directory), shellEnvironment(running.system));
       await agents.start(files);
       if (command !== undefined) {
-        await agents.settled();
+        await agents.settled().catch((error: unknown) => {
+          containersFailed = true;
+          throw error;
+        });
         return Promise.race([command.run(agents.system(), say), agents.watch()]);
       }
       const lines = withAgent ? newcomerLines : composeLines;
@@ -79,11 +86,12 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
       return await Promise.race([stopped.then(() => null), serve(), ...running.processes.map(({ failed }) => failed)]);
     } finally {
       await command?.stop();
-      await agents.stop(run.isTemporary ?? false).finally(running.stop);
+      await agents.stop().finally(running.stop);
     }
   } catch (cause) {
     const logs = run.isTemporary ? '' : ` (logs: ${typed(logFile)})`;
-    if (run.isTemporary) await copyLog(logFile);
+    // The services' log would bury the containers' last lines.
+    if (run.isTemporary && !containersFailed) await copyLog(logFile);
     throw new Error(`${lastWords(logFile) ?? 'the system failed'}${logs}`, { cause });
   } finally {
     closeSync(log);

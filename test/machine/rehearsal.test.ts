@@ -179,11 +179,31 @@ volumes: { data: }`;
     ]);
   });
 
+  it('leaves a volume of the same name alone, and nothing that root wrote', async () => {
+    await laptop.run('docker run --rm --volume pgdata:/data busybox touch /data/mine; mkdir -p scratch');
+    const service = `    command: [sh, -c, 'ls /data/* /lost/*; mkdir /data/new /lost/new /disk/new; touch /lost/new/a /disk/new/a']
+    volumes: ['pg:/data', './lost:/lost', '/dstack/persistent/db:/disk']
+volumes: { pg: { name: pgdata } }`;
+    await write('job/compose.yaml', `services:\n  job:\n    image: busybox\n${service}`);
+    const run = 'cd job; TMPDIR=~/scratch dstack dev --compose compose.yaml --up';
+    expect(await laptop.run(`${run} -- true 2>&1`)).not.toContain('mine');
+    expect(await laptop.run('ls scratch; docker run --rm --volume pgdata:/data busybox ls /data')).toBe('mine');
+    await laptop.run(`${run} --dir ~/kept -- true`);
+    expect(await laptop.run('cd kept/apps/job/guest; find . -type f')).toBe('./dstack/persistent/db/new/a');
+  });
+
+  it('removes the containers of a run that is killed', async () => {
+    await rehearse('    command: sleep 1000\n    restart: always', `sh -c 'kill -KILL $PPID'`);
+    await vi.waitFor(async () => void expect(await containers()).toBe(''), 60_000);
+  });
+
   it.each([
     ['service job ended with status 4', "    command: [sh, -c, 'exit 4']"],
     ['service job is unhealthy', '    command: sleep 100\n    healthcheck: { test: exit 1, interval: 1s, retries: 1 }'],
     ['TOKEN is missing', '    environment: ["TOKEN=${TOKEN:?seal it}"]'],
     ['test.env', '    env_file: test.env'],
+    ['/home/user/job/compose.yaml, which is not on a machine', 'include: [/home/user/job/compose.yaml]'],
+    ['guest/home/user/job', '    build: { context: /home/user/job, dockerfile_inline: FROM busybox }'],
   ])('does not run the command: %s', async (reason, service) => {
     const { status, stdout, stderr } = await rehearse(service, 'echo ran');
     expect([status, stdout, await containers()]).toEqual([125, '', '']);

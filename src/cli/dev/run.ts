@@ -68,7 +68,8 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
     // A command that never ran has not passed.
     if (command !== undefined) status = ended ?? statusOfSignal(stoppedBy);
   } catch (error) {
-    say(`FAILED  ${messageChain(error)}`);
+    const isFull = (error as NodeJS.ErrnoException).code === 'ENOSPC';
+    say(`FAILED  ${isFull ? `the disk of ${typed(run.directory)} is full` : messageChain(error)}`);
     status = command === undefined ? 1 : SYSTEM_FAILED;
   }
   try {

@@ -9,10 +9,10 @@ import type { Variables } from '../../crypto/sealed-env/variables.js';
 import { readOrThrow } from '../../errors/format-error.js';
 import type { System } from '../bring-up.js';
 import type { ComposeApplication } from '../compose-application.js';
-import { docker, type DockerCall, type Engine } from './engine.js';
+import { docker, dockerAfterDeath, type DockerCall, type Engine } from './engine.js';
 import { asDelivered } from './environment-file.js';
 import { GuestFiles } from './guest-files.js';
-import { envFileOverride, mountOverride } from './guest-paths.js';
+import { envFileOverride, mountOverride, refuseLaptopFiles } from './guest-paths.js';
 import { openSecrets, sealSecrets } from './secrets.js';
 
 /** The options of `dstack dev --up`. */
@@ -20,14 +20,22 @@ export interface Rehearsal {
   readonly engine: Engine;
   /** The `.env` file of `--secrets`. */
   readonly secretsFile?: string | undefined;
+  /** No later start finds the project, so its volumes and images go with it. */
+  readonly isTemporary: boolean;
 }
 
-/** What `docker` and its credential helpers need. A guest gives Compose no other variables but the sealed ones. */
+/** What `docker` and its credential helpers need. A guest gives Compose little else but the sealed variables. */
 const INHERITED = /^(PATH|HOME|TMPDIR|XDG_RUNTIME_DIR|DBUS_SESSION_BUS_ADDRESS|(HTTPS?|NO)_PROXY)$/i;
 const POLL_MS = 500;
 
 const manifestSchema = z.looseObject({ runner: z.string(), docker_compose_file: z.string().nullish() });
-const stateSchema = z.object({ Service: z.string(), State: z.string(), Health: z.string(), ExitCode: z.int() });
+const stateSchema = z.object({
+  Service: z.string(),
+  Image: z.string(),
+  State: z.string(),
+  Health: z.string(),
+  ExitCode: z.int(),
+});
 
 /** The containers of one application on the user's engine, started as a guest starts them. */
 export class ComposeProject {
@@ -38,23 +46,28 @@ export class ComposeProject {
   /** Ends the commands of the present boot. */
   #boot = new AbortController();
   #commands: Promise<unknown>[] = [];
+  readonly #cancelRemoval: (() => void) | null;
 
   constructor(app: ComposeApplication, rehearsal: Rehearsal, say: (line: string) => void) {
     this.name = app.composeProject;
     this.#rehearsal = rehearsal;
     this.#guest = new GuestFiles(join(app.folder, 'guest'), rehearsal.engine.socket);
     this.#say = say;
+    this.#cancelRemoval = rehearsal.isTemporary ? dockerAfterDeath(this.#words(this.#down())) : null;
   }
 
   /** Starts the containers, and shows their output from then on. The agent must have its keys. */
   async up(app: ComposeApplication, system: System): Promise<void> {
     const { signal } = (this.#boot = new AbortController());
     const warn = (line: string): void => this.#say(`  warning: ${line}`);
-    const { text, document } = composeFileOf(app, warn);
+    const source = composeFileOf(app, warn);
+    const { text, document } = source;
+    refuseLaptopFiles(source);
     const { secretsFile } = this.#rehearsal;
     const secrets = await (secretsFile === undefined ? openSecrets(app) : sealSecrets(secretsFile, app, system, warn));
     signal.throwIfAborted();
     const guest = this.#guest;
+    await this.#clear(false);
     guest.write(app, text, join(system.directory, 'agent', 'sys-config.json'), secrets);
     const env = composeEnvironment(asDelivered(secrets?.variables ?? new Map()), app.compose.allowedEnvs);
     const files = ['--project-directory', guest.workFolder, '--file', guest.composeFile];
@@ -84,8 +97,7 @@ export class ComposeProject {
     const { signal } = this.#boot;
     for (;;) {
       await delay(POLL_MS, undefined, { signal });
-      const listed = await this.#compose(['ps', '--all', '--format', 'json'], { signal });
-      const states = listed.split('\n').flatMap((line) => (line === '' ? [] : [stateSchema.parse(JSON.parse(line))]));
+      const states = await this.#states({ signal });
       for (const { Service, State, Health, ExitCode } of states) {
         if (State === 'restarting') throw new Error(`service ${Service} keeps ending and restarting`);
         if (State !== 'running' && ExitCode !== 0) throw new Error(`service ${Service} ended with status ${ExitCode}`);
@@ -101,11 +113,46 @@ export class ComposeProject {
     await this.#compose(['stop']);
   }
 
-  /** @param withData also removes the volumes, and the images that the file built */
-  async remove(withData: boolean): Promise<void> {
-    await this.#endCommands();
-    const data = withData ? ['--volumes', '--rmi', 'local'] : [];
-    await this.#compose(['down', '--remove-orphans', ...data]).finally(() => this.#guest.clear());
+  async remove(): Promise<void> {
+    await this.stop().finally(() => this.#clear(this.#rehearsal.isTemporary));
+    await this.#compose(this.#down());
+    this.#cancelRemoval?.();
+  }
+
+  #down(): string[] {
+    return ['down', '--remove-orphans', ...(this.#rehearsal.isTemporary ? ['--volumes', '--rmi', 'local'] : [])];
+  }
+
+  /** Only root removes what containers wrote as root, so one of their images does it, if one has `rm`. */
+  async #clear(withData: boolean): Promise<void> {
+    const guest = this.#guest;
+    let left = guest.clear(withData);
+    if (left.length === 0) return;
+    const mount = ['--volume', `${guest.root}:/guest`, '--workdir', '/guest'];
+    const run = [
+      ...this.#rehearsal.engine.options,
+      'run',
+      '--rm',
+      '--pull=never',
+      '--network=none',
+      '--user=0',
+      ...mount,
+    ];
+    for (const image of new Set((await this.#states()).map(({ Image }) => Image))) {
+      await docker([...run, '--entrypoint=rm', image, '-rf', '--', ...left]).catch(() => undefined);
+      left = guest.clear(withData);
+      if (left.length === 0) return;
+    }
+    this.#say(`  warning: only root can remove ${left.join(', ')} from ${guest.root}; a machine would have lost that`);
+  }
+
+  async #states(call: DockerCall = {}): Promise<z.infer<typeof stateSchema>[]> {
+    const listed = await this.#compose(['ps', '--all', '--format', 'json'], call);
+    return listed.split('\n').flatMap((line) => (line === '' ? [] : [stateSchema.parse(JSON.parse(line))]));
+  }
+
+  #words(args: readonly string[]): string[] {
+    return [...this.#rehearsal.engine.options, 'compose', '--project-name', this.name, ...args];
   }
 
   async #endCommands(): Promise<void> {
@@ -115,8 +162,7 @@ export class ComposeProject {
 
   #compose(args: readonly string[], call: DockerCall = {}): Promise<string> {
     const env = call.env ?? composeEnvironment(new Map(), []);
-    const words = [...this.#rehearsal.engine.options, 'compose', '--project-name', this.name, ...args];
-    const command = docker(words, { ...call, env });
+    const command = docker(this.#words(args), { ...call, env });
     this.#commands.push(command);
     return command;
   }
@@ -143,5 +189,5 @@ function composeEnvironment(sealed: Variables, allowed: readonly string[]): Node
   const inherited = Object.entries(process.env).filter(
     ([name]) => INHERITED.test(name) && (name === 'PATH' || !allowed.includes(name)),
   );
-  return Object.fromEntries([...inherited, ...sealed]);
+  return Object.fromEntries([...inherited, ['PWD', '/dstack'], ['USER', 'root'], ...sealed]);
 }

@@ -37,6 +37,16 @@ export async function findEngine(): Promise<Engine> {
   return { socket: host.slice('unix://'.length), options: ['--host', host, '--config', config] };
 }
 
+/** Runs `docker` once this process has died, however it does. @returns a function that cancels this */
+export function dockerAfterDeath(args: readonly string[]): () => void {
+  const waiting = spawn('sh', ['-c', 'read -r _; exec docker "$@"', 'sh', ...args], {
+    stdio: ['pipe', 'ignore', 'ignore'],
+    detached: true,
+  });
+  waiting.on('error', () => undefined).unref();
+  return () => void waiting.kill();
+}
+
 /**
  * Runs `docker` until it has ended, also after `signal`. Signals of the terminal do not reach it, so that a second Ctrl-C
  * leaves no containers behind.

@@ -18,8 +18,10 @@ const ASSIGNMENT = new RegExp(
   'gm',
 );
 
-/** The values that Compose gets from that file (systemd.exec(5), `EnvironmentFile=`). */
+/** The values that Compose gets from that file (systemd.exec(5), `EnvironmentFile=`). @throws Error where systemd fails */
 export function asDelivered(variables: Variables): Variables {
+  for (const [name, value] of variables)
+    if (/\p{Noncharacter_Code_Point}/u.test(value)) throw new Error(`systemd refuses a character of ${name}`);
   const delivered = new Map<string, string>();
   for (const { groups = {} } of environmentFileText(variables).matchAll(ASSIGNMENT)) {
     const { name = '', parts = '', rest = '' } = groups;

@@ -17,10 +17,18 @@ import type { Secrets } from './secrets.js';
 
 /** What any Linux has, and a laptop has much like a guest. */
 const OF_THE_SYSTEM =
-  /^\/(dev|proc|sys|lib\/modules|etc\/(hosts|resolv\.conf|localtime|timezone|os-release|ssl\/certs))(\/|$)/;
+  /^\/(dev|proc|sys|lib\/modules|etc\/(hosts|hostname|resolv\.conf|localtime|timezone|os-release|ssl\/certs))(\/|$)/;
 
 /** The folder of /dstack that outlives a boot. */
 const DATA_DISK = 'persistent';
+
+const FOLDERS = {
+  dstack: 0o755,
+  'dstack/.host-shared': 0o755,
+  [`dstack/${DATA_DISK}`]: 0o755,
+  run: 0o755,
+  tmp: 0o1777,
+};
 
 export class GuestFiles {
   readonly root: string;
@@ -48,10 +56,11 @@ export class GuestFiles {
 
   /** Lays out the files of one boot (spec/attestation.md section A.7), once the agent listens. */
   write(app: ComposeApplication, composeText: string, sysConfigFile: string, secrets: Secrets | null): void {
-    this.clear();
     const shared = join(this.workFolder, '.host-shared');
-    for (const folder of [shared, join(this.workFolder, DATA_DISK), join(this.root, 'run')])
-      mkdirSync(folder, { recursive: true });
+    // The modes are a guest's, whatever the user's umask is.
+    for (const [path, mode] of Object.entries(FOLDERS)) {
+      if (mkdirSync(join(this.root, path), { recursive: true }) !== undefined) chmodSync(join(this.root, path), mode);
+    }
     const variables = secrets?.variables ?? new Map<string, string>();
     const files = {
       'app-compose.json': app.compose.text,
@@ -62,10 +71,10 @@ export class GuestFiles {
       '.decrypted-env.json': JSON.stringify(Object.fromEntries(variables)),
       ...(secrets === null ? {} : { [secrets.name]: secrets.sealed }),
     };
-    for (const [name, content] of Object.entries(files)) writeFileSync(join(shared, name), content);
+    for (const [name, content] of Object.entries(files)) writeReadable(join(shared, name), content);
     symlinkSync('.host-shared/app-compose.json', join(this.workFolder, 'app-compose.json'));
     symlinkSync('.host-shared/.user-config', join(this.workFolder, 'user_config'));
-    writeFileSync(this.composeFile, composeText);
+    writeReadable(this.composeFile, composeText);
     for (const [name, socket] of Object.entries({ 'dstack.sock': app.agentSocket, 'tappd.sock': app.tappdSocket })) {
       // Containers run as any user. The application's folder keeps the other users of this machine out.
       chmodSync(socket, 0o777);
@@ -73,20 +82,34 @@ export class GuestFiles {
     }
   }
 
-  /** Removes what a guest loses when it stops, with the opened secrets. */
-  clear(): void {
+  /**
+   * Removes what a guest loses when it stops, with the opened secrets.
+   * @param withData also empties the disk
+   * @returns the paths below `root` that stay, since a container wrote there as another user
+   */
+  clear(withData: boolean): string[] {
     // One by one, since a file that stays ends the removal of its folder.
-    for (const folder of [this.workFolder, join(this.root, 'run')])
-      for (const name of existsSync(folder) ? readdirSync(folder) : [])
-        if (name !== DATA_DISK) removeOwn(join(folder, name));
+    const paths = [
+      ...namesIn(this.workFolder).flatMap((name) => (name !== DATA_DISK || withData ? [join('dstack', name)] : [])),
+      ...namesIn(this.root).filter((name) => name !== 'dstack'),
+    ];
+    return paths.filter((path) => !removeOwn(join(this.root, path)));
   }
 }
 
-/** Files that a container wrote as another user stay. */
-function removeOwn(path: string): void {
+const namesIn = (folder: string): string[] => (existsSync(folder) ? readdirSync(folder) : []);
+
+function writeReadable(path: string, content: string | Uint8Array): void {
+  writeFileSync(path, content);
+  chmodSync(path, 0o644);
+}
+
+function removeOwn(path: string): boolean {
   try {
     rmSync(path, { recursive: true, force: true });
+    return true;
   } catch (error) {
-    if (!['EACCES', 'EPERM', 'ENOTEMPTY'].includes((error as NodeJS.ErrnoException).code ?? '')) throw error;
+    if (['EACCES', 'EPERM', 'ENOTEMPTY'].includes((error as NodeJS.ErrnoException).code ?? '')) return false;
+    throw error;
   }
 }
