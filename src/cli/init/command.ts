@@ -1,8 +1,10 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../crypto/sha256.js';
 import { hex } from '../../encoding/hex.js';
 import { printable } from '../../encoding/printable.js';
+import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
@@ -32,7 +34,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   const compose = readNamed(file, () => readDockerCompose(bytes));
   const folder = options.output ?? dirname(file);
   const settings = readSettings(dirname(file));
-  const [previous, published] = [readPrevious(folder), readExpectIn(folder)];
+  const [previous, published] = [readPrevious(folder), readPublished(folder)];
   const target = await targetOf(file, settings, previous, options, io);
   if (target.isDevelopment && siteOf(previous, published) === 'production') throw productionFilesIn(folder);
 
@@ -50,7 +52,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     [join(folder, EXPECT), `${JSON.stringify(expected, null, 2)}\n`],
     [join(folder, APP_COMPOSE), manifest.text],
   ] as const;
-  const stale = files.filter(([path, text]) => !existsSync(path) || readFileSync(path, 'utf8') !== text);
+  const stale = files.filter(([path, text]) => !hasText(path, text));
   const replaced = stale.map(([path]) => path).filter((path) => existsSync(path));
   const outdated = replaced.includes(join(folder, APP_COMPOSE)) ? previous : null;
   const changes = [
@@ -63,6 +65,13 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     ),
   ];
   const costs = outdated === null ? [] : [...costsOfChange(outdated, manifest.members, target, folder)];
+  if (previous !== null && (options.appId ?? published.appId ?? target.appId) === undefined) {
+    const lost = `no ${EXPECT} gives the id of ${APP_COMPOSE}, and a new id gets other keys: if the application was deployed, restore that file or give --app-id`;
+    // Only `init` writes a lock, so the id was there once.
+    if (existsSync(join(folder, LOCK)) && !options.force)
+      throw new CommandError('REFUSED', `${lost}. Otherwise add --force; nothing was written`);
+    costs.push(lost);
+  }
   if (replaced.length > 0 && !options.force) {
     const refusal = `${replaced.join(' and ')} would change; nothing was written. Add --force`;
     throw new CommandError('REFUSED', [refusal, ...table(changes), ...costs].join('\n'));
@@ -75,8 +84,9 @@ export async function init(given: string | undefined, options: InitOptions, io: 
     costs.push(`only the previous file opens that disk, so it is saved as ${copy}`);
   }
   for (const [path, text] of stale) await replaceUserFile(path, text);
-  const isRehearsal = !target.isDevelopment && expected.osImages?.some(isDevelopmentImage) === true;
-  await writeLock(join(folder, LOCK), { ...manifest.lock, ...(isRehearsal ? { production: true } : {}) });
+  const looksLikeDevelopment = expected.osImages?.some(isDevelopmentImage) === true;
+  const site = looksLikeDevelopment === target.isDevelopment ? {} : { production: !target.isDevelopment };
+  await writeLock(join(folder, LOCK), { ...manifest.lock, ...site });
 
   const warnings = [
     ...filesLeftOut(file, given === undefined),
@@ -109,6 +119,21 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   };
 }
 
+function readPublished(folder: string): ExpectFile {
+  try {
+    return readExpectIn(folder);
+  } catch (error) {
+    throw new CommandError(
+      'USAGE',
+      `${messageChain(error)}. Mend or restore it: the application id is in no other file`,
+    );
+  }
+}
+
+/** Git may have changed the line ends. */
+const hasText = (path: string, text: string): boolean =>
+  existsSync(path) && readFileSync(path, 'utf8').replaceAll('\r\n', '\n') === text;
+
 function productionFilesIn(folder: string): CommandError {
   return new CommandError(
     'REFUSED',
@@ -138,8 +163,9 @@ function* costsOfChange(previous: Previous, members: Members, target: Target, fo
 
 async function writeLock(path: string, lock: Lock): Promise<void> {
   const text = `${JSON.stringify(lock, null, 2)}\n`;
-  if (lock.members.length + lock.allowed_envs.length === 0 && lock.production !== true) rmSync(path, { force: true });
-  else if (!existsSync(path) || readFileSync(path, 'utf8') !== text) await replaceUserFile(path, text);
+  if (lock.members.length + lock.allowed_envs.length === 0 && lock.production === undefined)
+    rmSync(path, { force: true });
+  else if (!hasText(path, text)) await replaceUserFile(path, text);
 }
 
 function publicParts(members: Members): string {

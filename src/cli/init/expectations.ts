@@ -42,6 +42,8 @@ export function expectations(
     warnings.push('--keep-previous keeps nothing that was made for dstack dev, whose keys protect nothing');
   if ((expected.kmsRoots?.length ?? 0) > 1)
     warnings.push(`${EXPECT} accepts keys from an earlier KMS root too, until you run this without --keep-previous`);
+  if (target.isSimulated === true)
+    warnings.push(`${target.label} is the root of a dstack dev, whose keys protect nothing`);
   if (expected.osImages === undefined)
     warnings.push(`${EXPECT} names no OS image, and another OS can claim any application: add --os-image`);
   else if (!target.isDevelopment && expected.osImages.some(isDevelopmentImage))

@@ -2,12 +2,11 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
-import { loadConfigFile, parseConfig } from '../../config/load-file.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { readJson } from '../../encoding/json.js';
 import { decodeText } from '../../encoding/text.js';
 import { CommandError } from '../../errors/command-error.js';
-import { readOrThrow } from '../../errors/format-error.js';
+import { readOrThrow, tryRead } from '../../errors/format-error.js';
 import { readWholeFileSync } from '../../files/read-file.js';
 import { MAX_COMPOSE_BYTES } from '../../guest-agent/app-compose.js';
 import { composeInside, type ComposeSource } from './docker-compose.js';
@@ -24,7 +23,7 @@ export type Members = Readonly<Record<string, unknown>>;
 const lockFile = z.object({
   members: z.array(z.string()),
   allowed_envs: z.array(z.string()),
-  /** Only where `expect.json` says otherwise, because a rehearsal of production boots a simulated image. */
+  /** Only where the OS image in `expect.json` suggests otherwise, as when a rehearsal of production boots a simulated one. */
   production: z.boolean().optional(),
 });
 
@@ -64,8 +63,17 @@ export function readPrevious(folder: string): Previous | null {
     members,
     keyProvider: String(members['key_provider'] ?? implied),
     compose: composeInside(decodeText(bytes)),
-    lock: existsSync(lock) ? parseConfig(lockFile, loadConfigFile(lock), lock) : { members: [], allowed_envs: [] },
+    lock: existsSync(lock) ? readLock(lock) : { members: [], allowed_envs: [] },
   };
+}
+
+function readLock(path: string): Lock {
+  const { data } = lockFile.safeParse(tryRead(() => readJson(readWholeFileSync(path, MAX_COMPOSE_BYTES))));
+  if (data !== undefined) return data;
+  throw new CommandError(
+    'USAGE',
+    `${path} is damaged. Restore it, or remove it; a setting that you took out since the last \`dstack init\` then stays in ${APP_COMPOSE}`,
+  );
 }
 
 /** Where the keys come from. `kmsRoot` is the `ca_pubkey` of a KMS, and null for every other provider. */

@@ -1,4 +1,5 @@
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../crypto/sha256.js';
 import { hex } from '../../encoding/hex.js';
@@ -16,6 +17,8 @@ export interface Target extends KeySource {
   readonly isDevelopment: boolean;
   /** How the user named the KMS. */
   readonly label: string;
+  /** The KMS is that of a development system, although the files are meant for production. */
+  readonly isSimulated?: boolean;
   readonly osImages?: readonly string[] | undefined;
   readonly gpus?: number | undefined;
   readonly appId?: string | undefined;
@@ -59,7 +62,8 @@ export async function targetOf(
   const system = visibleSystem();
   if (system !== null && options.rootCa !== undefined && isDevelopmentRoot(kmsRoot))
     return { ...developmentTarget(file, system), kmsRoot, label: `${label}, which is that of dstack dev` };
-  return { keyProvider, kmsRoot, isDevelopment: false, label, osImages: production.os_images };
+  const isSimulated = isDevelopmentRoot(kmsRoot) || existsSync(join(dirname(label), '..', 'dstack-dev.json'));
+  return { keyProvider, kmsRoot, isDevelopment: false, isSimulated, label, osImages: production.os_images };
 }
 
 /** A provider that somebody wrote into the previous file by hand, and that holds the key of a disk. */
@@ -117,7 +121,7 @@ export function siteOf(previous: Previous | null, expected: ExpectFile): 'develo
   if (root === undefined) return null;
   const { osImages = [], kmsRoots = [] } = expected;
   const bootsDevelopment = kmsRoots.length === 1 && osImages.length > 0 && osImages.every(isDevelopmentImage);
-  if (previous?.lock.production === true) return 'production';
+  if (previous?.lock.production !== undefined) return previous.lock.production ? 'production' : 'development';
   return isDevelopmentRoot(root) || bootsDevelopment ? 'development' : 'production';
 }
 

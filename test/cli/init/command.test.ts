@@ -57,6 +57,32 @@ it('names the .env file that Compose would read, and warns if it steers Compose'
   expect((await p.init(production)).warnings).toEqual([expect.stringContaining('its COMPOSE_FILE')]);
 });
 
+it('does not give an upgraded application a new id in silence', async () => {
+  const p = await app('gateway_enabled = true');
+  await p.init(production);
+  const { appId } = p.expected();
+  p.write('expect.json', p.read('expect.json').replaceAll('\n', '\r\n'));
+  expect((await p.init({ ...production, force: false })).written).toEqual([]);
+  p.write('compose.yaml', `${COMPOSE}# upgraded`);
+  await p.init(production);
+  p.write('expect.json', '<<<<<<< HEAD');
+  await expect(p.init(production)).rejects.toThrow('the application id is in no other file');
+  rmSync(p.at('expect.json'));
+  await expect(p.init({ ...production, force: false })).rejects.toThrow('a new id gets other keys');
+  expect((await p.init({ ...production, force: false, appId })).warnings).toEqual([]);
+  rmSync(p.at('expect.json'));
+  expect((await p.init(production)).warnings).toEqual([expect.stringContaining('a new id gets other keys')]);
+});
+
+it('knows development files in a shell that does not see their system', async () => {
+  const p = await app();
+  p.enterDevelopment(DEV_IMAGE);
+  await p.init({ osImage: [OS_IMAGE] });
+  vi.stubEnv('DSTACK_DEV_DIR', '');
+  await p.init({ ...production, keepPrevious: true });
+  expect(p.expected()).toMatchObject({ kmsRoots: [rootCa], composeHashes: [expect.any(String)] });
+});
+
 describe('settings', () => {
   it('become members, and go again with their lines', async () => {
     const p = await app();

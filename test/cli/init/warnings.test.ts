@@ -174,3 +174,21 @@ it.each([
 ])('warns that a guest’s Compose lacks %j', (keys, place) => {
   expect(warnings(keys)).toEqual([`${place}: too new for the Compose 2.26 of dstack's OS images`]);
 });
+
+it.each([
+  [{ healthcheck: { test: '$$X' } }],
+  [{ command: ['sh', '-c', 'echo "$$X" | sh'] }],
+  [{ command: ['sh', '-c', '. "$$X"'] }],
+  [{ command: ['sh', '-c', 'python3 -c "$$X"'] }],
+  [{ command: ['sh', '-c', 'LD_PRELOAD=$$X app'] }],
+  [{ secrets: [{ source: 'a', target: '/etc/ld.so.preload' }] }, { secrets: { a: { environment: 'X' } } }],
+])('sees that %j runs a sealed value', (keys, top = {}) => {
+  expect(warnings({ environment: ['X'], ...keys }, top)).toEqual([expect.stringContaining('anybody can seal X')]);
+});
+
+it('reads a variable in !!binary, as Compose does', () => {
+  const text = `services: {web: {image: "${IMAGE}", volumes: ["${SOCKET}"], user: !!binary ${btoa('${X}')}}}`;
+  expect(readDockerCompose(Buffer.from(text)).warnings).toEqual([
+    'anybody can seal X, and so choose services.web.user',
+  ]);
+});

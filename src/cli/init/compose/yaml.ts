@@ -41,6 +41,7 @@ export function readYaml(text: string): unknown {
         found ? 'an anchor contains itself' : 'no anchor above has this name; text that begins with * needs quotes',
       );
     }
+    if (/:(omap|pairs|set)$/.test(node.tag ?? '')) throw invalid(node, 'take out this tag, which Compose ignores');
     if (node.anchor) anchors.set(node.anchor, 'open');
     const result = isMap(node) ? expandMap(node) : isSeq(node) ? expandList(node.items) : expandScalar(node);
     if (node.anchor) anchors.set(node.anchor, result);
@@ -90,6 +91,8 @@ export function readYaml(text: string): unknown {
 
 function expandScalar(node: Node): Expanded {
   const { value, source } = isScalar(node) ? node : { value: null, source: '' };
+  // Compose reads `!!binary` as the text that it encodes, and puts variables into that.
+  if (value instanceof Uint8Array) return sized(Buffer.from(value).toString(), []);
   const isPlain = value === null || ['string', 'number', 'boolean'].includes(typeof value);
   return sized(isPlain ? value : source, []);
 }

@@ -4,7 +4,7 @@ import { eachText, listOf, shortened, shortOr, type Table, tableOf } from '../co
 import { type Application, Groups, listed } from './application.js';
 
 /** A script that removes the containers makes Compose create them anew. */
-const RECREATES = /--force-recreate|\bcompose\b.{0,200}\s(down|rm)\b|\bdocker\s+(rm|container\s+(rm|prune))\b/;
+export const RECREATES = /--force-recreate|\bcompose\b.{0,200}\s(down|rm)\b|\bdocker\s+(rm|container\s+(rm|prune))\b/;
 
 /**
  * Compose copies `configs.*.content` into a container when it creates it, and recreates one only if the service itself has

@@ -107,7 +107,7 @@ export function* pathWarnings({ document, services, script }: Application): Iter
     yield 'no service can get keys: add /var/run/dstack.sock:/var/run/dstack.sock to its volumes';
 }
 
-function* pathsOf(service: Table): Iterable<readonly [key: string, path: string]> {
+export function* pathsOf(service: Table): Iterable<readonly [key: string, path: string]> {
   for (const { type, source } of mountsOf(service)) if (type === 'bind' || type === 'npipe') yield ['volumes', source];
   const written = {
     env_file: listOf(service['env_file']).map((entry) => shortOr(entry, 'path')),
@@ -123,7 +123,7 @@ function* pathsOf(service: Table): Iterable<readonly [key: string, path: string]
     for (const path of textsOf(paths)) yield [key, withDefaults(path)];
 }
 
-function onMachine(path: string): string {
+export function onMachine(path: string): string {
   const absolute = posix.resolve('/dstack', path.slice(0, 4096).replace(/^\$\{?PWD\b\}?/, '.'));
   return absolute.replace(/^\/var\/run(?=\/|$)/, '/run').replace(/^\/var\/volatile\/dstack(?=\/|$)/, '/dstack');
 }

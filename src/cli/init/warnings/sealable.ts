@@ -1,3 +1,4 @@
+import { posix } from 'node:path';
 import { buildOf } from '../compose/extends.js';
 import { hasVariable, variablesIn } from '../compose/template.js';
 import { assignmentsOf, dotted, eachText, listOf, type Path, type Table, tableOf } from '../compose/tree.js';
@@ -32,6 +33,10 @@ const STEERS_START = anyOf(String.raw`${OF_ANY_PROGRAM}
 /** Names that people give the variables of their own scripts. Docker reads none of them. */
 const OF_A_SCRIPT = /^DOCKER_(\w+_)?(USER|USERNAME|PASS|PASSWORD|TOKEN|REGISTRY|IMAGE|TAG)$/;
 
+const IN_COMMAND_POSITION =
+  /(?:\b(?:eval|exec|source)|\s\.|(?:sh|python[\d.]{0,5}) -\w?\w?c|(?:node|perl|ruby) -e|CMD-SHELL|[;&|])\s{1,8}["']?\$\$\{?(\w+)/g;
+const PIPED_TO_SHELL = /\$\$\{?(\w{1,256})\}?["']?\s{0,8}\|\s{0,8}(?:ba|da)?sh\b/g;
+
 const HOOKS = ['pre_start', 'post_start', 'pre_stop'];
 
 export function* sealableWarnings({ document, services, allowed }: Application): Iterable<string> {
@@ -65,6 +70,13 @@ export function* sealableWarnings({ document, services, allowed }: Application):
       }
     };
     noteContainer(service, at);
+    for (const { source, target } of listOf(service['secrets']).map(tableOf)) {
+      const { environment } = tableOf(tableOf(document['secrets'])[String(source)]);
+      const isElsewhere =
+        typeof target === 'string' && !posix.resolve('/run/secrets', target).startsWith('/run/secrets/');
+      if (isElsewhere && typeof environment === 'string' && allowed.has(environment))
+        note([environment], `the file outside /run/secrets in ${dotted([...at, 'secrets'])}`);
+    }
     // An argument without a value comes from Compose's own environment.
     for (const [argument, value] of assignmentsOf(buildOf(service['build'])['args']))
       if (value === null && allowed.has(argument)) note([argument], placeOf([...at, 'build', 'args']));
@@ -94,12 +106,15 @@ function effectOf(variable: string, runs: ReadonlySet<string>): string | null {
 /** The variables that a shell in the container runs, as in `sh -c "$$START"`. */
 function evaluatedIn(service: Table): Set<string> {
   const names = new Set<string>();
-  const commands = [service['command'], service['entrypoint'], tableOf(service['healthcheck'])['test']];
+  const { test } = tableOf(service['healthcheck']);
+  const commands = [service['command'], service['entrypoint'], typeof test === 'string' ? ['CMD-SHELL', test] : test];
   const hooks = HOOKS.flatMap((key) => listOf(service[key]).map((hook) => tableOf(hook)['command']));
   for (const command of [...commands, ...hooks]) {
     const line = listOf(command).join(' ');
-    for (const [, name = ''] of line.matchAll(/(?:\beval|\bexec|sh -\w?\w?c|CMD-SHELL|&&|;)\s{1,8}["']?\$\$\{?(\w+)/g))
+    for (const [, name = ''] of [...line.matchAll(IN_COMMAND_POSITION), ...line.matchAll(PIPED_TO_SHELL)])
       names.add(name);
+    for (const [, special = '', name = ''] of line.matchAll(/\b(\w{1,32})=["']?\$\$\{?(\w+)/g))
+      if (LOADS_CODE.test(special)) names.add(name);
   }
   return names;
 }
