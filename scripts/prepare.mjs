@@ -8,4 +8,5 @@ import { compile, root, run } from './setup.mjs';
 if (process.env['DSTACK_NODE_ADDON'] !== 'later' && existsSync(join(root, 'node_modules/typescript'))) {
   compile();
   run(process.execPath, ['scripts/package-files.mjs']);
+  run(process.execPath, ['sdk/typescript/build.mjs']);
 }

@@ -115,5 +115,13 @@ for (const [folder, source] of Object.entries({ tarball, git: `git+file://${home
 
 void test('globally, from the tarball', async () => {
   sh('global', `npm install --global --prefix ~/.local ${tarball}`);
-  await tryOut('global', '~/.local/bin/dstack');
+  await tryOut('global', '~/.local/bin/dstack', (folder, key) => {
+    sh(
+      folder,
+      'npm init --yes; npm install "$(npm pack --silent ~/.local/lib/node_modules/dstack-node/sdk/typescript)"',
+    );
+    const program = `new (require('@dstack/sdk').DstackClient)('dev/agent/dstack.sock').getKey('my-api-key')
+      .then((key) => console.log(Buffer.from(key).toString('hex')))`;
+    assert.equal(sh(folder, `node -e "${program}"`), key);
+  });
 });
