@@ -41,7 +41,7 @@ class Service(ThreadingHTTPServer):
     def sign(self, message: str, authorization: str) -> Reply:
         if not hmac.compare_digest(authorization.encode(), f"Bearer {self.token}".encode()):
             return 403, {"error": "wrong token"}
-        return 200, {"mac": hmac.new(self.key, message.encode(), hashlib.sha256).hexdigest()}
+        return 200, {"mac": hmac.new(self.key, message.encode(errors="surrogateescape"), hashlib.sha256).hexdigest()}
 
     def handle_error(self, request: Any, client_address: Any) -> None:
         """A client that leaves, or speaks no TLS, is not worth a traceback."""
@@ -66,7 +66,7 @@ class Handler(BaseHTTPRequestHandler):
 
     def route(self) -> Reply:
         path, _, rest = self.path.partition("?")
-        query = dict(parse_qsl(rest))
+        query = dict(parse_qsl(rest, errors="surrogateescape"))
         if path == "/attestation":
             return self.server.attestation(query.get("challenge", ""))
         if path == "/sign":

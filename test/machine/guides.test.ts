@@ -1,5 +1,4 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { IMAGE_URL } from '../support/machine/front.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES, type OsImageName } from '../support/machine/os-images.js';
 import { KMS_URL, Production, type Terminal } from '../support/machine/production.js';
@@ -117,7 +116,7 @@ describe('production', () => {
         'env seal': 'env seal --legacy',
         '.sealed-env': '.encrypted-env',
         sealed_env: 'encrypted_env',
-        '--online': `${VENDOR_OPTIONS} --image-url ${IMAGE_URL}`,
+        '--online': `${VENDOR_OPTIONS} --os-image ~/dstack-0.5.11`,
       });
       await owner.follow('docs/guides/deploying.md', { to: 'Upgrade' });
       const guest = vmm.guest('signer');

@@ -76,6 +76,7 @@ describe('the main job', () => {
     expect(await keyOf(guest)).toBe(key);
     expect(JSON.parse(await sign('correct horse'))).toEqual({ mac: macWith(key) });
     expect(await greeting()).toBe('welcome');
+    expect(guest.deployment.kmsUrls).toHaveLength(2);
     const asBefore = `dstack verify "https://$DOMAIN" --expect first.json ${VENDOR_OPTIONS} >/dev/null; echo $?`;
     expect(await owner.run(asBefore)).toBe('1');
   });

@@ -27,7 +27,7 @@ export function collateralFinding(judged: readonly Judged[], { settings, verifie
 function remedyOf(error: unknown, { collateral, isDevelopment }: JudgingContext['settings']): string {
   if (collateral !== null)
     return isDevelopment
-      ? 'Restart `dstack dev`, which renews its collateral.'
+      ? 'Restart `dstack dev`, which renews its collateral, and name no other with --collateral.'
       : 'Renew it with `dstack collateral fetch`, for evidence of this machine and of the KMS.';
   return codeOf(error) === 'COLLATERAL_UNAVAILABLE'
     ? 'Check the network and the proxy, or name another service (pccs_url or amd_kds_url of the agent; here --pccs or --amd-kds).'

@@ -27,6 +27,7 @@ import { listed } from '../init/warnings/application.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { checkEntrySize } from '../run/entry-size.js';
+import { keptFileWarnings } from './kept-files.js';
 import { valueWarnings } from './value-warnings.js';
 
 export interface SealOptions {
@@ -61,7 +62,10 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
       ),
   );
   checkReplaceable(output);
-  if (options.output === undefined) checkSameSite(output, root);
+  const isMisplaced = replacesProduction(output, root);
+  const misplaced = `${output} lies beside the ${APP_COMPOSE} of production`;
+  if (isMisplaced && options.output === undefined)
+    throw new CommandError('REFUSED', `${misplaced}: give another --output for dstack dev`);
   const { url, isGuess } =
     options.kmsUrl === undefined ? kmsUrlOf(root, project) : { url: options.kmsUrl, isGuess: false };
   const sealed = await sealEnv(variables, { url, root, appId, legacy }).catch((error: unknown) => {
@@ -71,6 +75,7 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
       `${NO_URL}. ${options.compose} does not pin the KMS of \`dstack dev\`: ${messageChain(error)}`,
     );
   });
+  const isResealed = existsSync(output);
   await replaceUserFile(output, sealed);
 
   const names = [...variables.keys()];
@@ -79,6 +84,10 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const warnings = [...valueWarnings(entries, decodeText(bytes)), ...missingWarnings(compose, variables)];
   if (['.sealed-env', '.encrypted-env'].includes(basename(output)) && basename(output) !== hostFile)
     warnings.push(`${output} has the format of ${hostFile}, and a machine cannot open it under its present name`);
+  if (isResealed) warnings.push(...keptFileWarnings(compose, variables));
+  if (isMisplaced && basename(output) === hostFile) warnings.push(`${misplaced}, and now opens only in dstack dev`);
+  if (legacy && existsSync(join(dirname(output), '.sealed-env')) && basename(output) === hostFile)
+    warnings.push('an earlier .sealed-env lies beside it, and a machine that gets both opens only that one');
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));
   return {
     text: [
@@ -136,13 +145,10 @@ function checkReplaceable(path: string): void {
     );
 }
 
-/** A file sealed for `dstack dev` must not replace the one for production. */
-function checkSameSite(output: string, root: string): void {
-  if (!existsSync(output) || !existsSync(APP_COMPOSE) || !isDevelopmentRoot(root)) return;
-  if (hex(readAppCompose(APP_COMPOSE).keyProviderId) === root) return;
-  if (siteOf(readPrevious('.'), readExpectIn('.')) === 'production')
-    throw new CommandError(
-      'REFUSED',
-      `${output} lies beside the ${APP_COMPOSE} of production: give another --output for dstack dev`,
-    );
+/** Whether a file sealed for `dstack dev` would replace the one for production. */
+function replacesProduction(output: string, root: string): boolean {
+  const folder = dirname(output);
+  if (!existsSync(output) || !existsSync(join(folder, APP_COMPOSE)) || !isDevelopmentRoot(root)) return false;
+  if (hex(readAppCompose(join(folder, APP_COMPOSE)).keyProviderId) === root) return false;
+  return siteOf(readPrevious(folder), readExpectIn(folder)) === 'production';
 }

@@ -1,5 +1,6 @@
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import type { Expected } from '../../attestation/verdict/options.js';
+import { hex, readHex } from '../../encoding/hex.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
 
 const SAME_QUESTION = [
@@ -14,14 +15,22 @@ const SAME_QUESTION = [
  * @throws VerifyInputError USAGE
  */
 export function withPublished(
-  { gpus, ...published }: ExpectFile,
+  { gpus, ...listed }: ExpectFile,
   given: Expected,
   count: number | null,
 ): { readonly expected: Expected; readonly count: number | null } {
+  // The folder of an image that the file lists adds its measurements, and narrows the list to it.
+  const { osImages = [], ...withoutImages } = listed;
+  const isListed = osImages.some(
+    (image) => given.osImageHash !== undefined && plain(image) === plain(given.osImageHash),
+  );
+  const published = isListed ? withoutImages : listed;
   for (const [inFile, option, what] of SAME_QUESTION) if (inFile in published && option in given) throw twice(what);
   if (gpus !== undefined && count !== null && gpus !== count) throw twice('number of GPUs');
   return { expected: { ...published, ...given }, count: count ?? gpus ?? null };
 }
+
+const plain = (value: Uint8Array | string): string => hex(typeof value === 'string' ? readHex(value) : value);
 
 function twice(what: string): VerifyInputError {
   return new VerifyInputError('USAGE', `the expect file already names the ${what}: leave out one of the two`);

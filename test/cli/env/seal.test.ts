@@ -1,5 +1,7 @@
 import { expect, it } from 'vitest';
 import { developmentShell } from '../../support/cli/development-shell.js';
+import { keptFileWarnings } from '../../../src/cli/env/kept-files.js';
+import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
 import { IMAGE, newRoot, project, SOCKET } from '../../support/cli/project.js';
 
 const COMPOSE = `services:
@@ -34,7 +36,7 @@ it('seals for the system that the file pins, and says what the host needs', { ti
   p.write('.env', `A=1\nB=${'b'.repeat(131_069)}`);
   expect(JSON.parse(dstack('env seal --legacy --json').stdout)).toMatchObject({
     hostFile: '.encrypted-env',
-    warnings: [expect.stringContaining('demands a value of D')],
+    warnings: [expect.stringContaining('demands a value of D'), expect.stringContaining('an earlier .sealed-env')],
   });
   expect(dstack('run --sealed-env .encrypted-env printenv B').stdout).toHaveLength(131_070);
 
@@ -54,4 +56,20 @@ it('seals for the system that the file pins, and says what the host needs', { ti
     stderr: expect.stringContaining('of production'),
   });
   expect(dstack('env seal --compose dev/app-compose.json -o dev/.sealed-env').status).toBe(0);
+});
+
+it.each([
+  [{}, '', 1],
+  [{ environment: ['URL=db://${PASSWORD}@db'] }, '', 0],
+  [{}, 'docker compose down', 0],
+])('says whether a container with %j and the script "%s" keeps an old secret', (keys, script, count) => {
+  const document = {
+    services: { db: { image: 'a', secrets: ['a'], ...keys } },
+    secrets: { a: { environment: 'PASSWORD' } },
+  };
+  const members = { name: 'a', manifest_version: 2, runner: 'docker-compose', pre_launch_script: script };
+  const compose = parseAppCompose(
+    Buffer.from(JSON.stringify({ ...members, docker_compose_file: JSON.stringify(document) })),
+  );
+  expect([...keptFileWarnings(compose, new Map([['PASSWORD', 'new']]))]).toHaveLength(count);
 });

@@ -18,7 +18,7 @@ export interface Deployment extends Shape {
   /** Hex. */
   readonly appId: string;
   kmsUrls: readonly string[];
-  readonly userConfig: string;
+  userConfig: string;
   /** Sealed files by their name on the host. */
   sealed: Readonly<Record<string, Uint8Array>>;
 }

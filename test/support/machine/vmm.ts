@@ -147,6 +147,7 @@ export class Vmm {
   #update({ guest: { deployment } }: Vm, request: VmRequest): string {
     deployment.composeFile = request.compose_file || deployment.composeFile;
     deployment.sealed = this.#sealedFiles(request) ?? deployment.sealed;
+    deployment.userConfig = request.user_config || deployment.userConfig;
     if (request.image !== undefined) deployment.image = imageOf(request.image);
     if (request.update_kms_urls === true) deployment.kmsUrls = request.kms_urls ?? [];
     return request.compose_file ? firstAppId(request.compose_file) : '';

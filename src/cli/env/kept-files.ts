@@ -1,0 +1,30 @@
+import type { Variables } from '../../crypto/sealed-env/variables.js';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
+import { variablesIn } from '../init/compose/template.js';
+import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../init/compose/tree.js';
+import { composeInside } from '../init/docker-compose.js';
+import { listed } from '../init/warnings/application.js';
+import { RECREATES } from '../init/warnings/configs.js';
+
+/**
+ * Compose copies a secret or a config into a container when it creates it, and containers outlive a boot. So a new value
+ * arrives only where the service changes with it.
+ */
+export function* keptFileWarnings({ text }: AppCompose, sealed: Variables): Iterable<string> {
+  const source = composeInside(text);
+  if (source === null || RECREATES.test(String(tableOf(JSON.parse(text))['pre_launch_script']))) return;
+  for (const [name, service] of source.services) {
+    const changesWith = assignmentsOf(service['environment']).flatMap(([variable, value]) =>
+      value === null ? [variable] : variablesIn(value),
+    );
+    const inFiles = ['secrets', 'configs'].flatMap((kind) =>
+      listOf(service[kind]).flatMap((grant) => {
+        const { environment } = tableOf(tableOf(source.document[kind])[shortOr(grant, 'source') ?? '']);
+        return typeof environment === 'string' && sealed.has(environment) ? [environment] : [];
+      }),
+    );
+    const kept = inFiles.filter((variable) => !changesWith.includes(variable));
+    if (kept.length > 0)
+      yield `service ${shortened(name)} keeps its file with the earlier ${listed(kept)} after a reboot, unless a variable in its environment changes too`;
+  }
+}
