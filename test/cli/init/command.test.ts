@@ -60,7 +60,7 @@ it('names the .env file that Compose would read, and warns if it steers Compose'
 it('does not give an upgraded application a new id in silence', async () => {
   const p = await app('gateway_enabled = true');
   await p.init(production);
-  const { appId } = p.expected();
+  const { appId = '' } = p.expected();
   p.write('expect.json', p.read('expect.json').replaceAll('\n', '\r\n'));
   expect((await p.init({ ...production, force: false })).written).toEqual([]);
   p.write('compose.yaml', `${COMPOSE}# upgraded`);

@@ -175,7 +175,7 @@ it.each([
   expect(warnings(keys)).toEqual([`${place}: too new for the Compose 2.26 of dstack's OS images`]);
 });
 
-it.each([
+it.each<[object, object?]>([
   [{ healthcheck: { test: '$$X' } }],
   [{ command: ['sh', '-c', 'echo "$$X" | sh'] }],
   [{ command: ['sh', '-c', '. "$$X"'] }],
