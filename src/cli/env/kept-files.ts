@@ -6,6 +6,9 @@ import { composeInside } from '../init/docker-compose.js';
 import { listed } from '../init/warnings/application.js';
 import { RECREATES } from '../init/warnings/configs.js';
 
+/** The variable that the manual suggests for this. */
+const VERSION = 'SECRETS_VERSION';
+
 /**
  * Compose copies a secret or a config into a container when it creates it, and containers outlive a boot. So a new value
  * arrives only where the service changes with it.
@@ -17,6 +20,7 @@ export function* keptFileWarnings({ text }: AppCompose, sealed: Variables): Iter
     const changesWith = assignmentsOf(service['environment']).flatMap(([variable, value]) =>
       value === null ? [variable] : variablesIn(value),
     );
+    if (changesWith.includes(VERSION) && sealed.has(VERSION)) continue;
     const inFiles = ['secrets', 'configs'].flatMap((kind) =>
       listOf(service[kind]).flatMap((grant) => {
         const { environment } = tableOf(tableOf(source.document[kind])[shortOr(grant, 'source') ?? '']);
@@ -25,6 +29,6 @@ export function* keptFileWarnings({ text }: AppCompose, sealed: Variables): Iter
     );
     const kept = inFiles.filter((variable) => !changesWith.includes(variable));
     if (kept.length > 0)
-      yield `service ${shortened(name)} keeps its file with the earlier ${listed(kept)} after a reboot, unless a variable in its environment changes too`;
+      yield `service ${shortened(name)} keeps its file with the earlier ${listed(kept)} after a reboot, unless it changes too: put ${VERSION} into its environment, and seal a new number each time`;
   }
 }

@@ -45,7 +45,8 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const { legacy, output = hostFile } = options;
   const compose = readAppCompose(options.compose);
   const root = pinnedRoot(compose, options.compose);
-  const appId = options.appId ?? appIdOf(options.compose, compose);
+  const warnings: string[] = [];
+  const appId = options.appId ?? appIdOf(options.compose, compose, (line) => warnings.push(line));
   const bytes = await readInput(file, io);
   const entries = readNamed(file, () => dotenvEntries(bytes));
   const variables = new Map(entries.map(({ name, value }) => [name, value]));
@@ -81,7 +82,7 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const names = [...variables.keys()];
   const unset = compose.allowedEnvs.filter((name) => !variables.has(name));
   const empty = names.filter((name) => variables.get(name) === '');
-  const warnings = [...valueWarnings(entries, decodeText(bytes)), ...missingWarnings(compose, variables)];
+  warnings.push(...valueWarnings(entries, decodeText(bytes)), ...missingWarnings(compose, variables));
   if (['.sealed-env', '.encrypted-env'].includes(basename(output)) && basename(output) !== hostFile)
     warnings.push(`${output} has the format of ${hostFile}, and a machine cannot open it under its present name`);
   if (isResealed) warnings.push(...keptFileWarnings(compose, variables));

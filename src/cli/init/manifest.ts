@@ -10,13 +10,10 @@ import { readOrThrow, tryRead } from '../../errors/format-error.js';
 import { readWholeFileSync } from '../../files/read-file.js';
 import { MAX_COMPOSE_BYTES } from '../../guest-agent/app-compose.js';
 import { composeInside, type ComposeSource } from './docker-compose.js';
-import { APP_COMPOSE } from './project.js';
+import { APP_COMPOSE, LOCK } from './project.js';
 import type { Settings } from './settings.js';
 
 // An `app-compose.json` has three authors: the Compose file, the settings, and whoever edited the previous one.
-
-/** Lists what the settings gave last time. Without it, a line taken out of them would look like an edit by hand. */
-export const LOCK = 'dstack-app.lock';
 
 export type Members = Readonly<Record<string, unknown>>;
 

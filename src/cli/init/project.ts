@@ -11,6 +11,9 @@ import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest
 export const APP_COMPOSE = 'app-compose.json';
 export const EXPECT = 'expect.json';
 
+/** Lists what the settings gave last time. Without it, a line taken out of them would look like an edit by hand. */
+export const LOCK = 'dstack-app.lock';
+
 export const plainHex = (text: string): string => hex(readHex(text));
 
 /** The id of an application whose first version has this hash. */
@@ -30,11 +33,17 @@ export function readExpectIn(folder: string): ExpectFile {
 
 /**
  * The id that `expect.json` beside a compose file gives it; without that file, the id of a first version.
- * @throws CommandError if `expect.json` may be of another application
+ * @throws CommandError if `expect.json` may be of another application, or was there once
  */
-export function appIdOf(path: string, { hash }: AppCompose): string {
+export function appIdOf(path: string, { hash }: AppCompose, warn: (line: string) => void): string {
   const { appId, composeHashes = [] } = readExpectIn(dirname(path));
-  if (appId === undefined) return firstAppId(hex(hash));
+  if (appId === undefined) {
+    const missing = `no ${EXPECT} beside ${path} gives the application id`;
+    if (existsSync(join(dirname(path), LOCK)))
+      throw new CommandError('USAGE', `${missing}: restore it, or give --app-id`);
+    warn(`${missing}, so this is taken for a first version; after an upgrade, give --app-id`);
+    return firstAppId(hex(hash));
+  }
   if (composeHashes.map(plainHex).includes(hex(hash))) return plainHex(appId);
   throw new CommandError(
     'USAGE',

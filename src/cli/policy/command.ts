@@ -26,7 +26,9 @@ const MAX_BYTES = 16 * 1024 * 1024;
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { osImage: images = [], device: devices = [] } = options;
   const hash = versionOf(file, options);
-  const appId = options.appId ?? (file === undefined ? undefined : appIdOf(file, readAppCompose(file)));
+  const notes: string[] = [];
+  const note = (line: string): void => void notes.push(`Note: ${line}.`);
+  const appId = options.appId ?? (file === undefined ? undefined : appIdOf(file, readAppCompose(file), note));
   if (appId === undefined && (hash !== undefined || devices.length > 0)) throw usage('--app-id is missing');
   if (hash === undefined && images.length + devices.length === 0)
     throw usage('name an app-compose.json, --compose-hash, --os-image or --device');
@@ -38,7 +40,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
     for (const image of images) policy.add([...entry, 'osImages'], image);
     for (const device of devices) policy.add([...entry, 'devices'], device);
     if (isNew || devices.length > 0) policy.set([...entry, 'allowAnyDevice'], devices.length === 0);
-    return isNew || hash === undefined ? [] : [`This version gets the keys of the existing application ${appId}.`];
+    return isNew || hash === undefined ? notes : [`This version gets the keys of the existing application ${appId}.`];
   });
 }
 

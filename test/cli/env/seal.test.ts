@@ -61,6 +61,7 @@ it('seals for the system that the file pins, and says what the host needs', { ti
 it.each([
   [{}, '', 1],
   [{ environment: ['URL=db://${PASSWORD}@db'] }, '', 0],
+  [{ environment: ['SECRETS_VERSION'] }, '', 0],
   [{}, 'docker compose down', 0],
 ])('says whether a container with %j and the script "%s" keeps an old secret', (keys, script, count) => {
   const document = {
@@ -71,5 +72,13 @@ it.each([
   const compose = parseAppCompose(
     Buffer.from(JSON.stringify({ ...members, docker_compose_file: JSON.stringify(document) })),
   );
-  expect([...keptFileWarnings(compose, new Map([['PASSWORD', 'new']]))]).toHaveLength(count);
+  expect([
+    ...keptFileWarnings(
+      compose,
+      new Map([
+        ['PASSWORD', 'new'],
+        ['SECRETS_VERSION', '2'],
+      ]),
+    ),
+  ]).toHaveLength(count);
 });

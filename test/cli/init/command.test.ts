@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { describe, expect, it, vi } from 'vitest';
+import { appIdOf, readAppCompose } from '../../../src/cli/init/project.js';
 import { readComposeFile } from '../../../src/cli/init/read-application.js';
 import { IMAGE, newRoot, project } from '../../support/cli/project.js';
 
@@ -69,8 +70,13 @@ it('does not give an upgraded application a new id in silence', async () => {
   await expect(p.init(production)).rejects.toThrow('the application id is in no other file');
   rmSync(p.at('expect.json'));
   await expect(p.init({ ...production, force: false })).rejects.toThrow('a new id gets other keys');
+  const warn = vi.fn();
+  const idOfFile = () => appIdOf(p.at('app-compose.json'), readAppCompose(p.at('app-compose.json')), warn);
+  expect(idOfFile).toThrow('restore it, or give --app-id');
   expect((await p.init({ ...production, force: false, appId })).warnings).toEqual([]);
-  rmSync(p.at('expect.json'));
+  expect([idOfFile(), warn.mock.calls]).toEqual([appId, []]);
+  for (const name of ['expect.json', 'dstack-app.lock']) rmSync(p.at(name));
+  expect([idOfFile() === appId, warn.mock.calls]).toEqual([false, [[expect.stringContaining('a first version')]]]);
   expect((await p.init(production)).warnings).toEqual([expect.stringContaining('a new id gets other keys')]);
 });
 
