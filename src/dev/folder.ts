@@ -1,4 +1,13 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, realpathSync, renameSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { loadConfigFile, parseConfig } from '../config/load-file.js';
@@ -60,8 +69,12 @@ export function writeManifest(directory: string, manifest: Manifest): void {
 export function replaceFile(path: string, content: string, mode: number): void {
   const target = existsSync(path) ? realpathSync(path) : path;
   const temporary = `${target}.${process.pid}.new`;
-  writeFileSync(temporary, content, { mode, flush: true });
-  renameSync(temporary, target);
+  try {
+    writeFileSync(temporary, content, { mode, flush: true });
+    renameSync(temporary, target);
+  } finally {
+    rmSync(temporary, { force: true });
+  }
 }
 
 /** Version 1 made these three before anything else. */

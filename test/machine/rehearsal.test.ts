@@ -192,14 +192,33 @@ volumes: { pg: { name: pgdata } }`;
     expect(await laptop.run('cd kept/apps/job/guest; find . -type f')).toBe('./dstack/persistent/db/new/a');
   });
 
-  it('removes the containers of a run that is killed', async () => {
+  it('builds without taking a tag from an image of the user’s', async () => {
+    const images = 'docker images --format "{{.Repository}}:{{.Tag}} {{.ID}}" | sort';
+    await laptop.run('docker pull busybox; docker tag busybox myapp; docker tag busybox myapp:v1');
+    const before = await laptop.run(images);
+    await write(
+      'built/compose.yaml',
+      `services:
+  first: { image: myapp, command: cat /built, build: { tags: ['myapp:v1'], dockerfile_inline: "FROM busybox\\nRUN touch /built" } }
+  second: { image: 'myapp:latest', pull_policy: never, command: cat /built, depends_on: [first] }`,
+    );
+    await laptop.run('cd built; dstack dev --compose compose.yaml --up -- true');
+    expect(await laptop.run(images)).toBe(before);
+  });
+
+  it('removes the containers and the opened secrets of a run that is killed', async () => {
     await rehearse('    command: sleep 1000\n    restart: always', `sh -c 'kill -KILL $PPID'`);
-    await vi.waitFor(async () => void expect(await containers()).toBe(''), 60_000);
+    const left = async () => (await containers()) + (await laptop.run('find /tmp/dstack-* -name .decrypted-env'));
+    await vi.waitFor(async () => void expect(await left()).toBe(''), 60_000);
   });
 
   it.each([
     ['service job ended with status 4', "    command: [sh, -c, 'exit 4']"],
     ['service job is unhealthy', '    command: sleep 100\n    healthcheck: { test: exit 1, interval: 1s, retries: 1 }'],
+    [
+      'keeps ending and restarting',
+      "    command: [sh, -c, 'sleep 0.2; exit 2']\n    restart: always\n    healthcheck: { test: exit 1 }",
+    ],
     ['TOKEN is missing', '    environment: ["TOKEN=${TOKEN:?seal it}"]'],
     ['test.env', '    env_file: test.env'],
     ['/home/user/job/compose.yaml, which is not on a machine', 'include: [/home/user/job/compose.yaml]'],

@@ -1,8 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { stripVTControlCharacters } from 'node:util';
+import { isDeepStrictEqual, stripVTControlCharacters } from 'node:util';
 import { z } from 'zod';
+import { keptFileWarnings } from '../../cli/env/kept-files.js';
 import { readDockerCompose } from '../../cli/init/docker-compose.js';
 import { warningsOf } from '../../cli/init/warnings/all.js';
 import type { Variables } from '../../crypto/sealed-env/variables.js';
@@ -12,7 +13,7 @@ import type { ComposeApplication } from '../compose-application.js';
 import { docker, dockerAfterDeath, type DockerCall, type Engine } from './engine.js';
 import { asDelivered } from './environment-file.js';
 import { GuestFiles } from './guest-files.js';
-import { envFileOverride, mountOverride, refuseLaptopFiles } from './guest-paths.js';
+import { envFileOverride, imageOverride, mountOverride, refuseLaptopFiles } from './guest-paths.js';
 import { openSecrets, sealSecrets } from './secrets.js';
 
 /** The options of `dstack dev --up`. */
@@ -29,13 +30,13 @@ const INHERITED = /^(PATH|HOME|TMPDIR|XDG_RUNTIME_DIR|DBUS_SESSION_BUS_ADDRESS|(
 const POLL_MS = 500;
 
 const manifestSchema = z.looseObject({ runner: z.string(), docker_compose_file: z.string().nullish() });
-const stateSchema = z.object({
-  Service: z.string(),
+const containerSchema = z.object({
   Image: z.string(),
-  State: z.string(),
-  Health: z.string(),
-  ExitCode: z.int(),
+  RestartCount: z.int(),
+  Config: z.object({ Labels: z.object({ 'com.docker.compose.service': z.string() }) }),
+  State: z.object({ Status: z.string(), ExitCode: z.int(), Health: z.object({ Status: z.string() }).optional() }),
 });
+type Container = z.infer<typeof containerSchema>;
 
 /** The containers of one application on the user's engine, started as a guest starts them. */
 export class ComposeProject {
@@ -46,6 +47,8 @@ export class ComposeProject {
   /** Ends the commands of the present boot. */
   #boot = new AbortController();
   #commands: Promise<unknown>[] = [];
+  /** The secrets of the last boot. */
+  #variables: Variables | null = null;
   readonly #cancelRemoval: (() => void) | null;
 
   constructor(app: ComposeApplication, rehearsal: Rehearsal, say: (line: string) => void) {
@@ -53,7 +56,7 @@ export class ComposeProject {
     this.#rehearsal = rehearsal;
     this.#guest = new GuestFiles(join(app.folder, 'guest'), rehearsal.engine.socket);
     this.#say = say;
-    this.#cancelRemoval = rehearsal.isTemporary ? dockerAfterDeath(this.#words(this.#down())) : null;
+    this.#cancelRemoval = rehearsal.isTemporary ? dockerAfterDeath(this.#words(this.#down()), app.folder) : null;
   }
 
   /** Starts the containers, and shows their output from then on. The agent must have its keys. */
@@ -66,10 +69,14 @@ export class ComposeProject {
     const { secretsFile } = this.#rehearsal;
     const secrets = await (secretsFile === undefined ? openSecrets(app) : sealSecrets(secretsFile, app, system, warn));
     signal.throwIfAborted();
+    const variables = secrets?.variables ?? new Map<string, string>();
+    if (this.#variables !== null && !isDeepStrictEqual(this.#variables, variables))
+      for (const warning of keptFileWarnings(app.compose, variables)) warn(warning);
+    this.#variables = variables;
     const guest = this.#guest;
     await this.#clear(false);
     guest.write(app, text, join(system.directory, 'agent', 'sys-config.json'), secrets);
-    const env = composeEnvironment(asDelivered(secrets?.variables ?? new Map()), app.compose.allowedEnvs);
+    const env = composeEnvironment(asDelivered(variables), app.compose.allowedEnvs);
     const files = ['--project-directory', guest.workFolder, '--file', guest.composeFile];
     const override = (name: string, content: string): void => {
       writeFileSync(join(app.folder, name), content);
@@ -78,6 +85,7 @@ export class ComposeProject {
     override('env-files.yaml', envFileOverride(document, guest));
     const model = await this.#compose([...files, 'config', '--format', 'json'], { env, signal });
     override('mounts.yaml', mountOverride(JSON.parse(model), guest));
+    override('images.yaml', imageOverride(JSON.parse(model)));
     const since = new Date().toISOString();
     const onLine = (line: string): void => {
       // Compose erases lines even where there is no terminal, and reports that it was cancelled.
@@ -97,13 +105,7 @@ export class ComposeProject {
     const { signal } = this.#boot;
     for (;;) {
       await delay(POLL_MS, undefined, { signal });
-      const states = await this.#states({ signal });
-      for (const { Service, State, Health, ExitCode } of states) {
-        if (State === 'restarting') throw new Error(`service ${Service} keeps ending and restarting`);
-        if (State !== 'running' && ExitCode !== 0) throw new Error(`service ${Service} ended with status ${ExitCode}`);
-        if (State === 'running' && Health === 'unhealthy') throw new Error(`service ${Service} is unhealthy`);
-      }
-      if (!states.some(({ State, Health }) => State === 'running' && Health === 'starting')) return;
+      if ((await this.#containers({ signal })).map(hasSettled).every(Boolean)) return;
     }
   }
 
@@ -138,7 +140,7 @@ export class ComposeProject {
       '--user=0',
       ...mount,
     ];
-    for (const image of new Set((await this.#states()).map(({ Image }) => Image))) {
+    for (const image of new Set((await this.#containers()).map(({ Image }) => Image))) {
       await docker([...run, '--entrypoint=rm', image, '-rf', '--', ...left]).catch(() => undefined);
       left = guest.clear(withData);
       if (left.length === 0) return;
@@ -146,9 +148,12 @@ export class ComposeProject {
     this.#say(`  warning: only root can remove ${left.join(', ')} from ${guest.root}; a machine would have lost that`);
   }
 
-  async #states(call: DockerCall = {}): Promise<z.infer<typeof stateSchema>[]> {
-    const listed = await this.#compose(['ps', '--all', '--format', 'json'], call);
-    return listed.split('\n').flatMap((line) => (line === '' ? [] : [stateSchema.parse(JSON.parse(line))]));
+  /** `compose ps` reads state and health at two moments, and shows a container that ends between them as fine. */
+  async #containers(call: DockerCall = {}): Promise<Container[]> {
+    const ids = (await this.#compose(['ps', '--all', '--quiet'], call)).split('\n').filter((id) => id !== '');
+    if (ids.length === 0) return [];
+    const inspected = await docker([...this.#rehearsal.engine.options, 'container', 'inspect', ...ids], call);
+    return z.array(containerSchema).parse(JSON.parse(inspected));
   }
 
   #words(args: readonly string[]): string[] {
@@ -166,6 +171,18 @@ export class ComposeProject {
     this.#commands.push(command);
     return command;
   }
+}
+
+/** @throws Error for a container that is unhealthy or has failed */
+function hasSettled({ Config, RestartCount, State: { Status, ExitCode, Health } }: Container): boolean {
+  const service = `service ${Config.Labels['com.docker.compose.service']}`;
+  // Without a health check, nothing shows that its present run is better than the last.
+  if (Status === 'restarting' || (RestartCount > 0 && Health === undefined))
+    throw new Error(`${service} keeps ending and restarting`);
+  if (Status !== 'running' && ExitCode !== 0) throw new Error(`${service} ended with status ${ExitCode}`);
+  if (Status !== 'running' || Health === undefined) return true;
+  if (Health.Status === 'unhealthy') throw new Error(`${service} is unhealthy`);
+  return Health.Status === 'healthy';
 }
 
 function composeFileOf(

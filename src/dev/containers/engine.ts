@@ -37,9 +37,9 @@ export async function findEngine(): Promise<Engine> {
   return { socket: host.slice('unix://'.length), options: ['--host', host, '--config', config] };
 }
 
-/** Runs `docker` once this process has died, however it does. @returns a function that cancels this */
-export function dockerAfterDeath(args: readonly string[]): () => void {
-  const waiting = spawn('sh', ['-c', 'read -r _; exec docker "$@"', 'sh', ...args], {
+/** Once this process has died, however it does, runs `docker` and removes a folder. @returns a function that cancels this */
+export function dockerAfterDeath(args: readonly string[], folder: string): () => void {
+  const waiting = spawn('sh', ['-c', 'read -r _; docker "$@"; rm -rf -- "$0"', folder, ...args], {
     stdio: ['pipe', 'ignore', 'ignore'],
     detached: true,
   });

@@ -88,6 +88,28 @@ export function mountOverride(model: Table, guest: Guest): string {
   });
 }
 
+/** A build must not take a tag from an image of the user's, so built images are named after the project. */
+export function imageOverride(model: Table): string {
+  const services = Object.entries(tableOf(model['services'])).map(([name, entry]) => [name, tableOf(entry)] as const);
+  const override = new Document({ services: {} });
+  const ownNames = new Map<string, string>();
+  for (const [name, { image, build }] of services) {
+    if (!isJsonObject(build)) continue;
+    const own = `${String(model['name'])}-${name.toLowerCase()}`;
+    for (const tag of [...listOf(image), ...listOf(build['tags'])]) ownNames.set(plainName(tag), own);
+    override.setIn(['services', name, 'image'], own);
+    for (const key of ['tags', 'cache_to'].filter((one) => one in build))
+      override.setIn(['services', name, 'build', key], Object.assign(override.createNode([]), { tag: '!override' }));
+  }
+  for (const [name, { image, build }] of services) {
+    const own = ownNames.get(plainName(image));
+    if (own !== undefined && build === undefined) override.setIn(['services', name, 'image'], own);
+  }
+  return override.toString();
+}
+
+const plainName = (image: unknown): string => String(image).replace(/:latest$/, '');
+
 function locatedBuild({ context, dockerfile, additional_contexts: more }: Table, guest: Guest): Table {
   const contexts = Object.entries(tableOf(more)).map(([name, path]) => [name, located(path, guest)]);
   return {
