@@ -5,6 +5,9 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
 const run = promisify(execFile);
+/** Only packing builds it; `test:install` uses it. */
+const BUILT_SDK = 'sdk/typescript/dist';
+
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 
 interface Manifest {
@@ -26,7 +29,7 @@ export async function installPacked(
   const stage = join(folder, 'stage');
   const { version, files, dependencies } = JSON.parse(await readFile(join(root, 'package.json'), 'utf8')) as Manifest;
   for (const name of ['package.json', 'README.md', 'LICENSE', ...files.filter((file) => !/^(prebuilds$|!)/.test(file))])
-    await cp(join(root, name), join(stage, name), { recursive: true });
+    if (name !== BUILT_SDK) await cp(join(root, name), join(stage, name), { recursive: true });
   await run(process.execPath, [join(root, 'scripts/package-files.mjs'), join(stage, 'dist')]);
   await addBinaries(join(stage, 'prebuilds'));
   // npm 10 runs this script despite --ignore-scripts.

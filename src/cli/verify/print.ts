@@ -52,7 +52,7 @@ const ADVICE: Readonly<Record<string, string>> = {
     'The vendor publishes what is missing. Look it up with --online, or name a file with --collateral (SEV-SNP: or --amd-cert).',
   SNP_ROOT_NOT_CONFIGURED: "--root names another line of processors. Leave it out: AMD's roots are built in.",
   IMAGE_NOT_VERIFIABLE:
-    'The evidence does not describe its image. Name a file with its measurements with --known-measurements.',
+    'The evidence does not describe its image. Give --os-image its unpacked folder, or name a file with its measurements with --known-measurements.',
   ACPI_TABLES_NOT_COMPUTABLE:
     'Name a file with measurements of such a machine that you trust, with --known-measurements.',
   APPLICATION_NOT_MEASURED:
