@@ -91,6 +91,10 @@ export interface AppAuthorizer {
   appEpoch(appId: string, sender: string): Promise<number>;
   /** Asks about no machine. Missing, or undefined, where the policy knows no epochs. */
   currentRoot?(): Promise<CurrentRoot | undefined>;
+  /** The same by the newest block of a chain, whose entries may not be confirmed yet. Missing for other policies. */
+  unconfirmedRoot?(): Promise<CurrentRoot | undefined>;
+  /** The current epoch of each listed application, by its id. Only a policy file knows them all. Never throws. */
+  listedAppEpochs?(): ReadonlyMap<string, number> | undefined;
   /** True when the policy decides by the calls of dstack 0.6.4, which word a denial differently. Never throws. */
   hasEpochs?(): Promise<boolean>;
   /** The minimum firmware of SEV-SNP machines, which the KMS applies itself. Missing where the policy cannot have one. */
@@ -110,6 +114,8 @@ export function forwardingTo(authorizer: AppAuthorizer): Required<AppAuthorizer>
     authorizeKms: (...question) => authorizer.authorizeKms(...question),
     appEpoch: (...question) => authorizer.appEpoch(...question),
     currentRoot: async () => authorizer.currentRoot?.(),
+    unconfirmedRoot: async () => authorizer.unconfirmedRoot?.(),
+    listedAppEpochs: () => authorizer.listedAppEpochs?.(),
     hasEpochs: async () => (await authorizer.hasEpochs?.()) ?? false,
     sevSnpTcbRequirements: async () => (await authorizer.sevSnpTcbRequirements?.()) ?? null,
     usesLegacyDeviceIds: async () => (await authorizer.usesLegacyDeviceIds?.()) ?? false,

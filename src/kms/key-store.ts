@@ -47,6 +47,13 @@ export interface KeyStore {
    * @throws KeyStoreError STORE_NOT_EMPTY for any other epoch, STORE_FAILED
    */
   addRoot(epoch: number, root: StoredRoot): Promise<void>;
+  /**
+   * Sets the newest root aside, which leaves the store as it was before that root was added.
+   * @throws KeyStoreError STORE_NOT_EMPTY for any other epoch and for epoch 0, STORE_FAILED
+   */
+  discardRoot(epoch: number): Promise<void>;
+  /** The roots of `epoch` that were replaced or discarded, as far as they can be read. */
+  rootsSetAside(epoch: number): Promise<readonly StoredRoot[]>;
   /** Replaces one certificate; keys never change. @throws KeyStoreError STORE_FAILED */
   replaceCertificate(file: CertificateFile, pem: string): Promise<void>;
   /** Releases the store for other processes. */

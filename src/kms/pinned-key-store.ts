@@ -1,5 +1,6 @@
 import { hex } from '../encoding/hex.js';
 import { KeyStoreError } from '../errors/key-store-error.js';
+import { withoutRoot } from './epochs/stored-roots.js';
 import type { KeyStore, StoredKeySet } from './key-store.js';
 import { loadEarlierRoots, loadRootKeys } from './load-root-keys.js';
 
@@ -14,7 +15,7 @@ export function pinnedKeyStore(store: KeyStore, expected: readonly string[]): Ke
     if (roots.some((root) => expected.includes(root))) return keys;
     throw new KeyStoreError(
       'ROOT_UNEXPECTED',
-      `these are keys of root ${roots.join(', ')}, not of ${expected.join(' or ')}, which core.expected_root names: is this the right volume?`,
+      `these are keys of root ${roots.join(', ')}, not of ${expected.join(' or ')}, which core.expected_root names: is this the right volume? A replica that missed a rotation must fetch the new root before the setting names only that`,
     );
   };
   return {
@@ -22,6 +23,11 @@ export function pinnedKeyStore(store: KeyStore, expected: readonly string[]): Ke
     load: async () => checked(await store.load()),
     create: async (keys) => store.create(checked(keys)),
     addRoot: (epoch, root) => store.addRoot(epoch, root),
+    async discardRoot(epoch) {
+      checked(withoutRoot(await store.load(), epoch));
+      await store.discardRoot(epoch);
+    },
+    rootsSetAside: (epoch) => store.rootsSetAside(epoch),
     replaceCertificate: (file, pem) => store.replaceCertificate(file, pem),
     close: () => store.close(),
   };

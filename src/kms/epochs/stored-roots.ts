@@ -34,3 +34,11 @@ export function withRoot(stored: StoredKeySet, epoch: number, root: StoredRoot):
     throw new KeyStoreError('STORE_NOT_EMPTY', `root epoch ${epoch} cannot be added to epochs 0 to ${newest}`);
   return { ...stored, ...asNewest(root), earlierRoots: allRoots(stored).slice(0, epoch) };
 }
+
+/** The key set after `KeyStore.discardRoot`. @throws KeyStoreError STORE_NOT_EMPTY */
+export function withoutRoot(stored: StoredKeySet, epoch: number): StoredKeySet {
+  const previous = stored.earlierRoots.at(-1);
+  if (previous === undefined || epoch !== stored.earlierRoots.length)
+    throw new KeyStoreError('STORE_NOT_EMPTY', `root epoch ${epoch} is not the newest of several`);
+  return { ...stored, ...asNewest(previous), earlierRoots: stored.earlierRoots.slice(0, -1) };
+}

@@ -24,6 +24,14 @@ const hashedRoots = perObject(({ rootEpochs, currentRootEpoch }: GeneralRules): 
   };
 });
 
+/** The current epoch of each application whose entry is well-formed. */
+export const appEpochsOf = perObject(
+  (apps: ReadonlyMap<string, AppRules | string>): ReadonlyMap<string, number> =>
+    new Map(
+      [...apps].flatMap(([id, entry]) => (typeof entry === 'string' ? [] : [[id, entry.currentAppEpoch] as const])),
+    ),
+);
+
 /**
  * The epochs that come with a positive decision.
  * @param entry undefined for a KMS

@@ -10,7 +10,7 @@ import type {
   PolicyAdvice,
   WantedEpochs,
 } from '../../kms/app-authorizer.js';
-import { epochsOf, registeredRoots } from './file-epochs.js';
+import { appEpochsOf, epochsOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appObjections, kmsObjections } from './file-objections.js';
 import { uncontestedNames } from './identity-names.js';
 import type { AppRules, PolicyParts } from './policy-format.js';
@@ -42,6 +42,15 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
 
   async currentRoot(): Promise<CurrentRoot | undefined> {
     return registeredRoots(this.#part('general'));
+  }
+
+  listedAppEpochs(): ReadonlyMap<string, number> | undefined {
+    try {
+      return appEpochsOf(this.#part('apps'));
+    } catch {
+      // An unusable file has a readiness check of its own.
+      return undefined;
+    }
   }
 
   hasEpochs(): Promise<boolean> {

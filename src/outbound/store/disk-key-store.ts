@@ -3,7 +3,7 @@ import { join, resolve } from 'node:path';
 import { oneAtATime } from '../../cache/one-at-a-time.js';
 import { KeyStoreError } from '../../errors/key-store-error.js';
 import type { KeyStore, StoredKeySet } from '../../kms/key-store.js';
-import { addRoot, assertNoRootHalfAdded, finishAddingRoot } from './add-root.js';
+import { addRoot, assertNoRootHalfAdded, discardRoot, finishAddingRoot, rootsSetAside } from './add-root.js';
 import { DirectoryLock, type DirectoryLockOptions } from './directory-lock.js';
 import { DurableFiles, isTemporary, type StepObserver } from './durable-files.js';
 import { EARLIER, NEWEST, newestEpoch, readEarlierRoots, writeEarlierRoots } from './earlier-roots.js';
@@ -97,6 +97,16 @@ export function createDiskKeyStore(path: string, { observe, ...options }: DiskKe
           unlocked,
         }),
       ),
+    discardRoot: (epoch) =>
+      use(async (unlocked) =>
+        discardRoot(directory, files, {
+          layout: 'single',
+          before: await load(directory, options.warn),
+          epoch,
+          unlocked,
+        }),
+      ),
+    rootsSetAside: (epoch) => use(() => rootsSetAside(directory, epoch, options.warn)),
     replaceCertificate: (file, pem) => use(() => files.replace(join(directory, file), pem, 0o644)),
     close: () => alone(() => lock.close()),
   };

@@ -4,7 +4,7 @@ import { oneAtATime } from '../../cache/one-at-a-time.js';
 import { KeyStoreError } from '../../errors/key-store-error.js';
 import { allRoots, asNewest } from '../../kms/epochs/stored-roots.js';
 import type { KeyStore, StoredKeySet } from '../../kms/key-store.js';
-import { addRoot, assertNoRootHalfAdded, finishAddingRoot } from './add-root.js';
+import { addRoot, assertNoRootHalfAdded, discardRoot, finishAddingRoot, rootsSetAside } from './add-root.js';
 import { DirectoryLock } from './directory-lock.js';
 import { COMMITTED, type DiskKeyStoreOptions, STAGING } from './disk-key-store.js';
 import { DurableFiles } from './durable-files.js';
@@ -88,6 +88,11 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
       use(async (unlocked) =>
         addRoot(keyringDir, files, { layout: 'keyring', before: await load(), epoch, root, unlocked }),
       ),
+    discardRoot: (epoch) =>
+      use(async (unlocked) =>
+        discardRoot(keyringDir, files, { layout: 'keyring', before: await load(), epoch, unlocked }),
+      ),
+    rootsSetAside: (epoch) => use(() => rootsSetAside(keyringDir, epoch, options.warn)),
     replaceCertificate: (file, pem) =>
       use(async () => {
         const folder = file === 'root-ca.crt' ? folderOf(await readEpochMarker(keyringDir)) : certDir;

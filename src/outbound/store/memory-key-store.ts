@@ -1,5 +1,5 @@
 import { KeyStoreError } from '../../errors/key-store-error.js';
-import { withRoot } from '../../kms/epochs/stored-roots.js';
+import { withoutRoot, withRoot } from '../../kms/epochs/stored-roots.js';
 import type { CertificateFile, KeyStore, StoredKeySet } from '../../kms/key-store.js';
 
 const FIELDS: Readonly<Record<CertificateFile, keyof StoredKeySet>> = {
@@ -25,6 +25,10 @@ export function createMemoryKeyStore(): KeyStore {
     addRoot: async (epoch, root) => {
       stored = withRoot(await load(), epoch, root);
     },
+    discardRoot: async (epoch) => {
+      stored = withoutRoot(await load(), epoch);
+    },
+    rootsSetAside: async () => [],
     replaceCertificate: async (file, pem) => {
       stored = { ...(await load()), [FIELDS[file]]: pem };
     },

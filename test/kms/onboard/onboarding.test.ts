@@ -35,6 +35,8 @@ function memoryStore(fail: (taken: boolean) => void = () => undefined): KeyStore
       fail(true);
     },
     addRoot: () => Promise.reject(new Error('not used')),
+    discardRoot: () => Promise.reject(new Error('not used')),
+    rootsSetAside: async () => [],
     async replaceCertificate() {
       throw new KeyStoreError('STORE_FAILED', 'not here');
     },

@@ -53,6 +53,38 @@ describe.each(['single', 'keyring'])('a key directory in the %s layout', (layout
     expect(seen).toMatch(/^0{20,}1{20,}$/);
   });
 
+  it('has all roots or all but the newest after a crash at any step while that is discarded', async () => {
+    const path = await bootstrapped();
+    const roots = [storedRoot(first), second];
+    await open(path).addRoot(1, second);
+    let steps = 0;
+    await open(path, () => cpSync(path, `${path}-${steps++}`, { recursive: true })).discardRoot(1);
+    let seen = '';
+    for (let step = 0; step < steps; step++) {
+      const store = open(`${path}-${step}`);
+      expect(await store.state()).toBe('complete');
+      const held = allRoots(await store.load());
+      expect(textOf([...held, ...(await store.rootsSetAside(1))])).toBe(textOf(roots));
+      seen += roots.length - held.length;
+    }
+    expect(seen).toMatch(/^0{10,}1{10,}$/);
+  });
+
+  it('is as before, but for the roots that are set aside, when its rotations are discarded', async () => {
+    const path = await bootstrapped();
+    const names = () => readdirSync(path, { recursive: true }).map(String).toSorted();
+    const before = names().filter((name) => name !== 'bootstrap-info.json');
+    const store = open(path);
+    await expect(store.discardRoot(0)).rejects.toThrow('not the newest of several');
+    await store.addRoot(1, second);
+    await store.addRoot(2, other);
+    await expect(store.discardRoot(1)).rejects.toThrow('not the newest of several');
+    await store.discardRoot(2);
+    expect(textOf(allRoots(await store.load()))).toBe(textOf([storedRoot(first), second]));
+    await store.discardRoot(1);
+    expect(names().filter((name) => !/^(replaced|bootstrap-info)/.test(name))).toEqual(before);
+  });
+
   it('keeps a replaced root, and replaces none but the newest', async () => {
     const path = await bootstrapped();
     const store = open(path);
