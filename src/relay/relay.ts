@@ -25,6 +25,8 @@ export interface Relay {
 
 /** Milliseconds for a request to arrive, and for its destination to accept. */
 const OPEN_MS = 10_000;
+/** Milliseconds for each address of a name. Node's 250 are too few for a distant host. */
+const ADDRESS_MS = 2_000;
 /** Milliseconds after which a silent tunnel is closed. */
 const IDLE_MS = 600_000;
 const MAX_HEADER_BYTES = 8 * 1024;
@@ -116,7 +118,12 @@ async function listen(
 function openTo(destination: string, failed: (error: Error) => void): Socket {
   const colon = destination.lastIndexOf(':');
   const host = destination.slice(0, colon).replace(/^\[|\]$/g, '');
-  const socket = connect({ host, port: Number(destination.slice(colon + 1)), allowHalfOpen: true });
+  const socket = connect({
+    host,
+    port: Number(destination.slice(colon + 1)),
+    allowHalfOpen: true,
+    autoSelectFamilyAttemptTimeout: ADDRESS_MS,
+  });
   const timer = setTimeout(() => socket.destroy(new Error(`no connection in ${OPEN_MS} ms`)), OPEN_MS);
   return socket
     .once('error', failed)

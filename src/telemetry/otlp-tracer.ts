@@ -56,7 +56,7 @@ export function otlpTracer(
 function exporter({ url, protocol, headers, timeoutMs }: OtlpSettings, log: Log): SpanExporter {
   const client = new HttpClient();
   const { serializer, contentType } = ENCODINGS[protocol];
-  const request = { headers: { ...headers, 'content-type': contentType }, timeoutMs, maxBytes: 64 * 1024, retry: true };
+  const request = { headers: { ...headers, 'content-type': contentType }, timeoutMs, maxBytes: 64 * 1024 };
   let isFailing = false;
   async function send(spans: ReadableSpan[]): Promise<{ code: ExportResultCode }> {
     try {

@@ -13,11 +13,11 @@ async function busyOnce(headers: Record<string, string>): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
 
-it('asks again after Retry-After', async () => {
-  const { evidence } = await askUrl(await busyOnce({ 'Retry-After': '1' }));
+it.each([{}, { 'Retry-After': '1' }])('asks again after a 429 with %j', async (headers) => {
+  const { evidence } = await askUrl(await busyOnce(headers));
   expect(Buffer.from(evidence).toString()).toBe('page');
 });
 
-it.each([{}, { 'Retry-After': '3600' }])('gives up at once with %j', async (headers) => {
-  await expect(askUrl(await busyOnce(headers))).rejects.toThrow('status 429');
+it('gives up at once when the pause is too long', async () => {
+  await expect(askUrl(await busyOnce({ 'Retry-After': '3600' }))).rejects.toThrow('status 429');
 });

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
 import type { Expected } from '../../attestation/verdict/options.js';
 import { CommandError } from '../../errors/command-error.js';
+import { pauseAfter } from '../../outbound/http/rate-limit.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 
 /** Milliseconds to wait for evidence. A guest agent answers within 30 seconds, if only with the reason why it has none. */
@@ -58,15 +59,15 @@ export async function askUrl(text: string, withGpus = false): Promise<ServerEvid
   throw new CommandError('UNAVAILABLE', `${url.origin}${url.pathname} gives no evidence: ${refusalOf(answer)}`);
 }
 
-/** Obeys `Retry-After` for up to ANSWER_MS. */
+/** Waits out a rate limit for up to ANSWER_MS. */
 async function getPage(url: URL): Promise<UrlAnswer> {
   const until = performance.now() + ANSWER_MS;
-  for (;;) {
+  for (let attempt = 1; ; attempt++) {
     const answer = await callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_INPUT_BYTES });
+    const pause = pauseAfter(answer.status, answer.retryAfterMs ?? null, attempt);
+    if (pause === null || performance.now() + pause > until) return answer;
     // The random part keeps clients that were refused together from returning together.
-    const pause = Math.max(1000, answer.retryAfterMs ?? Infinity) + Math.random() * 250;
-    if (![429, 503].includes(answer.status) || performance.now() + pause > until) return answer;
-    await sleep(pause);
+    await sleep(pause + Math.random() * 250);
   }
 }
 

@@ -8,7 +8,13 @@ const HEADERS_MS = 60_000;
 /** The client as the `fetch` of `publicServices`, which bounds bodies and retries by itself, also in browsers. */
 export function asFetch(http: HttpClient): Fetch {
   return async (url, { signal, headers, body }) => {
-    const response = await http.stream(url, { headers, body, timeoutMs: HEADERS_MS, signals: [signal] });
+    const response = await http.stream(url, {
+      headers,
+      body,
+      timeoutMs: HEADERS_MS,
+      signals: [signal],
+      mayRepeat: () => false,
+    });
     return {
       status: response.status,
       headers: Object.entries(response.headers),

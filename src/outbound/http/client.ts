@@ -5,15 +5,13 @@ import { retryAfterMs } from '../../encoding/retry-after.js';
 import { BodyTooLarge, boundedBytes } from '../bounded-body.js';
 import { defaultRoute } from '../proxy/route.js';
 import type { OpenTransport } from '../proxy/transport.js';
-import { backoff, type BackoffRange } from '../timing.js';
 import type { ConnectionPool } from './connection-pool.js';
 import { NoAnswer, noAnswer, TimedOut } from './failures.js';
 import { cancelled, HostQueue } from './host-queue.js';
 import { onAbort } from './on-abort.js';
+import { pauseAfter } from './rate-limit.js';
 
 const HOSTS = { capacity: 256, maxKeyLength: 300 };
-/** The least pause before a retry, in milliseconds. */
-const PAUSE: BackoffRange = { first: 250, most: 10_000 };
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
 const MAX_REDIRECTS = 5;
 
@@ -27,8 +25,8 @@ export interface HttpRequest {
   readonly idleMs?: number;
   /** Any of them cancels the request. */
   readonly signals?: readonly AbortSignal[];
-  /** Repeats this request after a 429 or 503 whose `Retry-After` fits the deadline. Other requests are not held up. */
-  readonly retry?: boolean;
+  /** Asked before each repetition, for callers that count requests or repeat them by themselves. */
+  readonly mayRepeat?: () => boolean;
   /** For hosts that limit by client address: a 429, or a 503 with `Retry-After`, pauses all requests to the host. */
   readonly rateLimit?: {
     /** Milliseconds within which attempts may start; 0 fails at once while the host is paused. */
@@ -47,7 +45,10 @@ export interface HttpResponse<Body = Buffer> {
 
 type ReadBody<Body> = (body: Readable) => Body | Promise<Body>;
 
-/** The outbound HTTP client. Every status is a response; when retries run out, the last response is returned. */
+/**
+ * The outbound HTTP client. It repeats a request that met a rate limit while the pause fits the deadline. Every status
+ * is a response; when retries run out, the last response is returned.
+ */
 export class HttpClient {
   readonly #openTransport: OpenTransport | undefined;
   readonly #queues = new BoundedMap<HostQueue>(HOSTS);
@@ -81,7 +82,7 @@ export class HttpClient {
   /** As `stream`, following redirects. Only for public files whose content the caller verifies. */
   async download(url: string, request: Pick<HttpRequest, 'timeoutMs' | 'signals'>): Promise<HttpResponse<Readable>> {
     for (let at = url, redirects = 0; ; redirects++) {
-      const response = await this.stream(at, { ...request, idleMs: request.timeoutMs, retry: true });
+      const response = await this.stream(at, { ...request, idleMs: request.timeoutMs });
       const { location } = response.headers;
       if (!REDIRECTS.has(response.status) || location === undefined || redirects === MAX_REDIRECTS) return response;
       response.body.destroy();
@@ -106,11 +107,11 @@ export class HttpClient {
       try {
         const leftMs = rateLimit === undefined ? Math.ceil(notAfter - performance.now()) : timeoutMs;
         const response = await withDeadline(leftMs, request, (signal) => exchange(pool, url, request, signal, read));
-        const pauseMs = pauseAfter(response, request, attempt);
+        const pauseMs = pauseAfter(response.status, retryAfterMs(response.headers, Date.now()), attempt);
         if (pauseMs === null) return response;
         notBefore = performance.now() + pauseMs;
         if (rateLimit !== undefined) queue.pause(pauseMs);
-        if (notBefore >= notAfter) return response;
+        if (notBefore >= notAfter || request.mayRepeat?.() === false) return response;
         if (response.body instanceof Readable) response.body.destroy();
       } finally {
         queue.leave();
@@ -187,16 +188,4 @@ function withDeadline<T>(
     const forget = onAbort(signals, () => stop(cancelled()));
     void work(signal).then(resolve, reject).then(cleanUp);
   });
-}
-
-/** Milliseconds until the request may be repeated; null when the response is final. */
-function pauseAfter(
-  { status, headers }: HttpResponse<unknown>,
-  { retry = false, rateLimit }: HttpRequest,
-  attempt: number,
-): number | null {
-  if ((status !== 429 && status !== 503) || (!retry && rateLimit === undefined)) return null;
-  const told = retryAfterMs(headers, Date.now());
-  if (told === null && (status === 503 || rateLimit === undefined)) return null;
-  return Math.max(told ?? 0, backoff(attempt, PAUSE, Math.random));
 }

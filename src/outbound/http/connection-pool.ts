@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { callbackify } from 'node:util';
 import { Agent, buildConnector, type Dispatcher } from 'undici';
-import { destinationOf, type OpenTransport } from '../proxy/transport.js';
+import { destinationOf, EACH_ADDRESS, type OpenTransport } from '../proxy/transport.js';
 
 /** Milliseconds until a connection must be open. */
 const CONNECT_MS = 10_000;
@@ -11,7 +11,7 @@ export type ConnectionPool = Pick<Dispatcher, 'request' | 'destroy'>;
 
 /** Keep-alive connections over what `openTransport` opens. TLS is spoken with the server itself, with SNI. */
 export function connectionPool(openTransport: OpenTransport | undefined): ConnectionPool {
-  const connector = buildConnector({ timeout: CONNECT_MS });
+  const connector = buildConnector({ timeout: CONNECT_MS, ...EACH_ADDRESS });
   const connect = (options: buildConnector.Options): Promise<Socket> =>
     new Promise((resolve, reject) =>
       connector(options, (error, socket) => (error === null ? resolve(socket) : reject(error))),

@@ -1,7 +1,7 @@
 import { request as httpRequest, type RequestOptions } from 'node:http';
 import { isIPv6, type Socket } from 'node:net';
 import type { ProxyAddress } from '../../config/proxy-address.js';
-import type { Destination, VsockConnector } from '../proxy/transport.js';
+import { type Destination, EACH_ADDRESS, type VsockConnector } from '../proxy/transport.js';
 
 /** Milliseconds until the proxy must have opened the tunnel. */
 const OPEN_MS = 10_000;
@@ -35,7 +35,7 @@ async function placeOf(proxy: ProxyAddress, connectVsock: VsockConnector): Promi
     case 'unix':
       return { socketPath: proxy.path };
     case 'tcp':
-      return { host: proxy.host, port: proxy.port };
+      return { host: proxy.host, port: proxy.port, ...EACH_ADDRESS };
     case 'vsock': {
       const socket = await connectVsock({ cid: proxy.cid, port: proxy.port, deadlineMs: OPEN_MS }).catch(noTunnel);
       return { createConnection: () => socket };

@@ -8,7 +8,7 @@ import { urlToHttpOptions } from 'node:url';
 import { retryAfterMs } from '../../encoding/retry-after.js';
 import { boundedBytes } from '../bounded-body.js';
 import { defaultRoute } from '../proxy/route.js';
-import { destinationOf } from '../proxy/transport.js';
+import { destinationOf, EACH_ADDRESS } from '../proxy/transport.js';
 
 export interface UnpooledRequest {
   /** Sent with POST; null for GET. */
@@ -93,7 +93,7 @@ async function connect(url: URL, path: string | null, signal: AbortSignal): Prom
   if (!/^https?:$/.test(url.protocol)) throw new TypeError('the URL must begin with http:// or https://');
   const to = destinationOf(url);
   const tunnel = path === null ? await defaultRoute()?.(to, signal) : null;
-  const address = path === null ? { host: to.host, port: to.port } : { path };
+  const address = path === null ? { host: to.host, port: to.port, ...EACH_ADDRESS } : { path };
   const socket =
     to.scheme === 'http'
       ? (tunnel ?? netConnect(address))

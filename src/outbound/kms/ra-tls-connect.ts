@@ -3,7 +3,7 @@ import { connect as tlsConnect, type ConnectionOptions, type TLSSocket } from 'n
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { KmsClientError } from '../../errors/kms-client-error.js';
 import { serverName } from '../http/unpooled.js';
-import type { OpenTransport } from '../proxy/transport.js';
+import { EACH_ADDRESS, type OpenTransport } from '../proxy/transport.js';
 
 /** How the server must prove itself. */
 export interface ServerTrust {
@@ -71,6 +71,7 @@ function handshake(
   const options: ConnectionOptions = {
     host,
     port,
+    ...EACH_ADDRESS,
     ...serverName(host),
     minVersion: 'TLSv1.3',
     ALPNProtocols: ['http/1.1'],

@@ -18,6 +18,7 @@ export async function probeWebhook(url: string): Promise<void> {
     .request(address.url(''), {
       maxBytes: MAX_ANSWER_BYTES,
       timeoutMs: PROBE_MS,
+      mayRepeat: () => false,
     })
     .catch((cause: unknown) => {
       throw unavailable(cause);

@@ -18,7 +18,7 @@ export interface WebhookAnswer {
 
 /**
  * Sends `body`, or GET for null, to `path` below the configured URL; "" is the URL itself. No redirects, and
- * no retry unless the service asks for one with `Retry-After`.
+ * no retry unless the service limits the rate.
  * @throws PolicyError BACKEND_UNAVAILABLE when there is no answer
  */
 export type WebhookExchange = (path: string, body: string | null) => Promise<WebhookAnswer>;
@@ -31,7 +31,7 @@ export function createWebhookExchange(configured: string, version: string, timeo
     const place = address.place(path);
     const headers = body === null ? common : { ...common, ...traceHeaders(), 'content-type': 'application/json' };
     const { status, body: bytes } = await http
-      .request(address.url(path), { headers, body, timeoutMs, maxBytes: MAX_ANSWER_BYTES, retry: true })
+      .request(address.url(path), { headers, body, timeoutMs, maxBytes: MAX_ANSWER_BYTES })
       .catch((cause: unknown) => {
         throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${place})`, { cause });
       });

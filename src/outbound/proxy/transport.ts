@@ -1,6 +1,12 @@
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 
+/**
+ * Options of every TCP connection to a name. By default Node gives each address but the last 250 ms, in which a
+ * distant host cannot answer.
+ */
+export const EACH_ADDRESS = { autoSelectFamilyAttemptTimeout: 2_000 } as const;
+
 export interface Destination {
   /** Name or address; IPv6 without brackets. */
   readonly host: string;

@@ -75,11 +75,12 @@ describe('Retry-After', () => {
   });
 
   it.each<[Partial<HttpRequest>, number, string, number]>([
-    [{}, 429, '0', 429],
-    [{ retry: true }, 429, '0', 200],
-    [{ retry: true }, 503, '0', 200],
-    [{ retry: true }, 429, '', 429],
-    [{ retry: true }, 429, '3600', 429],
+    [{ mayRepeat: () => false }, 429, '0', 429],
+    [{}, 429, '0', 200],
+    [{}, 503, '0', 200],
+    [{}, 429, '', 200],
+    [{}, 503, '', 503],
+    [{}, 429, '3600', 429],
     [{ rateLimit: { waitMs: 10_000 } }, 429, '', 200],
     [{ rateLimit: { waitMs: 10_000 } }, 503, '', 503],
   ])('%j after %i with "%s" gives %i, and the host stays usable', async (request, status, after, result) => {

@@ -37,11 +37,12 @@ beforeEach(async () => {
 });
 afterEach(() => service.stop());
 
-const policyOf = (calls: 'auto' | 'authorize' | 'bootAuth' = 'auto'): AppAuthorizer =>
+const policyOf = (calls: 'auto' | 'authorize' | 'bootAuth' = 'auto', timeoutMs = 10_000): AppAuthorizer =>
   createWebhookPolicy({
     url,
     version: '1',
     calls,
+    timeoutMs,
     onGeneration: (generation) => void said.push(generation),
     now: () => now,
   });
@@ -122,6 +123,8 @@ describe('an auth service that knows launch tickets', () => {
   it.each([500, 502, 503, 400, 422, 429, 302])(
     'is not taken for an older one because it answers %i at first',
     async (status) => {
+      // A 429 is repeated until the deadline.
+      if (status === 429) policy = policyOf('auto', 3000);
       service.status = status;
       expect(await decide()).toBe('BACKEND_UNAVAILABLE');
       service.status = null;

@@ -50,7 +50,6 @@ export class Endpoint {
       headers: { ...HEADERS, ...this.#address.headers },
       timeoutMs: this.#config.timeoutMs,
       maxBytes: MAX_ANSWER_BYTES,
-      retry: true,
     });
     if (status !== 200) throw new NoVote(`HTTP status ${status}`);
     try {
