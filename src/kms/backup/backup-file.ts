@@ -1,4 +1,5 @@
 // The stored format of a backup (spec/backup.md section 1).
+import { sha256 } from '../../crypto/sha256.js';
 import { hex } from '../../encoding/hex.js';
 import { JsonFields } from '../../encoding/json-fields.js';
 import { readJson } from '../../encoding/json.js';
@@ -6,7 +7,8 @@ import { FormatError } from '../../errors/format-error.js';
 import type { BackupPolicy, Holder } from './holders.js';
 
 const FORMAT = 'dstack-kms-backup';
-const VERSION = 1;
+/** The one that is written. In version 1 a share does not name its backup. */
+export const BACKUP_VERSION = 2;
 export const MAX_BACKUP_BYTES = 1024 * 1024;
 export const MAX_BACKUP_EPOCHS = 1024;
 /** Characters of an armored age file with one share; about 2,400 for a hybrid key. */
@@ -24,6 +26,7 @@ export interface HolderEntry extends Holder {
 
 /** The public part. Bytes are in lower-case hex. */
 export interface BackupHeader extends BackupPolicy {
+  readonly version: 1 | typeof BACKUP_VERSION;
   /** Unix seconds, by the clock of the KMS. */
   readonly createdAt: number;
   /** By epoch, from 0 on. */
@@ -38,15 +41,15 @@ export interface Backup extends BackupHeader {
 }
 
 export function writeBackup(backup: Backup): string {
-  return `${JSON.stringify({ format: FORMAT, version: VERSION, ...backup }, null, 2)}\n`;
+  return `${JSON.stringify({ format: FORMAT, ...backup }, null, 2)}\n`;
 }
 
 /** What the cipher and the signatures authenticate. It does not change when the file is reformatted. */
-export function headerBytes({ createdAt, threshold, roots, holders }: BackupHeader): Uint8Array {
+export function headerBytes({ version, createdAt, threshold, roots, holders }: BackupHeader): Uint8Array {
   return Buffer.from(
     JSON.stringify([
       FORMAT,
-      VERSION,
+      version,
       createdAt,
       threshold,
       roots.map(({ caPubkey, k256Pubkey }) => [caPubkey, k256Pubkey]),
@@ -55,14 +58,30 @@ export function headerBytes({ createdAt, threshold, roots, holders }: BackupHead
   );
 }
 
+/**
+ * What each share says about its backup: the header without the shares. A holder decrypts a share on request, and must
+ * be able to tell that it was not copied from the file of another KMS. Empty in version 1.
+ */
+export function shareContext({
+  version,
+  createdAt,
+  threshold,
+  roots,
+  holders,
+}: Omit<BackupHeader, 'holders'> & BackupPolicy): Uint8Array {
+  if (version === 1) return new Uint8Array();
+  const blank = holders.map(({ name, recipient }) => ({ name, recipient, share: '', shareHash: '' }));
+  return sha256(headerBytes({ version, createdAt, threshold, roots, holders: blank }));
+}
+
 /** Checks the form only: see `verifyBackup`. @throws FormatError */
 export function readBackup(input: Uint8Array | string): Backup {
   if (input.length > MAX_BACKUP_BYTES) throw new FormatError(`is larger than ${MAX_BACKUP_BYTES} bytes`);
   const file = new JsonFields(readJson(input), 'is damaged', (detail) => new FormatError(detail));
   if (file.value('format') !== FORMAT) throw new FormatError('is not a KMS backup');
   const version = file.integer('version', 0xffff);
-  if (version !== VERSION)
-    throw new FormatError(`has format version ${version}; this release reads version ${VERSION}`);
+  if (version !== 1 && version !== BACKUP_VERSION)
+    throw new FormatError(`has format version ${version}; this release reads versions 1 and ${BACKUP_VERSION}`);
   const roots = file.objects('roots', MAX_BACKUP_EPOCHS).map((root) => ({
     caPubkey: hex(root.hex('caPubkey', 91)),
     k256Pubkey: hex(root.hex('k256Pubkey', 33)),
@@ -80,7 +99,8 @@ export function readBackup(input: Uint8Array | string): Backup {
   if (signatures.length < roots.length) throw file.refusal('signatures', 'lacks that of a root');
   // One key of the temporary CA, two of each epoch, and the tag.
   const ciphertext = hex(file.hex('ciphertext', 32 + 64 * roots.length + 16));
-  return { createdAt: file.integer('createdAt', MAX_TIME), threshold, roots, holders, ciphertext, signatures };
+  const createdAt = file.integer('createdAt', MAX_TIME);
+  return { version, createdAt, threshold, roots, holders, ciphertext, signatures };
 }
 
 function boundedText(fields: JsonFields, key: string, max: number): string {

@@ -76,7 +76,7 @@ export class Restore {
     const refuse = (reason: string): Error => invalidArgument(`the backup ${reason}`);
     const backup = readOrThrow(() => readBackup(file), refuse);
     readOrThrow(() => verifyBackup(backup, expectedRoots ?? []), refuse);
-    const { share, domain: requested } = await decryptShare(await this.#ownKey(), encryptedShare);
+    const { share, domain: requested } = await decryptShare(await this.#ownKey(), encryptedShare, backup);
     const holder = holderOfShare(backup, share);
     if (holder === undefined) throw invalidArgument('the share is damaged, or belongs to another backup');
     const domain = checkDomain(this.#options.domain || requested);

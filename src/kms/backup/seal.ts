@@ -4,10 +4,18 @@ import { createCipheriv, createDecipheriv } from 'node:crypto';
 import { P256Key } from '../../crypto/p256.js';
 import { sha256 } from '../../crypto/sha256.js';
 import { K256Key } from '../../crypto/sign-message.js';
+import { equalBytes } from '../../encoding/bytes.js';
 import { hex, readHex } from '../../encoding/hex.js';
 import { invalidArgument } from '../../errors/service-error.js';
 import { ageEncrypt } from './age.js';
-import { type Backup, type BackupHeader, headerBytes, type HolderEntry } from './backup-file.js';
+import {
+  type Backup,
+  BACKUP_VERSION,
+  type BackupHeader,
+  headerBytes,
+  type HolderEntry,
+  shareContext,
+} from './backup-file.js';
 import type { BackupPolicy } from './holders.js';
 import { signBackup } from './signatures.js';
 
@@ -17,7 +25,7 @@ const TAG_BYTES = 16;
 /** Each key encrypts one message. */
 const NONCE = new Uint8Array(12);
 /** One point for each byte of the key, and their x coordinate. */
-export const SHARE_BYTES = KEY_BYTES + 1;
+const POINT_BYTES = KEY_BYTES + 1;
 
 export interface BackedUpKeys {
   readonly tmpCaKey: P256Key;
@@ -34,18 +42,21 @@ export async function sealBackup(
   const { split } = await import('shamir-secret-sharing');
   // The library refuses a Buffer.
   const key = Uint8Array.from(random(KEY_BYTES));
-  const shares = await split(key, holders.length, threshold);
-  const entries = holders.map(async ({ name, recipient }, at): Promise<HolderEntry> => {
-    const share = shares[at];
-    if (share?.length !== SHARE_BYTES) throw new TypeError('the key was not split as requested');
-    return { name, recipient, share: await ageEncrypt(recipient, share), shareHash: hex(sha256(share)) };
-  });
-  const header = {
+  const named = {
+    version: BACKUP_VERSION,
     createdAt: Math.floor(now),
     threshold,
     roots: publicKeys(roots),
-    holders: await Promise.all(entries),
-  };
+    holders,
+  } as const;
+  const context = shareContext(named);
+  const shares = (await split(key, holders.length, threshold)).map((points) => Uint8Array.of(...points, ...context));
+  const entries = holders.map(async ({ name, recipient }, at): Promise<HolderEntry> => {
+    const share = shares[at];
+    if (share?.length !== POINT_BYTES + context.length) throw new TypeError('the key was not split as requested');
+    return { name, recipient, share: await ageEncrypt(recipient, share), shareHash: hex(sha256(share)) };
+  });
+  const header = { ...named, holders: await Promise.all(entries) };
   const scalars = [tmpCaKey.scalar, ...roots.flatMap(({ rootCaKey, k256 }) => [rootCaKey.scalar, k256.scalar])];
   const cipher = createCipheriv(CIPHER, key, NONCE).setAAD(headerBytes(header));
   const parts = [...scalars.map((scalar) => cipher.update(scalar)), cipher.final(), cipher.getAuthTag()];
@@ -58,16 +69,26 @@ export async function sealBackup(
   return backup;
 }
 
+export function shareLength(backup: BackupHeader): number {
+  return POINT_BYTES + shareContext(backup).length;
+}
+
+/** False for a share that was made for another backup, also for one of another format version. */
+export function namesBackup(share: Uint8Array, backup: BackupHeader): boolean {
+  return equalBytes(share.subarray(POINT_BYTES), shareContext(backup));
+}
+
 /** undefined if `share` is damaged, or of another backup. */
-export function holderOfShare({ holders }: BackupHeader, share: Uint8Array): HolderEntry | undefined {
+export function holderOfShare(backup: BackupHeader, share: Uint8Array): HolderEntry | undefined {
+  if (!namesBackup(share, backup)) return undefined;
   const hash = hex(sha256(share));
-  return holders.find(({ shareHash }) => shareHash === hash);
+  return backup.holders.find(({ shareHash }) => shareHash === hash);
 }
 
 /** @throws ServiceError INVALID_ARGUMENT unless the shares yield the keys that the header names */
 export async function openBackup(backup: Backup, shares: readonly Uint8Array[]): Promise<BackedUpKeys> {
   const { combine } = await import('shamir-secret-sharing');
-  const keys = await combine(shares.map((share) => Uint8Array.from(share)))
+  const keys = await combine(shares.map((share) => Uint8Array.from(share.subarray(0, POINT_BYTES))))
     .then((key) => decrypt(backup, key))
     .catch(() => {
       throw invalidArgument('the shares do not open this backup');

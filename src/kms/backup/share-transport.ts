@@ -2,8 +2,8 @@
 import { taggedReportData } from '../../crypto/report-data.js';
 import { invalidArgument } from '../../errors/service-error.js';
 import { ageDecrypt, ageEncrypt, type AgeKey } from './age.js';
-import { MAX_ENCRYPTED_SHARE } from './backup-file.js';
-import { SHARE_BYTES } from './seal.js';
+import { type BackupHeader, MAX_ENCRYPTED_SHARE } from './backup-file.js';
+import { shareLength } from './seal.js';
 
 export const CHALLENGE_BYTES = 32;
 
@@ -24,9 +24,10 @@ export function encryptShare(recipient: string, { share, domain }: ShareMessage)
 }
 
 /** @throws ServiceError INVALID_ARGUMENT */
-export async function decryptShare(key: AgeKey, encrypted: string): Promise<ShareMessage> {
+export async function decryptShare(key: AgeKey, encrypted: string, backup: BackupHeader): Promise<ShareMessage> {
   const plaintext = encrypted.length > MAX_ENCRYPTED_SHARE ? null : await ageDecrypt(key, encrypted);
   if (plaintext === null)
     throw invalidArgument('the share was damaged in transit, or encrypted for another KMS process: send it again');
-  return { share: plaintext.slice(0, SHARE_BYTES), domain: Buffer.from(plaintext.subarray(SHARE_BYTES)).toString() };
+  const length = shareLength(backup);
+  return { share: plaintext.slice(0, length), domain: Buffer.from(plaintext.subarray(length)).toString() };
 }

@@ -3,6 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { expect, it } from 'vitest';
 import { parseKmsConfig } from '../../../src/config/kms-config.js';
+import { K256Key } from '../../../src/crypto/sign-message.js';
 import { hex } from '../../../src/encoding/hex.js';
 import { FormatError, tryRead } from '../../../src/errors/format-error.js';
 import { ageDecrypt, type AgeKey, generateAgeKey, readAgeKey } from '../../../src/kms/backup/age.js';
@@ -44,6 +45,23 @@ it('opens with every set of at least 3 of 5 shares, and with no other', async ()
   await expect(openBackup(backup, [...all.slice(3), ...shares.slice(2)])).rejects.toThrow('do not open');
 });
 
+it('refuses a backup that contains other keys than it names', async () => {
+  const held = await openBackup(stored, shares);
+  const [first, second] = held.roots as [BackedUpKeys['roots'][0], BackedUpKeys['roots'][0]];
+  const holders = keys.map(({ recipient }, at) => ({ name: `${at}`, recipient }));
+  for (const lying of [
+    { ...first, rootCaKey: { scalar: second.rootCaKey.scalar, spki: first.rootCaKey.spki } },
+    { ...first, k256: Object.defineProperty(new K256Key(first.k256.scalar), 'scalar', { value: second.k256.scalar }) },
+  ])
+    await expect(
+      sealBackup(
+        { ...held, roots: [lying as typeof first] },
+        { threshold: 2, holders },
+        { random: randomBytes, now: 0 },
+      ),
+    ).rejects.toThrow('contains other keys than it names');
+});
+
 it('finds a changed bit in any byte of the file', () => {
   const accepted = [...Buffer.from(text).keys()].filter((at) => {
     const changed = Buffer.from(text);
@@ -54,7 +72,7 @@ it('finds a changed bit in any byte of the file', () => {
 });
 
 it.each([
-  ['format version 2', text.replace('"version": 1', '"version": 2')],
+  ['format version 3', text.replace('"version": 1', '"version": 3')],
   ['is not a KMS backup', '{}'],
   ['is larger than', ' '.repeat(2 ** 20 + 1)],
 ])('says of a file: %s', (reason, content) => {

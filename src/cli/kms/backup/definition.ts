@@ -55,6 +55,11 @@ function restoreCommand(): Command {
     .requiredOption('--backup <file>', 'the backup file; all holders use the same one')
     .requiredOption('-i, --identity <file>', IDENTITY)
     .requiredOption('--measurement <hex>', 'mr_aggregated of that KMS, computed by yourself', hexOf(32))
+    .option(
+      '--expected-root <hex>',
+      'root public key that you mean to restore; a backup of another is refused',
+      hexOf(33),
+    )
     .option('--domain <name>', 'name for its certificate, unless configured (default: that of the address)')
     .addOption(repeated('--accept-tcb-status <status>', 'accept this besides UpToDate', status))
     .addOption(repeated('--accept-advisory <id>', 'accept this open advisory'))

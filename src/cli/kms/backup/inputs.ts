@@ -3,7 +3,7 @@ import { CommandError } from '../../../errors/command-error.js';
 import { readOrThrow } from '../../../errors/format-error.js';
 import { ageDecrypt, type AgeKey, readAgeKey } from '../../../kms/backup/age.js';
 import { type Backup, readBackup } from '../../../kms/backup/backup-file.js';
-import { holderOfShare } from '../../../kms/backup/seal.js';
+import { holderOfShare, namesBackup } from '../../../kms/backup/seal.js';
 import { verifyBackup } from '../../../kms/backup/signatures.js';
 import { loadNative } from '../../../native/loader.js';
 import { type CommandIo, readInput } from '../../command-io.js';
@@ -23,6 +23,14 @@ export function intactBackup(content: Uint8Array | string, name: string, root: s
   );
 }
 
+export function warnOfFirstFormat({ version }: Backup, io: CommandIo): void {
+  if (version !== 1) return;
+  io.err(
+    'warning: this backup has format 1, whose shares do not name their backup. If your key also has a share of another KMS, ' +
+      'this file may contain that one. Make a new backup as soon as a KMS has these roots',
+  );
+}
+
 /** Decrypts the share of the first key in the identity file that has one. @throws CommandError, VerifyInputError */
 export async function ownShare(
   backup: Backup,
@@ -33,6 +41,11 @@ export async function ownShare(
     const holder = backup.holders.find(({ recipient }) => recipient === key.recipient);
     if (holder === undefined) continue;
     const share = await ageDecrypt(key, holder.share);
+    if (share !== null && !namesBackup(share, backup))
+      throw new CommandError(
+        'REFUSED',
+        `the share of ${holder.name} was copied into this file from another backup: send it to nobody, and tell the other holders`,
+      );
     if (share === null || holderOfShare(backup, share) !== holder)
       throw new CommandError('REFUSED', `the share of ${holder.name} is damaged`);
     return { name: holder.name, share };

@@ -6,18 +6,25 @@ import { type CommandIo, readInput } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { callOnboard, kmsUrl } from '../onboard-client.js';
 import { attestedRecipient, type TrustOptions } from './attested-recipient.js';
-import { intactBackup, ownShare } from './inputs.js';
+import { intactBackup, ownShare, warnOfFirstFormat } from './inputs.js';
 
 export interface RestoreOptions extends TrustOptions {
   readonly backup: string;
   readonly identity: string;
+  /** Lower-case hex. */
+  readonly expectedRoot?: string;
   readonly domain?: string;
 }
 
 /** `dstack kms restore`: the part of one holder. The exit status is 0 only once the KMS has the keys. */
 export async function restoreKms(address: string, options: RestoreOptions, io: CommandIo): Promise<CommandResult> {
   const kms = kmsUrl(address);
-  const backup = intactBackup(await readInput(options.backup, io), options.backup, null);
+  const backup = intactBackup(await readInput(options.backup, io), options.backup, options.expectedRoot ?? null);
+  warnOfFirstFormat(backup, io);
+  if (options.expectedRoot === undefined)
+    io.err(
+      `warning: without --expected-root any backup is accepted. This one is of root ${backup.roots.at(-1)?.k256Pubkey}`,
+    );
   const { name, share } = await ownShare(backup, options.identity, io);
   const recipient = await attestedRecipient(kms, options, io);
   const domain = options.domain ?? kms.hostname.replace(/^\[|\]$/g, '');

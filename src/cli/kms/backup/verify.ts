@@ -1,7 +1,7 @@
 import { type CommandIo, readInput } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { describeBackup } from './describe.js';
-import { intactBackup, ownShare } from './inputs.js';
+import { intactBackup, ownShare, warnOfFirstFormat } from './inputs.js';
 
 export interface VerifyBackupOptions {
   /** Lower-case hex. */
@@ -16,6 +16,7 @@ export async function verifyBackupFile(
   io: CommandIo,
 ): Promise<CommandResult> {
   const backup = intactBackup(await readInput(file, io), file, expectedRoot);
+  warnOfFirstFormat(backup, io);
   const holder = identity === undefined ? null : (await ownShare(backup, identity, io)).name;
   const share = holder === null ? 'No share was checked.' : `Your key opens the share of ${holder}.`;
   return describeBackup(`The backup is intact and signed by the expected root. ${share}`, backup, { holder });
