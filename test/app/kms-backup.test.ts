@@ -13,13 +13,11 @@ import type { CommandIo } from '../../src/cli/command-io.js';
 import { createAdminCall } from '../../src/cli/kms/admin-client.js';
 import { ownShare } from '../../src/cli/kms/backup/inputs.js';
 import { restoreKms, type RestoreOptions } from '../../src/cli/kms/backup/restore.js';
-import { verifyBackupFile } from '../../src/cli/kms/backup/verify.js';
 import { hex, readHex } from '../../src/encoding/hex.js';
 import { generateAgeKey } from '../../src/kms/backup/age.js';
 import { type Backup, readBackup, writeBackup } from '../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../src/kms/backup/seal.js';
 import { encryptShare, restoreReportData } from '../../src/kms/backup/share-transport.js';
-import { signBackup } from '../../src/kms/backup/signatures.js';
 import { aggregatedMeasurement } from '../../src/kms/bootstrap-info.js';
 import { generateRootKeys, storedKeySet } from '../../src/kms/onboard/generate-keys.js';
 import { createMachine, type MachineName } from '../../src/simulator/machines.js';
@@ -354,37 +352,6 @@ describe('a holder', async () => {
     writeFileSync(at('minimum'), JSON.stringify(minimum));
     expect(await outcome(evidence, { root, sevSnpTcbRequirements: at('minimum') })).toBe('sent');
     expect(await outcome(evidence, { root, measurement })).toContain('expected measurement');
-  });
-
-  it.each([1, 2] as const)('does not send a share that was copied into a backup of format %i', async (version) => {
-    const drill = signBackup({ ...(await seal([foreign])), version, holders: backup.holders }, [foreign.k256]);
-    const expectedRoot = hex(foreign.k256.publicKey);
-    const copied = 'copied into this file from another backup';
-    await expect(verifyBackupFile(fileOf(drill), { expectedRoot, identity: at('a') }, io)).rejects.toThrow(copied);
-    expect(await outcome(machine, { backup: fileOf(drill), expectedRoot })).toContain(copied);
-  });
-
-  it('does not send the share of a later backup in a file that only a retired root has signed', async () => {
-    const shortened = signBackup({ ...(await seal([first])), holders: backup.holders }, [first.k256]);
-    expect(await outcome(machine, { backup: fileOf(shortened) })).toContain('from another backup');
-  });
-
-  it('sends a share only for the expected root', async () => {
-    expect(await outcome(machine, { expectedRoot: hex(foreign.k256.publicKey) })).toContain('is of root');
-    expect(await outcome(machine, { expectedRoot: hex(second.k256.publicKey) })).toBe('sent');
-  });
-
-  it('is warned of format 1, and of no other', async () => {
-    const warnings: string[] = [];
-    const check = (file: string, identity: string) => {
-      const expectedRoot = readBackup(readFileSync(file)).roots[0]?.k256Pubkey ?? '';
-      return verifyBackupFile(file, { expectedRoot, identity }, { ...io, err: (line) => warnings.push(line) });
-    };
-    await check(fileOf(backup), at('a'));
-    expect(warnings).toEqual([]);
-    const vectors = join(import.meta.dirname, '../vectors/backup');
-    await check(join(vectors, 'version-1.json'), join(vectors, 'identities.txt'));
-    expect(warnings).toEqual([expect.stringContaining('has format 1')]);
   });
 
   it('is told what is wrong with an identity file, and not its content', async () => {

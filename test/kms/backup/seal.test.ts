@@ -49,16 +49,18 @@ it('refuses a backup that contains other keys than it names', async () => {
   const held = await openBackup(stored, shares);
   const [first, second] = held.roots as [BackedUpKeys['roots'][0], BackedUpKeys['roots'][0]];
   const holders = keys.map(({ recipient }, at) => ({ name: `${at}`, recipient }));
+  // The first reading is the one that is encrypted; later ones sign.
+  const readings = [second.k256.scalar];
+  const k256 = Object.defineProperty(new K256Key(first.k256.scalar), 'scalar', {
+    get: () => readings.pop() ?? first.k256.scalar,
+  });
+  const rootCaKey = { scalar: second.rootCaKey.scalar, spki: first.rootCaKey.spki } as typeof first.rootCaKey;
   for (const lying of [
-    { ...first, rootCaKey: { scalar: second.rootCaKey.scalar, spki: first.rootCaKey.spki } },
-    { ...first, k256: Object.defineProperty(new K256Key(first.k256.scalar), 'scalar', { value: second.k256.scalar }) },
+    { ...first, rootCaKey },
+    { ...first, k256 },
   ])
     await expect(
-      sealBackup(
-        { ...held, roots: [lying as typeof first] },
-        { threshold: 2, holders },
-        { random: randomBytes, now: 0 },
-      ),
+      sealBackup({ ...held, roots: [lying] }, { threshold: 2, holders }, { random: randomBytes, now: 0 }),
     ).rejects.toThrow('contains other keys than it names');
 });
 
