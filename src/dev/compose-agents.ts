@@ -142,14 +142,15 @@ export class ComposeAgents {
     say(`  socket          ${typed(app.agentSocket)}`);
     say(`  shell           . ${typed(environmentFile(app.folder))}`);
     say(`  page            ${app.agentUrl}/`);
+    this.#failures.delete(app.file);
     if (rehearsal !== undefined) await this.#startContainers(app, rehearsal, refusal === null);
+    else if (refusal !== null) this.#failures.set(app.file, new Error(`${app.name} has no keys`));
   }
 
   /** A failure leaves the system running: the user needs its KMS to seal a secret, and boots again by saving. */
   async #startContainers(app: ComposeApplication, rehearsal: Rehearsal, hasKeys: boolean): Promise<void> {
     const { running, say } = this.#context;
     this.#ended.signal.throwIfAborted();
-    this.#failures.delete(app.file);
     const isFirstBoot = !this.#projects.has(app.file);
     const project = this.#projects.get(app.file) ?? new ComposeProject(app, rehearsal, say);
     this.#projects.set(app.file, project);
