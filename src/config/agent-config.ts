@@ -23,6 +23,7 @@ import { type SimulatorConfig, simulatorOf, simulatorTable } from './simulator-c
 import { type LimitedSocket, socketsList } from './sockets-config.js';
 import { ignored } from './unsupported.js';
 import { pathValue, textValue } from './values.js';
+import { type Profile, profileKeys, profileOf } from './weaknesses/weakness.js';
 
 /** Source of evidence. `auto` looks for a device; the others require one kind. */
 export type PlatformChoice = 'auto' | 'tdx' | 'gcp-tdx' | 'sev-snp' | 'nitro' | 'nitro-tpm' | 'development' | 'fixture';
@@ -68,6 +69,7 @@ export interface GuestApiListener extends ListenerConfig {
 }
 
 export interface AgentCore {
+  readonly profile: Profile;
   readonly keysFile: string;
   readonly composeFile: string;
   readonly sysConfigFile: string;
@@ -111,6 +113,7 @@ const proxyAddress = z.string().transform((text, context): ProxyAddress => {
 });
 
 const coreSchema = z.strictObject({
+  ...profileKeys,
   keys_file: pathValue.default('/dstack/.host-shared/.appkeys.json'),
   compose_file: pathValue.default('/dstack/.host-shared/app-compose.json'),
   sys_config_file: pathValue.default('/dstack/.host-shared/.sys-config.json'),
@@ -226,6 +229,7 @@ export function parseAgentConfig(value: unknown, source: string): AgentConfig {
 
 function coreOf(core: z.infer<typeof coreSchema>): AgentCore {
   return {
+    profile: profileOf(core),
     keysFile: core.keys_file,
     composeFile: core.compose_file,
     sysConfigFile: core.sys_config_file,

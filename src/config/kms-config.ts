@@ -19,12 +19,14 @@ import { type OnboardConfig, onboardOf, onboardTable } from './onboard-config.js
 import { type RpcConfig, rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
 import { ignored } from './unsupported.js';
 import { hexText, pathOrBlank, pathValue } from './values.js';
+import { type Profile, profileKeys, profileOf } from './weaknesses/weakness.js';
 import { keysWithoutEffect } from './without-effect.js';
 import { type KmsIdentityConfig, kmsIdentityTable } from './identity-config.js';
 import { type ReadOnlyConfig, readOnlyOf, readOnlyTable } from './read-only-config.js';
 
 /** The checked configuration of the KMS; the names of durations end in their unit. */
 export interface KmsConfig {
+  readonly profile: Profile;
   readonly rpc: RpcConfig;
   readonly onboard: OnboardConfig;
   readonly certDir: string;
@@ -84,6 +86,7 @@ const kmsUrl = z
   });
 
 const core = z.strictObject({
+  ...profileKeys,
   cert_dir: certDirKey,
   keyring_dir: pathValue.nullable().default(null),
   persist: z.boolean().default(true),
@@ -217,6 +220,7 @@ export function parseKmsConfig(
   const problem = adminProblem(admin, raw.admin.insecure_no_auth);
   if (problem !== null) throw new ConfigError('CONFIG_INVALID', `${source}: ${folded.asWritten(problem)}`);
   return {
+    profile: profileOf(raw),
     rpc: rpcOf(rpc),
     onboard: onboardOf(raw.onboard),
     certDir: raw.cert_dir,

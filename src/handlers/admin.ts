@@ -21,6 +21,7 @@ export interface ReloadReport {
 export interface KmsStatus extends ReadinessReport {
   readonly life: string;
   readonly version: string;
+  readonly weaknesses: { id: string; says: string; remedy: string; accepted: boolean }[];
   /** secp256k1 root public key; null while there are no root keys. */
   readonly rootPublicKey: Uint8Array | null;
 }

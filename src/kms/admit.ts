@@ -14,6 +14,7 @@ import type {
   KmsOperation,
   WantedEpochs,
 } from './app-authorizer.js';
+import { CollateralError } from '../errors/collateral-error.js';
 import { callerBootInfo } from './caller-boot-info.js';
 import { denialInContext, isDenial } from './denial.js';
 import type { ImageRules } from '../attestation/appraisal/known-images.js';
@@ -30,6 +31,8 @@ export interface AdmissionRules extends ReleaseGates {
   readonly appraisal: AppraisalPolicy;
   /** null when image verification is switched off; os_image_hash then stays an unverified claim. */
   readonly images: ImageRules | null;
+  /** True to release nothing to an SEV-SNP machine that was verified without AMD's revocation list. */
+  readonly requireSnpRevocationList?: boolean;
   /** Told about each machine that is accepted although a part of its launch was not checked. */
   readonly acceptedUnchecked?: (machine: BootInfo, unchecked: readonly Unchecked[]) => void;
   /** Told about each machine that is accepted. */
@@ -90,6 +93,12 @@ async function check(request: AdmissionRequest, info: BootInfo, rules: Admission
   const { verified, vmConfig } = request;
   assertAcceptable(verified, rules.appraisal, vmConfig);
   assertGateOpen(verified.variant, rules);
+  if (
+    rules.requireSnpRevocationList === true &&
+    verified.platform.kind === 'sev-snp' &&
+    !verified.platform.revocationChecked
+  )
+    throw new CollateralError('COLLATERAL_UNAVAILABLE', "there is no current revocation list of AMD's");
   const authorization = await decide(rules.authorizer, request, info);
   assertBound(request, authorization);
   const keyEpochs = choose(request, authorization.epochs);

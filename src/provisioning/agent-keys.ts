@@ -57,14 +57,11 @@ export function localKeys(inputs: KeySourceInputs & { readonly log: Log }): AppK
   if (keySource(inputs) === 'file') {
     const keys = readKeysFile(keysFile, log);
     checkProvider(keys, inputs);
-    if (keys.keyProvider.kind === 'kms' && pin === null) log.warn({}, UNPINNED);
     log.info({ keysFile, keyProvider: keys.keyProvider.kind }, 'application keys read');
     return keys;
   }
-  if (pin === null) {
-    if (!provisioning.insecureAllowUnpinnedKms) throw new ConfigError('CONFIG_INVALID', `${UNPINNED}. ${HOW_TO_PIN}`);
-    log.warn({}, UNPINNED);
-  }
+  if (pin === null && !provisioning.insecureAllowUnpinnedKms)
+    throw new ConfigError('CONFIG_INVALID', `${UNPINNED}. ${HOW_TO_PIN}`);
   return null;
 }
 

@@ -11,6 +11,7 @@ import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
 import { trySnpMinimum } from '../../src/cli/kms/check/sev-snp.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
+import { KMS_WEAKNESSES } from '../../src/config/weaknesses/kms.js';
 import { hex } from '../../src/encoding/hex.js';
 import { admit } from '../../src/kms/admit.js';
 import { createSelfAuthorization } from '../../src/kms/self-authorization.js';
@@ -146,4 +147,31 @@ it("a development policy, which allows every machine, does not trust AMD's built
   await expect(verifier.verify(await snp().attest(new Uint8Array(64)))).rejects.toMatchObject({
     code: 'SNP_ROOT_NOT_CONFIGURED',
   });
+});
+
+it('under the strict profile, the policy can only raise the minimum, and the revocation list is needed', async () => {
+  const workspace = createWorkspace();
+  const apps = { [hex(app.appId)]: { composeHashes: [hex(app.composeHash)], allowAnyDevice: true } };
+  const machine = await verified(snp({ reportVersion: 5 }));
+  const outcome = async (local: object, published: object, revocationChecked: boolean, ...accepted: string[]) => {
+    const policy = { osImages: [hex(IMAGE)], apps, sevSnpTcbRequirements: [published] };
+    writeFileSync(workspace.policyFile, JSON.stringify(policy));
+    const base = configOf(workspace, everyPlatform(workspace));
+    const { sevSnpTcbRequirements } = trustOf({ sev_snp_tcb_requirements_file: fileOf(JSON.stringify([local])) });
+    const others = Object.keys(KMS_WEAKNESSES).filter((id) => !id.startsWith('snp-'));
+    const profile = { isStrict: true, accepted: [...others, ...accepted] };
+    const config = { ...base, profile, attestation: { ...base.attestation, sevSnpTcbRequirements } };
+    const { rules, sources } = await createKmsServices(config, { clock });
+    const given = { ...machine, platform: { ...machine.platform, revocationChecked } };
+    const request = { verified: given, vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
+    return admit(request, rules)
+      .then(() => 'admitted', String)
+      .finally(() => sources.close());
+  };
+  expect(await outcome(MET, MET, true)).toBe('admitted');
+  expect(await outcome(MET, MISSED, true)).toContain('microcode 84 < 85');
+  expect(await outcome(MISSED, MET, true)).toContain('microcode 84 < 85');
+  expect(await outcome(MISSED, MET, true, 'snp-minimum-lowerable')).toBe('admitted');
+  expect(await outcome(MET, MET, false)).toContain('no current revocation list');
+  expect(await outcome(MET, MET, false, 'snp-revocation-optional')).toBe('admitted');
 });

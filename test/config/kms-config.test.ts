@@ -20,6 +20,7 @@ describe('KMS configuration', () => {
       certDir: '/etc/kms/certs',
       keyringDir: null,
       persist: true,
+      profile: { isStrict: false, accepted: [] },
       expectedRoots: null,
       join: [],
       joinTicketFile: null,

@@ -10,6 +10,8 @@ import { QuoteMetrics } from '../../attester/quote-metrics.js';
 import { QuoteService } from '../../attester/quote-service.js';
 import { queuedEvidence } from '../../attester/queued-evidence.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
+import { agentWeaknesses, assertAgentProfile } from '../../config/weaknesses/agent.js';
+import { logWeaknesses, weaknessGauge } from '../weaknesses.js';
 import type { AgentConfig } from '../../config/agent-config.js';
 import { REPORT_DATA_LENGTH } from '../../crypto/report-data.js';
 import { messageChain } from '../../errors/base.js';
@@ -209,6 +211,9 @@ async function prepare(
   const clock = clockOf(overrides);
   const random = overrides.random ?? randomBytes;
   const compose = readCompose(config, (mistake) => log.warn({}, mistake));
+  assertAgentProfile(config, compose);
+  const weaknesses = agentWeaknesses(config, compose);
+  logWeaknesses(weaknesses, log);
   const sys = readSysConfig(config);
   const now = overrides.now ?? ((): number => performance.now());
   const metrics = new QuoteMetrics();
@@ -302,6 +307,7 @@ async function prepare(
           ...gpuMetrics.metrics(),
           certificateEnds(shown),
           ...server.metrics(),
+          weaknessGauge(weaknesses),
           ...basicProcessMetrics(),
           ...(overrides.processMetrics?.() ?? []),
         ]),

@@ -86,10 +86,7 @@ async function openSocket(path: string, handler: RequestHandler, log: Log): Prom
 
 function guarded(config: AdminTcpConfig, handler: RequestHandler, log: Log): RequestHandler {
   const { token, tokenHash, htpasswdFile } = config;
-  if (isOpenToAll(config)) {
-    log.warn({}, 'core.admin.insecure_no_auth = true: whoever reaches the admin port is an administrator');
-    return handler;
-  }
+  if (isOpenToAll(config)) return handler;
   const credentials = { token, tokenHash, checkPassword: htpasswdFile === null ? null : htpasswdCheck(htpasswdFile) };
   return administratorsOnly(handler, {
     isAdministrator: (headers) => isAdministrator(headers, credentials),

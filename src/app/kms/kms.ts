@@ -1,4 +1,5 @@
 import type { KmsConfig } from '../../config/kms-config.js';
+import { kmsWeaknesses } from '../../config/weaknesses/kms.js';
 import type { ListenAddress, Listener } from '../../http/listen/listener.js';
 import type { TcpPlace } from '../../http/listen/tcp.js';
 import type { ReloadReport } from '../../handlers/admin.js';
@@ -117,6 +118,7 @@ class KmsProcess implements KmsApp {
           ...(await readiness.report()),
           life: this.life === 'stopped' ? 'starting' : this.life,
           version: appVersionHeader(build),
+          weaknesses: kmsWeaknesses(this.#config),
           rootPublicKey: this.#serving?.decisions().release.keyring.current.k256.publicKey ?? null,
         }),
         reload: () => this.reload(),

@@ -22,6 +22,8 @@ import { type KmsAudit, startAudit } from './audit.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
 import { awaitRootEpoch, type Waiting } from '../../outbound/policy/await-root-epoch.js';
+import { kmsWeaknesses } from '../../config/weaknesses/kms.js';
+import { weaknessGauge } from '../weaknesses.js';
 import { logIdentity } from './start-log.js';
 import { auditTo } from '../../http/call-log.js';
 import { KMS_MOUNTS } from '../../handlers/mounts.js';
@@ -201,6 +203,7 @@ function dependencies(
 
 function metricsOf(services: KmsServices): readonly Metric[] {
   return [
+    weaknessGauge(kmsWeaknesses(services.config)),
     ...services.releaseMetrics.metrics(),
     ...services.sources.metrics(),
     ...services.policy.metrics(),

@@ -1,15 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import type { CollateralGetter } from '../../attestation/collateral.js';
-import {
-  SHARED_ENCLAVE_DEVICE_ID,
-  SHARED_ENCLAVE_DEVICE_WARNING,
-} from '../../attestation/evidence/legacy-device-id.js';
 import { QuoteMetrics } from '../../attester/quote-metrics.js';
 import { QuoteService } from '../../attester/quote-service.js';
 import type { TrustRoots } from '../../attestation/trust-roots.js';
 import type { ConfigNews } from '../../config/config-files.js';
 import type { KmsConfig } from '../../config/kms-config.js';
 import { unwritableFolders } from '../../config/unwritable-folders.js';
+import { assertKmsProfile, requiresSnpRevocationList } from '../../config/weaknesses/kms.js';
 import { ConfigError } from '../../errors/config-error.js';
 import type { BuildVersion } from '../../files/build-version.js';
 import type { AdmissionRules } from '../../kms/admit.js';
@@ -100,11 +97,11 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const build = overrides.build ?? buildVersion();
   const environment = overrides.environment ?? {};
   if (overrides.roots === undefined) assertDevelopmentApart(config);
+  assertKmsProfile(config);
   logSettings(config, log);
   for (const { setting, folder, problem } of await unwritableFolders(config))
     log.error({ directory: folder }, `${setting}: ${problem}`);
   logEnvironmentProxy(environment, log);
-  warnOfRelaxations(config, log);
   const servesRealMachines = config.authApi.type !== 'dev' || config.authApi.insecureAllowVendorRoots;
   const roots = overrides.roots ?? trustRoots(config.attestation.rootCa, log, servesRealMachines);
   const sources =
@@ -129,6 +126,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     sevSnpKeyRelease: config.sevSnpKeyRelease,
     nitroEnclaveKeyRelease: config.nitroEnclaveKeyRelease,
     nitroTpmKeyRelease: config.nitroTpmKeyRelease,
+    requireSnpRevocationList: requiresSnpRevocationList(config.profile),
     acceptedUnchecked: ({ appId, osImageHash }, unchecked) =>
       log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),
   };
@@ -198,42 +196,4 @@ export function assertDevelopmentApart({ authApi, attestation: { rootCa }, nitro
     'CONFIG_INVALID',
     `core.auth_api.type = "dev" would give keys to every real machine there is: ${ways}`,
   );
-}
-
-/** Logs, at every start, each setting that weakens a default. */
-function warnOfRelaxations(
-  {
-    appraisal,
-    authApi,
-    attestRpcCert,
-    enforceSelfAuthorization,
-    image,
-    sevSnpKeyRelease,
-    nitroTpmKeyRelease,
-  }: KmsConfig,
-  log: Log,
-): void {
-  if (authApi.type === 'dev') log.warn({}, 'core.auth_api.type = "dev": every genuine caller gets keys');
-  if (!attestRpcCert) log.warn({}, 'core.attest_rpc_cert = false: clients cannot tell this KMS from any other process');
-  if (!enforceSelfAuthorization)
-    log.warn({}, 'core.enforce_self_authorization = false: this KMS runs on whether the policy allows it or not');
-  if (appraisal.acceptedAdvisoryIds === 'any')
-    log.warn(
-      {},
-      'core.appraisal.accepted_advisory_ids = "any": known vulnerabilities of the platform are left to the release policy',
-    );
-  if (!image.verify)
-    log.warn(
-      {},
-      'core.image.verify = false: os_image_hash of TDX, SEV-SNP and NitroTPM callers is what they say it is',
-    );
-  if (image.insecureAnyAcpiTables.length > 0)
-    log.warn(
-      { images: image.insecureAnyAcpiTables },
-      'core.image.insecure_allow_any_acpi_tables: hosts choose code that machines with these images run',
-    );
-  if (appraisal.measurements.deviceId?.includes(SHARED_ENCLAVE_DEVICE_ID))
-    log.warn({}, `core.appraisal.measurements.device_id ${SHARED_ENCLAVE_DEVICE_WARNING}`);
-  if (nitroTpmKeyRelease) log.warn({}, 'core.aws_nitro_tpm_key_release = true: EC2 instances are given keys');
-  if (sevSnpKeyRelease) log.warn({}, 'core.sev_snp_key_release = true: SEV-SNP callers are given keys');
 }

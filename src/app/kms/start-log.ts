@@ -1,16 +1,20 @@
 import type { AuthApiConfig } from '../../config/auth-api-config.js';
 import type { KmsConfig } from '../../config/kms-config.js';
 import { describeChain } from '../../config/chain-config.js';
+import { kmsWeaknesses } from '../../config/weaknesses/kms.js';
 import { hex } from '../../encoding/hex.js';
 import type { RootKeys } from '../../kms/root-keys.js';
 import { webhookAddress } from '../../outbound/policy/webhook-address.js';
 import { certificateEnd } from '../../x509/certificate-end.js';
 import { placeOfKeys } from '../../outbound/store/open-key-store.js';
 import type { Log } from '../../log/log.js';
+import { logWeaknesses } from '../weaknesses.js';
 
-/** Logs the kind of policy, and settings that have no effect. */
-export function logSettings({ authApi, handover, image, withoutEffect }: KmsConfig, log: Log): void {
+/** Logs the kind of policy, the weaknesses, and settings that have no effect. */
+export function logSettings(config: KmsConfig, log: Log): void {
+  const { authApi, handover, image, withoutEffect } = config;
   log.info({ policy: authApi.type }, `policy: ${placeOf(authApi)}`);
+  logWeaknesses(kmsWeaknesses(config), log);
   if (handover === 'off')
     log.info({}, 'no other KMS can join this one: see core.handover and core.onboard.public_key_handover');
   for (const text of withoutEffect) log.warn({}, `without effect: ${text}`);

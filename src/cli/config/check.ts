@@ -4,6 +4,7 @@ import { type ConfigDocument, readConfigFiles, sourceOf } from '../../config/con
 import { parseKmsConfig, readKmsConfig } from '../../config/kms-config.js';
 import { agentMistakes, kmsMistakes } from '../../config/mistakes.js';
 import { otlpSettings } from '../../config/otlp-settings.js';
+import { weaknessLine } from '../../config/weaknesses/weakness.js';
 import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
 import { ConfigError } from '../../errors/config-error.js';
@@ -24,13 +25,18 @@ export async function checkConfig(
 ): Promise<CommandResult> {
   try {
     const document = service === 'kms' ? readKmsConfig(file) : readConfigFiles(file, DEFAULT_CONFIG_FILES);
-    const { problems, notes } = await (service === 'kms' ? checkKms(document, environment) : checkAgent(document));
+    const { problems, notes, weaknesses } = await (service === 'kms'
+      ? checkKms(document, environment)
+      : checkAgent(document));
     if (problems.length > 0) throw new ConfigError('CONFIG_INVALID', `${sourceOf(document)}: ${problems.join('; ')}`);
     const traces = otlpSettings(environment);
     if (traces !== null) notes.push(`traces go to ${new URL(traces.url).origin}, which was not contacted`);
     const { files } = document;
     const read = files.length === 0 ? 'no file: everything at its default' : files.join(', ');
-    return { text: [`OK  ${read}`, ...notes], json: { valid: true, files, notes } };
+    return {
+      text: [`OK  ${read}`, ...notes, ...weaknesses.map(weaknessLine)],
+      json: { valid: true, files, notes, weaknesses },
+    };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
     throw new CommandError(error.code === 'CONFIG_INVALID' ? 'REFUSED' : 'USAGE', messageChain(error));

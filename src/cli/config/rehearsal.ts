@@ -1,3 +1,4 @@
+import type { Weakness } from '../../config/weaknesses/weakness.js';
 import { messageChain } from '../../errors/base.js';
 
 /** Runs steps of a service's start that open no listener, device or connection, and collects all that goes wrong. */
@@ -5,6 +6,7 @@ export class Rehearsal {
   readonly problems: string[] = [];
   /** Warnings, and what cannot be checked on this machine. */
   readonly notes: string[] = [];
+  readonly weaknesses: Weakness[] = [];
 
   /** @param key the setting to blame; null if the step's errors name it. @returns null if the step fails */
   async step<T>(key: string | null, run: () => T | Promise<T>): Promise<T | null> {

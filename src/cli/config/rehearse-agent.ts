@@ -6,6 +6,7 @@ import { trustRoots } from '../../config/trust.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
 import type { AgentConfig } from '../../config/agent-config.js';
 import type { ListenerConfig } from '../../config/listener-config.js';
+import { agentWeaknesses, assertAgentProfile } from '../../config/weaknesses/agent.js';
 import { NO_SYS_CONFIG } from '../../guest-agent/sys-config.js';
 import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.js';
 import { SILENT } from '../../log/log.js';
@@ -44,6 +45,8 @@ export async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
     readCompose(config, (mistake) => rehearsal.problems.push(mistake)),
   );
   const sys = await read(core.sysConfigFile, 'the system configuration', () => readSysConfig(config));
+  rehearsal.weaknesses.push(...agentWeaknesses(config, compose));
+  await rehearsal.step(null, () => assertAgentProfile(config, compose));
   if (compose === null) return rehearsal;
   await rehearsal.step(null, () => {
     const log = { ...SILENT, warn: (_fields: object, text: string) => void rehearsal.notes.push(`warning: ${text}`) };

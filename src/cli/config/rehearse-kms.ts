@@ -3,6 +3,7 @@ import { assertDevelopmentApart } from '../../app/kms/services.js';
 import { trustRoots } from '../../config/trust.js';
 import { readAdminTls } from '../../config/admin-tls.js';
 import type { KmsConfig } from '../../config/kms-config.js';
+import { assertKmsProfile, kmsWeaknesses } from '../../config/weaknesses/kms.js';
 import { checkHolders } from '../../kms/backup/holders.js';
 import { checkDomain } from '../../kms/onboard/domain.js';
 import { SILENT } from '../../log/log.js';
@@ -49,5 +50,7 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
   }
   const { joinTokenFile } = config;
   await rehearsal.step('core.join_token_file', () => checkSourceToken(joinCredentials({ joinTokenFile }).token));
+  rehearsal.weaknesses.push(...kmsWeaknesses(config));
+  await rehearsal.step(null, () => assertKmsProfile(config));
   return rehearsal;
 }

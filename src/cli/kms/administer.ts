@@ -1,3 +1,4 @@
+import { type Weakness, weaknessLine } from '../../config/weaknesses/weakness.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import type { AdminCall } from './admin-client.js';
@@ -10,6 +11,7 @@ const textsOf = (value: unknown): readonly string[] => listOf(value).map(String)
 export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
   const status = await call('GetStatus');
   const checks = listOf(status['checks']) as readonly Readonly<Record<string, string>>[];
+  const weaknesses = listOf(status['weaknesses']) as readonly Weakness[];
   const ready = status['ready'] === true;
   return {
     text: [
@@ -26,6 +28,7 @@ export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
           [reason, detail].filter((text) => text !== '').join(': '),
         ]),
       ),
+      ...(weaknesses.length > 0 ? ['', ...weaknesses.map(weaknessLine)] : []),
     ],
     json: status,
     status: ready ? 0 : 1,

@@ -1,5 +1,5 @@
 import type { AuthApiConfig } from '../../config/auth-api-config.js';
-import { isOpenToOthers } from '../../config/chain-config.js';
+import { hasSnpFloor } from '../../config/weaknesses/kms.js';
 import type { KmsConfig } from '../../config/kms-config.js';
 import { Recent } from '../../cache/recent.js';
 import { PUBLIC_ANSWER_MS } from '../../kms/self-authorization.js';
@@ -52,7 +52,7 @@ type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Forma
 
 /** @param version for the User-Agent of webhook requests */
 export function createKmsPolicy(
-  { attestation, authApi, image, rpc, sevSnpKeyRelease }: KmsConfig,
+  { attestation, authApi, image, profile, rpc, sevSnpKeyRelease }: KmsConfig,
   version: string,
   log: Log,
 ): KmsPolicy {
@@ -67,8 +67,11 @@ export function createKmsPolicy(
   const deciding = whoDecides(authApi, rpc.peerShare, { version, watch, log });
   const policy = {
     ...deciding,
-    authorizer: withLocalSnpMinimum(deciding.authorizer, attestation.sevSnpTcbRequirements, (text) =>
-      log.warn({}, text),
+    authorizer: withLocalSnpMinimum(
+      deciding.authorizer,
+      attestation.sevSnpTcbRequirements,
+      (text) => log.warn({}, text),
+      hasSnpFloor(profile),
     ),
     images: imageCache === null ? null : imageRules(image, imageCache, watch),
     imageCache,
@@ -99,11 +102,6 @@ function whoDecides(
   switch (config.type) {
     case 'webhook': {
       const probe = new Recent(() => probeWebhook(config.url), { maxAgeMs: PUBLIC_ANSWER_MS });
-      if (isOpenToOthers(config.url))
-        log.warn(
-          {},
-          'core.auth_api.webhook.url is plain http: whoever is on the path to that host decides who gets keys',
-        );
       return {
         authorizer: createWebhookPolicy({
           ...config,

@@ -16,7 +16,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSK2AQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiSQoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIikKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCCJZChZGZXRjaFJvb3RFcG9jaHNSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSFAoMc291cmNlX3Rva2VuGAIgASgJEhUKDWxhdW5jaF90aWNrZXQYAyABKAkiUAoSUm9vdEVwb2Noc1Jlc3BvbnNlEigKBmVwb2NocxgBIAMoCzIYLmRzdGFjay5rbXMudjEuUm9vdEVwb2NoEhAKCHByb2JsZW1zGAIgAygJInoKCVJvb3RFcG9jaBINCgVlcG9jaBgBIAEoDRINCgVzdGF0ZRgCIAEoCRIRCgljYV9wdWJrZXkYAyABKAwSEwoLazI1Nl9wdWJrZXkYBCABKAwSEgoKY2hhaW5faGFzaBgFIAEoDBITCgthdHRlc3RhdGlvbhgGIAEoDDLpCAoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLjAQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiSQoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIikKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCCJZChZGZXRjaFJvb3RFcG9jaHNSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSFAoMc291cmNlX3Rva2VuGAIgASgJEhUKDWxhdW5jaF90aWNrZXQYAyABKAkiUAoSUm9vdEVwb2Noc1Jlc3BvbnNlEigKBmVwb2NocxgBIAMoCzIYLmRzdGFjay5rbXMudjEuUm9vdEVwb2NoEhAKCHByb2JsZW1zGAIgAygJInoKCVJvb3RFcG9jaBINCgVlcG9jaBgBIAEoDRINCgVzdGF0ZRgCIAEoCRIRCgljYV9wdWJrZXkYAyABKAwSEwoLazI1Nl9wdWJrZXkYBCABKAwSEgoKY2hhaW5faGFzaBgFIAEoDBITCgthdHRlc3RhdGlvbhgGIAEoDDLpCAoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -100,6 +100,13 @@ export type GetStatusResponse = Message<"dstack.kms.v1.GetStatusResponse"> & {
    * @generated from field: uint32 handover_seconds_left = 7;
    */
   handoverSecondsLeft: number;
+
+  /**
+   * The protections that the configuration lacks.
+   *
+   * @generated from field: repeated dstack.kms.v1.Weakness weaknesses = 8;
+   */
+  weaknesses: Weakness[];
 };
 
 /**
@@ -108,6 +115,48 @@ export type GetStatusResponse = Message<"dstack.kms.v1.GetStatusResponse"> & {
  */
 export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_admin, 1);
+
+/**
+ * Weakness is a protection that the configuration lacks.
+ *
+ * @generated from message dstack.kms.v1.Weakness
+ */
+export type Weakness = Message<"dstack.kms.v1.Weakness"> & {
+  /**
+   * Its name in `core.accept`, such as `unpinned-root`.
+   *
+   * @generated from field: string id = 1;
+   */
+  id: string;
+
+  /**
+   * What it allows.
+   *
+   * @generated from field: string says = 2;
+   */
+  says: string;
+
+  /**
+   * The setting that removes it.
+   *
+   * @generated from field: string remedy = 3;
+   */
+  remedy: string;
+
+  /**
+   * Whether `core.accept` names it.
+   *
+   * @generated from field: bool accepted = 4;
+   */
+  accepted: boolean;
+};
+
+/**
+ * Describes the message dstack.kms.v1.Weakness.
+ * Use `create(WeaknessSchema)` to create a new message.
+ */
+export const WeaknessSchema: GenMessage<Weakness> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 2);
 
 /**
  * ReadinessCheck is the result of one check behind `/ready`.
@@ -149,7 +198,7 @@ export type ReadinessCheck = Message<"dstack.kms.v1.ReadinessCheck"> & {
  * Use `create(ReadinessCheckSchema)` to create a new message.
  */
 export const ReadinessCheckSchema: GenMessage<ReadinessCheck> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 2);
+  messageDesc(file_dstack_kms_v1_admin, 3);
 
 /**
  * ReloadResponse tells what has changed.
@@ -184,7 +233,7 @@ export type ReloadResponse = Message<"dstack.kms.v1.ReloadResponse"> & {
  * Use `create(ReloadResponseSchema)` to create a new message.
  */
 export const ReloadResponseSchema: GenMessage<ReloadResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 3);
+  messageDesc(file_dstack_kms_v1_admin, 4);
 
 /**
  * DrainRequest says which way.
@@ -205,7 +254,7 @@ export type DrainRequest = Message<"dstack.kms.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 4);
+  messageDesc(file_dstack_kms_v1_admin, 5);
 
 /**
  * SetHandoverWindowRequest says for how long.
@@ -226,7 +275,7 @@ export type SetHandoverWindowRequest = Message<"dstack.kms.v1.SetHandoverWindowR
  * Use `create(SetHandoverWindowRequestSchema)` to create a new message.
  */
 export const SetHandoverWindowRequestSchema: GenMessage<SetHandoverWindowRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 5);
+  messageDesc(file_dstack_kms_v1_admin, 6);
 
 /**
  * ListRefusalsResponse lists refused machines since the KMS started, the one seen last first.
@@ -247,7 +296,7 @@ export type ListRefusalsResponse = Message<"dstack.kms.v1.ListRefusalsResponse">
  * Use `create(ListRefusalsResponseSchema)` to create a new message.
  */
 export const ListRefusalsResponseSchema: GenMessage<ListRefusalsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 6);
+  messageDesc(file_dstack_kms_v1_admin, 7);
 
 /**
  * Refusal is a machine with genuine evidence that got no keys. What it says of itself is true only if its OS image is.
@@ -345,7 +394,7 @@ export type Refusal = Message<"dstack.kms.v1.Refusal"> & {
  * Use `create(RefusalSchema)` to create a new message.
  */
 export const RefusalSchema: GenMessage<Refusal> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 7);
+  messageDesc(file_dstack_kms_v1_admin, 8);
 
 /**
  * RefusalReason is one check that failed.
@@ -373,7 +422,7 @@ export type RefusalReason = Message<"dstack.kms.v1.RefusalReason"> & {
  * Use `create(RefusalReasonSchema)` to create a new message.
  */
 export const RefusalReasonSchema: GenMessage<RefusalReason> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 8);
+  messageDesc(file_dstack_kms_v1_admin, 9);
 
 /**
  * PolicyEntry is something to register.
@@ -401,7 +450,7 @@ export type PolicyEntry = Message<"dstack.kms.v1.PolicyEntry"> & {
  * Use `create(PolicyEntrySchema)` to create a new message.
  */
 export const PolicyEntrySchema: GenMessage<PolicyEntry> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 9);
+  messageDesc(file_dstack_kms_v1_admin, 10);
 
 /**
  * CreateRootEpochRequest asks for the next root.
@@ -422,7 +471,7 @@ export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochReque
  * Use `create(CreateRootEpochRequestSchema)` to create a new message.
  */
 export const CreateRootEpochRequestSchema: GenMessage<CreateRootEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 10);
+  messageDesc(file_dstack_kms_v1_admin, 11);
 
 /**
  * FetchRootEpochsRequest names a replica, as OnboardRequest does.
@@ -457,7 +506,7 @@ export type FetchRootEpochsRequest = Message<"dstack.kms.v1.FetchRootEpochsReque
  * Use `create(FetchRootEpochsRequestSchema)` to create a new message.
  */
 export const FetchRootEpochsRequestSchema: GenMessage<FetchRootEpochsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 11);
+  messageDesc(file_dstack_kms_v1_admin, 12);
 
 /**
  * RootEpochsResponse lists the roots of a KMS.
@@ -485,7 +534,7 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
  * Use `create(RootEpochsResponseSchema)` to create a new message.
  */
 export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 12);
+  messageDesc(file_dstack_kms_v1_admin, 13);
 
 /**
  * RootEpoch is the public part of one root.
@@ -541,7 +590,7 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
  * Use `create(RootEpochSchema)` to create a new message.
  */
 export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 13);
+  messageDesc(file_dstack_kms_v1_admin, 14);
 
 /**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.

@@ -2,6 +2,7 @@ import { sourceOf, type ConfigDocument } from '../../../config/config-files.js';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../config/kms-config.js';
 import { kmsMistakes } from '../../../config/mistakes.js';
 import { unwritableFolders } from '../../../config/unwritable-folders.js';
+import { weaknessLine } from '../../../config/weaknesses/weakness.js';
 import { CommandError } from '../../../errors/command-error.js';
 import { ConfigError } from '../../../errors/config-error.js';
 import type { CommandResult } from '../../command-result.js';
@@ -24,7 +25,12 @@ export async function checkKms(
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<CommandResult> {
   const { config, document } = read(file, environment);
-  const problems = [...kmsMistakes(config, document), ...(await rehearseKms(config)).problems];
+  const { weaknesses, ...rehearsal } = await rehearseKms(config);
+  // The weaknesses that an error lists below its first line follow the table.
+  const problems = [
+    ...kmsMistakes(config, document),
+    ...rehearsal.problems.map((text) => text.replace(/\n {2}weakness .*/g, '')),
+  ];
   const trials: readonly Trial[] = [
     {
       subject: 'configuration',
@@ -51,8 +57,11 @@ export async function checkKms(
   ];
   const isFine = trials.every(({ status }) => status !== 'failed');
   return {
-    text: table(trials.map(({ status, subject, tried, says }) => [status, subject, tried, says])),
-    json: { ok: isFine, checks: trials },
+    text: [
+      ...table(trials.map(({ status, subject, tried, says }) => [status, subject, tried, says])),
+      ...(weaknesses.length > 0 ? ['', ...weaknesses.map(weaknessLine)] : []),
+    ],
+    json: { ok: isFine, checks: trials, weaknesses },
     status: isFine ? 0 : 1,
   };
 }

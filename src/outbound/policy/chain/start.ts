@@ -1,4 +1,4 @@
-import { type ChainConfig, isOpenToOthers } from '../../../config/chain-config.js';
+import type { ChainConfig } from '../../../config/chain-config.js';
 import { messageChain } from '../../../errors/base.js';
 import type { Log } from '../../../log/log.js';
 import type { Metric } from '../../../metrics/metric.js';
@@ -12,8 +12,6 @@ const COUNTERS = [
 
 /** Logs what is wrong with endpoints or contract. The KMS starts all the same, since a deployment may yet be confirmed. */
 export function startChainPolicy(config: ChainConfig, peerShare: number, log: Log): ChainPolicy {
-  if (config.rpcUrls.some(isOpenToOthers))
-    log.warn({}, 'core.auth_api.chain.insecure_allow_http: anybody on the path to an endpoint can forge its vote');
   const policy = createChainPolicy(config, { peerShare });
   void logReview(policy, log);
   return policy;

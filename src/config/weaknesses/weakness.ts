@@ -1,0 +1,79 @@
+import { z } from 'zod';
+import { readEnum } from '../../encoding/enum.js';
+import { ConfigError } from '../../errors/config-error.js';
+import { readOrThrow } from '../../errors/format-error.js';
+import type { ProxyProtocolConfig } from '../proxy-protocol-config.js';
+import { enumValue } from '../values.js';
+
+/** A protection that a configuration lacks (docs/reference/weaknesses.md). */
+export interface Weakness {
+  readonly id: string;
+  /** The cause, and what it allows. */
+  readonly says: string;
+  /** The setting that removes it. */
+  readonly remedy: string;
+  /** The configuration names it under `accept`. */
+  readonly accepted: boolean;
+}
+
+export interface Profile {
+  /** The service does not start with a weakness that is not accepted. */
+  readonly isStrict: boolean;
+  readonly accepted: readonly string[];
+}
+
+/** The weaknesses that a service can have, by id. */
+export type Catalogue<Subject> = Readonly<
+  Record<string, { readonly applies: (subject: Subject) => boolean; readonly says: string; readonly remedy: string }>
+>;
+
+/** Keys that the KMS has under `core` and the agent under `default.core`. */
+export const profileKeys = {
+  profile: enumValue(['default', 'strict']).default('default'),
+  accept: z.array(z.string().max(64)).max(64).default([]),
+};
+
+export function profileOf(raw: { readonly profile: string; readonly accept: readonly string[] }): Profile {
+  return { isStrict: raw.profile === 'strict', accepted: raw.accept };
+}
+
+export function weaknessesOf<Subject>(catalogue: Catalogue<Subject>, subject: Subject, profile: Profile): Weakness[] {
+  return Object.entries(catalogue)
+    .filter(([, { applies }]) => applies(subject))
+    .map(([id, { says, remedy }]) => ({ id, says, remedy, accepted: profile.accepted.includes(id) }));
+}
+
+/** For a protection without a setting of its own: the strict profile has it, unless its absence is accepted. */
+export const protects = ({ isStrict, accepted }: Profile, id: string): boolean => isStrict && !accepted.includes(id);
+
+export function weaknessLine({ id, says, remedy, accepted }: Weakness): string {
+  return accepted ? `accepted weakness ${id}: ${says}` : `weakness ${id}: ${says}; ${remedy}`;
+}
+
+/**
+ * @param table where the service has `profile`
+ * @throws ConfigError CONFIG_INVALID for a misspelt id, and under the strict profile for a weakness that is not accepted
+ */
+export function assertAccepted(
+  catalogue: object,
+  weaknesses: readonly Weakness[],
+  { isStrict, accepted: ids }: Profile,
+  table: string,
+): void {
+  for (const [at, id] of ids.entries())
+    readOrThrow(
+      () => readEnum(id, Object.keys(catalogue)),
+      (reason) => new ConfigError('CONFIG_INVALID', `${table}.accept.${at}: ${reason}`),
+    );
+  const open = weaknesses.filter(({ accepted }) => !accepted);
+  if (!isStrict || open.length === 0) return;
+  const lines = open.map((weakness) => `\n  ${weaknessLine(weakness)}`).join('');
+  throw new ConfigError(
+    'CONFIG_INVALID',
+    `${table}.profile is "strict": remove each weakness, or list its id in ${table}.accept${lines}`,
+  );
+}
+
+/** No range of real proxies is wider than a private network's /8 or /7. */
+export const trustsEverybody = (listener: ProxyProtocolConfig | null): boolean =>
+  listener?.trustedProxies?.some(({ address, prefix }) => prefix < (address.includes(':') ? 7 : 8)) === true;
