@@ -2,10 +2,21 @@ import { z } from 'zod';
 import { duration } from './duration.js';
 import { enumValue, hexText } from './values.js';
 
+/** Stands for a provider's key in its URL or headers. */
+export const KEY_MARK = '{key}';
+
+/** A provider's key that is not measured, and the measured headers that carry it. */
+export interface ProviderKey {
+  readonly source: { readonly variable: string } | { readonly file: string };
+  readonly headers: Readonly<Record<string, string>>;
+}
+
 /** Where and how the policy contracts are read (spec/chain.md section 1). */
 export interface ChainConfig {
   /** Paths and queries may hold access keys: show only origins. */
   readonly rpcUrls: readonly string[];
+  /** By entry of `rpcUrls`, for those that have one. */
+  readonly providerKeys: ReadonlyMap<string, ProviderKey>;
   readonly kmsContract: `0x${string}`;
   readonly chainId: number;
   readonly quorum: number;
@@ -17,10 +28,27 @@ export interface ChainConfig {
   readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
 }
 
+/** Headers that carry a credential. With others, a key could choose the server or the chain. */
+const KEY_HEADER = /^(authorization|([a-z\d]+-)*[a-z\d]*(key|token|auth))$/i;
+
+const providerTable = z.strictObject({
+  url: z.string(),
+  key_env: z
+    .string()
+    .regex(/^[A-Za-z_]\w*$/, 'must be the name of a variable')
+    .optional(),
+  key_file: z.string().startsWith('/', 'must be an absolute path').optional(),
+  headers: z.record(z.string(), z.string().regex(/^[ -~]*$/, 'must be printable ASCII')).optional(),
+});
+type Provider = string | z.infer<typeof providerTable>;
+
 /** `core.auth_api.chain` of the KMS. */
 export const chainTable = z
   .strictObject({
-    rpc_urls: z.array(z.string()).min(1).max(16),
+    rpc_urls: z
+      .array(z.union([z.string(), providerTable], 'must be a URL, or a table with url and key_env or key_file'))
+      .min(1)
+      .max(16),
     kms_contract: hexText(20),
     chain_id: z.int().min(1),
     quorum: z.int().optional(),
@@ -31,9 +59,10 @@ export const chainTable = z
     nitro_device_id: enumValue(['auto', 'pcr4', 'legacy']).default('auto'),
     insecure_allow_http: z.boolean().default(false),
   })
-  .superRefine(({ rpc_urls: urls, quorum, insecure_allow_http: allowsHttp }, context) => {
-    const message = urlMistake(urls, allowsHttp);
-    if (message !== null) context.addIssue({ code: 'custom', path: ['rpc_urls'], message });
+  .superRefine(({ rpc_urls: providers, quorum, insecure_allow_http: allowsHttp }, context) => {
+    const urls = providers.map(urlOf);
+    const message = urlMistake(urls, allowsHttp) ?? providers.map(keyMistake).find((text) => text !== null);
+    if (message !== undefined) context.addIssue({ code: 'custom', path: ['rpc_urls'], message });
     if (quorum !== undefined && (quorum < majority(urls) || quorum > urls.length))
       context.addIssue({
         code: 'custom',
@@ -44,7 +73,15 @@ export const chainTable = z
 
 export function chainOf(raw: z.infer<typeof chainTable>): ChainConfig {
   return {
-    rpcUrls: raw.rpc_urls,
+    rpcUrls: raw.rpc_urls.map(urlOf),
+    providerKeys: new Map(
+      raw.rpc_urls
+        .filter((provider) => typeof provider !== 'string')
+        .map(({ url, key_env: variable = '', key_file: file, headers = {} }) => [
+          url,
+          { source: file === undefined ? { variable } : { file }, headers },
+        ]),
+    ),
     kmsContract: `0x${raw.kms_contract}`,
     chainId: raw.chain_id,
     quorum: raw.quorum ?? majority(raw.rpc_urls),
@@ -67,7 +104,11 @@ export function isOpenToOthers(url: string): boolean {
   return protocol === 'http:' && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
 }
 
-function majority(urls: readonly string[]): number {
+function urlOf(provider: Provider): string {
+  return typeof provider === 'string' ? provider : provider.url;
+}
+
+function majority(urls: readonly unknown[]): number {
   return Math.floor(urls.length / 2) + 1;
 }
 
@@ -84,4 +125,24 @@ function urlMistake(urls: readonly string[], allowsHttp: boolean): string | null
     origins.add(origin);
   }
   return null;
+}
+
+/** A key is not measured, so it must have no say in who is asked. */
+function keyMistake(provider: Provider, index: number): string | null {
+  if (typeof provider === 'string') return null;
+  const { url, key_env: variable, key_file: file, headers = {} } = provider;
+  const entry = `entry ${index + 1}`;
+  if (variable === undefined && file === undefined) return `${entry} has neither key_env nor key_file`;
+  if (variable !== undefined && file !== undefined) return `${entry} has both key_env and key_file`;
+  if (![url, ...Object.values(headers)].some((text) => text.includes(KEY_MARK)))
+    return `${entry} has a key, but no ${KEY_MARK} in its url or headers`;
+  if (!Object.keys(headers).every((name) => KEY_HEADER.test(name)))
+    return `${entry}: a header must be authorization, or end in key, token or auth`;
+  const [one, other] = ['a', 'b'].map((key) => {
+    const filled = URL.parse(url.replaceAll(KEY_MARK, key));
+    return filled && [filled.origin, filled.username, filled.password, filled.hash].join(' ');
+  });
+  return one === other && !/%.?\{key\}/.test(url)
+    ? null
+    : `${entry}: ${KEY_MARK} may stand only in the path, the query or a header`;
 }

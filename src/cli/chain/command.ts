@@ -17,6 +17,9 @@ import { activateRoot, compareRoots, registerRoots } from './roots.js';
 import { writeSafeBatches } from './safe-batch.js';
 import { transactionsOf } from './transactions.js';
 
+/** Milliseconds for which one request waits out a rate limit. A command has more time than a caller of the KMS. */
+const RATE_LIMIT_MS = 60_000;
+
 /** `dstack chain check | register | revoke`. Only reads the chain. */
 export async function runChainCommand(
   action: ChainAction,
@@ -24,7 +27,7 @@ export async function runChainCommand(
   environment: NodeJS.ProcessEnv,
 ): Promise<CommandResult> {
   const inputs = await readInputs(action, options, environment);
-  const chain = new Chain(inputs.config);
+  const chain = new Chain(inputs.config, { environment, waitMs: RATE_LIMIT_MS });
   try {
     const review = action === 'check' ? await reviewChain(chain) : null;
     return await chain.with(async (view) => {

@@ -47,8 +47,12 @@ export async function activateRoot({ chain, kms }: TestChain, epoch: number): Pr
   await chain.send(kms, 'activateRootEpoch(uint256,bytes32)', BigInt(epoch), hash);
 }
 
-/** A policy whose clock stands still. @returns a function that lets a second pass, and gives the policy */
-export function steppedPolicy(settings: object, clock = () => Date.now() / 1000): () => ChainPolicy {
+/** A policy whose clock stands still. @returns a function that lets seconds pass, and gives the policy */
+export function steppedPolicy(
+  settings: object,
+  clock = () => Date.now() / 1000,
+  environment: NodeJS.ProcessEnv = {},
+): (seconds?: number) => ChainPolicy {
   let now = 0;
   const sleep = async (ms: number): Promise<void> => {
     // Longer pauses wait for slow endpoints, and a busy machine must not change who answers in time.
@@ -57,11 +61,12 @@ export function steppedPolicy(settings: object, clock = () => Date.now() / 1000)
   };
   const policy = createChainPolicy(chainOf(chainTable.parse({ timeout: 30, ...settings })), {
     clock,
+    environment,
     timing: { ...SYSTEM_TIMING, now: () => now, sleep },
   });
   onTestFinished(() => policy.close());
-  return () => {
-    now += 1000;
+  return (seconds = 1) => {
+    now += seconds * 1000;
     return policy;
   };
 }

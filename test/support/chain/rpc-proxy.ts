@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { createServer } from 'node:http';
+import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { HttpClient } from '../../../src/outbound/http/client.js';
@@ -7,6 +7,7 @@ import { HttpClient } from '../../../src/outbound/http/client.js';
 export interface RpcRequest {
   readonly method: string;
   readonly params: readonly unknown[];
+  readonly http?: Pick<IncomingMessage, 'url' | 'headers'>;
 }
 
 export interface RpcResponse {
@@ -15,7 +16,9 @@ export interface RpcResponse {
 }
 
 /** A number is an HTTP status. */
-export type Behaviour = (request: RpcRequest) => Promise<RpcResponse | number>;
+export type Behaviour = (
+  request: RpcRequest,
+) => Promise<RpcResponse | number | { readonly status: number; readonly headers: Record<string, string> }>;
 
 export interface RpcProxy {
   readonly url: string;
@@ -30,10 +33,10 @@ export const ACCESS_KEY = 'secret-access-key';
 export function forwardTo(url: string): (request: RpcRequest) => Promise<RpcResponse> {
   const http = new HttpClient();
   const options = { headers: { 'content-type': 'application/json' }, timeoutMs: 30_000, maxBytes: 1 << 22 };
-  return async (request) => {
+  return async ({ method, params }) => {
     const { body } = await http.request(url, {
       ...options,
-      body: JSON.stringify({ jsonrpc: '2.0', id: 1, ...request }),
+      body: JSON.stringify({ jsonrpc: '2.0', id: 1, method, params }),
     });
     return JSON.parse(body.toString()) as RpcResponse;
   };
@@ -44,8 +47,9 @@ export async function startProxy(behaviour: Behaviour): Promise<RpcProxy> {
     const serve = async (): Promise<void> => {
       proxy.requests++;
       const call = (await json(request)) as RpcRequest & { id: number };
-      const answer = await proxy.behaviour(call);
+      const answer = await proxy.behaviour({ ...call, http: request });
       if (typeof answer === 'number') response.writeHead(answer).end(`refused ${request.url}`);
+      else if ('status' in answer) response.writeHead(answer.status, answer.headers).end();
       else response.end(JSON.stringify({ ...answer, jsonrpc: '2.0', id: call.id }));
     };
     serve().catch(() => response.destroy());

@@ -7,6 +7,9 @@ import { type Header, readBytes, readCall } from './votes.js';
 /** Over twenty times what upstream's contracts need. Fixed, so that all endpoints run the same call. */
 const GAS = `0x${(2_000_000).toString(16)}`;
 
+/** The code of an account that delegates to a contract begins with this (EIP-7702). */
+const DELEGATION = '0xef0100';
+
 /** What a quorum says that a call did. `reason` is "" for a revert without data. */
 export type Outcome<T> =
   | { readonly kind: 'returned'; readonly value: T }
@@ -28,8 +31,8 @@ export class Block {
 
   call<T>(to: Hex, call: Call<T>): Promise<Outcome<T>> {
     return this.#answers.get(to + call.data, async (): Promise<Outcome<T>> => {
-      const { reverted, data } = await this.#quorum.agreed(this.#subject(call), (endpoint) =>
-        endpoint.ask('eth_call', [{ to, data: call.data, gas: GAS }, this.#at], readCall),
+      const { reverted, data } = await this.#quorum.agreed(this.#subject(call), (endpoint, isAwaited) =>
+        endpoint.ask('eth_call', [{ to, data: call.data, gas: GAS }, this.#at], readCall, isAwaited),
       );
       if (reverted) return { kind: 'reverted', reason: revertReason(data) };
       const value = tryRead(() => call.decode(data));
@@ -56,10 +59,15 @@ export class Block {
     return outcome.kind === 'returned' ? outcome.value : null;
   }
 
-  hasCode(address: Hex): Promise<boolean> {
+  async hasCode(address: Hex): Promise<boolean> {
+    return (await this.accountKind(address)) !== 'key';
+  }
+
+  /** A delegated account has code, and still obeys its key. */
+  accountKind(address: Hex): Promise<'key' | 'delegated' | 'contract'> {
     return this.#answers.get(address, () =>
-      this.#quorum.agreed(`the code of ${address}`, (endpoint) =>
-        endpoint.ask('eth_getCode', [address, this.#at], (response) => readBytes(response) !== '0x'),
+      this.#quorum.agreed(`the code of ${address}`, (endpoint, isAwaited) =>
+        endpoint.ask('eth_getCode', [address, this.#at], (response) => kindOf(readBytes(response)), isAwaited),
       ),
     );
   }
@@ -67,4 +75,9 @@ export class Block {
   #subject({ signature }: Call): string {
     return `${signature.split('(')[0]} at block ${this.header.number}`;
   }
+}
+
+function kindOf(code: Hex): 'key' | 'delegated' | 'contract' {
+  if (code === '0x') return 'key';
+  return code.startsWith(DELEGATION) ? 'delegated' : 'contract';
 }

@@ -24,14 +24,15 @@ export class Quorum {
   }
 
   /** The vote that enough endpoints give. Votes are compared as JSON. */
-  agreed<T>(subject: string, ask: (endpoint: Endpoint) => Promise<T>): Promise<T> {
+  agreed<T>(subject: string, ask: (endpoint: Endpoint, isAwaited: () => boolean) => Promise<T>): Promise<T> {
     const camps = new Map<string, Endpoint[]>();
     const failures: string[] = [];
     let [pending, largest] = [this.endpoints.length, 0];
+    const isAwaited = (): boolean => largest < this.#needed && largest + pending >= this.#needed;
     return new Promise((resolve, reject) => {
       const count = async (endpoint: Endpoint): Promise<void> => {
         try {
-          const vote = await ask(endpoint);
+          const vote = await ask(endpoint, isAwaited);
           const key = JSON.stringify(vote);
           const camp = [...(camps.get(key) ?? []), endpoint];
           camps.set(key, camp);

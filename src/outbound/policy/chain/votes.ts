@@ -1,8 +1,27 @@
 import { isJsonObject } from '../../../encoding/json-fields.js';
 import type { Hex } from './abi.js';
 
-/** Why an endpoint has no vote. Never quotes the endpoint, whose texts may repeat the access key in its URL. */
-export class NoVote extends Error {}
+/** Why an endpoint has no vote. The message never quotes the endpoint, whose texts may repeat its access key. */
+export class NoVote extends Error {
+  readonly #said: string;
+
+  constructor(message: string, said = '') {
+    super(message);
+    this.#said = said;
+  }
+
+  /** The endpoint's own text. Show it through `plainWords` only. */
+  get said(): string {
+    return this.#said;
+  }
+}
+
+/** The node does not have the block. Another node of the provider may, and this one soon. */
+export class NodeBehind extends NoVote {}
+
+// Nodes have no codes for these two, and word them differently.
+const BEHIND = /\b(header|block)\b.{0,80}\bnot found|unknown block/i;
+const STATE_LOST = /missing trie node|\bpruned|\bno state|\bstate\b.{0,90}(not available|unavailable)/i;
 
 export interface Header {
   readonly hash: Hex;
@@ -36,7 +55,7 @@ export function readQuantity(response: unknown): number {
 
 export function readHeader(response: unknown): Header {
   const block = resultOf(response);
-  if (!isJsonObject(block)) throw new NoVote('does not have the block');
+  if (!isJsonObject(block)) throw new NodeBehind('does not have the block');
   const hash = bytes(block['hash']);
   if (hash.length !== 66) throw malformed();
   return { hash, number: quantity(block['number']), timestamp: quantity(block['timestamp']) };
@@ -50,13 +69,16 @@ function isRevert(code: unknown, message: unknown): boolean {
   );
 }
 
-function resultOf(response: unknown): unknown {
+export function resultOf(response: unknown): unknown {
   if (!isJsonObject(response)) throw malformed();
   const { error = null, result } = response;
   if (error === null) return result;
-  throw isJsonObject(error) && typeof error['code'] === 'number'
-    ? new NoVote(`JSON-RPC error ${error['code']}`)
-    : malformed();
+  if (!isJsonObject(error) || typeof error['code'] !== 'number') throw malformed();
+  const said = typeof error['message'] === 'string' ? error['message'].slice(0, 512) : '';
+  const text = `JSON-RPC error ${error['code']}`;
+  if (STATE_LOST.test(said))
+    throw new NoVote(`${text}: it no longer has the state of this block; use an archive endpoint`, said);
+  throw new (BEHIND.test(said) ? NodeBehind : NoVote)(text, said);
 }
 
 function bytes(value: unknown): Hex {

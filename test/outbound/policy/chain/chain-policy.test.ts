@@ -5,6 +5,7 @@ import { type AbiValue, contractFunction, ZERO_HASH } from '../../../../src/outb
 import type { ChainPolicy } from '../../../../src/outbound/policy/chain/chain-policy.js';
 import { epochCall } from '../../../../src/outbound/policy/chain/questions.js';
 import {
+  activateRoot,
   addRoot,
   APP_ID,
   COMPOSE,
@@ -15,6 +16,7 @@ import {
   OS_IMAGE,
   steppedPolicy,
 } from '../../../support/chain/machines.js';
+import { distant } from '../../../support/chain/providers.js';
 import { ACCESS_KEY, type Behaviour, forwardTo, startProxy } from '../../../support/chain/rpc-proxy.js';
 import { startTestChain, type TestChain } from '../../../support/chain/test-chain.js';
 
@@ -107,10 +109,55 @@ it('does not let one endpoint move the confirmed block back while another is cut
 it('decides on the new block when its head was replaced', async () => {
   await mine(1);
   const policy = policyWith()();
-  await policy.assertUsable();
+  await policy.currentRoot?.();
   await node.chain.rpc('anvil_rollback', 1);
   await node.chain.send(APP_ID, 'removeComposeHash(bytes32)', COMPOSE);
   await expect(ask(policy)).rejects.toMatchObject(refused('Compose hash'));
+});
+
+it('does not decide on a replaced block that a node still has', async () => {
+  await mine(1);
+  const replaced = (await node.chain.rpc<{ hash: string }>('eth_getBlockByNumber', 'latest', false)).hash;
+  const parent = (await node.chain.rpc<{ parentHash: string }>('eth_getBlockByHash', replaced, false)).parentHash;
+  let isReplaced = false;
+  // Geth keeps the state of such a block, and anvil does not. It is that of its parent here.
+  const geth: Behaviour = async (request) => {
+    const at = request.params[1] as { blockHash?: string; requireCanonical?: boolean } | undefined;
+    if (!isReplaced || at?.blockHash !== replaced) return honest(request);
+    return at.requireCanonical === true
+      ? { error: { code: -32_000, message: 'hash is not currently canonical' } }
+      : honest({ ...request, params: [request.params[0], { blockHash: parent }] });
+  };
+  const policy = (await behind([geth])).later();
+  await policy.currentRoot?.();
+  await node.chain.rpc('anvil_rollback', 1);
+  await node.chain.send(APP_ID, 'removeComposeHash(bytes32)', COMPOSE);
+  isReplaced = true;
+  await expect(ask(policy)).rejects.toMatchObject(refused('Compose hash'));
+});
+
+it('does not let one endpoint choose the block by giving it the time of the head', async () => {
+  const { hash } = await node.chain.rpc<{ hash: string }>('eth_getBlockByNumber', 'latest', false);
+  await node.chain.send(APP_ID, 'removeComposeHash(bytes32)', COMPOSE);
+  const liar: Behaviour = async (request) => {
+    const answer = (await honest(request)) as { result: object };
+    return request.method === 'eth_getBlockByNumber' ? { result: { ...answer.result, hash } } : answer;
+  };
+  const slow = distant(honest, 50);
+  await expect(ask((await behind([liar, slow, slow])).later())).rejects.toMatchObject(refused('Compose hash'));
+});
+
+it('releases no later epoch once the contract has lost its epochs', async () => {
+  const { chain, kms } = node;
+  await upgrade();
+  await addRoot(node, 0);
+  await addRoot(node, 1);
+  await chain.send(kms, 'addOsImageHashAtEpochs(uint256,uint256,bytes32)', 1n, 1n, OS_IMAGE);
+  await activateRoot(node, 1);
+  await chain.send(kms, 'upgradeToAndCall(address,bytes)', await chain.deploy(bytecode('OldKms')), '0x');
+  const policy = policyWith({ confirmations: 1 })();
+  await expect(ask(policy)).rejects.toMatchObject(refused('no longer has epochs'));
+  expect(await policy.authorizeApp(MACHINE, 'app_get_key', { rootEpoch: 0 })).toHaveProperty('epochs');
 });
 
 it('names a wrong address, a wrong chain and an old head', async () => {

@@ -126,7 +126,7 @@ it(
         delay: (request) => delay(lag * 4).then(() => honest(request)),
         rateLimit: async (request) =>
           way === 0
-            ? 429
+            ? { status: 429, headers: { 'retry-after': '3600' } }
             : request.method === 'eth_call'
               ? { error: { code: -32_000, message: 'rate limit' } }
               : honest(request),
