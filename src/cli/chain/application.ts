@@ -1,6 +1,7 @@
 import { CommandError } from '../../errors/command-error.js';
-import { contractFunction, type Hex, ZERO_ADDRESS, ZERO_HASH } from '../../outbound/policy/chain/abi.js';
+import { contractFunction, type Hex, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../outbound/policy/chain/abi.js';
 import { APP, KMS } from '../../outbound/policy/chain/functions.js';
+import { anyMachineCall } from '../../outbound/policy/chain/questions.js';
 import { addEntries, appRows, removeEntries, type Rows } from './lists.js';
 import type { ChainOptions } from './options.js';
 import { accountOf } from './owners.js';
@@ -8,6 +9,13 @@ import { ownRules, type Plan } from './plan.js';
 
 export const NO_IMPLEMENTATION =
   'none can be deployed until the owner calls setAppImplementation(<address of a DstackApp implementation>)';
+
+/** Other logs come first when a Safe or a batch sends the transaction. */
+const WHERE_ID = `the id is the second topic of the event AppDeployedViaFactory (${keccak('AppDeployedViaFactory(address,address)').slice(0, 10)}…) in the receipt`;
+/** Those of applications without and with epochs. */
+const INTERFACES = (['0x1e079198', '0xc396c1b0'] as const).map((id) =>
+  contractFunction<[Hex], boolean>('supportsInterface(bytes4)', 'bool')(id),
+);
 
 /** Rules that refuse a machine although all its entries are there. */
 const RESTRICTIONS = [
@@ -20,6 +28,8 @@ export async function registerApp(plan: Plan, kms: Rows, options: ChainOptions):
   const { head } = plan.view;
   const { appId, composeHash, device, anyDevice = false, appEpoch, activate = false } = options;
   if (appId === undefined || !(await head.hasCode(appId))) return deployApp(plan, kms, options);
+  if (!(await isApplication(plan, appId)))
+    return plan.note('failed', 'application', `${appId} is not the contract of an application; ${WHERE_ID}`);
   if (await plan.lacks(kms.contract, KMS.registeredApps(appId), 'application', appId))
     plan.add('anybody', kms.contract, 'registerApp(address)', appId);
   const rows = await appRows(plan, appId);
@@ -43,6 +53,15 @@ export async function registerApp(plan: Plan, kms: Rows, options: ChainOptions):
       );
     plan.add('owner', appId, 'advanceAppEpoch(uint256)', rows.current);
   }
+}
+
+/** One with rules of its own may refuse any machine, also by reverting with a reason. DstackKms answers too. */
+async function isApplication({ view: { head, config } }: Plan, appId: Hex): Promise<boolean> {
+  if (appId === config.kmsContract) return false;
+  const answer = await head.call(appId, anyMachineCall(appId));
+  if (answer.kind === 'returned' || (answer.kind === 'reverted' && answer.reason !== '')) return true;
+  for (const call of INTERFACES) if ((await head.probe(appId, call)) === true) return true;
+  return false;
 }
 
 export async function revokeApp(plan: Plan, appId: Hex, options: ChainOptions): Promise<void> {
@@ -78,11 +97,7 @@ async function deployApp(plan: Plan, kms: Rows, options: ChainOptions): Promise<
   if (owner === null) return fail('a new one needs --owner');
   if ((await plan.view.head.read(kms.contract, KMS.appImplementation)) === ZERO_ADDRESS) return fail(NO_IMPLEMENTATION);
   plan.note('missing', 'application', `a new contract, owned by ${owner}`);
-  plan.note(
-    'warning',
-    'application',
-    "deploy the machine with that contract as its id: the address of the receipt's first log",
-  );
+  plan.note('warning', 'application', `deploy the machine with that contract as its id; ${WHERE_ID}`);
   const entries = [anyDevice, devices[0] ?? ZERO_HASH, compose];
   // The contracts of dstack 0.5 have only the shorter form.
   if (kms.hasEpochs)

@@ -3,6 +3,7 @@ import { PolicyError } from '../../errors/policy-error.js';
 import { ZERO_ADDRESS } from '../../outbound/policy/chain/abi.js';
 import { Chain } from '../../outbound/policy/chain/chain.js';
 import { KMS } from '../../outbound/policy/chain/functions.js';
+import type { Quorum } from '../../outbound/policy/chain/quorum.js';
 import { reviewChain } from '../../outbound/policy/chain/review.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
@@ -13,8 +14,9 @@ import { addEntries, kmsRows, removeEntries } from './lists.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import { checkOwner } from './owners.js';
 import { Plan } from './plan.js';
-import { activateRoot, compareRoots, registerRoots } from './roots.js';
+import { activateRoot, compareRoots, registerRoots, withdrawRoot } from './roots.js';
 import { writeSafeBatches } from './safe-batch.js';
+import { cancelScheduled } from './scheduled.js';
 import { transactionsOf } from './transactions.js';
 
 /** Milliseconds for which one request waits out a rate limit. A command has more time than a caller of the KMS. */
@@ -34,7 +36,8 @@ export async function runChainCommand(
       const plan = new Plan(view);
       if (review !== null) plan.note('ok', 'contract', review.summary);
       for (const warning of review?.warnings ?? []) plan.note('warning', 'endpoint', warning);
-      await { check, register, revoke }[action](plan, options, inputs);
+      if (action === 'revoke') await revoke(plan, options, chain.quorum);
+      else await { check, register }[action](plan, options, inputs);
       return report(action, plan, options);
     });
   } catch (error) {
@@ -56,18 +59,21 @@ async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise
     await checkOwner(plan, 'app owner', options.appId);
 }
 
-async function register(plan: Plan, options: ChainOptions, { roots }: Inputs): Promise<void> {
+async function register(plan: Plan, options: ChainOptions, { roots, localCa }: Inputs): Promise<void> {
   const { appId, composeHash, device, anyDevice, activate, rootEpoch } = options;
   const kms = await kmsRows(plan);
   if (roots !== null) await registerRoots(plan, kms, roots, options);
   await addEntries(plan, kms, options, roots !== null);
-  if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options);
+  if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options, localCa);
   if ((appId ?? composeHash ?? device ?? anyDevice) !== undefined) await registerApp(plan, kms, options);
 }
 
-async function revoke(plan: Plan, options: ChainOptions): Promise<void> {
-  await removeEntries(plan, await kmsRows(plan), options);
+async function revoke(plan: Plan, options: ChainOptions, quorum: Quorum): Promise<void> {
+  const kms = await kmsRows(plan);
+  await removeEntries(plan, kms, options);
+  if (options.rootEpoch !== undefined) await withdrawRoot(plan, kms, BigInt(options.rootEpoch));
   if (options.appId !== undefined) await revokeApp(plan, options.appId, options);
+  await cancelScheduled(plan, quorum, options);
 }
 
 async function report(action: ChainAction, plan: Plan, { safe }: ChainOptions): Promise<CommandResult> {

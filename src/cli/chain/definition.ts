@@ -33,7 +33,13 @@ export function chainCommand(): Command {
         'also make --root-epoch or --app-epoch the current one',
       ),
     )
-    .addCommand(subcommand('revoke', 'print the transactions that remove the entries from every epoch'));
+    .addCommand(
+      subcommand('revoke', 'print the transactions that remove the entries from every epoch').option(
+        '--root-epoch <n>',
+        'withdraw the root of this epoch, which was never activated',
+        wholeNumber,
+      ),
+    );
 }
 
 function subcommand(action: ChainAction, description: string): Command {

@@ -11,6 +11,7 @@ import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
 import { readOrThrow } from '../../errors/format-error.js';
 import type { Hex } from '../../outbound/policy/chain/abi.js';
+import { EARLIER, readEpochMarker } from '../../outbound/store/earlier-roots.js';
 import { readInputText } from '../command-io.js';
 import { terminalIo } from '../terminal-io.js';
 import type { ChainAction, ChainOptions } from './options.js';
@@ -18,7 +19,7 @@ import type { Roots } from './roots.js';
 
 export interface Inputs {
   readonly config: ChainConfig;
-  /** The root CA's public key in the key directory, where that can be read. */
+  /** The public key of the newest root CA in the key directory, where that can be read. */
   readonly localCa: Hex | null;
   readonly roots: Roots | null;
 }
@@ -35,10 +36,10 @@ export async function readInputs(
     const roots = options.roots === undefined ? null : await readRoots(options.roots);
     if (options.config === undefined) return { config: fromOptions(options, environment), localCa: null, roots };
     const document = readKmsConfig(options.config);
-    const { authApi, certDir } = parseKmsConfig(document.value, sourceOf(document), environment);
+    const { authApi, certDir, keyringDir } = parseKmsConfig(document.value, sourceOf(document), environment);
     if (authApi.type !== 'chain')
       throw new Error(`${options.config}: core.auth_api.type is "${authApi.type}", not "chain"`);
-    return { config: authApi, localCa: localCa(certDir), roots };
+    return { config: authApi, localCa: await localCa(certDir, keyringDir), roots };
   } catch (error) {
     throw new CommandError('USAGE', messageChain(error));
   }
@@ -47,7 +48,15 @@ export async function readInputs(
 function usageMistake(action: ChainAction, options: ChainOptions): string | null {
   const has = (...names: (keyof ChainOptions)[]): boolean => names.some((name) => options[name] !== undefined);
   const isOfApp = has('composeHash', 'device', 'anyDevice');
-  if (action !== 'check' && !isOfApp && !has('osImage', 'mrAggregated', 'kmsDevice', 'appId', 'roots', 'activate'))
+  if (action === 'revoke' && has('rootEpoch') && has('osImage', 'mrAggregated', 'kmsDevice', 'appId'))
+    return '--root-epoch withdraws a root, and goes alone; entries are revoked in every epoch';
+  const withdraws = action === 'revoke' && has('rootEpoch');
+  if (
+    action !== 'check' &&
+    !withdraws &&
+    !isOfApp &&
+    !has('osImage', 'mrAggregated', 'kmsDevice', 'appId', 'roots', 'activate')
+  )
     return `name what to ${action}, such as --os-image, or --app-id with --compose-hash`;
   if (action === 'revoke' && isOfApp !== has('appId'))
     return '--app-id goes together with --compose-hash, --device or --any-device';
@@ -97,8 +106,10 @@ async function readRoots(path: string): Promise<Roots> {
   };
 }
 
-function localCa(directory: string): Hex | null {
+async function localCa(certDir: string, keyringDir: string | null): Promise<Hex | null> {
   try {
+    const directory =
+      keyringDir === null ? certDir : join(keyringDir, EARLIER, String(await readEpochMarker(keyringDir)));
     return publicKeyOf(readFileSync(join(directory, 'root-ca.crt'), 'utf8'));
   } catch {
     return null;

@@ -1,5 +1,5 @@
 import { CommandError } from '../../errors/command-error.js';
-import { type Call, contractFunction, type Hex } from '../../outbound/policy/chain/abi.js';
+import { type Call, contractFunction, type Hex, keccak } from '../../outbound/policy/chain/abi.js';
 import { APP } from '../../outbound/policy/chain/functions.js';
 import { currentRoot, verifyContract } from '../../outbound/policy/chain/kms-contract.js';
 import type { ChainOptions } from './options.js';
@@ -22,6 +22,21 @@ const LISTS = [
 
 const RANGE = 'AtEpochs(uint256,uint256,bytes32)';
 const MAX_ROWS = 1024n;
+/** Earlier epochs in which a new entry is looked for. */
+const EARLIER_ROWS = 16n;
+/** What an entry lacks where earlier epochs do not list it. */
+const WITHOUT_EARLIER: Readonly<Record<string, string>> = {
+  osImage: 'it serves no application that pins those roots or asks for their keys',
+  composeHash: 'it gets none of their keys, and opens no file that was sealed then',
+  device: 'it gets none of their keys',
+};
+
+/** Selectors of the functions that remove an entry. */
+export const REMOVALS: ReadonlySet<string> = new Set(
+  LISTS.flatMap(({ setter }) =>
+    ['(bytes32)', 'AtEpoch(uint256,bytes32)', RANGE].map((form) => keccak(`remove${setter}${form}`).slice(0, 10)),
+  ),
+);
 
 /** A contract with lists: DstackKms has a row for each root epoch, DstackApp for each app epoch. */
 export interface Rows {
@@ -63,7 +78,15 @@ export async function addEntries(plan: Plan, rows: Rows, options: ChainOptions, 
   const row = BigInt(options[`${kind}Epoch`] ?? rows.current);
   if (row > last && !isNewRow)
     throw new CommandError('REFUSED', `--${kind}-epoch ${row}: ${contract} takes entries up to epoch ${last}`);
-  for (const { name, getter, setter, value } of entries(rows, options)) {
+  for (const { option, name, getter, setter, value } of entries(rows, options)) {
+    const loss = WITHOUT_EARLIER[option];
+    const unlisted = loss === undefined ? [] : await earlierRowsWithout(plan, contract, row, getter, value);
+    if (unlisted.length > 0)
+      plan.note(
+        'warning',
+        name,
+        `${value} is not in ${kind} epoch ${unlisted.join(', ')}, so ${loss}; if it should, register it with that --${kind}-epoch too`,
+      );
     const entry = hasEpochs ? `${value} in ${kind} epoch ${row}` : value;
     if (row > last) plan.note('missing', name, entry);
     else if (!(await plan.lacks(contract, isListed(getter, row, value), name, entry))) continue;
@@ -71,6 +94,19 @@ export async function addEntries(plan: Plan, rows: Rows, options: ChainOptions, 
     else if (kind === 'app') plan.add('owner', contract, `add${setter}AtEpoch(uint256,bytes32)`, row, value);
     else plan.add('owner', contract, `add${setter}${RANGE}`, row, row, value);
   }
+}
+
+async function earlierRowsWithout(
+  plan: Plan,
+  contract: Hex,
+  row: bigint,
+  getter: string,
+  value: Hex,
+): Promise<bigint[]> {
+  const rows: bigint[] = [];
+  for (let earlier = row > EARLIER_ROWS ? row - EARLIER_ROWS : 0n; earlier < row; earlier++)
+    if ((await plan.view.head.probe(contract, isListed(getter, earlier, value))) === false) rows.push(earlier);
+  return rows;
 }
 
 /** Clears every row: callers may ask for earlier epochs, and a prepared one becomes current later. */

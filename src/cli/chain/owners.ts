@@ -11,8 +11,9 @@ export async function accountOf({ view }: Plan, contract: Hex, role: 'owner' | '
 }
 
 /** Seconds; null unless the account is an OpenZeppelin TimelockController. */
-export function delayOf({ view }: Plan, account: Hex): Promise<bigint | null> {
-  return view.head.probe(account, MIN_DELAY);
+export async function delayOf({ view: { head } }: Plan, account: Hex): Promise<bigint | null> {
+  const delay = await head.probe(account, MIN_DELAY);
+  return delay !== null && (await head.accountKind(account)) === 'contract' ? delay : null;
 }
 
 export async function checkOwner(plan: Plan, subject: string, contract: Hex): Promise<void> {
@@ -25,7 +26,9 @@ export async function checkOwner(plan: Plan, subject: string, contract: Hex): Pr
 
 async function describe(plan: Plan, account: Hex | null): Promise<string> {
   if (account === null) return 'nobody';
-  if (!(await plan.view.head.hasCode(account))) return `${account} (a single key)`;
+  const kind = await plan.view.head.accountKind(account);
+  if (kind === 'key') return `${account} (a single key)`;
+  if (kind === 'delegated') return `${account} (a single key, with delegated code)`;
   const delay = await delayOf(plan, account);
   if (delay !== null) return `${account} (a timelock of ${delay} s)`;
   const threshold = await plan.view.head.probe(account, THRESHOLD);

@@ -19,6 +19,8 @@ export class Plan {
   readonly view: View;
   readonly findings: Finding[] = [];
   readonly steps: Step[] = [];
+  /** Operations that must not run. */
+  readonly cancellations: { readonly timelock: Hex; readonly id: Hex }[] = [];
 
   constructor(view: View) {
     this.view = view;

@@ -72,6 +72,7 @@ export async function activateRoot(
   { contract, current, last }: Rows,
   epoch: bigint,
   options: ChainOptions,
+  localCa: Hex | null,
 ): Promise<void> {
   if (epoch === current) return plan.note('ok', SUBJECT, `root epoch ${epoch} is current`);
   if (epoch !== current + 1n || epoch > last)
@@ -86,7 +87,32 @@ export async function activateRoot(
       '--activate needs the --os-image, --mr-aggregated and --kms-device that serve the new epoch',
     );
   const [, , , hash] = await plan.view.head.read(contract, KMS.rootEpoch(epoch));
+  const held = (await publishedRoots(plan)).findIndex(({ ca }) => ca === localCa);
+  if (localCa !== null && held < epoch)
+    return plan.note(
+      'failed',
+      SUBJECT,
+      `the key directory does not end with the root that is registered as epoch ${epoch}, and an activation cannot be undone. ` +
+        `Fetch that root (see dstack kms epochs). If no replica has it, dstack chain revoke --root-epoch ${last} prints popRootEpoch, which withdraws it`,
+    );
+  if (localCa === null)
+    plan.note(
+      'warning',
+      SUBJECT,
+      `no key directory was compared, and an activation cannot be undone: first run dstack kms epochs on each replica`,
+    );
+  else plan.note('ok', SUBJECT, `the key directory has the root of epoch ${epoch}`);
   plan.add('owner', contract, 'activateRootEpoch(uint256,bytes32)', epoch, hash);
+}
+
+/** Takes back the registration of a root that was never current. Its lists are emptied with it. */
+export async function withdrawRoot(plan: Plan, { contract, current, last }: Rows, epoch: bigint): Promise<void> {
+  if (epoch > last) return plan.note('ok', SUBJECT, `root epoch ${epoch} is not registered`);
+  if (epoch <= current) throw new CommandError('REFUSED', `root epoch ${epoch} has been activated, and stays`);
+  if (epoch !== last) throw new CommandError('REFUSED', `withdraw root epoch ${last} first`);
+  const [, k256, , hash] = await plan.view.head.read(contract, KMS.rootEpoch(epoch));
+  plan.note('listed', SUBJECT, `${k256} in root epoch ${epoch}`);
+  plan.add('owner', contract, 'popRootEpoch(uint256,bytes32)', epoch, hash);
 }
 
 /** By epoch. Before any is registered, `kmsInfo` stands for epoch 0. */

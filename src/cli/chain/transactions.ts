@@ -18,10 +18,12 @@ export interface Transaction {
 
 const BATCH = 'address[],uint256[],bytes[],bytes32,bytes32';
 const operationId = contractFunction<AbiValue[], Hex>(`hashOperationBatch(${BATCH})`, 'bytes32');
-const readyAt = contractFunction<[Hex], bigint>('getTimestamp(bytes32)', 'uint256');
+export const readyAt = contractFunction<[Hex], bigint>('getTimestamp(bytes32)', 'uint256');
 const schedule = contractFunction(`scheduleBatch(${BATCH},uint256)`);
 const execute = contractFunction(`executeBatch(${BATCH})`);
-const [UNSCHEDULED, DONE] = [0n, 1n];
+const cancel = contractFunction('cancel(bytes32)');
+const UNSCHEDULED = 0n;
+export const DONE = 1n;
 const MAX_SALT = 256;
 
 /** The steps of a plan as their senders have to send them. */
@@ -33,7 +35,14 @@ export async function transactionsOf(plan: Plan): Promise<readonly Transaction[]
       plan.note('failed', 'owner', `${step.to} has none, so nobody can call ${step.call.signature}`);
     else bySender.set(from, [...(bySender.get(from) ?? []), step]);
   }
-  const transactions: Transaction[] = [];
+  const transactions = plan.cancellations.map(({ timelock, id }): Transaction => ({
+    from: null,
+    sender: `a canceller of timelock ${timelock}`,
+    to: timelock,
+    call: cancel(id),
+    waitSeconds: 0,
+    inner: [],
+  }));
   for (const [from, steps] of bySender) {
     const delay = from === null ? null : await delayOf(plan, from);
     if (from !== null && delay !== null) transactions.push(...(await throughTimelock(plan, from, delay, steps)));

@@ -1,14 +1,17 @@
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { X509Certificate } from 'node:crypto';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { stringify } from 'smol-toml';
+import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
 import { runChainCommand } from '../../../src/cli/chain/command.js';
 import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
 import { OWNER } from '../../../src/dev/chain/development-chain.js';
-import { type Hex, ZERO_ADDRESS } from '../../../src/outbound/policy/chain/abi.js';
+import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../src/outbound/policy/chain/abi.js';
 import { runScript } from '../../support/chain/cast.js';
 import {
+  activateRoot,
   addRoot,
   APP_ID,
   COMPOSE,
@@ -19,7 +22,9 @@ import {
   OS_IMAGE,
   steppedPolicy,
 } from '../../support/chain/machines.js';
+import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
 import { startTestChain, type TestChain } from '../../support/chain/test-chain.js';
+import { vectorText } from '../../support/recorded-kms.js';
 
 const VERSION = { appId: APP_ID, composeHash: [COMPOSE] };
 const IMAGE = { osImage: [OS_IMAGE] };
@@ -74,20 +79,18 @@ it('prepares and activates epochs, and revokes in every row, prepared ones too',
     await expect(later().authorizeKms(MACHINE, 'kms_serve', { rootEpoch })).rejects.toThrow('OS image');
 });
 
-it("goes through OpenZeppelin's timelock, by cast and by Safe batches", { timeout: 60_000 }, async () => {
-  const { chain, kms } = node;
+function deployTimelock(): Promise<Hex> {
   const { bytecode } = createRequire(import.meta.url)(
     '@openzeppelin/contracts/build/contracts/TimelockController.json',
   ) as { bytecode: Hex };
-  const timelock = await chain.deploy(
-    bytecode,
-    'uint256,address[],address[],address',
-    3600n,
-    [OWNER],
-    [OWNER],
-    ZERO_ADDRESS,
-  );
-  const wait = () => chain.rpc('evm_increaseTime', 3600).then(() => chain.rpc('anvil_mine'));
+  return node.chain.deploy(bytecode, 'uint256,address[],address[],address', 3600n, [OWNER], [OWNER], ZERO_ADDRESS);
+}
+
+const wait = () => node.chain.rpc('evm_increaseTime', 3600).then(() => node.chain.rpc('anvil_mine'));
+
+it("goes through OpenZeppelin's timelock, by cast and by Safe batches", { timeout: 60_000 }, async () => {
+  const { chain, kms } = node;
+  const timelock = await deployTimelock();
   await chain.send(kms, 'transferOwnership(address)', timelock);
   expect(await run('check', {})).toMatchObject(says(1, 'has not accepted the ownership'));
   await send('check', {});
@@ -126,4 +129,89 @@ it('says what no transaction of its own can mend', async () => {
   });
   await expect(run('revoke', { appId: APP_ID })).rejects.toMatchObject({ code: 'USAGE' });
   await expect(run('check', { chainId: 1 })).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+});
+
+it('cancels what a timelock has scheduled of a revoked entry, or says that it could not look', async () => {
+  const { chain, kms } = node;
+  const timelock = await deployTimelock();
+  await chain.rpc('anvil_impersonateAccount', timelock);
+  await chain.rpc('anvil_setBalance', timelock, '0xffffffffffffffff');
+  for (const to of [kms, APP_ID]) {
+    await chain.send(to, 'transferOwnership(address)', timelock);
+    await chain.transact({ from: timelock, to, data: contractFunction('acceptOwnership()')().data });
+  }
+  const other = { osImage: [filled(6)] };
+  for (const entry of [IMAGE, other]) await send('register', entry);
+  await wait();
+
+  const honest = forwardTo(chain.url);
+  const proxy = await startProxy(async (request) =>
+    request.method === 'eth_getLogs' ? { error: { code: -32_602, message: 'range too large' } } : honest(request),
+  );
+  onTestFinished(proxy.stop);
+  expect((await run('revoke', { ...IMAGE, rpcUrl: [proxy.url] })).output).toMatch(/not searched.*range too large/);
+
+  const { transactions } = (await run('register', IMAGE)).json as { transactions: [{ to: Hex; data: Hex }] };
+  expect(await run('revoke', IMAGE)).toMatchObject(says(0, "'cancel(bytes32)'"));
+  await send('revoke', IMAGE);
+  await expect(chain.transact({ to: transactions[0].to, data: transactions[0].data })).rejects.toThrow('revert');
+  expect((await run('revoke', IMAGE)).json).toMatchObject({ transactions: [] });
+  expect((await run('register', other)).json).toMatchObject({ transactions: [{ waitSeconds: 0 }] });
+  // Its own scheduled removal is left alone.
+  await send('revoke', VERSION);
+  expect((await run('revoke', VERSION)).output).not.toContain('cancel');
+});
+
+it('calls an account with delegated code a single key', async () => {
+  await node.chain.rpc('anvil_setCode', OWNER, `0xef0100${(await deployTimelock()).slice(2)}`);
+  await node.chain.rpc('anvil_mine');
+  expect(await run('check', {})).toMatchObject(says(0, '(a single key, with delegated code)'));
+  expect((await run('register', IMAGE)).output).not.toContain('timelock');
+});
+
+it("names the event that has an application's id, and registers no other contract", async () => {
+  const { output, text } = await run('register', { composeHash: [COMPOSE], anyDevice: true });
+  const topic = /AppDeployedViaFactory \((0x\w{8})/.exec(output)?.[1];
+  const id = new RegExp(`"${topic}\\w+","0x0{24}(\\w{40})"`).exec(await runScript(node, text))?.[1];
+  expect(await run('check', { ...VERSION, appId: `0x${id}` })).toMatchObject({ status: 0 });
+  for (const appId of [await deployTimelock(), node.kms])
+    expect(await run('register', { appId })).toMatchObject({
+      ...says(1, 'is not the contract of an application'),
+      json: { transactions: [] },
+    });
+});
+
+it.each(['cert_dir', 'keyring_dir'])('activates only the root that is in %s, and withdraws another', async (key) => {
+  const pem = vectorText('kms/dir/root-ca.crt');
+  const directory = key === 'cert_dir' ? folder : join(folder, 'epochs/1');
+  mkdirSync(directory, { recursive: true });
+  writeFileSync(join(directory, 'root-ca.crt'), pem);
+  writeFileSync(join(folder, 'root-epoch'), '1');
+  const config = join(folder, 'kms.toml');
+  writeFileSync(config, stringify({ core: { [key]: folder, auth_api: { type: 'chain', chain: node.settings } } }));
+  const next = { ...IMAGE, mrAggregated: [MEASUREMENT], kmsDevice: [DEVICE], rootEpoch: 1, activate: true };
+  await addRoot(node, 1);
+  expect(await run('register', next)).toMatchObject(says(0, 'no key directory was compared'));
+  for (const roots of [{}, { roots: rootsFile(1) }])
+    expect(await run('register', { ...next, config, ...roots })).toMatchObject({
+      ...says(1, 'revoke --root-epoch 1 prints popRootEpoch'),
+      json: { transactions: [] },
+    });
+  await expect(run('revoke', { ...IMAGE, rootEpoch: 1 })).rejects.toThrow('goes alone');
+  await send('revoke', { rootEpoch: 1 });
+  expect(await run('revoke', { rootEpoch: 1 })).toMatchObject(says(0, 'is not registered'));
+  const ca = new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
+  await node.chain.send(node.kms, 'registerRootEpoch(bytes,bytes,string)', `0x${ca}`, filled(2, 33), 'https://x/');
+  await send('register', { ...next, config });
+  await expect(run('revoke', { rootEpoch: 1 })).rejects.toThrow('has been activated');
+});
+
+it('warns of an entry that earlier epochs lack', async () => {
+  const version = { appId: APP_ID, composeHash: [filled(2)], appEpoch: 1 };
+  expect(await run('register', { ...version, activate: true })).toMatchObject(says(0, 'is not in app epoch 0'));
+  expect((await run('register', { ...VERSION, appEpoch: 1 })).output).not.toContain('is not in');
+  await addRoot(node, 1);
+  await activateRoot(node, 1);
+  await send('register', IMAGE);
+  expect(await run('check', IMAGE)).toMatchObject(says(0, 'is not in root epoch 0, so it serves no application'));
 });

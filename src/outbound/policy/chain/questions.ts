@@ -1,7 +1,16 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../../errors/policy-error.js';
 import type { AppOperation, CurrentEpochs, KmsOperation, WantedEpochs } from '../../../kms/app-authorizer.js';
-import { type AbiValue, type Call, contractFunction, type Hex, keccak, shownReason } from './abi.js';
+import {
+  type AbiValue,
+  type Call,
+  contractFunction,
+  type Hex,
+  keccak,
+  shownReason,
+  ZERO_ADDRESS,
+  ZERO_HASH,
+} from './abi.js';
 
 export interface Question {
   readonly as: 'app' | 'kms';
@@ -42,6 +51,11 @@ export function oldCall({ as, info }: Question): Call<Answer> {
       return { isAllowed, reason: shownReason(reason) };
     },
   };
+}
+
+/** Asks the contract of an application about no machine in particular. */
+export function anyMachineCall(appId: Hex): Call {
+  return OLD.app([appId, ZERO_HASH, ZERO_ADDRESS, ZERO_HASH, ZERO_HASH, ZERO_HASH, ZERO_HASH, '', []]);
 }
 
 /** For later contracts. @throws as `oldCall` */
