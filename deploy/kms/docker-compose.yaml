@@ -5,6 +5,18 @@
 x-configuration: &configuration |
   [core]
   cert_dir = "/var/lib/kms/keys"
+  profile = "strict"
+  # What this KMS lacks, and why (docs/reference/weaknesses.md). Take out each reason that is not yours.
+  accept = [
+    "no-session-binding",  # The boot flow of dstack's OS images cannot bind a session.
+    "open-onboard",        # Keep the port in a private network until the KMS has its keys.
+    "open-handover",       # Without an admin port, nobody could open a window for the next KMS.
+    "unpinned-root",       # The first KMS only: it has no root to name yet.
+    "unwatched-audit-log", # The first KMS only: it has no peer yet.
+  ]
+  # Applications get no certificate for these names. List all other KMSs, also those that you plan.
+  reserved_names = ["<DNS name of another KMS>"]
+  attestation.collateral_cache_dir = "/var/lib/kms/cache/collateral"
   # The first KMS has none of the next three settings: it waits for Onboard.Bootstrap. Every other gets its keys by them.
   expected_root = "<root public key>"
   join = ["https://<another KMS>"]

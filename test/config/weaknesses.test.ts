@@ -94,7 +94,9 @@ describe('a KMS', () => {
   });
 
   it('shows one list in its log, both checks, its status and its metrics, and starts only if all are accepted', async () => {
-    const workspace = createWorkspace();
+    const made = createWorkspace();
+    const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
+    const workspace = { ...made, core: { ...made.core, onboard, auth_api: { type: 'dev' } } };
     const found = kmsWeaknesses(configOf(workspace));
     const [first = '', ...others] = idsOf(found);
     const strict = (accept: string[]) => ({ profile: 'strict', accept });
@@ -122,7 +124,7 @@ describe('a KMS', () => {
     expect(String(stdout).split('\n')).toEqual(expect.arrayContaining(lines));
     const client = await attestedClient(portOf(app), machineOf(testApp('any')));
     onTestFinished(() => client.close());
-    const metrics = (await client.get('/metrics')).text;
+    const metrics = String((await client.get('/metrics')).body);
     expect(metrics.match(/(?<=^dstack_weakness\{id=").*(?=",accepted="true"\} 1$)/gm)).toEqual(idsOf(found));
   }, 60_000);
 });

@@ -4,6 +4,7 @@ import { parse as parseToml } from 'smol-toml';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
+import { assertKmsProfile, kmsWeaknesses } from '../../src/config/weaknesses/kms.js';
 
 // What deploy/kms/ has for container engines and clusters.
 
@@ -13,18 +14,29 @@ const textOf = (path: string): string => readFileSync(fileURLToPath(new URL(`../
 const filled = (text: string): string =>
   text.replace('<root public key>', `02${'ab'.repeat(32)}`).replaceAll(/<[^>]+>/g, 'kms.example.com');
 
-function expectLoads(config: string): void {
-  const { join, expectedRoots } = parseKmsConfig(parseToml(filled(config)), 'kms.toml', {});
-  expect([join.length > 0, expectedRoots?.length]).toEqual([true, 1]);
+function expectLoads(config: string, mayBeFirst = false): void {
+  const read = (text: string) => parseKmsConfig(parseToml(filled(text)), 'kms.toml', {});
+  const { join, expectedRoots, profile } = read(config);
+  expect([join.length > 0, expectedRoots?.length, profile.isStrict]).toEqual([true, 1, true]);
+  assertKmsProfile(read(config));
+  // The list accepts no more than the first KMS needs.
+  const first = read(
+    mayBeFirst ? config.replaceAll(/^.*\b(expected_root|join|auto_bootstrap_domain) =.*/gm, '') : config,
+  );
+  expect(
+    kmsWeaknesses(first)
+      .map(({ id }) => id)
+      .toSorted(),
+  ).toEqual(profile.accepted.toSorted());
 }
 
 describe('Kubernetes', () => {
   test('the KMS takes the configuration', () => expectLoads(textOf('deploy/kms/kubernetes/kms.toml')));
 });
 
-describe('Compose', () => {
-  const text = textOf('deploy/kms/docker-compose.yaml');
+describe.each(['kms', 'gcp'])('Compose in deploy/%s', (folder) => {
+  const text = textOf(`deploy/${folder}/docker-compose.yaml`);
   const file = parse(text) as { readonly configs: Readonly<Record<string, { readonly content: string }>> };
 
-  test('the KMS takes the configuration in it', () => expectLoads(file.configs['kms.toml']?.content ?? ''));
+  test('the KMS takes the configuration in it', () => expectLoads(file.configs['kms.toml']?.content ?? '', true));
 });

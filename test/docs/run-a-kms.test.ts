@@ -24,6 +24,9 @@ it('whoever follows the page has a KMS, and an application that gets keys from i
     folder,
     own: {
       'file.path = "policy.json"\n': `file.path = "policy.json"\n${settings}`,
+      // The simulated machine has that table, with a file of collateral.
+      '[core.attestation]\ncollateral_cache_dir = "collateral"\n\n': '',
+      '"unwatched-audit-log"]': '"unwatched-audit-log", "simulated-evidence"]',
       '10.0.0.5:8000': `127.0.0.1:${port}`,
       'kms.example.com': 'localhost',
       '<measurement of the KMS>': measurement,

@@ -2,6 +2,7 @@ import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
+import { KMS_WEAKNESSES } from '../../../src/config/weaknesses/kms.js';
 import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
 import { IMAGE_URL, startFront } from './front.js';
 import { LOCAL_KEY_PROVIDER } from './guest/launch.js';
@@ -109,7 +110,9 @@ export class Production {
 
   /** Adds one layer to the published image of the KMS, so that its measured Compose file can stay as it is shipped. */
   async #trustSimulatedHardware(): Promise<void> {
-    const core = { attestation: VENDOR_SETTINGS, image: { gcp_pcr0: [GCP_PCR0], download_url: IMAGE_URL } };
+    // This list replaces that of the measured file. test/deploy/manifests.test.ts checks the shipped ones.
+    const accept = Object.keys(KMS_WEAKNESSES);
+    const core = { accept, attestation: VENDOR_SETTINGS, image: { gcp_pcr0: [GCP_PCR0], download_url: IMAGE_URL } };
     const image = `${REGISTRY}/dstack-kms:1`;
     await this.laptop.run(`cd $(mktemp -d)
       cp -r ${VENDOR_FOLDER} vendors
