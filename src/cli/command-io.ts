@@ -5,7 +5,7 @@ import { VerifyInputError } from '../errors/verify-input-error.js';
 /** Input and output of a command. */
 export interface CommandIo {
   /** `-` is standard input. */
-  readFile(path: string): Promise<Uint8Array>;
+  readFile(path: string, maxBytes?: number): Promise<Uint8Array>;
   /** Unix seconds. */
   now(): number;
   /** Lines for standard output and standard error, without newline. */
@@ -23,9 +23,9 @@ export async function readInputText(path: string, io: Pick<CommandIo, 'readFile'
 }
 
 /** @throws VerifyInputError INPUT_UNREADABLE */
-export async function readInput(path: string, io: Pick<CommandIo, 'readFile'>): Promise<Uint8Array> {
+export async function readInput(path: string, io: Pick<CommandIo, 'readFile'>, maxBytes?: number): Promise<Uint8Array> {
   try {
-    return await io.readFile(path);
+    return await io.readFile(path, maxBytes);
   } catch (cause) {
     throw new VerifyInputError('INPUT_UNREADABLE', `cannot read ${path === '-' ? 'standard input' : path}`, { cause });
   }

@@ -1,7 +1,7 @@
 import { createReadStream } from 'node:fs';
 import { BodyTooLarge, boundedBytes } from '../outbound/bounded-body.js';
 
-/** Bytes. A recording of collateral is the largest file a command reads. */
+/** Bytes. Enough for a recording of collateral. What can hold a compose file has a limit of its own. */
 const MAX_FILE_BYTES = 24 * 1024 * 1024;
 
 /** Files, pipes and standard streams of the process, for a command that prints its result. */
@@ -12,10 +12,10 @@ export function terminalIo() {
   });
   return {
     /** `-` is standard input. */
-    async readFile(path: string): Promise<Uint8Array> {
-      const bytes = await boundedBytes(path === '-' ? process.stdin : createReadStream(path), MAX_FILE_BYTES).catch(
+    async readFile(path: string, maxBytes = MAX_FILE_BYTES): Promise<Uint8Array> {
+      const bytes = await boundedBytes(path === '-' ? process.stdin : createReadStream(path), maxBytes).catch(
         (error: unknown) => {
-          throw error instanceof BodyTooLarge ? new Error(`it is larger than ${MAX_FILE_BYTES} bytes`) : error;
+          throw error instanceof BodyTooLarge ? new Error(`it is larger than ${maxBytes} bytes`) : error;
         },
       );
       return new Uint8Array(bytes);

@@ -1,12 +1,12 @@
 import { sha256 } from '../crypto/sha256.js';
+import { MAX_COMPOSE_BYTES } from '../encoding/compose-limits.js';
 import type { JsonFields } from '../encoding/json-fields.js';
 import { decodeExactText } from '../encoding/text.js';
 import { ConfigError } from '../errors/config-error.js';
 import { readOrThrow } from '../errors/format-error.js';
 import { parseJsonDocument } from './json-document.js';
 
-/** Largest compose file in bytes; the boot flow has the same limit (spec/guest-agent.md section 13). */
-export const MAX_COMPOSE_BYTES = 50 * 1024 * 1024;
+export { MAX_COMPOSE_BYTES };
 
 /** The fields of `app-compose.json` that the agent uses; all others matter only for the hash. */
 export interface AppCompose {

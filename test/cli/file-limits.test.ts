@@ -91,7 +91,7 @@ describe('with 256 MiB of heap', () => {
     ['policy', 16 * MIB],
     ['known measurements', 16 * MIB],
     ['evidence', 8 * MIB],
-    ['standard input', 24 * MIB],
+    ['standard input', 232 * MIB],
     ['collateral option', 24 * MIB],
     ['audit segment', 128 * MIB],
     ['checkpoint', 2 * MIB],

@@ -111,10 +111,18 @@ describe('DstackClient takes no bad answer', () => {
     ['no object', '[]'],
     ['a key that is no hex', '{"key":"xy","signature_chain":[]}'],
     ['no signature chain', '{"key":"00"}'],
-    ['an endless one', `{"key":"${'0'.repeat(33 * 1024 * 1024)}"}`],
   ])('%s', async (_what, body) => {
     const client = new DstackClient(await serve(answer(200, body)));
     await expect(client.getKey()).rejects.toMatchObject({ code: 'INVALID_ANSWER' });
+  });
+
+  it('nor an endless one', async () => {
+    const piece = Buffer.alloc(1024 * 1024, ' ');
+    const endless: RequestListener = (_request, response) => {
+      const more = (error?: Error | null): void => void (error || response.destroyed || response.write(piece, more));
+      more();
+    };
+    await expect(new DstackClient(await serve(endless)).getKey()).rejects.toThrow('answered more than');
   });
 
   it('nor a key of another epoch than the one asked for', async () => {

@@ -113,7 +113,10 @@ function showText(section, id, text) {
 function readableCompose(json) {
   if (json === '') return '';
   const { docker_compose_file: containers = '', ...rest } = JSON.parse(json);
-  return `${containers}\n${JSON.stringify(rest, null, 2)}`.trim();
+  const text = `${containers}\n${JSON.stringify(rest, null, 2)}`.trim();
+  // A browser takes minutes to lay out a file that holds a whole program.
+  const shown = 500_000;
+  return text.length <= shown ? text : `${text.slice(0, shown)}\n… The rest is in app_compose of /status.json.`;
 }
 
 /** `{"name":"kms","id":"<its public key>"}` */

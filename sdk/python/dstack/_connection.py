@@ -11,8 +11,8 @@ from ._address import agent_address, explain_failure, is_url
 from ._answer import Answer
 from ._error import DstackError
 
-#: Bytes. Attestations with event logs and evidence of GPUs are the largest answers.
-MAX_ANSWER = 32 * 1024 * 1024
+#: Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long.
+MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024
 CHUNK = 64 * 1024
 
 

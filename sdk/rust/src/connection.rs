@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 
 /// Evidence takes the hardware up to a few seconds.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes. Attestations with event logs and evidence of GPUs are the largest answers.
-const MAX_ANSWER: usize = 32 * 1024 * 1024;
+/// Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long.
+const MAX_ANSWER: usize = (4 * 50 + 32) * 1024 * 1024;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Connection {

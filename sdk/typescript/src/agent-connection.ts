@@ -10,8 +10,8 @@ export interface ClientOptions {
 }
 
 const TIMEOUT_MS = 30_000;
-/** Bytes. Attestations with event logs and evidence of GPUs are the largest answers. */
-const MAX_ANSWER = 32 * 1024 * 1024;
+/** Bytes. Info with a compose file of 50 MiB is the largest answer, and escapes can make that four times as long. */
+const MAX_ANSWER = (4 * 50 + 32) * 1024 * 1024;
 
 /** Calls of the guest agent: JSON over HTTP, one connection each. */
 export class AgentConnection {

@@ -1,7 +1,7 @@
 import { isJsonObject } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
 import { readOrThrow } from '../../errors/format-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { MAX_EVIDENCE_BYTES, readAnswerJson } from './answer-json.js';
 import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.js';
 
 // Readers of the fields of a JSON answer, by their names in snake case or, as in proto3 JSON, camel case. A field that is
@@ -17,20 +17,29 @@ function valueIn(answer: Fields, name: string): unknown {
   return [answer[name], answer[camelCase(name)]].find((value) => (value ?? '') !== '') ?? null;
 }
 
+/** An answer may be as long as a compose file, but no field that holds evidence. */
+function evidenceIn(answer: Fields, name: string): unknown {
+  const value = valueIn(answer, name);
+  const text = typeof value === 'object' && value !== null ? JSON.stringify(value) : value;
+  if (typeof text === 'string' && text.length > MAX_EVIDENCE_BYTES)
+    throw badField(name, `is longer than ${MAX_EVIDENCE_BYTES} bytes`);
+  return value;
+}
+
 export function textIn(answer: Fields, name: string): string {
-  const value = valueIn(answer, name) ?? '';
+  const value = evidenceIn(answer, name) ?? '';
   if (typeof value !== 'string') throw badField(name, 'is not a string');
   return value;
 }
 
 export function listIn(answer: Fields, name: string): readonly unknown[] {
-  const value = valueIn(answer, name) ?? [];
+  const value = evidenceIn(answer, name) ?? [];
   if (!Array.isArray(value)) throw badField(name, 'is not an array');
   return value;
 }
 
 export function bytesIn(answer: Fields, name: string): Uint8Array | null {
-  const value = valueIn(answer, name) ?? [];
+  const value = evidenceIn(answer, name) ?? [];
   const bytes = typeof value === 'string' ? bytesOfText(value) : bytesOfNumbers(value);
   if (bytes !== null) return bytes.length === 0 ? null : bytes;
   const isCut = typeof value === 'string' && isOddHex(value);
@@ -39,7 +48,7 @@ export function bytesIn(answer: Fields, name: string): Uint8Array | null {
 
 /** The guest agent embeds documents as JSON text; applications often parse them before they pass them on. */
 export function jsonTextIn(answer: Fields, name: string, type: 'array' | 'object'): string {
-  const value = valueIn(answer, name) ?? '';
+  const value = evidenceIn(answer, name) ?? '';
   if (typeof value === 'string') return value;
   if (type === 'array' ? Array.isArray(value) : isJsonObject(value)) return JSON.stringify(value);
   throw badField(name, `is neither an ${type} nor JSON text`);
@@ -51,7 +60,7 @@ export function objectIn(answer: Fields, name: string): Fields | null {
   const parsed =
     typeof value === 'string'
       ? readOrThrow(
-          () => readJson(value),
+          () => readAnswerJson(value),
           (reason) => badField(name, reason),
         )
       : value;

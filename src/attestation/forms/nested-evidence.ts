@@ -1,5 +1,6 @@
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { camelCase } from './answer-fields.js';
+import { MAX_EVIDENCE_BYTES } from './answer-json.js';
 import { bytesOfNumbers, bytesOfText } from './byte-text.js';
 import { evidenceKind } from './evidence.js';
 
@@ -41,6 +42,7 @@ function pathTo(parent: string, key: string | number): string {
 
 function isEvidence(value: unknown): boolean {
   if (!(typeof value === 'string' || Array.isArray(value)) || value.length < MIN_EVIDENCE_LENGTH) return false;
+  if (value.length > MAX_EVIDENCE_BYTES) return false;
   const bytes = typeof value === 'string' ? bytesOfText(value) : bytesOfNumbers(value);
   return bytes !== null && evidenceKind(bytes) !== null;
 }

@@ -1,11 +1,12 @@
-import { readJson } from '../../encoding/json.js';
+import { MAX_AGENT_ANSWER_BYTES } from '../../encoding/compose-limits.js';
 import { unwrapResponse } from '../../encoding/saved-response.js';
 import { FormatError, readOrThrow } from '../../errors/format-error.js';
 import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { MAX_EVIDENCE_BYTES, readAnswerJson } from './answer-json.js';
 import { evidenceKind } from './evidence.js';
 
-/** Bytes. The longest form is a JSON answer with the largest attestation in hex, its event log and configuration. */
-export const MAX_INPUT_BYTES = 8 * 1024 * 1024;
+/** Bytes. Only an answer with a compose file may be longer than `MAX_EVIDENCE_BYTES`. */
+export const MAX_INPUT_BYTES = MAX_AGENT_ANSWER_BYTES;
 /** Longest text of a server's error that is repeated. */
 export const MAX_ERROR_TEXT = 500;
 export const STARTS_AS_JSON = /^\s*[{["]/;
@@ -24,8 +25,11 @@ export type Unwrapped =
  */
 export function unwrap(input: Uint8Array): Unwrapped {
   if (input.length > MAX_INPUT_BYTES) throw noEvidence(`it has ${input.length} bytes, at most ${MAX_INPUT_BYTES}`);
-  if (isBinaryForm(input)) return { form: 'binary', bytes: input };
+  const isLong = input.length > MAX_EVIDENCE_BYTES;
+  if (!isLong && isBinaryForm(input)) return { form: 'binary', bytes: input };
   const { status, body, text } = unwrapResponse(input);
+  if (isLong && (text instanceof FormatError || !text.startsWith('{')))
+    throw noEvidence(`it has ${input.length} bytes and is no JSON answer, at most ${MAX_EVIDENCE_BYTES}`);
   if (status !== null && status >= 300) {
     const said = text instanceof FormatError || text === '' ? '' : `: ${text.slice(0, MAX_ERROR_TEXT)}`;
     throw noEvidence(`it is an HTTP response with status ${status}${said}`);
@@ -35,7 +39,7 @@ export function unwrap(input: Uint8Array): Unwrapped {
   if (text === '') throw noEvidence('there is nothing in it');
   if (!STARTS_AS_JSON.test(text)) return { form: 'text', text };
   const value = readOrThrow(
-    () => readJson(text),
+    () => readAnswerJson(text),
     (reason) => noEvidence(`it begins like JSON but ${reason}`),
   );
   return { form: 'json', value };

@@ -4,6 +4,7 @@ import { assignRoots, readRoot, replacementWarnings } from '../../attestation/ro
 import { parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
 import type { Expected, JudgeOptions } from '../../attestation/verdict/options.js';
+import { MAX_AGENT_ANSWER_BYTES, MAX_COMPOSE_BYTES } from '../../encoding/compose-limits.js';
 import { printable, printableJson } from '../../encoding/printable.js';
 import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
@@ -52,7 +53,8 @@ export type VerifyExitCode = 0 | 1 | 2 | 3;
 /** Judges evidence and prints the verdict, as text or as one JSON object. */
 export async function runVerify(options: VerifyCommandOptions, io: CommandIo): Promise<VerifyExitCode> {
   try {
-    const compose = typeof options.compose === 'string' ? await readInput(options.compose, io) : null;
+    const compose =
+      typeof options.compose === 'string' ? await readInput(options.compose, io, MAX_COMPOSE_BYTES) : null;
     const { expect: path, dev = false } = options;
     const published = path === undefined ? {} : parseExpectFile(await readInput(path, io), path);
     const simulated = dev ? { ...developmentSystem().verification, online: null } : {};
@@ -117,7 +119,7 @@ async function judge(file: string, options: JudgeOptions, gpus: WantedGpus, io: 
   const withGpus = gpus.count !== null;
   if (isUrl(file)) return judgeServer(() => askUrl(file, withGpus), options, gpus);
   if (await isSocket(file)) return judgeServer(() => askSocket(file, withGpus), options, gpus);
-  const evidence = await readInput(file, io).catch((error: unknown) => {
+  const evidence = await readInput(file, io, MAX_AGENT_ANSWER_BYTES).catch((error: unknown) => {
     if (!ADDRESS.test(file) || FILE_EXTENSION.test(file) || existsSync(file)) throw error;
     throw new VerifyInputError('INPUT_UNREADABLE', `there is no file ${file}; for a server, write https://${file}`);
   });
