@@ -33,6 +33,7 @@ export function identityFor(
       await files?.update(bundle, svid);
     },
     timing: SYSTEM_TIMING,
+    clock: inputs.clock,
     log,
   });
   if (files !== null) identity.start();

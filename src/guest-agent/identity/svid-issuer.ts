@@ -20,6 +20,7 @@ export interface Svid {
   readonly certificate: Uint8Array;
   readonly key: P256Key;
   /** Unix seconds. */
+  readonly notBefore: number;
   readonly notAfter: number;
   /** As it was when this was issued. */
   readonly bundle: PublishedBundle;

@@ -3,26 +3,45 @@ import { type TrustBundle, TrustedAuthorities } from './trusted-authorities.js';
 
 /** Seconds between two reads of the bundle, unless SVIDs are very short-lived. */
 const POLL = 60;
+/** Seconds by which two clocks must part to count as a jump. */
+const JUMP = 5;
+
+/** Milliseconds. */
+export interface Clocks {
+  readonly monotonicMs: () => number;
+  readonly wallMs: () => number;
+}
 
 /** Decides when an SVID is renewed. Times are those of the KMS, so a wrong clock in this guest delays nothing. */
 export class SvidRenewal {
   readonly #issuer: SvidIssuer;
-  readonly #monotonicMs: () => number;
+  readonly #clocks: Clocks;
   readonly #authorities = new TrustedAuthorities();
   #svid: Svid | null = null;
   #renewAt = 0;
   #clockOffset = 0;
+  /** Wall clock minus monotonic clock: when the KMS last told its time, and when it was last asked. */
+  #leadAtAnswer: number;
+  #leadAtRefresh: number;
   #poll = POLL;
   #failures = 0;
 
-  constructor(issuer: SvidIssuer, monotonicMs: () => number) {
+  constructor(issuer: SvidIssuer, clocks: Clocks) {
     this.#issuer = issuer;
-    this.#monotonicMs = monotonicMs;
+    this.#clocks = clocks;
+    this.#leadAtAnswer = this.#lead();
+    this.#leadAtRefresh = this.#leadAtAnswer;
   }
 
-  /** null before the first one, and once it has expired. */
+  /** null before the first one, and outside its validity. */
   get svid(): Svid | null {
-    return this.#svid !== null && this.#now() < this.#svid.notAfter ? this.#svid : null;
+    const [svid, now] = [this.#svid, this.#now()];
+    return svid !== null && svid.notBefore <= now && now < svid.notAfter ? svid : null;
+  }
+
+  /** True when the wall clock has jumped since the last `refresh`, as after a pause of the machine: the next is due. */
+  get hasJumped(): boolean {
+    return Math.abs(this.#lead() - this.#leadAtRefresh) > JUMP;
   }
 
   get bundle(): TrustBundle | null {
@@ -30,7 +49,12 @@ export class SvidRenewal {
   }
 
   /** Reads the bundle, and renews the SVID if that is due. Rejects as the issuer does, and keeps what it has. */
-  async refresh(signal: AbortSignal): Promise<void> {
+  refresh(signal: AbortSignal): Promise<void> {
+    const lead = this.#lead();
+    return this.#refresh(signal).finally(() => (this.#leadAtRefresh = lead));
+  }
+
+  async #refresh(signal: AbortSignal): Promise<void> {
     this.#failures++;
     const wasDue = this.#now() >= this.#renewAt;
     const published = await this.#issuer.bundle(signal);
@@ -39,7 +63,8 @@ export class SvidRenewal {
     // A retired CA is left early, but only after the peers have had time to learn the new one.
     if (before?.rootEpoch !== published.rootEpoch)
       this.#renewAt = Math.min(this.#renewAt, this.#now() + 2 * this.#poll);
-    if (wasDue || this.#now() >= this.#renewAt || before?.trustDomain !== published.trustDomain) {
+    // An SVID that is not valid yet came from a KMS whose clock was ahead.
+    if (wasDue || this.svid === null || this.#now() >= this.#renewAt || before?.trustDomain !== published.trustDomain) {
       this.#svid = await this.#issuer.issue(published.challenge, signal);
       this.#accept(this.#svid.bundle);
       this.#renewAt = (this.#svid.bundle.timestamp + this.#svid.notAfter) / 2;
@@ -57,12 +82,20 @@ export class SvidRenewal {
   }
 
   #accept(published: PublishedBundle): void {
-    this.#clockOffset = published.timestamp - this.#monotonicMs() / 1000;
+    const monotonic = this.#clocks.monotonicMs() / 1000;
+    this.#clockOffset = published.timestamp - monotonic;
+    this.#leadAtAnswer = this.#lead();
     this.#poll = Math.min(POLL, Math.max(1, published.svidLifetime / 10));
-    this.#authorities.update(published);
+    this.#authorities.update(published, monotonic);
   }
 
+  #lead(): number {
+    return (this.#clocks.wallMs() - this.#clocks.monotonicMs()) / 1000;
+  }
+
+  /** The monotonic clock stands still while the machine is paused, so a jump ahead counts until the KMS has answered. */
   #now(): number {
-    return this.#clockOffset + this.#monotonicMs() / 1000;
+    const paused = this.#lead() - this.#leadAtAnswer;
+    return this.#clockOffset + this.#clocks.monotonicMs() / 1000 + (paused > JUMP ? paused : 0);
   }
 }

@@ -6,9 +6,16 @@ export interface TrustBundle {
   readonly certificates: readonly Uint8Array[];
 }
 
+interface Signer {
+  readonly certificate: Uint8Array;
+  /** The end of its last leaf: by the clock of the KMS, and by the monotonic clock here. */
+  readonly until: number;
+  readonly keptUntil: number;
+}
+
 /** The CAs that the KMS lists, and those whose leaves may still be valid, which a restarted KMS no longer lists. */
 export class TrustedAuthorities {
-  readonly #signers = new Map<number, { readonly certificate: Uint8Array; readonly until: number }>();
+  readonly #signers = new Map<number, Signer>();
   #bundle: TrustBundle | null = null;
 
   /** The same object for as long as its content is the same. */
@@ -16,13 +23,19 @@ export class TrustedAuthorities {
     return this.#bundle;
   }
 
-  update({ trustDomain, authorities, rootEpoch, timestamp, svidLifetime }: PublishedBundle): void {
+  /** @param monotonic seconds. A CA is forgotten by this clock alone, since that of the KMS may be ahead for a moment. */
+  update({ trustDomain, authorities, rootEpoch, timestamp, svidLifetime }: PublishedBundle, monotonic: number): void {
     const trusted = new Map(authorities.map((authority) => [authority.rootEpoch, authority.certificate]));
     const signer = trusted.get(rootEpoch);
-    if (signer !== undefined) this.#signers.set(rootEpoch, { certificate: signer, until: timestamp + svidLifetime });
-    for (const [epoch, { certificate, until }] of this.#signers) {
-      if (until < timestamp) this.#signers.delete(epoch);
-      else if (!trusted.has(epoch)) trusted.set(epoch, certificate);
+    if (signer !== undefined)
+      this.#signers.set(rootEpoch, {
+        certificate: signer,
+        until: timestamp + svidLifetime,
+        keptUntil: monotonic + svidLifetime,
+      });
+    for (const [epoch, { certificate, until, keptUntil }] of this.#signers) {
+      if (keptUntil < monotonic) this.#signers.delete(epoch);
+      else if (timestamp <= until && !trusted.has(epoch)) trusted.set(epoch, certificate);
     }
     const certificates = [...trusted].toSorted(([a], [b]) => a - b).map(([, certificate]) => certificate);
     const before = this.#bundle;

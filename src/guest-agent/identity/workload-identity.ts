@@ -5,6 +5,9 @@ import type { Svid, SvidIssuer } from './svid-issuer.js';
 import { SvidRenewal } from './svid-renewal.js';
 import type { TrustBundle } from './trusted-authorities.js';
 
+/** Milliseconds between two looks at the wall clock, which may jump. */
+const TICK_MS = 1_000;
+
 export interface Credentials {
   readonly svid: Svid;
   readonly bundle: TrustBundle;
@@ -26,6 +29,8 @@ export interface WorkloadIdentityOptions {
     random(): number;
     sleep(ms: number, signal: AbortSignal): Promise<void>;
   };
+  /** Unix seconds. */
+  readonly clock: () => number;
   readonly log: Log;
 }
 
@@ -42,7 +47,10 @@ export class WorkloadIdentity implements IdentitySource {
 
   constructor(options: WorkloadIdentityOptions) {
     this.#options = options;
-    this.#renewal = new SvidRenewal(options.issuer, () => options.timing.now());
+    this.#renewal = new SvidRenewal(options.issuer, {
+      monotonicMs: () => options.timing.now(),
+      wallMs: () => options.clock() * 1000,
+    });
   }
 
   start(): void {
@@ -73,7 +81,7 @@ export class WorkloadIdentity implements IdentitySource {
     let sent: T | null = null;
     while (!signal.aborted) {
       const value = read();
-      if (value === null && this.#refreshes > 0)
+      if (value === null && this.#refreshes > 0 && !this.#renewal.hasJumped)
         throw this.#failure ?? new ServiceError('NOT_READY', 'the SVID has expired, and the KMS has not answered yet');
       if (value === null || value === sent) await this.#nextRefresh(signal);
       else yield (sent = value);
@@ -96,7 +104,9 @@ export class WorkloadIdentity implements IdentitySource {
     const { timing } = this.#options;
     while (!signal.aborted) {
       await this.#refresh(signal);
-      await timing.sleep(this.#renewal.pause(timing.random()) * 1000, signal).catch(() => undefined);
+      const due = timing.now() + this.#renewal.pause(timing.random()) * 1000;
+      while (!signal.aborted && !this.#renewal.hasJumped && timing.now() < due)
+        await timing.sleep(Math.min(TICK_MS, due - timing.now()), signal).catch(() => undefined);
     }
   }
 
@@ -115,6 +125,8 @@ export class WorkloadIdentity implements IdentitySource {
     for (const wake of this.#waiting) wake();
     const { svid, bundle } = this.#renewal;
     if (svid !== null && svid !== before) log.info(described(svid), 'SVID received');
+    if (svid !== null && before !== null && svid.notAfter < before.notBefore)
+      log.warn(described(before), 'the last SVID was not valid yet, and is replaced: the clock of a KMS was ahead');
     if (bundle === null) return;
     await store(bundle, svid).catch((error: unknown) =>
       log.warn({ error: messageChain(error) }, 'the files of the SPIFFE identity could not be written'),

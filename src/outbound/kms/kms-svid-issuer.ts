@@ -60,10 +60,10 @@ function readBundle(answer: JsonFields): PublishedBundle {
 
 function readSvid(answer: JsonFields, key: P256Key): Svid {
   const certificate = answer.hex('certificate', null);
-  const { spki, notAfter } = parseCertificate(certificate);
+  const { spki, notBefore, notAfter } = parseCertificate(certificate);
   if (!Buffer.from(spki).equals(key.spki)) throw answer.refusal('certificate', 'is for another key');
   const bundle = readBundle(answer.object('bundle'));
-  return { spiffeId: answer.string('spiffe_id'), certificate, key, notAfter, bundle };
+  return { spiffeId: answer.string('spiffe_id'), certificate, key, notBefore, notAfter, bundle };
 }
 
 /** Clients of the Workload API retry after PERMISSION_DENIED and UNAVAILABLE, and give up after INVALID_ARGUMENT. */

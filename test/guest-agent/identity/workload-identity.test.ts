@@ -9,7 +9,8 @@ const START = 1_800_000_000;
 
 /** An identity on a simulated clock, whose KMS lists only the CA that signs, and whose files cannot be written. */
 function simulate() {
-  const kms = { rootEpoch: 0, away: false, issued: 0 };
+  const kms = { rootEpoch: 0, away: false, issued: 0, ahead: 0 };
+  const guest = { ahead: 0 };
   let now = 0;
   let alarm = { at: Infinity, ring: (): void => undefined };
   const bundle = async (): Promise<PublishedBundle> => {
@@ -21,19 +22,28 @@ function simulate() {
       authorities,
       rootEpoch,
       svidLifetime: 3600,
-      timestamp: START + now,
+      timestamp: START + now + kms.ahead,
       challenge: Uint8Array.of(),
     };
   };
   const issue = async () => {
     const certificate = Uint8Array.of(++kms.issued);
-    return { spiffeId: '', certificate, key: keys.rpcKey, notAfter: START + now + 3600, bundle: await bundle() };
+    const time = START + now + kms.ahead;
+    return {
+      spiffeId: '',
+      certificate,
+      key: keys.rpcKey,
+      notBefore: time - 60,
+      notAfter: time + 3600,
+      bundle: await bundle(),
+    };
   };
   const sleep = (ms: number) => new Promise<void>((ring) => (alarm = { at: now + ms / 1000, ring }));
   const identity = new WorkloadIdentity({
     issuer: { bundle, issue },
     store: () => Promise.reject(new Error('disk full')),
     timing: { now: () => now * 1000, random: () => 0, sleep },
+    clock: () => START + now + guest.ahead,
     log: SILENT,
   });
   const watch = (signal = new AbortController().signal): string[] => {
@@ -52,7 +62,7 @@ function simulate() {
       alarm.ring();
     }
   };
-  return { kms, watch, runUntil };
+  return { kms, guest, watch, runUntil };
 }
 
 it('asks only once somebody watches, and renews at half time for all watchers', async () => {
@@ -99,4 +109,42 @@ it('trusts a new CA before it uses it, and the old one for one more lifetime', a
     '2040: leaf 3, CAs 0 1',
     '3720: leaf 3, CAs 1',
   ]);
+});
+
+it('replaces an SVID from a clock that was ahead as soon as that is right again, and has forgotten no CA', async () => {
+  const { kms, watch, runUntil } = simulate();
+  const seen = watch();
+  await runUntil(10);
+  kms.rootEpoch = 1;
+  await runUntil(190);
+  kms.ahead = 6 * 3600;
+  await runUntil(245);
+  kms.ahead = 0;
+  await runUntil(400);
+  expect(seen.slice(2)).toEqual(['180: leaf 2, CAs 0 1', '240: leaf 3, CAs 1', '300: leaf 4, CAs 0 1']);
+});
+
+it.each([
+  [false, '11: leaf 2, CAs 0'],
+  [true, 'away'],
+])('hands out no SVID that expired during a pause of the machine (KMS away: %s)', async (away, expected) => {
+  const { kms, guest, watch, runUntil } = simulate();
+  watch();
+  await runUntil(10);
+  Object.assign(kms, { away, ahead: 9 * 3600 });
+  guest.ahead = 9 * 3600;
+  const after = watch();
+  await runUntil(12);
+  expect(after).toEqual([expected]);
+});
+
+it('goes on serving when only the clock of the guest jumps', async () => {
+  const { guest, watch, runUntil } = simulate();
+  const seen = watch();
+  for (const [at, ahead] of [9, -9, 0].entries()) {
+    await runUntil(10 * (at + 1));
+    guest.ahead = ahead * 3600;
+  }
+  await runUntil(100);
+  expect(seen).toEqual(['0: leaf 1, CAs 0', '11: leaf 2, CAs 0', '31: leaf 3, CAs 0']);
 });
