@@ -1,7 +1,7 @@
 import type { Shares } from '../caller/shares.js';
 
 /** The least a body counts as, in bytes: a request costs memory before any of its body has arrived. */
-const LEAST_CLAIM = 16 * 1024;
+export const LEAST_CLAIM = 16 * 1024;
 /** Above a `SignCert` in JSON with a real TDX attestation, about 20 KB. */
 const LARGE = 32 * 1024;
 

@@ -33,7 +33,7 @@ export interface HandlerLimits {
   readonly callMs: number;
   /** Calls in flight over all connections of the handler; more are refused with RESOURCE_EXHAUSTED (default 1024). */
   readonly concurrentCalls: number;
-  /** Bytes of requests and unread HTTP/2 answers held in memory at one time, over all connections (default 128 MiB). */
+  /** Bytes of requests and unsent answers held in memory at one time, over all connections (default 128 MiB). */
   readonly bufferedBodies: number;
   /** Part of those calls and bytes that one unattested peer may hold; see Shares (default a quarter). */
   readonly peerShare: number;

@@ -1,10 +1,10 @@
 import { EventEmitter } from 'node:events';
 import { constants } from 'node:http2';
 import type { OutgoingHttpHeaders, ServerHttp2Stream } from 'node:http2';
-import type { Shares } from '../caller/shares.js';
-import { BodyClaim } from './body-claim.js';
 import type { Connection } from './connection.js';
 import type { Http2Response } from './http2-messages.js';
+import { LARGE_ANSWER } from './large-answers.js';
+import { type UnsentAnswers, writeInPieces } from './unsent-answers.js';
 
 type Headers = Readonly<Record<string, string>>;
 
@@ -23,14 +23,11 @@ export class Http2Answers {
   readonly #common: Headers;
   readonly #grpc: Headers;
   readonly #grpcList: OutgoingHttpHeaders | string[];
-  readonly #bytes: Shares;
+  readonly #unsent: UnsentAnswers;
 
-  /**
-   * @param common headers of every answer but those of gRPC, which have `grpc`
-   * @param bytes budget for bodies in memory, see BodyLimits
-   */
-  constructor(common: Headers, grpc: Headers, bytes: Shares) {
-    this.#bytes = bytes;
+  /** @param common headers of every answer but those of gRPC, which have `grpc` */
+  constructor(common: Headers, grpc: Headers, unsent: UnsentAnswers) {
+    this.#unsent = unsent;
     this.#common = lowerCase(common);
     this.#grpc = { ...lowerCase(grpc), 'content-type': 'application/grpc+proto' };
     this.#grpcList = TAKES_HEADER_LIST ? [':status', '200', ...Object.entries(this.#grpc).flat()] : this.#grpc;
@@ -46,7 +43,7 @@ export class Http2Answers {
     sent: (() => void) | undefined,
   ): void {
     const { stream } = response;
-    if (!this.#claim(connection, stream, body.length)) return;
+    if (!this.#claim(connection, stream, body)) return;
     stream.once('finish', () => {
       stopUpload(stream);
       sent?.();
@@ -55,20 +52,21 @@ export class Http2Answers {
       { ':status': status, ...response.headers, ...this.#common, ...lowerCase(headers) },
       { endStream: response.req.method === 'HEAD' || body.length === 0 },
     );
-    if (!stream.writableEnded) stream.end(body);
+    if (!stream.writableEnded) end(response, body);
   }
 
   /** @param message in its envelope */
-  sendGrpc({ stream, headers }: Http2Response, connection: Connection, message: Uint8Array): void {
-    if (!this.#claim(connection, stream, message.length)) return;
+  sendGrpc(response: Http2Response, connection: Connection, message: Uint8Array): void {
+    const { stream, headers } = response;
+    if (!this.#claim(connection, stream, message)) return;
     stream.on('wantTrailers', sendGrpcOk);
     stream.respond(headers === null ? this.#grpcList : { ...this.#grpc, ...headers }, WITH_TRAILERS);
-    stream.end(message);
+    end(response, message);
   }
 
   /** In the Trailers-Only form: clients retry no call that got headers (gRFC A6). */
   failGrpc({ stream, headers }: Http2Response, connection: Connection, status: Headers): void {
-    if (!this.#claim(connection, stream, Object.values(status).join('').length)) return;
+    if (!this.#claim(connection, stream, Object.values(status).join(''))) return;
     stream.respond({ ...this.#grpc, ...headers, ...status }, { endStream: true });
     stopUpload(stream);
   }
@@ -77,19 +75,24 @@ export class Http2Answers {
    * A client can request many answers on one connection and read none, so unread answers count against the budget.
    * Returns false when the stream takes no answer.
    */
-  #claim({ peerKey, attested }: Connection, stream: ServerHttp2Stream, bytes: number): boolean {
+  #claim(connection: Connection, stream: ServerHttp2Stream, body: string | Uint8Array): boolean {
     if (stream.destroyed || stream.closed) return false;
-    const claim = new BodyClaim(this.#bytes, peerKey, attested);
-    if (!claim.add(bytes)) {
+    const release = this.#unsent.hold(connection, body);
+    if (release === null) {
       stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM);
       return false;
     }
     stream.on('close', () => {
-      claim.release();
+      release();
       dropListeners(stream);
     });
     return true;
   }
+}
+
+function end(response: Http2Response, body: string | Uint8Array): void {
+  if (typeof body === 'string' || body.length < LARGE_ANSWER) response.stream.end(body);
+  else writeInPieces(response, response.stream, body);
 }
 
 function lowerCase(headers: Headers): Headers {

@@ -8,6 +8,7 @@ import type { Call } from './call.js';
 import { headerValue } from './exchange.js';
 import type { Exchange } from './exchange.js';
 import type { PrpcMount } from './handler-options.js';
+import { encodeOnce } from './large-answers.js';
 import type { MethodBinding } from './method.js';
 import type { Pipeline } from './pipeline.js';
 import { decodeBody, decodeQuery } from './prpc/decode-request.js';
@@ -146,7 +147,11 @@ export class PrpcDoor {
       this.#responder.send(exchange, 200, BINARY_TYPE, raw);
       return;
     }
-    const body = encoding === 'json' ? jsonOf(exchange, entry, answer) : toBinary(output, create(output, answer));
+    const more = exchange.request.method === 'POST' ? null : entry.moreForGet;
+    const body =
+      encoding === 'json'
+        ? encodeOnce(output, more === null ? 'prpc' : entry.procedure, answer, () => jsonOf(output, more, answer))
+        : encodeOnce(output, 'proto', answer, () => toBinary(output, create(output, answer)));
     this.#pipeline.settle(call, null);
     this.#responder.send(exchange, 200, encoding === 'json' ? JSON_TYPE : BINARY_TYPE, body);
   }
@@ -163,13 +168,13 @@ export class PrpcDoor {
 }
 
 function jsonOf(
-  { request }: Exchange,
-  { method, moreForGet }: PrpcEntry,
+  output: DescMessage,
+  moreForGet: PrpcEntry['moreForGet'],
   answer: MessageInitShape<DescMessage>,
 ): string {
-  const json = encodePrpcJson(method.output, answer);
-  if (moreForGet === null || request.method === 'POST') return json;
-  const more = Object.entries(moreForGet(create(method.output, answer) as never));
+  const json = encodePrpcJson(output, answer);
+  if (moreForGet === null) return json;
+  const more = Object.entries(moreForGet(create(output, answer) as never));
   return `${json.slice(0, -1)}${more.map(([name, text]) => `,"${name}":${asciiJsonString(text)}`).join('')}}`;
 }
 

@@ -18,6 +18,7 @@ import { PrpcDoor } from './prpc-door.js';
 import { parseTarget } from './request-target.js';
 import { Responder } from './respond.js';
 import { ScopeGate } from './scope-gate.js';
+import { UnsentAnswers } from './unsent-answers.js';
 
 /** A protocol of the listener. `serve` answers the request, or returns false when it belongs to another door. */
 interface RequestDoor {
@@ -36,7 +37,7 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
   const calls = new Shares(limits.concurrentCalls, limits.peerShare);
   options.watchShares?.('body_bytes', bytes);
   options.watchShares?.('calls', calls);
-  const responder = new Responder(options.headers ?? {}, bytes);
+  const responder = new Responder(options.headers ?? {}, new UnsentAnswers(bytes, limits.peerShare));
   const pipeline = new Pipeline({
     access: withOwnProcedures(options.access),
     audit: options.audit,

@@ -1,10 +1,12 @@
 import type { ServerResponse } from 'node:http';
 import { pipeline, type Readable } from 'node:stream';
-import type { Shares } from '../caller/shares.js';
 import { type NodeResponse, nodeResponse } from './connection.js';
 import type { Exchange } from './exchange.js';
 import { Http2Answers } from './http2-answer.js';
 import { Http2Response } from './http2-messages.js';
+import { LARGE_ANSWER } from './large-answers.js';
+import { encodePrpcErrorJson } from './prpc/encode-error.js';
+import { type UnsentAnswers, whenClosed, writeInPieces } from './unsent-answers.js';
 
 /** Security headers of every answer (spec/prpc.md section 10). */
 const SECURITY_HEADERS: Readonly<Record<string, string>> = {
@@ -19,22 +21,25 @@ export type Body = string | Uint8Array;
 /** Largest body in bytes that is copied to send it together with its headers. */
 const ONE_PIECE = 16 * 1024;
 
+export const NO_ROOM_FOR_ANSWER = 'too many answers are unread';
+
 /** Writes answers with the common headers, and with Content-Length: only streams are chunked. */
 export class Responder {
+  readonly unsent: UnsentAnswers;
   readonly #common: Readonly<Record<string, string>>;
   readonly #http2: Http2Answers;
   /** Flat header lists by content type, without the length; built once per type. */
   readonly #flat = new Map<string, readonly string[]>();
 
-  /** @param bytes budget for bodies in memory, see BodyLimits */
-  constructor(headers: Readonly<Record<string, string>>, bytes: Shares) {
+  constructor(headers: Readonly<Record<string, string>>, unsent: UnsentAnswers) {
+    this.unsent = unsent;
     this.#common = { ...SECURITY_HEADERS, ...headers };
     // The other security headers are for documents, and browsers show no gRPC answer as one.
-    this.#http2 = new Http2Answers(this.#common, { 'X-Content-Type-Options': 'nosniff', ...headers }, bytes);
+    this.#http2 = new Http2Answers(this.#common, { 'X-Content-Type-Options': 'nosniff', ...headers }, unsent);
   }
 
   /**
-   * Answers a request. A string `body` must be ASCII. For HEAD the headers are those of GET and the body is left out.
+   * Answers a request. A string `content` must be ASCII. For HEAD the headers are those of GET and the body is left out.
    * Does nothing when the client has gone or an answer was begun. `sent` runs when the answer has been handed to the
    * kernel, or never. Never throws: an answer that cannot be written ends the request.
    */
@@ -42,17 +47,24 @@ export class Responder {
     exchange: Exchange,
     status: number,
     contentType: string,
-    body: Body,
+    content: Body,
     extra?: Readonly<Record<string, string>>,
     sent?: () => void,
   ): void {
     const { response } = exchange;
     if (response.destroyed || response.headersSent) return;
     try {
+      const body =
+        typeof content === 'string' && content.length >= LARGE_ANSWER ? Buffer.from(content, 'latin1') : content;
       if (response instanceof Http2Response) {
         const headers = { 'content-type': contentType, 'content-length': String(body.length), ...extra };
         this.#http2.send(response, exchange.connection, status, headers, body, sent);
-      } else this.#sendHttp1(exchange, response, status, contentType, body, extra, sent);
+      } else if (this.#hasRoom(exchange, response, body))
+        this.#sendHttp1(exchange, response, status, contentType, body, extra, sent);
+      else {
+        const refusal = encodePrpcErrorJson(NO_ROOM_FOR_ANSWER, 'RESOURCE_EXHAUSTED');
+        this.#sendHttp1(exchange, response, 429, 'application/json', refusal, { 'Retry-After': '1' }, undefined);
+      }
     } catch {
       response.destroy();
     }
@@ -115,6 +127,14 @@ export class Responder {
     return target;
   }
 
+  /** One small answer is part of what a connection costs, and connections are counted. So a refusal always fits. */
+  #hasRoom({ connection }: Exchange, response: ServerResponse, body: Body): boolean {
+    if (body.length <= ONE_PIECE && response.socket !== null) return true;
+    const release = this.unsent.hold(connection, body);
+    if (release !== null) whenClosed(response, release);
+    return release !== null;
+  }
+
   #sendHttp1(
     exchange: Exchange,
     response: ServerResponse,
@@ -132,7 +152,8 @@ export class Responder {
     // Node sends headers and body in one piece if both are text. In Latin-1 every byte is one character.
     if (typeof body === 'string') response.end(body, 'latin1', sent);
     else if (body.length <= ONE_PIECE) response.end(latin1Text(body), 'latin1', sent);
-    else response.end(body, sent);
+    else if (body.length < LARGE_ANSWER || response.req.method === 'HEAD') response.end(body, sent);
+    else writeInPieces(response, response, body, sent);
   }
 
   #flatHeaders(contentType: string): readonly string[] {

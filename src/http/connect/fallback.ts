@@ -5,7 +5,7 @@ import type { UniversalHandler } from '@connectrpc/connect/protocol';
 import { ServiceError } from '../../errors/service-error.js';
 import type { Caller } from '../../caller/caller.js';
 import type { Shares } from '../../caller/shares.js';
-import { BodyClaim } from '../body-claim.js';
+import { BodyClaim, LEAST_CLAIM } from '../body-claim.js';
 import { noRoom } from '../body.js';
 import type { BodyLimits } from '../body.js';
 import type { Call } from '../call.js';
@@ -15,8 +15,9 @@ import { headerValue } from '../exchange.js';
 import type { Exchange } from '../exchange.js';
 import type { Door } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
-import type { Responder } from '../respond.js';
+import { NO_ROOM_FOR_ANSWER, type Responder } from '../respond.js';
 import type { StreamContext } from '../server-stream.js';
+import { piecesOf, whenClosed } from '../unsent-answers.js';
 import { settleAuthority } from './authority.js';
 import { registryOf } from './codec.js';
 import { toConnectError } from './library-error.js';
@@ -35,6 +36,8 @@ interface Origin {
   called: boolean;
   /** Lifts the time limit of a request that has become a long-lived stream. */
   readonly keepOpen: () => void;
+  /** Takes the place of the empty message that the library answers with; see `callUnary`. */
+  large: Uint8Array | null;
 }
 
 const ORIGIN: ContextKey<Origin | null> = createContextKey<Origin | null>(null, {
@@ -91,9 +94,13 @@ export class ConnectFallback {
     });
     const run: RunCall = (procedure, context, work) => this.#run(procedure, context, work);
     for (const unary of methods)
-      router.rpc(unary.method, (_, context) => callUnary(unary, called(context)), {
-        jsonOptions: { registry: registryOf(unary.method.output) },
-      });
+      router.rpc(
+        unary.method,
+        (_, context) => callUnary(unary, called(context), (bytes) => this.#sendLarge(context, bytes)),
+        {
+          jsonOptions: { registry: registryOf(unary.method.output) },
+        },
+      );
     this.#unary = new Set(methods.map(({ procedure }) => `/${procedure}`));
     const streams = new StreamCalls(pipeline, streamShares);
     const runStream: RunStream = (context, work) =>
@@ -139,8 +146,8 @@ export class ConnectFallback {
       clearTimeout(timer);
       if (!claim.isLarge) claim.release();
     };
-    const origin: Origin = { exchange, called: false, keepOpen };
-    response.once('close', () => {
+    const origin: Origin = { exchange, called: false, keepOpen, large: null };
+    whenClosed(exchange.response, () => {
       claim.release();
       clearTimeout(timer);
       if (!origin.called) this.#recordUncalled(exchange);
@@ -159,8 +166,39 @@ export class ConnectFallback {
     const discard = (): void => void request.resume();
     response.once('finish', () => void chunks.return?.().then(discard, discard));
     handler({ ...head, body: isUnary ? emptyMessage(exchange) : this.#claimed(chunks, claim, isCompressed(exchange)) })
-      .then((answer) => universalResponseToNodeResponse(answer, this.#responder.prepare(exchange)))
+      .then((answer) => {
+        if (origin.large !== null) answer.header?.delete('content-length');
+        const counted = answer.body === undefined ? answer : { ...answer, body: this.#counted(answer.body, origin) };
+        return universalResponseToNodeResponse(counted, this.#responder.prepare(exchange));
+      })
       .catch(() => response.destroy());
+  }
+
+  #sendLarge(context: HandlerContext, bytes: Uint8Array): void {
+    const origin = context.values.get(ORIGIN);
+    const release = origin === null ? null : this.#responder.unsent.hold(origin.exchange.connection, bytes);
+    if (origin === null || release === null) throw new ServiceError('RESOURCE_EXHAUSTED', NO_ROOM_FOR_ANSWER);
+    whenClosed(origin.exchange.response, release);
+    origin.large = bytes;
+  }
+
+  /** Counts each message until the library asks for the next, which it does when the client has taken this one. */
+  async *#counted(messages: AsyncIterable<Uint8Array>, origin: Origin): AsyncIterable<Uint8Array> {
+    const { connection, response } = origin.exchange;
+    let release: (() => void) | null = null;
+    whenClosed(response, () => release?.());
+    for await (const message of messages) {
+      const { large } = origin;
+      origin.large = null;
+      if (large !== null) yield* piecesOf(large, response);
+      else if (message.length <= LEAST_CLAIM) yield message;
+      else {
+        release = response.destroyed ? null : this.#responder.unsent.hold(connection, message);
+        if (release === null) throw noRoom();
+        yield message;
+        release();
+      }
+    }
   }
 
   /**

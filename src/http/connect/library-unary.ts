@@ -6,7 +6,9 @@ import { compressionBrotli, compressionGzip } from '@connectrpc/connect-node';
 import type { Compression } from '@connectrpc/connect/protocol';
 import { invalidArgument, PayloadTooLargeError } from '../../errors/service-error.js';
 import { type Exchange, headerValue } from '../exchange.js';
+import { encodeOnce, isLarge } from '../large-answers.js';
 import type { Door } from '../method.js';
+import { encode } from './codec.js';
 import { envelope } from './envelope.js';
 import { toConnectError } from './library-error.js';
 import { clientTimeout } from './timeout.js';
@@ -27,8 +29,16 @@ export async function* emptyMessage(exchange: Exchange): AsyncIterable<Uint8Arra
   else yield (await compressionOf(exchange)?.compress(message)) ?? message;
 }
 
-/** Reads the real request and runs it. Rejects with ConnectError. */
-export function callUnary(unary: UnaryMethod, exchange: Exchange): Promise<MessageInitShape<DescMessage>> {
+/**
+ * Reads the real request and runs it. Rejects with ConnectError.
+ * @param sendLarge is given a large answer as it goes on the wire, and the library an empty one in its place, because
+ *   the library would make several copies for each caller. May throw ServiceError.
+ */
+export function callUnary(
+  unary: UnaryMethod,
+  exchange: Exchange,
+  sendLarge: (bytes: Uint8Array) => void,
+): Promise<MessageInitShape<DescMessage>> {
   const protocol = protocolOf(exchange);
   const compression = compressionOf(exchange);
   const format = {
@@ -39,7 +49,18 @@ export function callUnary(unary: UnaryMethod, exchange: Exchange): Promise<Messa
   };
   return new Promise((resolve, reject) => {
     unary.call(exchange, format, {
-      encode: (answer) => answer,
+      encode: (answer) => {
+        if (!isLarge(answer)) return answer;
+        const { output } = unary.method;
+        const name = format.json ? 'json' : 'proto';
+        const message = (): Uint8Array => encode(output, answer, format.json);
+        sendLarge(
+          protocol === 'connect'
+            ? encodeOnce(output, name, answer, message)
+            : encodeOnce(output, `${name} in an envelope`, answer, () => envelope(message())),
+        );
+        return {};
+      },
       send: resolve,
       fail: (error) => reject(toConnectError(error)),
     });

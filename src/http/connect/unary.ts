@@ -1,6 +1,7 @@
 import { isHttp2 } from '../body.js';
 import type { HttpRequest } from '../connection.js';
 import type { Exchange } from '../exchange.js';
+import { encodeOnce } from '../large-answers.js';
 import type { Responder } from '../respond.js';
 import { hasUsualAuthority } from './authority.js';
 import { encode } from './codec.js';
@@ -41,13 +42,18 @@ export class ConnectUnary {
     if (format.protocol === 'grpc') {
       unary.call(exchange, format, {
         encode: (answer) =>
-          flat === null ? envelope(encode(output, answer, false)) : fillEnvelope(flat(answer, ENVELOPE_BYTES)),
+          encodeOnce(output, 'proto in an envelope', answer, () =>
+            flat === null ? envelope(encode(output, answer, false)) : fillEnvelope(flat(answer, ENVELOPE_BYTES)),
+          ),
         send: (body) => responder.sendGrpc(exchange, body),
         fail: (error) => responder.failGrpc(exchange, grpcErrorStatus(error)),
       });
     } else {
       unary.call(exchange, format, {
-        encode: (answer) => (flat === null || format.json ? encode(output, answer, format.json) : flat(answer, 0)),
+        encode: (answer) =>
+          encodeOnce(output, format.json ? 'json' : 'proto', answer, () =>
+            flat === null || format.json ? encode(output, answer, format.json) : flat(answer, 0),
+          ),
         send: (body) => responder.send(exchange, 200, format.json ? JSON_TYPE : BINARY_TYPE, body),
         fail: (error) => responder.send(exchange, error.httpStatus, JSON_TYPE, connectErrorBody(error)),
       });

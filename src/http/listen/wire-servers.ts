@@ -115,7 +115,11 @@ export class WireServers {
       this.#connections.set(session, connection);
       connection.goAway = () => session.close();
       this.#sessions.set(session, socket);
-      socket.once('close', () => this.#sessions.delete(session));
+      socket.once('close', () => {
+        this.#sessions.delete(session);
+        // After a connection error the socket leads back to the native session, which would keep this entry for ever.
+        this.#connections.delete(session);
+      });
       session.setTimeout(this.#limits.sessionTimeout, () => this.#endIdle(session));
     });
     // Creates the session, and emits the event above, before it returns.
