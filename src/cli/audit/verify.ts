@@ -37,16 +37,46 @@ export async function verifyAudit(
     const roots = root.map((key) => hex(option('--root', () => readHex(key, 33))));
     if (!roots.every((key) => /^0[23]/.test(key)))
       throw new CommandError('USAGE', '--root must be a compressed secp256k1 public key, which begins with 02 or 03');
-    const checkpoints = (await Promise.all(checkpoint.map(checkpointsFrom))).flat();
+    const sources = await Promise.all(checkpoint.map(async (name) => ({ name, found: await checkpointsFrom(name) })));
+    const checkpoints = sources.flatMap(({ found }) => found);
     const verify = (await isProcessLog(directory)) ? verifyProcessLogs : verifyFolder;
-    const reports = await verify(directory, { roots, checkpoints, partial });
+    const reports = withAbsentLogs(await verify(directory, { roots, checkpoints, partial }), sources);
+    const others = new Set(checkpoints.map(({ log }) => log).filter((log) => !isAmong(reports, log)));
     isWhole = reports.every(({ problems }) => problems.length === 0);
     return {
-      text: reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
-      json: { whole: isWhole, ...reports.at(-1), ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}) },
+      text: [
+        ...reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
+        ...(others.size === 0
+          ? []
+          : ['', `Not here, so each must be the log of another replica: ${[...others].join(', ')}`]),
+      ],
+      json: {
+        whole: isWhole,
+        ...reports.at(-1),
+        ...(others.size === 0 ? {} : { otherLogs: [...others] }),
+        ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}),
+      },
     };
   });
   return isWhole ? status : 1;
+}
+
+const isAmong = (reports: readonly Report[], name: string): boolean => reports.some(({ log }) => log === name);
+
+/** A source that knows none of these logs confirms nothing, and may be the only trace of a log that was removed. */
+function withAbsentLogs(
+  reports: readonly Report[],
+  sources: readonly { readonly name: string; readonly found: readonly Checkpoint[] }[],
+): readonly Report[] {
+  const problems = sources
+    .filter(({ found }) => !found.some(({ log }) => isAmong(reports, log)))
+    .map(({ name, found }) => {
+      const logs = found.map(({ log, count }) => `${log} (${count} records)`).join(', ');
+      return `${name} knows only logs that are not here: ${logs}. A log was removed, or that source does not watch this KMS`;
+    });
+  return reports.map((report) =>
+    report === reports.at(-1) ? { ...report, problems: [...report.problems, ...problems] } : report,
+  );
 }
 
 function verifyFolder(directory: string, { roots, checkpoints, partial }: Expected): Promise<readonly Report[]> {

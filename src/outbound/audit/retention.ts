@@ -4,10 +4,12 @@ import { join } from 'node:path';
 import { messageChain } from '../../errors/base.js';
 import type { Log } from '../../log/log.js';
 import { DurableFiles } from '../store/durable-files.js';
+import { CLOCK_FILE, recordTimes, RetentionClock } from './retention-clock.js';
 import { headerOf, type LogRecord, parseRecord } from './segment.js';
 import { segmentNames } from './segment-files.js';
 
 const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
 /** Bytes: more than the first record of a file has. */
 const HEADER_BYTES = 1024;
 
@@ -32,14 +34,31 @@ export function expiryIn({ event, through, before }: LogRecord): Expiry | null {
 }
 
 /** Deletes expired files now and every hour. Returns a function that stops it. */
-export function startRetention(options: RetentionOptions): () => Promise<void> {
+export function startRetention(
+  options: RetentionOptions,
+  monotonicMs: () => number = () => performance.now(),
+): () => Promise<void> {
+  const { directory, log } = options;
+  const clock = new RetentionClock(directory, monotonicMs);
+  let wasBehind = false;
+  const expire = async (): Promise<void> => {
+    const wallMs = Date.now();
+    const nowMs = await clock.read(wallMs);
+    const isBehind = wallMs - nowMs > DAY_MS;
+    if (isBehind && !wasBehind)
+      log.warn(
+        { clock: new Date(wallMs).toISOString(), used: new Date(nowMs).toISOString() },
+        `the clock has jumped or the KMS was stopped for long, and audit retention does not count that time; if the clock is right, see ${CLOCK_FILE} in the guide to the audit log`,
+      );
+    wasBehind = isBehind;
+    // Deleting comes first, since it makes room on a full disk.
+    await deleteExpired(options, nowMs, wallMs).finally(() => clock.save());
+  };
   let running = Promise.resolve();
   const run = (): void => {
     running = running
-      .then(() => deleteExpired(options, Date.now()))
-      .catch((error: unknown) =>
-        options.log.warn({ error: messageChain(error) }, 'expired audit files were not deleted'),
-      );
+      .then(expire)
+      .catch((error: unknown) => log.warn({ error: messageChain(error) }, 'expired audit files were not deleted'));
   };
   run();
   const timer = setInterval(run, HOUR_MS).unref();
@@ -50,11 +69,17 @@ export function startRetention(options: RetentionOptions): () => Promise<void> {
 }
 
 /**
- * A file has expired when the one after it was begun before the cutoff. The deletion is recorded and signed first, and
- * goes oldest first, so the log verifies wherever it is interrupted.
+ * A file has expired when all its records, and the start of the next file, are from before the cutoff. The deletion is
+ * recorded and signed first, and goes oldest first, so the log verifies wherever it is interrupted.
+ * @param wallMs the machine's clock. A record dated after it was written under a wrong one, and keeps no file.
  */
-export async function deleteExpired({ directory, days, audit, log }: RetentionOptions, nowMs: number): Promise<void> {
-  const before = new Date(nowMs - days * 24 * HOUR_MS).toISOString();
+export async function deleteExpired(
+  { directory, days, audit, log }: RetentionOptions,
+  nowMs: number,
+  wallMs = nowMs,
+): Promise<void> {
+  const cutoffMs = nowMs - days * DAY_MS;
+  const before = new Date(cutoffMs).toISOString();
   const names = await segmentNames(directory);
   let [files, through] = [0, 0];
   for (const name of names.slice(1)) {
@@ -62,6 +87,8 @@ export async function deleteExpired({ directory, days, audit, log }: RetentionOp
     // The newest file is empty until its first write.
     if (start === null && name !== names.at(-1)) log.warn({ file: name }, 'audit retention stops at a damaged file');
     if (start === null || start.time >= before) break;
+    // The next file may have been begun under a clock that was behind.
+    if ((await recordTimes(directory, names[files] ?? '')).some(({ ms }) => ms >= cutoffMs && ms <= wallMs)) break;
     [files, through] = [files + 1, start.n - 1];
   }
   if (files === 0) return;

@@ -83,6 +83,10 @@ export class LogCheck {
   #hasUnsignedRelease = false;
   #unsignedExpiry: Expiry | null = null;
   #expired: Expiry | null = null;
+  /** The latest cutoff of the signed retention records so far. */
+  #cutoff = '';
+  /** Set when that cutoff is after the present or after a later record: the deletion followed a wrong clock. */
+  #wrongCutoff: string | null = null;
   /** Number of the last record before the first file, if those records are needed; else 0. */
   #missingThrough = 0;
   #releases = 0;
@@ -134,7 +138,7 @@ export class LogCheck {
       signedThrough: signed === null ? null : { record: signed.count, time: new Date(signed.time * 1000).toJSON() },
       unsigned: this.#unsignedFrom > end.count ? null : { first: this.#unsignedFrom, last: end.count },
       signedAfterRestart: this.#signedAfterRestart.filter(({ last }) => last < this.#unsignedFrom),
-      expired: this.#expired,
+      expired: this.#wrongCutoff === null ? this.#expired : null,
       incompleteBytes,
       isCutShort,
       problems,
@@ -155,6 +159,8 @@ export class LogCheck {
   #missingStart(): string | null {
     if (this.#missingThrough === 0) return null;
     const records = `records 1 to ${this.#missingThrough}`;
+    if (this.#wrongCutoff !== null)
+      return `${records} are missing, and retention ran under a wrong clock: ${this.#wrongCutoff}; to verify the rest, use --partial`;
     if (this.#expired === null) return `${records} are missing; if they were moved away, use --partial`;
     // The log is whole without them, but a list of its releases is not.
     if (this.#options.onRelease === undefined) return null;
@@ -163,13 +169,21 @@ export class LogCheck {
 
   /** The KMS took the age of its files from the disk, so the signed time of the first record must agree. */
   #acceptExpiry({ through, before }: Expiry): void {
+    if (before > this.#cutoff) this.#cutoff = before;
+    this.#compareCutoff(new Date().toISOString(), 'the present');
     const { first } = this.#reader;
     const [count, time] = [first?.before.count ?? 0, first?.record['time']];
     if (count > 0 && count <= through && typeof time === 'string' && time < before)
       this.#expired ??= { through: count, before };
   }
 
+  #compareCutoff(time: unknown, what: string): void {
+    if (typeof time === 'string' && time < this.#cutoff)
+      this.#wrongCutoff ??= `it deleted what was written before ${this.#cutoff}, which is after ${what}, ${time}`;
+  }
+
   #record(name: string, { record, before, end }: LinkedRecord): void {
+    this.#compareCutoff(record['time'], 'a later record');
     if (record['release'] !== undefined) {
       this.#releases++;
       this.#hasUnsignedRelease = true;

@@ -4,7 +4,7 @@ import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { exportAudit } from '../../../src/cli/audit/releases.js';
 import { SILENT } from '../../../src/log/log.js';
 import { NO_RECORDS, recordLine, statedEnd } from '../../../src/outbound/audit/chain.js';
-import { deleteExpired } from '../../../src/outbound/audit/retention.js';
+import { deleteExpired, startRetention } from '../../../src/outbound/audit/retention.js';
 import { verifyLog } from '../../../src/outbound/audit/verify-log.js';
 import { configOf } from '../../support/development-kms.js';
 import { filesOf, linesOf, printed } from '../../support/kms/audit-files.js';
@@ -41,6 +41,7 @@ it('keeps every recent record and a log that verifies, also when it runs again',
     err: expect.stringContaining('deleted by retention'),
   });
   for (let call = 0; call < 20; call++) await kms.audit.append(releaseTo('later'));
+  vi.setSystemTime(day(30));
   await deleteExpired(kms, day(30));
   expect(filesOf(kms.directory).length).toBeLessThan(3);
   expect((await kms.verify()).problems).toEqual([]);
@@ -49,6 +50,7 @@ it('keeps every recent record and a log that verifies, also when it runs again',
 it('verifies after a crash at any point of the deletion, but not with one more file gone', async () => {
   const kms = await eightDays();
   const files = filesOf(kms.directory).map((path) => ({ path, bytes: readFileSync(path) }));
+  vi.setSystemTime(day(10));
   await deleteExpired(kms, day(10));
   const kept = filesOf(kms.directory);
   const deleted = files.filter(({ path }) => !kept.includes(path));
@@ -87,10 +89,63 @@ it('notices when files were made to look older while retention ran', async () =>
   const files = filesOf(kms.directory)
     .slice(0, -1)
     .map((path) => ({ path, text: readFileSync(path, 'utf8') }));
-  for (const { path, text } of files) writeFileSync(path, text.replace('2024', '2000'));
+  for (const { path, text } of files) writeFileSync(path, text.replaceAll('"time":"2024', '"time":"2000'));
   await deleteExpired(kms, day(8));
   for (const { path, text } of files.slice(-1)) writeFileSync(path, text);
   expect((await kms.verify()).problems).toEqual(MISSING);
+});
+
+it('deletes nothing early under a clock that is ahead, however often the KMS starts, and goes on afterwards', async () => {
+  const { directory, audit, verify } = await eightDays();
+  await audit.close();
+  const warnings: string[] = [];
+  const log = { ...SILENT, warn: (_: object, text: string) => void warnings.push(text) };
+  const [oldest] = filesOf(directory);
+  const runOn = async (date: number, runningDays = 0): Promise<void> => {
+    vi.setSystemTime(day(date));
+    const opened = await openLog(directory, undefined, 8192);
+    const readings = [0, runningDays * 86_400_000];
+    vi.useFakeTimers({ toFake: ['Date', 'setInterval', 'clearInterval'], now: day(date) });
+    const stop = startRetention({ directory, days: 10, audit: opened.audit, log }, () => readings.shift() ?? 0);
+    vi.advanceTimersByTime(3_600_000);
+    await stop();
+    await opened.audit.close();
+  };
+  for (const date of [800, 800, -9000, 800, 8]) await runOn(date);
+  expect(filesOf(directory)[0]).toBe(oldest);
+  expect(warnings).toEqual(Array.from({ length: 3 }, () => expect.stringContaining('the clock has jumped')));
+  await runOn(14, 6);
+  expect(await verify()).toMatchObject({ problems: [], expired: { before: '2024-01-04T01:00:00.000Z' } });
+});
+
+it('keeps recent records that are followed by a file from a clock that was behind', async () => {
+  const kms = await eightDays();
+  vi.setSystemTime(day(-9000));
+  const second = filesOf(kms.directory)[1] ?? '';
+  writeFileSync(second, readFileSync(second, 'utf8').replace('2024', '1999'));
+  const files = filesOf(kms.directory);
+  await deleteExpired(kms, day(5));
+  expect(filesOf(kms.directory)).toEqual(files);
+});
+
+it.each([
+  ['the present', 9, false],
+  ['a later record', 900, true],
+])('does not pass over a deletion whose cutoff is after %s', async (what, today, goesOn) => {
+  const kms = await eightDays();
+  vi.setSystemTime(day(800));
+  await deleteExpired(kms, day(800));
+  vi.setSystemTime(day(9));
+  if (goesOn) await kms.audit.append(releaseTo('under the right clock'));
+  vi.setSystemTime(day(today));
+  expect(await kms.verify()).toMatchObject({
+    problems: [expect.stringContaining(`which is after ${what}`)],
+    expired: null,
+  });
+  expect(await verifyLog({ ...kms, root, checkpoints: [], isPartial: true })).toMatchObject({
+    problems: [],
+    expired: null,
+  });
 });
 
 it('runs in a KMS only with retention_days', async () => {
