@@ -84,6 +84,23 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Hosts will be refused unless their firmware is updated. See dstack_kms_tcb_deadline_seconds.
+      - alert: DstackKmsChainEndpointFailing
+        expr: rate(dstack_kms_chain_failures_total[10m]) / clamp_min(rate(dstack_kms_chain_requests_total[10m]), 0.001) > 0.15
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A chain provider often has no vote, and the quorum hides it. Run dstack kms check for the reason.
+      - alert: DstackKmsChainEndpointDissents
+        expr: increase(dstack_kms_chain_dissents_total[15m]) > 2
+        labels: { severity: warning }
+        annotations:
+          summary: A chain provider contradicts the quorum. It follows another fork, or it lies.
+      - alert: DstackKmsChainCostly
+        expr: rate(dstack_kms_chain_requests_total[30m]) > 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Releases cost a chain provider over 86,400 requests a day. Check its plan, and look for a caller in a loop.
       - alert: DstackCertificateExpiring
         expr: dstack_certificate_end_timestamp_seconds{certificate!="svid"} - time() < 14 * 86400
         for: 15m

@@ -71,7 +71,6 @@ export async function signCertificate(
   dependencies: SignCertificateDependencies,
 ): Promise<readonly string[]> {
   const { self, verifier, rules, keyring, clock, reserved, releases } = dependencies;
-  await self.check();
   const csr = decodeSigned(request);
   const { config } = csr;
   reserved.check(config);
@@ -80,6 +79,8 @@ export async function signCertificate(
   const validity = requestedValidity(config, longest, now);
   const verified = await verifyEvidence(csr, request.sender, verifier);
   request.identified?.(verified);
+  // Only now, so that callers without evidence cause no question to the policy.
+  await self.check();
   const { attestation } = verified;
   assertOfMachine(verified, request.boundMachine);
   const { vmConfig, launchTicket, gpuBootRecord } = request;

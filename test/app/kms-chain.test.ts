@@ -90,11 +90,10 @@ it.each(['old', 'epochs'] as const)(
     onTestFinished(() => client.close());
     await node.stop();
     await delay(1000);
-    for (const method of ['GetAppKey', 'GetMeta'])
-      expect((await client.call(method, {})).json()).toEqual({
-        code: 'INTERNAL_ERROR',
-        error: expect.stringContaining('could not ask the chain'),
-      });
+    expect((await client.call('GetAppKey', {})).json()).toEqual({
+      code: 'INTERNAL_ERROR',
+      error: expect.stringContaining('could not ask the chain'),
+    });
   },
 );
 

@@ -137,6 +137,35 @@ tests:
           - { labels: '{job="dstack-kms",instance="bad",state="grace",severity="warning"}', value: 1 }
   - interval: 1m
     input_series:
+      - { series: 'dstack_kms_chain_requests_total{job="dstack-kms",instance="bad"}', values: '0+28x60' }
+      - { series: 'dstack_kms_chain_failures_total{job="dstack-kms",instance="bad"}', values: '0+6x60' }
+      - { series: 'dstack_kms_chain_requests_total{job="dstack-kms",instance="good"}', values: '0+16x60' }
+      - { series: 'dstack_kms_chain_failures_total{job="dstack-kms",instance="good"}', values: '0+1x60' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsChainEndpointFailing",alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="bad",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'dstack_kms_chain_dissents_total{job="dstack-kms",instance="bad"}', values: '0+1x60' }
+      - { series: 'dstack_kms_chain_dissents_total{job="dstack-kms",instance="good"}', values: '0x55 1x5' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsChainEndpointDissents",alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="bad",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'dstack_kms_chain_requests_total{job="dstack-kms",instance="bad"}', values: '0+120x60' }
+      - { series: 'dstack_kms_chain_requests_total{job="dstack-kms",instance="good"}', values: '0+28x60' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsChainCostly",alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="bad",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
       - { series: 'dstack_certificate_end_timestamp_seconds{job="dstack-kms",instance="bad",certificate="rpc"}', values: '1000000x30' }
       - { series: 'dstack_certificate_end_timestamp_seconds{job="dstack-kms",instance="good",certificate="rpc"}', values: '2000000x30' }
       - { series: 'dstack_certificate_end_timestamp_seconds{job="dstack-kms",instance="bad",certificate="svid"}', values: '3600x30' }

@@ -21,7 +21,7 @@ it('an application is revoked on the development chain, and a KMS is deployed on
   onTestFinished(node.stop);
   const { workspace, port, settings, measurement, images } = await createMachine(join(folder, 'machine'));
   const policy = String(blocksOf(PAGE).find(({ language }) => language === 'toml')?.text)
-    .replace(/rpc_urls = .*/, `rpc_urls = ["${node.chain.url}"]`)
+    .replace(/rpc_urls = [^]*?\n]/, `rpc_urls = ["${node.chain.url}"]`)
     .replace(/0x\w{40}/, node.kms)
     .replace('8453', '31337\nblock_tag = "latest"');
   writeFileSync(join(folder, 'kms.toml'), `[core]\ncert_dir = "keys"\n${policy}${settings}`);

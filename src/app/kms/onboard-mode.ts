@@ -77,14 +77,21 @@ export async function openOnboardLife(
   const { config, evidence, verifier, policy, rules, log, build, readiness } = services;
   const { siteName, enforceSelfAuthorization, onboard, rpc } = config;
   warnOfOldNode(log);
-  const info = { evidence, verifier, authorizer: policy.authorizer, siteName };
+  const info = { evidence, verifier, authorizer: policy.forAnybody ?? policy.authorizer, siteName };
   const status = onboardStatusUrl({
     onboarding,
     getProgress: createProgress({ ...info, appraisal: rules.appraisal, enforceSelfAuthorization }),
     siteName,
     kmsPort: rpc.port === onboard.port ? null : rpc.port,
   });
-  const restore = new Restore({ ...config, ...info, onboarding, domain: onboard.autoBootstrapDomain, log });
+  const restore = new Restore({
+    ...config,
+    ...info,
+    authorizer: policy.authorizer,
+    onboarding,
+    domain: onboard.autoBootstrapDomain,
+    log,
+  });
   const page = pageUrls('onboard');
   const handler = createRequestHandler({
     ...together(

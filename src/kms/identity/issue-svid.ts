@@ -54,7 +54,6 @@ export async function identityBundle(dependencies: SvidDependencies): Promise<Id
 export async function issueSvid(request: SvidRequest, dependencies: SvidDependencies): Promise<IssuedSvid> {
   const { self, verifier, rules, keyring, trustDomain, clock, random, releases } = dependencies;
   const { publicKey: spki, challenge, attestation, sender, boundMachine } = request;
-  await self.check();
   const challenged = checkChallenge(trustDomain.authority(keyring).challengeKey, challenge, clock());
   const reportData = svidReportData(spki, challenge);
   checkPossession(request, reportData);
@@ -64,6 +63,8 @@ export async function issueSvid(request: SvidRequest, dependencies: SvidDependen
       throw withContext(error, 'Quote verification failed');
     });
   request.identified?.(verified);
+  // Only now, so that callers without evidence cause no question to the policy.
+  await self.check();
   assertOfMachine(verified, boundMachine);
   const { vmConfig, launchTicket, gpuBootRecord } = request;
   const presented = { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound: boundMachine !== null };

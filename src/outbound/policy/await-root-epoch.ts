@@ -18,12 +18,20 @@ export interface Waiting {
  * @throws PolicyError EPOCH_NOT_HELD; AbortError
  */
 export async function awaitRootEpoch(
-  { policy, log }: { readonly policy: { readonly authorizer: AppAuthorizer }; readonly log: Log },
+  {
+    policy,
+    log,
+  }: {
+    readonly policy: { readonly authorizer: AppAuthorizer; readonly forAnybody?: AppAuthorizer };
+    readonly log: Log;
+  },
   roots: readonly PublicRoots[],
   { signal, timing = SYSTEM_TIMING }: Waiting,
 ): Promise<number> {
-  for (; ; await timing.sleep(PAUSE_MS, signal)) {
+  for (let isFirst = true; ; isFirst = false, await timing.sleep(PAUSE_MS, signal)) {
     try {
+      // Polling stays within the allowance of a chain's endpoints. What decides is a fresh answer.
+      if (!isFirst) await policy.forAnybody?.currentRoot?.();
       const epoch = await currentRootEpoch(policy.authorizer, roots);
       signal.throwIfAborted();
       return epoch;

@@ -28,6 +28,8 @@ const IMAGES_GRACE_SECONDS = 600;
 /** The policy of a KMS: release decisions, key names and known images, with the files they are read from. */
 export interface KmsPolicy {
   readonly authorizer: AppAuthorizer;
+  /** For probes and calls that anybody may make, where each question costs money. Never for a release. */
+  readonly forAnybody?: AppAuthorizer;
   readonly names: KeyNames;
   /** null when image verification is switched off. */
   readonly images: ImageRules | null;
@@ -73,6 +75,14 @@ export function createKmsPolicy(
       (text) => log.warn({}, text),
       hasSnpFloor(profile),
     ),
+    ...(deciding.forAnybody && {
+      forAnybody: withLocalSnpMinimum(
+        deciding.forAnybody,
+        attestation.sevSnpTcbRequirements,
+        () => undefined,
+        hasSnpFloor(profile),
+      ),
+    }),
     images: imageCache === null ? null : imageRules(image, imageCache, watch),
     imageCache,
   };
@@ -98,7 +108,8 @@ function whoDecides(
   config: AuthApiConfig,
   peerShare: number,
   { version, watch, log }: { readonly version: string; readonly watch: Watch; readonly log: Log },
-): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> & Partial<Pick<KmsPolicy, 'metrics' | 'close'>> {
+): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> &
+  Partial<Pick<KmsPolicy, 'forAnybody' | 'metrics' | 'close'>> {
   switch (config.type) {
     case 'webhook': {
       const probe = new Recent(() => probeWebhook(config.url), { maxAgeMs: PUBLIC_ANSWER_MS });
@@ -117,6 +128,7 @@ function whoDecides(
       const chain = startChainPolicy(config, peerShare, log);
       return {
         authorizer: chain,
+        forAnybody: chain.forAnybody,
         names: ANY_KEY_NAME,
         assertUsable: () => chain.assertUsable(),
         metrics: () => chainMetrics(chain),

@@ -84,10 +84,10 @@ export class Endpoint {
     }
   }
 
-  async #noVote(error: Error): Promise<NoVote> {
+  async #noVote(failure: Error): Promise<NoVote> {
     this.counts.failures++;
-    const { message, cause } = error;
-    const said = error instanceof NoVote ? error.said : '';
+    const { message, cause } = failure;
+    const said = failure instanceof NoVote ? failure.said : '';
     const words =
       said === ''
         ? ''
