@@ -19,6 +19,7 @@ export function releaseMembers(
 ): object {
   const { bootInfo, imageChecked, unchecked, policyVersion, keyEpochs } = admission;
   const { teeVariant, appId, instanceId, deviceId, osImageHash, composeHash, mrAggregated, mrSystem } = bootInfo;
+  const { platform } = verified;
   return {
     release: method,
     peer,
@@ -32,8 +33,10 @@ export function releaseMembers(
     mrAggregated,
     mrSystem,
     teeVariant,
-    tcbStatus: bootInfo.tcbStatus,
+    // AWS states no status; "UpToDate" only stands in for one before policies.
+    tcbStatus: platform.kind === 'aws-nitro-tpm' ? '' : bootInfo.tcbStatus,
     advisoryIds: bootInfo.advisoryIds,
+    ...(platform.kind === 'sev-snp' ? { revocationChecked: platform.revocationChecked } : {}),
     evidence: evidenceDigest(verified).text,
     policy: policyVersion,
     ...(keyEpochs.rootEpoch === 0 && keyEpochs.appEpoch === 0 ? {} : keyEpochs),

@@ -1,7 +1,20 @@
 import { perObject } from '../../cache/per-object.js';
+import { isJsonObject } from '../../encoding/json-fields.js';
 
 /** Entries of a policy file by application id; a text stands for a malformed one. */
 type Apps = ReadonlyMap<string, { readonly identityNames: readonly string[] } | string>;
+
+/** For each set of entries, the texts in the malformed ones, by application id. */
+const doubtful = perObject<Apps, Map<string, readonly string[]>>(() => new Map());
+
+/**
+ * Lets an entry that could not be read go on contesting names, since a mistake must not give one to another application.
+ * Every text in it counts: the mistake may be in the key `identityNames` itself.
+ */
+export function noteMalformedEntry(apps: Apps, id: string, json: unknown): void {
+  const texts = (isJsonObject(json) ? Object.values(json) : [json]).flat().filter((value) => typeof value === 'string');
+  doubtful(apps).set(id, [...(doubtful(apps).get(id) ?? []), ...texts.map((text) => text.trim().toLowerCase())]);
+}
 
 const claimants = perObject((apps: Apps) => {
   const byName = new Map<string, string[]>();
@@ -13,6 +26,7 @@ const claimants = perObject((apps: Apps) => {
       byName.set(name, ids);
     }
   }
+  for (const [id, texts] of doubtful(apps)) for (const text of new Set(texts)) byName.get(text)?.push(id);
   return byName;
 });
 

@@ -7,7 +7,7 @@ import { sha256 } from '../../crypto/sha256.js';
 import { hex as bytesToHex } from '../../encoding/hex.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { FormatError, tryRead } from '../../errors/format-error.js';
-import { contestedNameProblems } from './identity-names.js';
+import { contestedNameProblems, noteMalformedEntry } from './identity-names.js';
 import { duplicateProblem, problemsOf } from './json-problems.js';
 import { deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
 import type { Format } from './watched-json-file.js';
@@ -131,6 +131,9 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
     const ambiguous = new Set(ofParts.map(({ path: [top] }) => (top === 'apps' || top === 'kms' ? top : 'general')));
     const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
     for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
+    for (const [name, entry] of Object.entries(isJsonObject(appsJson) ? appsJson : {}))
+      if (apps !== null && typeof apps.get(plainHex(name)) === 'string')
+        noteMalformedEntry(apps, plainHex(name), entry);
     const shared = ambiguous.has('general') ? null : (generalRules.data ?? null);
     const parts: PolicyParts = {
       general: shared,

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { uncontestedNames } from '../../../src/outbound/policy/identity-names.js';
 import { POLICY_FORMAT } from '../../../src/outbound/policy/policy-format.js';
 import { authorizeAnswer, bootAuthAnswer } from '../../../src/outbound/policy/webhook-calls.js';
 
@@ -17,6 +18,16 @@ it('reports a name of two applications, but not one that is repeated', () => {
   expect(problems({ [A]: { identityNames: ['db'] }, [B]: { identityNames: ['DB'] } })).toEqual([
     `apps.${B}.identityNames: db is also listed for ${A}, so neither gets it`,
   ]);
+});
+
+it.each([
+  { identityNames: ['db'], composeHash: [] },
+  { identityNames: ['DB', 'not a name'] },
+  { identityName: ['db'] },
+  { identityNames: 'db' },
+])('a mistake in %j does not give its name to the other application', (malformed) => {
+  const { apps } = POLICY_FORMAT.understand({ apps: { [A]: { identityNames: ['db', 'web'] }, [B]: malformed } }).parts;
+  expect(uncontestedNames(apps ?? new Map(), ['db', 'web'])).toEqual(['web']);
 });
 
 it('reads names and the demand for binding from both generations of policy services', () => {
