@@ -1,12 +1,17 @@
 import { messageChain } from '../errors/base.js';
 import { CommandError } from '../errors/command-error.js';
-import { requestUnverified } from '../outbound/http/unpooled.js';
+import {
+  requestUnverified,
+  requestVerified,
+  type ServerAuthority,
+  ServerNotTrusted,
+} from '../outbound/http/unpooled.js';
 
 export interface UrlAnswer {
   readonly status: number;
   readonly body: Uint8Array;
   readonly retryAfterMs?: number;
-  /** Certificate of the server, DER; null over plain HTTP. Nobody has checked it. */
+  /** Certificate of the server, DER; null over plain HTTP and with an `authority`. Nobody has checked it. */
   readonly certificate: Uint8Array | null;
 }
 
@@ -16,6 +21,8 @@ export interface CallOptions {
   readonly headers?: Readonly<Record<string, string>>;
   /** Path of a unix socket to connect to instead of the URL's host; null for none. */
   readonly socket?: string | null;
+  /** With one, the request goes only to an https server that it has certified. */
+  readonly authority?: ServerAuthority | null;
   /** Milliseconds for the whole exchange. */
   readonly timeoutMs: number;
   /** Bytes. */
@@ -23,21 +30,33 @@ export interface CallOptions {
 }
 
 /**
- * One HTTP exchange. Redirects are answers. The server's certificate is returned, not checked: whoever calls this
- * believes only what evidence proves.
- * @throws CommandError UNAVAILABLE
+ * One HTTP exchange. Redirects are answers. Without an `authority` the server's certificate is returned, not checked:
+ * whoever calls this believes only what evidence proves.
+ * @throws CommandError UNAVAILABLE; ServerNotTrusted
  */
 export async function callUrl(
   url: URL,
-  { message = null, headers: more = {}, socket: socketPath = null, timeoutMs, maxAnswer }: CallOptions,
+  {
+    message = null,
+    headers: more = {},
+    socket: socketPath = null,
+    authority = null,
+    timeoutMs,
+    maxAnswer,
+  }: CallOptions,
 ): Promise<UrlAnswer> {
   const signal = AbortSignal.timeout(timeoutMs);
   const headers = message === null ? more : { 'content-type': 'application/json', ...more };
   const body = message === null ? null : JSON.stringify(message);
   try {
-    const answer = await requestUnverified(url, { body, headers, maxBytes: maxAnswer, signal }, socketPath);
+    const request = { body, headers, maxBytes: maxAnswer, signal };
+    const answer =
+      authority === null
+        ? await requestUnverified(url, request, socketPath)
+        : { ...(await requestVerified(url, request, authority)), certificate: null };
     return { ...answer, body: Uint8Array.from(answer.body) };
   } catch (cause) {
+    if (cause instanceof ServerNotTrusted) throw cause;
     const why = signal.aborted ? `does not answer within ${timeoutMs / 1000} s` : `gives no answer: ${reasonOf(cause)}`;
     throw new CommandError('UNAVAILABLE', `${socketPath ?? url.origin} ${why}`);
   }

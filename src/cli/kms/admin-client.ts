@@ -4,11 +4,14 @@ import { readKmsConfig } from '../../config/kms-config.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { CommandError } from '../../errors/command-error.js';
 import { ConfigError } from '../../errors/config-error.js';
+import { ServerNotTrusted } from '../../outbound/http/unpooled.js';
 import { callUrl } from '../call-url.js';
+import { adminAuthority } from './admin-trust.js';
 
 /** Milliseconds. */
 const CALL_MS = 10_000;
 const MAX_ANSWER = 4 * 1024 * 1024;
+const SECRET_FIELDS = ['source_token', 'launch_ticket'];
 
 export interface AdminPlace {
   /** Configuration of the KMS, as for `dstack kms`; null for the default files. */
@@ -17,6 +20,8 @@ export interface AdminPlace {
   readonly address: string | null;
   /** For an http URL; null without. */
   readonly token: string | null;
+  /** File with the CA of an https URL; null or missing for the system's. */
+  readonly rootCa?: string | null;
 }
 
 /** One call of the Admin service. @throws CommandError */
@@ -27,22 +32,35 @@ export type AdminCall = (
 ) => Promise<Readonly<Record<string, unknown>>>;
 
 /** @throws CommandError USAGE when it is not known where the KMS listens */
-export function createAdminCall({ config, address, token }: AdminPlace): AdminCall {
+export function createAdminCall({ config, address, token, rootCa = null }: AdminPlace): AdminCall {
   const place = address ?? `unix:${configuredSocket(config)}`;
   const socket = place.startsWith('unix:') ? place.slice('unix:'.length) : null;
   const origin = socket === null ? place : 'http://localhost';
   if (!/^https?:\/\//.test(origin) || !URL.canParse(origin))
     throw new CommandError('USAGE', `${place} is neither unix:<path> nor an http URL`);
   return async (method, message = {}, timeoutMs = CALL_MS) => {
-    const answer = await callUrl(new URL(`/prpc/Admin.${method}?json`, origin), {
+    const url = new URL(`/prpc/Admin.${method}?json`, origin);
+    const secrets = [token, url.password, ...SECRET_FIELDS.map((name): unknown => Reflect.get(message, name))];
+    const answer = await callUrl(url, {
+      authority: adminAuthority(url, rootCa, secrets.some(Boolean)),
       message,
       socket,
       headers: token === null ? {} : { 'x-admin-token': token },
       timeoutMs,
       maxAnswer: MAX_ANSWER,
+    }).catch((error: unknown) => {
+      if (!(error instanceof ServerNotTrusted)) throw error;
+      const advice = rootCa === null ? 'name its CA with --root-ca' : `it is not the KMS of ${rootCa}`;
+      throw new CommandError(
+        'REFUSED',
+        `nothing was sent to ${url.origin}, which is not trusted (${error.message}): ${advice}`,
+      );
     });
     if (answer.status === 401)
-      throw new CommandError('REFUSED', `${place} wants the token of administrators: set DSTACK_KMS_ADMIN_TOKEN`);
+      throw new CommandError(
+        'REFUSED',
+        `${socket === null ? url.origin : place} wants the token of administrators: set DSTACK_KMS_ADMIN_TOKEN`,
+      );
     const fields = parse(answer.body);
     if (answer.status === 200) return fields;
     throw new CommandError('REFUSED', String(fields['error'] ?? `the answer has status ${answer.status}`));

@@ -8,6 +8,7 @@ const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS
 interface AdminOptions {
   readonly config?: string;
   readonly admin?: string;
+  readonly rootCa?: string;
   readonly json: boolean;
 }
 
@@ -81,12 +82,16 @@ export function adminCommand(name: string, description: string): Command {
         'unix:<path> or http URL of the KMS instead; its token is taken from DSTACK_KMS_ADMIN_TOKEN',
       ),
     )
+    .option(
+      '--root-ca <file>',
+      "CA certificate of an https address, such as the KMS's root (default: the system's CAs)",
+    )
     .option('--json', 'print the result as JSON', false);
 }
 
 /** Runs an `adminCommand` and sets the exit status. */
 export async function administer(
-  { config, admin, json }: AdminOptions,
+  { config, admin, rootCa, json }: AdminOptions,
   run: (call: AdminCall) => Promise<CommandResult>,
 ): Promise<void> {
   const [{ printResult }, { createAdminCall }] = await Promise.all([
@@ -95,7 +100,7 @@ export async function administer(
   ]);
   const token = process.env['DSTACK_KMS_ADMIN_TOKEN'] ?? null;
   process.exitCode = await printResult(terminalIo(), json, async () =>
-    run(createAdminCall({ config: config ?? null, address: admin ?? null, token })),
+    run(createAdminCall({ config: config ?? null, address: admin ?? null, token, rootCa: rootCa ?? null })),
   );
 }
 

@@ -1,9 +1,10 @@
 // Requests whose caller needs the connection itself: RA-TLS judges its certificate and binds evidence to its session.
 // They use node:http, so an agent gets its keys without loading undici.
+import { once } from 'node:events';
 import { request as httpRequest } from 'node:http';
 import { connect as netConnect, isIP, type Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
-import { connect as tlsConnect, TLSSocket } from 'node:tls';
+import { type ConnectionOptions, connect as tlsConnect, TLSSocket } from 'node:tls';
 import { urlToHttpOptions } from 'node:url';
 import { retryAfterMs } from '../../encoding/retry-after.js';
 import { boundedBytes } from '../bounded-body.js';
@@ -89,7 +90,38 @@ export async function requestUnverified(
   }
 }
 
-async function connect(url: URL, path: string | null, signal: AbortSignal): Promise<Socket> {
+/** Who must have certified a server. */
+export type ServerAuthority = Required<Pick<ConnectionOptions, 'ca' | 'checkServerIdentity'>>;
+
+/** The server's certificate was refused, and nothing was sent. */
+export class ServerNotTrusted extends Error {}
+
+/**
+ * One request on a new connection to an https URL, which is sent only after the server's certificate has verified.
+ * @throws ServerNotTrusted; as `requestOver`
+ */
+export async function requestVerified(
+  url: URL,
+  request: UnpooledRequest,
+  authority: ServerAuthority,
+): Promise<UnpooledResponse> {
+  const socket = await connect(url, null, request.signal, authority);
+  try {
+    await once(socket, 'secureConnect', { signal: request.signal });
+    if (!(socket instanceof TLSSocket)) throw new TypeError('the URL must begin with https://');
+    if (!socket.authorized) throw new ServerNotTrusted(String(socket.authorizationError));
+    return await requestOver(socket, url, request);
+  } finally {
+    socket.destroy();
+  }
+}
+
+async function connect(
+  url: URL,
+  path: string | null,
+  signal: AbortSignal,
+  authority?: ServerAuthority,
+): Promise<Socket> {
   if (!/^https?:$/.test(url.protocol)) throw new TypeError('the URL must begin with http:// or https://');
   const to = destinationOf(url);
   const tunnel = path === null ? await defaultRoute()?.(to, signal) : null;
@@ -97,7 +129,12 @@ async function connect(url: URL, path: string | null, signal: AbortSignal): Prom
   const socket =
     to.scheme === 'http'
       ? (tunnel ?? netConnect(address))
-      : tlsConnect({ ...(tunnel ? { socket: tunnel } : address), ...serverName(to.host), rejectUnauthorized: false });
+      : tlsConnect({
+          ...(tunnel ? { socket: tunnel, host: to.host } : address),
+          ...serverName(to.host),
+          ...authority,
+          rejectUnauthorized: false,
+        });
   // The request reports errors; one that comes before or after it must not end the process.
   return socket.on('error', () => undefined);
 }

@@ -1,0 +1,56 @@
+import { X509Certificate } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { checkServerIdentity, getCACertificates, type PeerCertificate } from 'node:tls';
+import { messageChain } from '../../errors/base.js';
+import { CommandError } from '../../errors/command-error.js';
+import { readPath } from '../../files/path.js';
+import type { ServerAuthority } from '../../outbound/http/unpooled.js';
+import { parseCertificate } from '../../x509/certificate.js';
+import { readSpecialUsage, SPECIAL_USAGE } from '../../x509/dstack-extensions.js';
+
+const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
+
+/**
+ * Who must have certified an admin port; null where nothing is verified.
+ * @param rootCa file of `--root-ca`
+ * @throws CommandError USAGE when a secret would go to a server that cannot be authenticated
+ */
+export function adminAuthority(url: URL, rootCa: string | null, hasSecret: boolean): ServerAuthority | null {
+  if (url.protocol === 'https:') {
+    if (rootCa !== null) return { ca: [readCa(rootCa)], checkServerIdentity: checkUnderGivenCa };
+    return hasSecret
+      ? { ca: [...getCACertificates('default'), ...getCACertificates('system')], checkServerIdentity }
+      : null;
+  }
+  if (rootCa !== null) throw new CommandError('USAGE', '--root-ca needs an https address in --admin');
+  if (!hasSecret || LOOPBACK.test(url.hostname)) return null;
+  throw new CommandError(
+    'USAGE',
+    `no secret is sent to ${url.origin}, since plain http cannot tell who answers: use https (core.admin.tls), or an SSH tunnel to localhost`,
+  );
+}
+
+/**
+ * The root of a KMS also certifies applications, under names that they choose. So of its certificates only those of a KMS
+ * count, and those under any name: replicas are administered by their own addresses.
+ */
+function checkUnderGivenCa(host: string, certificate: PeerCertificate): Error | undefined {
+  try {
+    const usage = readSpecialUsage(parseCertificate(certificate.raw));
+    if (usage === null) return checkServerIdentity(host, certificate);
+    return usage === SPECIAL_USAGE.kmsRpc ? undefined : new Error('its certificate is that of an application');
+  } catch (cause) {
+    return new Error('its certificate cannot be read', { cause });
+  }
+}
+
+function readCa(file: string): string {
+  try {
+    const pem = readFileSync(readPath(file), 'utf8');
+    // TLS passes over a file without certificates in silence.
+    void new X509Certificate(pem);
+    return pem;
+  } catch (error) {
+    throw new CommandError('USAGE', `--root-ca: ${file} is no CA certificate in PEM: ${messageChain(error)}`);
+  }
+}
