@@ -2,6 +2,8 @@
 export interface TlsSession {
   /** `length` bytes of keying material that only the two ends of this connection share (RFC 8446 section 7.5). */
   exporter(label: string, length: number): Uint8Array;
+  /** The certificate that this end showed, DER; the listener may show another by now. null once the connection is closed. */
+  ownCertificate(): Uint8Array | null;
   /** The client's certificate, DER; null without one. */
   readonly peerCertificate: Uint8Array | null;
 }

@@ -30,7 +30,7 @@ export function handoverRows(
       async ({ vmConfig, launchTicket, rootEpochHash }, verified, { caller, session }) => {
         const { release, sessions } = current();
         // Throws for an unbound session where binding is required.
-        sessions.boundMachine(session);
+        const sessionBound = sessions.boundMachine(session) !== null;
         const { tempCaKey, roots } = await releaseKmsKeys(
           {
             vmConfig,
@@ -38,6 +38,7 @@ export function handoverRows(
             rootEpochHash: hex(rootEpochHash),
             verified,
             listener,
+            sessionBound,
             peer: peerText(caller.peer),
           },
           release,

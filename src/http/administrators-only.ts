@@ -3,14 +3,20 @@ import { type Connection, nodeResponse, type RequestHandler } from './connection
 
 export interface Gate {
   readonly isAdministrator: (headers: IncomingHttpHeaders) => Promise<boolean>;
+  /** Requests with exactly this path and query need no credential. */
+  readonly openTarget?: string | undefined;
   /** Called for a request without valid credentials. */
   readonly refused: (connection: Connection) => void;
 }
 
-/** Serves requests of administrators, and answers all others 401 whatever their path (spec/kms.md section 18). */
-export function administratorsOnly(handler: RequestHandler, { isAdministrator, refused }: Gate): RequestHandler {
+/** Serves requests of administrators, and answers all others 401 whatever their path, but for `openTarget` (spec/kms.md section 18). */
+export function administratorsOnly(
+  handler: RequestHandler,
+  { isAdministrator, openTarget, refused }: Gate,
+): RequestHandler {
   const serve = async (...[request, response, connection]: Parameters<RequestHandler>): Promise<void> => {
-    if (await isAdministrator(request.headers).catch(() => false)) {
+    const isOpen = openTarget !== undefined && request.url === openTarget;
+    if (isOpen || (await isAdministrator(request.headers).catch(() => false))) {
       handler(request, response, connection);
       return;
     }

@@ -16,7 +16,7 @@ export interface OwnEvidence {
 }
 
 /** Report data for evidence that only identifies the machine. */
-const NO_REPORT_DATA = new Uint8Array(64);
+export const NO_REPORT_DATA = new Uint8Array(64);
 
 /** The KMS's own evidence, newly made and verified. @throws what making and verifying evidence throws */
 export async function verifyOwnEvidence(

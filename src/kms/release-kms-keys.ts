@@ -1,5 +1,6 @@
 import type { P256Key } from '../crypto/p256.js';
 import { p256KeyToPem } from '../crypto/p256-pem.js';
+import { AppraisalError } from '../errors/appraisal-error.js';
 import { PolicyError } from '../errors/policy-error.js';
 import { invalidArgument } from '../errors/service-error.js';
 import { admit, type Admission, type AdmissionRules } from './admit.js';
@@ -26,6 +27,8 @@ export interface ReleasedKmsKeys {
 
 export interface KmsKeyRequest extends Omit<AppKeyRequest, 'apiVersion' | 'epochs'> {
   readonly listener: 'rpc' | 'admin';
+  /** True when the connection is bound to this machine. */
+  readonly sessionBound: boolean;
   /** Chain hash of the roots that the caller lacks, hex; "" for any. */
   readonly rootEpochHash: string;
 }
@@ -47,11 +50,11 @@ export interface KmsKeyDependencies {
  * GetKmsKey: gives the root keys to another KMS that the policy lists as one (spec/kms.md section 13.2). Only this file
  * sequences the steps. A development policy has no such list and cannot tell a KMS from an application, so it refuses.
  * Whether keys are handed over at all is said last, to a KMS that may have them.
- * @throws PolicyError NOT_REGISTERED under a development policy; AppraisalError HANDOVER_CLOSED; what `admit` and
+ * @throws PolicyError NOT_REGISTERED under a development policy; AppraisalError HANDOVER_CLOSED, SESSION_NOT_BOUND; what `admit` and
  *   `ReleaseLog` throw
  */
 export async function releaseKmsKeys(
-  { vmConfig, launchTicket, verified, peer, listener, rootEpochHash }: KmsKeyRequest,
+  { vmConfig, launchTicket, verified, peer, listener, sessionBound, rootEpochHash }: KmsKeyRequest,
   { self, rules, keyring, tmpCaKey, releases, handover }: KmsKeyDependencies,
 ): Promise<ReleasedKmsKeys> {
   if (rules.authorizer.development)
@@ -69,6 +72,12 @@ export async function releaseKmsKeys(
     throw invalidArgument('this KMS does not hold the wanted root, or its policy has not registered it');
   const admission = newest === keyring.currentEpoch ? forCurrent : await admitFor(newest);
   handover.assertOpen(listener);
+  // The evidence for a TLS key never expires, and a KMS's TLS key leaks with its roots. An admin listener has asked for its token.
+  if (newest > 0 && !sessionBound && listener !== 'admin')
+    throw new AppraisalError(
+      'SESSION_NOT_BOUND',
+      'session is not bound: roots after epoch 0 leave only on a bound session, or on the admin listener with its token',
+    );
   await releases.append({ method: 'GetKmsKey', peer, verified, admission });
   const held = keyring.epochs.slice(0, newest + 1);
   // Without registered epochs the caller may be older than the field, and gets the answer that it knows.

@@ -1,12 +1,9 @@
-import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
-import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
-import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import { Recent } from '../cache/recent.js';
 import { ServiceError } from '../errors/service-error.js';
 import type { AppAuthorizer, KmsOperation } from './app-authorizer.js';
 import { isDenial } from './denial.js';
-import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from './own-evidence.js';
+import type { OwnVerdict } from './own-verdict.js';
 import { assertGateOpen, type ReleaseGates } from './release-gate.js';
 
 /**
@@ -40,44 +37,33 @@ export const NO_SELF_AUTHORIZATION: SelfAuthorization = {
 };
 
 /**
- * For `enforce_self_authorization = false`. A release learns of a retired root from the decision about its caller. Public
- * keys have no such decision, so `checkRecent` asks.
+ * For `enforce_self_authorization = false`, which lets a KMS serve without the policy's consent, but not export its roots.
+ * A release learns of a retired root from the decision about its caller. Public keys
+ * have no such decision, so `checkRecent` asks.
  * @param authorizer one that throws for another root than the served one: see `onlyCurrentKeys`
  */
-export function rootCheckOnly(authorizer: AppAuthorizer): SelfAuthorization {
+export function exportsOnly(full: SelfAuthorization, authorizer: AppAuthorizer): SelfAuthorization {
   const recent = new Recent(async () => void (await authorizer.currentRoot?.()), { maxAgeMs: PUBLIC_ANSWER_MS });
-  return { ...NO_SELF_AUTHORIZATION, checkRecent: () => recent.get() };
+  return {
+    ...NO_SELF_AUTHORIZATION,
+    check: async (operation = 'kms_serve') => (operation === 'kms_serve' ? undefined : full.check(operation)),
+    checkRecent: () => recent.get(),
+  };
 }
 
 export interface SelfAuthorizationOptions extends ReleaseGates {
-  readonly evidence: OwnEvidence;
-  readonly verifier: AttestationVerifier;
-  readonly appraisal: AppraisalPolicy;
-  /** Told about this KMS's own evidence when it passes appraisal. */
-  readonly accepted?: (verified: VerifiedAttestation) => void;
+  readonly verdict: OwnVerdict;
   readonly authorizer: AppAuthorizer;
 }
 
-/** The KMS's own BootInfo is made once and kept on success; the policy is asked for every release. */
+/** The policy is asked for every release. */
 export function createSelfAuthorization({
-  evidence,
-  verifier,
-  appraisal,
+  verdict,
   authorizer,
-  accepted,
   ...gates
 }: SelfAuthorizationOptions): SelfAuthorization {
-  const own = new Recent(async () => {
-    const verified = await verifyOwnEvidence(evidence, verifier);
-    return { verified, info: await ownBootInfo(verified, appraisal, authorizer, accepted) };
-  });
-  const current = async (): Promise<BootInfo> => {
-    const { verified, info } = await own.get();
-    // On SEV-SNP the TCB status depends on the policy, which may have changed.
-    return verified.platform.kind === 'sev-snp' ? ownBootInfo(verified, appraisal, authorizer) : info;
-  };
   const authorized = async (operation: KmsOperation = 'kms_serve'): Promise<BootInfo> => {
-    const info = await current().catch((cause: unknown) => {
+    const info = await verdict.bootInfo().catch((cause: unknown) => {
       throw failed('KMS self authorization failed: Failed to load cached self boot info', cause);
     });
     try {

@@ -8,6 +8,7 @@ import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
 import type { TlsSession } from '../caller/tls-session.js';
 import { SESSION_EXPORTER, sessionReportData } from '../crypto/session-report-data.js';
+import { equalBytes } from '../encoding/bytes.js';
 import { AppraisalError } from '../errors/appraisal-error.js';
 import { ServiceError } from '../errors/service-error.js';
 import { parseCertificate } from '../x509/certificate.js';
@@ -26,8 +27,6 @@ export interface SessionBindingOptions {
   readonly verifier: AttestationVerifier;
   readonly appraisal: AppraisalPolicy;
   readonly authorizer?: Pick<AppAuthorizer, 'sevSnpTcbRequirements'>;
-  /** SubjectPublicKeyInfo of the certificate this KMS presents, DER. */
-  readonly ownSpki: Uint8Array;
   /** True when keys are released on bound connections only. */
   readonly required: boolean;
   /** Seconds a connection stays bound. */
@@ -64,7 +63,8 @@ export class SessionBindings {
    * @throws ServiceError INVALID_ARGUMENT (nonce, no TLS), EvidenceSourceError
    */
   async evidence(session: TlsSession | null, nonce: Uint8Array, options: EvidenceOptions): Promise<Uint8Array> {
-    const reportData = sessionReportData({ exporter: exporterOf(known(session)), spki: this.#options.ownSpki, nonce });
+    const at = known(session);
+    const reportData = sessionReportData({ spki: ownSpki(at), exporter: exporterOf(at), nonce });
     return encodeAttestation(stripForCertificate(await this.#options.evidence.attest(reportData, options)));
   }
 
@@ -101,6 +101,8 @@ export class SessionBindings {
     if (++state.answers > MAX_ANSWERS)
       throw new ServiceError('RESOURCE_EXHAUSTED', 'too much evidence on one connection');
     const binding = { exporter: exporterOf(at), spki: peerSpki(at), nonce: challenge.nonce };
+    // Whoever has this KMS's TLS key could answer the challenge with the evidence that GetSessionEvidence gives anybody.
+    if (equalBytes(binding.spki, ownSpki(at))) throw notBound('the client shows the TLS key of this KMS');
     const verified = await verifySessionEvidence(attestation, binding, verifier, sender);
     if (!isSameMachine(verified, caller))
       throw new AppraisalError(
@@ -138,6 +140,12 @@ function known(session: TlsSession | null): TlsSession {
 
 function exporterOf(session: TlsSession): Uint8Array {
   return session.exporter(SESSION_EXPORTER.label, SESSION_EXPORTER.length);
+}
+
+function ownSpki(session: TlsSession): Uint8Array {
+  const certificate = session.ownCertificate();
+  if (certificate === null) throw new ServiceError('INVALID_ARGUMENT', 'the connection has ended');
+  return parseCertificate(certificate).spki;
 }
 
 function peerSpki({ peerCertificate }: TlsSession): Uint8Array {

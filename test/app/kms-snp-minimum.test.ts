@@ -14,14 +14,13 @@ import { parseKmsConfig } from '../../src/config/kms-config.js';
 import { KMS_WEAKNESSES } from '../../src/config/weaknesses/kms.js';
 import { hex } from '../../src/encoding/hex.js';
 import { admit } from '../../src/kms/admit.js';
-import { createSelfAuthorization } from '../../src/kms/self-authorization.js';
 import { NO_SNP_MINIMUM } from '../../src/attestation/sev-snp/tcb-requirements.js';
 import { type Log, SILENT } from '../../src/log/log.js';
 import { createWebhookPolicy } from '../../src/outbound/policy/webhook-policy.js';
 import { developmentSnpRoot } from '../../src/simulator/snp-pki.js';
 import { everyPlatform } from '../support/any-platform.js';
 import { attestedClient, clock, configOf, createWorkspace, IMAGE, SEED } from '../support/development-kms.js';
-import { app, outcomeOf, rulesOf, snp, verified, verifierOf } from '../support/kms/callers.js';
+import { app, outcomeOf, rulesOf, snp, verified, selfOn } from '../support/kms/callers.js';
 import { portOf } from '../support/recorded-kms.js';
 
 const MET = { cpuid: '00a10f11', bootloader: 10, tee: 2, snp: 23, microcode: 84 };
@@ -116,7 +115,7 @@ it('a KMS on SEV-SNP holds itself to a minimum that is raised while it runs', as
   let minimum = [MET];
   const [{ rules }, evidence] = [rulesOf({ sevSnpKeyRelease: true }), snp()];
   const authorizer = { ...rules.authorizer, sevSnpTcbRequirements: async () => minimum };
-  const self = createSelfAuthorization({ ...rules, authorizer, evidence, verifier: verifierOf(evidence) });
+  const self = selfOn(evidence, { ...rules, authorizer });
   await self.check();
   minimum = [MISSED];
   await expect(self.check()).rejects.toMatchObject({ cause: { code: 'TCB_STATUS_NOT_ACCEPTED' } });

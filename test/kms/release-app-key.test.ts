@@ -4,7 +4,6 @@ import { messageChain } from '../../src/errors/base.js';
 import { Keyring } from '../../src/kms/keyring.js';
 import { releaseAppKey, type ReleasedAppKeys } from '../../src/kms/release-app-key.js';
 import type { Release } from '../../src/kms/release-log.js';
-import { createSelfAuthorization } from '../../src/kms/self-authorization.js';
 import { IMAGE, testApp } from '../support/development-kms.js';
 import {
   app,
@@ -20,7 +19,7 @@ import {
   tcb,
   tdx,
   verified,
-  verifierOf,
+  selfOn,
 } from '../support/kms/callers.js';
 import { keys } from '../support/kms/root-keys.js';
 
@@ -31,7 +30,7 @@ const keyring = new Keyring([keys], 0);
 function getAppKey(caller: Machine, operator: Operator = {}, apiVersion = 1) {
   const { rules, asked } = rulesOf(operator);
   const recorded: Release[] = [];
-  const self = createSelfAuthorization({ ...rules, evidence: kms, verifier: verifierOf(kms) });
+  const self = selfOn(kms, rules);
   const released = async (): Promise<ReleasedAppKeys> =>
     releaseAppKey(
       { apiVersion, vmConfig: '', launchTicket: '', verified: await verified(caller), peer: 'tcp:192.0.2.1:1' },

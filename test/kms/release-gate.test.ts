@@ -1,7 +1,6 @@
 import { expect, it } from 'vitest';
 import { admit } from '../../src/kms/admit.js';
-import { createSelfAuthorization } from '../../src/kms/self-authorization.js';
-import { nitro, nitroTpm, outcomeOf, rulesOf, verified, verifierOf } from '../support/kms/callers.js';
+import { nitro, nitroTpm, outcomeOf, rulesOf, verified, selfOn } from '../support/kms/callers.js';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
 
@@ -15,6 +14,6 @@ it.each([
   const request = { verified: await verified(machine), vmConfig: '', view: 'runtime' } as const;
   for (const operation of ['app_get_key', 'app_get_cert', 'kms_import_keys'] as const)
     expect(await outcomeOf(() => admit({ ...request, operation }, rules))).toBe(outcome);
-  const self = createSelfAuthorization({ ...rules, evidence: machine, verifier: verifierOf(machine) });
+  const self = selfOn(machine, rules);
   expect(await outcomeOf(() => self.checkGate())).toBe(outcome);
 });

@@ -6,6 +6,7 @@ import { EvidenceSourceError } from '../../src/errors/evidence-source-error.js';
 import { PolicyError } from '../../src/errors/policy-error.js';
 import type { AppAuthorizer } from '../../src/kms/app-authorizer.js';
 import type { OwnEvidence } from '../../src/kms/own-evidence.js';
+import { OwnVerdict } from '../../src/kms/own-verdict.js';
 import { createSelfAuthorization } from '../../src/kms/self-authorization.js';
 import { createDevPolicy } from '../../src/outbound/policy/dev-policy.js';
 import { createDevelopmentSnp } from '../../src/simulator/snp-platform.js';
@@ -19,6 +20,8 @@ const verifier = createAttestationVerifier({
   collateral: machine.collateral,
   clock,
 });
+
+const aging = { appraisal: STRICT_POLICY, clock, maxAgeSeconds: 600 };
 
 /** Counts requests for evidence and to the policy, which refuses with the error that `decide` throws. */
 function selfWith(decide: () => void, attest: () => void = () => undefined) {
@@ -41,9 +44,7 @@ function selfWith(decide: () => void, attest: () => void = () => undefined) {
   return {
     asked,
     self: createSelfAuthorization({
-      evidence,
-      verifier,
-      appraisal: STRICT_POLICY,
+      verdict: new OwnVerdict({ ...aging, evidence, verifier, authorizer }),
       authorizer,
       sevSnpKeyRelease: false,
     }),
@@ -111,9 +112,12 @@ describe("the gate of the KMS's own platform", () => {
   const ownSnp: OwnEvidence = { attest: (reportData) => guest.attest(reportData) };
   const self = (sevSnpKeyRelease: boolean) =>
     createSelfAuthorization({
-      evidence: ownSnp,
-      verifier: snpVerifier,
-      appraisal: STRICT_POLICY,
+      verdict: new OwnVerdict({
+        ...aging,
+        evidence: ownSnp,
+        verifier: snpVerifier,
+        authorizer: createDevPolicy('any'),
+      }),
       authorizer: createDevPolicy('any'),
       sevSnpKeyRelease,
     });

@@ -31,6 +31,7 @@ async function connection(exporter: number): Promise<{ session: TlsSession; call
   const peerCertificate = issueRaClient({ spki: key.spki, attestation, validity: defaultValidity(NOW) }, ca);
   const session = {
     peerCertificate,
+    ownCertificate: () => issueTempCa(caKey, defaultValidity(NOW)),
     exporter: (_label: string, length: number) => new Uint8Array(length).fill(exporter),
   };
   return { session, caller: await verifyCertificate(peerCertificate, verifier) };
@@ -52,7 +53,6 @@ const bindings = (required = true): SessionBindings =>
     evidence: { attest: own.attest },
     verifier,
     appraisal: STRICT_POLICY,
-    ownSpki: key.spki,
     required,
     maxAgeSeconds: 600,
     clock,

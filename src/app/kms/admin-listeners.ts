@@ -90,6 +90,8 @@ function guarded(config: AdminTcpConfig, handler: RequestHandler, log: Log): Req
   const credentials = { token, tokenHash, checkPassword: htpasswdFile === null ? null : htpasswdCheck(htpasswdFile) };
   return administratorsOnly(handler, {
     isAdministrator: (headers) => isAdministrator(headers, credentials),
+    // A replica wants this proof before it parts with the token. The main port gives it to anybody, too.
+    openTarget: hasTokenHandover({ socket: null, tcp: config }) ? '/prpc/GetSessionEvidence?json' : undefined,
     refused: ({ peer }) => log.warn({ peer: peerText(peer) }, 'a call to the admin API without valid credentials'),
   });
 }

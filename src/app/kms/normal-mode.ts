@@ -10,7 +10,9 @@ import { ReservedNames } from '../../kms/certificate-names.js';
 import { EnvEncryptKeys } from '../../kms/env-encrypt-key.js';
 import { onlyCurrentKeys } from '../../kms/keyring.js';
 import { createMeta } from '../../kms/meta.js';
-import { createSelfAuthorization, rootCheckOnly } from '../../kms/self-authorization.js';
+import { bindingOwnApplication } from '../../kms/own-application.js';
+import { OwnVerdict } from '../../kms/own-verdict.js';
+import { createSelfAuthorization, exportsOnly } from '../../kms/self-authorization.js';
 import { SessionBindings } from '../../kms/session-binding.js';
 import { createTempCa } from '../../kms/temp-ca.js';
 import type { Metric } from '../../metrics/metric.js';
@@ -71,7 +73,8 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
   const ports: (TlsListener | null | undefined)[] = [];
   const replaceIdentity = (next: TlsIdentity): void => ports.forEach((port) => port?.replaceIdentity(next));
   let audit = await startAudit(services, first.keys, first.keyring.currentEpoch);
-  let decisions = dependencies(services, first, follower, audit);
+  const verdict = new OwnVerdict({ ...services, ...services.rules, maxAgeSeconds: config.callerEvidenceMaxAgeSeconds });
+  let decisions = dependencies(services, first, follower, audit, verdict);
   let identity: TlsIdentity;
 
   /** Builds the handler for a set of roots. Bound sessions stay bound. */
@@ -80,7 +83,7 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
       audit.stopWatchingPeers();
       audit = await startAudit(services, roots.keys, roots.keyring.currentEpoch);
     }
-    decisions = { ...dependencies(services, roots, follower, audit), sessions: decisions.sessions };
+    decisions = { ...dependencies(services, roots, follower, audit, verdict), sessions: decisions.sessions };
     watchServingKms(services, { self: decisions.release.self, shown, earlierCert: all.rpcCert, audit: audit.log });
     handler.become(
       handlerOf(services, decisions, resume, () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics()]),
@@ -151,17 +154,18 @@ function handlerOf(
 
 function dependencies(
   services: KmsServices,
-  { keys, keyring, links, stored }: ServedRoots,
+  { keys, keyring, links, stored, rpcCert }: ServedRoots,
   follower: RootFollower,
   audit: KmsAudit,
+  verdict: OwnVerdict,
 ): KmsDependencies {
   const { config, evidence, verifier, policy, clock, random, readiness, handover } = services;
   const { names } = policy;
-  const authorizer = onlyCurrentKeys(policy.authorizer, keyring, follower.observe);
+  const binding = bindingOwnApplication(policy.authorizer, keyring.currentEpoch, [stored.rpcCert, rpcCert]);
+  const authorizer = onlyCurrentKeys(binding, keyring, follower.observe);
   const rules = { ...services.rules, authorizer };
-  const self = config.enforceSelfAuthorization
-    ? createSelfAuthorization({ evidence, verifier, ...rules })
-    : rootCheckOnly(authorizer);
+  const full = createSelfAuthorization({ ...rules, verdict });
+  const self = config.enforceSelfAuthorization ? full : exportsOnly(full, authorizer);
   const reserved = new ReservedNames([
     ...('shareDomain' in config.evidence ? [] : [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '']),
     ...config.rpc.altNames,
@@ -191,7 +195,6 @@ function dependencies(
       verifier,
       appraisal: rules.appraisal,
       authorizer,
-      ownSpki: keys.rpcKey.spki,
       required: config.requireSessionBinding,
       maxAgeSeconds: config.callerEvidenceMaxAgeSeconds,
       clock,

@@ -1,9 +1,12 @@
+import { perObject } from '../../cache/per-object.js';
+import { type P256Key, randomP256Key } from '../../crypto/p256.js';
+import { hex } from '../../encoding/hex.js';
 import { messageChain } from '../../errors/base.js';
 import { KeyStoreError } from '../../errors/key-store-error.js';
 import type { Log } from '../../log/log.js';
 import { issueRootLinks } from '../../x509/root-links.js';
 import { defaultValidity } from '../../x509/validity.js';
-import type { KeyStore, StoredKeySet } from '../key-store.js';
+import type { CertificateFile, KeyStore, StoredKeySet } from '../key-store.js';
 import { Keyring } from '../keyring.js';
 import { loadRoot, loadRootKeys } from '../load-root-keys.js';
 import type { OwnEvidence } from '../own-evidence.js';
@@ -32,6 +35,7 @@ export interface RootServices {
   };
   readonly store: KeyStore;
   readonly evidence: OwnEvidence;
+  readonly random: (length: number) => Uint8Array;
   /** Unix seconds. */
   readonly clock: () => number;
   readonly log: Log;
@@ -45,7 +49,7 @@ export function loadRoots(stored: StoredKeySet): readonly RootEpoch[] {
 
 /**
  * Issues the certificates for serving `epoch`. If that fails at start, a KMS without `attest_rpc_cert` serves with the
- * stored ones (spec/kms.md section 9).
+ * stored ones, if it serves epoch 0 (spec/kms.md section 9).
  * @throws KeyStoreError, EvidenceSourceError
  */
 export async function serveRoots(
@@ -57,12 +61,13 @@ export async function serveRoots(
   const { config, clock, log } = services;
   const earlier = all.earlierRoots[epoch];
   const stored = earlier === undefined ? all : { ...all, ...asNewest(earlier) };
-  const loaded = loadRootKeys(stored);
+  const loaded = withTlsKey(loadRootKeys(stored), epoch, services);
   // `root-ca.crt` belongs to the newest root on the disk, which a running KMS may be changing.
   const ownsRootFile = moment === 'start' && earlier === undefined;
-  const { keys, rpcCert } = await freshCertificates(loaded, stored.rpcDomain, ownsRootFile, services).catch(
+  const writes = { 'root-ca.crt': ownsRootFile, 'tmp-ca.crt': true, 'rpc.crt': epoch === 0 };
+  const { keys, rpcCert } = await freshCertificates(loaded, stored.rpcDomain, writes, services).catch(
     (error: unknown) => {
-      if (config.attestRpcCert || moment === 'running') throw error;
+      if (config.attestRpcCert || moment === 'running' || epoch > 0) throw error;
       log.warn({ error: messageChain(error) }, 'certificates could not be renewed; the stored ones are used on');
       return { keys: loaded, rpcCert: stored.rpcCert };
     },
@@ -73,10 +78,25 @@ export async function serveRoots(
   return { keyring: new Keyring(roots, epoch), keys, rpcCert, links, stored };
 }
 
+/** By root, for as long as a KMS has its store open: a renewed certificate is for the same key. */
+const tlsKeys = perObject<KeyStore, Map<string, P256Key>>(() => new Map());
+
+/**
+ * `rpc.key` lies beside the roots and leaks with them, so no later root certifies it. The key of a later epoch is never
+ * stored. Epoch 0 keeps the stored one, which upstream's KMS needs.
+ */
+function withTlsKey(keys: RootKeys, epoch: number, { store, random }: RootServices): RootKeys {
+  if (epoch === 0) return keys;
+  const root = hex(keys.k256.publicKey);
+  const rpcKey = tlsKeys(store).get(root) ?? randomP256Key(random);
+  tlsKeys(store).set(root, rpcKey);
+  return { ...keys, rpcKey };
+}
+
 async function freshCertificates(
   keys: RootKeys,
   storedDomain: string | null,
-  ownsRootFile: boolean,
+  writes: Readonly<Record<CertificateFile, boolean>>,
   { config, store, evidence, clock, log }: RootServices,
 ): Promise<RefreshedCertificates> {
   const domain = config.onboard.autoBootstrapDomain || storedDomain;
@@ -88,7 +108,7 @@ async function freshCertificates(
   const refreshed = await refreshCertificates(keys, {
     store: {
       async replaceCertificate(file, pem) {
-        if (file !== 'root-ca.crt' || ownsRootFile) await store.replaceCertificate(file, pem);
+        if (writes[file]) await store.replaceCertificate(file, pem);
       },
     },
     domain,

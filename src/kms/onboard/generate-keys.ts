@@ -82,12 +82,14 @@ export async function storedKeySet(
   keys: RootKeys,
   { domain, evidence, info, earlier = [], now }: KeySetOptions,
 ): Promise<StoredKeySet> {
+  // No later root certifies a stored key: see `serveRoots`.
+  const { rootCa } = earlier[0] ?? keys;
   return {
     ...asNewest(storedRoot(keys)),
     tmpCaKey: p256KeyToPem(keys.tmpCaKey),
     tmpCaCert: keys.tmpCa.certificatePem,
     rpcKey: p256KeyToPem(keys.rpcKey),
-    rpcCert: await makeRpcCertificate({ domain, key: keys.rpcKey, rootCa: keys.rootCa, evidence, now }),
+    rpcCert: await makeRpcCertificate({ domain, key: keys.rpcKey, rootCa, evidence, now }),
     earlierRoots: earlier.map(storedRoot),
     rpcDomain: domain,
     ...(info === null ? {} : { bootstrapInfo: bootstrapInfoJson(info) }),

@@ -5,7 +5,7 @@ import { prpcCall } from '../prpc-call.js';
 import { defaultRoute } from '../proxy/route.js';
 import type { OpenTransport } from '../proxy/transport.js';
 import type { ClientCertificate } from './client-certificate.js';
-import { bindKmsSession, type KmsSessionOptions } from './kms-session.js';
+import { bindKmsSession, type KmsSession, type KmsSessionOptions } from './kms-session.js';
 import { raTlsConnect, type RaTlsTarget } from './ra-tls-connect.js';
 
 const CONNECT_TIMEOUT_MS = 5_000;
@@ -26,6 +26,8 @@ export interface KmsCallSession extends Pick<RaTlsTarget, 'trust'> {
   readonly bind: boolean;
   /** Bearer token, sent once `trust` has accepted the server. */
   readonly token?: string | undefined;
+  /** True to hold the token back until the server has proved the session, which a stolen TLS key cannot. */
+  readonly tokenAfterProof?: boolean;
 }
 
 /** One call on a connection of its own; `body` is snake_case JSON with hex bytes. */
@@ -43,7 +45,7 @@ export type KmsCall = (
 export function createKmsCall(options: KmsCallOptions): KmsCall {
   const { host, hostname, port, pathname } = baseUrl(options.url);
   const { openTransport = defaultRoute() } = options;
-  const call: KmsCall = async (method, body, { trust, client, bind, token }, signal) => {
+  const call: KmsCall = async (method, body, { trust, client, bind, token, tokenAfterProof = false }, signal) => {
     const { socket, server } = await raTlsConnect({
       host: hostname.replace(/^\[|\]$/g, ''),
       port: port === '' ? 443 : Number(port),
@@ -57,20 +59,25 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
       name: string,
       message: Readonly<Record<string, unknown>>,
       keepOpen: boolean,
+      bearer: string | undefined,
     ): Promise<JsonFields> =>
       new JsonFields(
-        await prpcCall({ socket, keepOpen, host, path: `${pathname}/${name}`, body: message, signal, token }),
+        await prpcCall({ socket, keepOpen, host, path: `${pathname}/${name}`, body: message, signal, token: bearer }),
         name,
         (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail),
       );
     try {
       if (bind) {
         const clientSpki = client === null ? null : client.spki;
-        const sendFirst = (name: string, message: Readonly<Record<string, unknown>>): Promise<JsonFields> =>
-          send(name, message, true);
-        await bindKmsSession({ socket, server, clientSpki, call: sendFirst, signal }, options);
+        const proved: KmsSession['call'] = (name, message) => send(name, message, true, token);
+        const withoutToken: KmsSession['call'] = (name, message) =>
+          send(name, message, true, undefined).catch((error: unknown) => {
+            throw error instanceof KmsClientError && error.kmsCode === 'UNAUTHORIZED' ? wantsTokenFirst(host) : error;
+          });
+        const callUnproved = token && tokenAfterProof ? withoutToken : proved;
+        await bindKmsSession({ socket, server, clientSpki, call: proved, callUnproved, signal }, options);
       }
-      return await send(method, body, false);
+      return await send(method, body, false, token);
     } finally {
       socket.destroy();
     }
@@ -81,6 +88,14 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
       if (!isReset(error)) throw error;
       return call(...wanted);
     });
+}
+
+function wantsTokenFirst(host: string): KmsClientError {
+  return new KmsClientError(
+    'KMS_NOT_TRUSTED',
+    `${host} wants the admin token before it has proved the session, so none was sent. A KMS before 0.3 does that: ` +
+      'upgrade it first, or join it without core.require_session_binding',
+  );
 }
 
 function isReset(error: unknown): boolean {

@@ -38,7 +38,8 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
     const balancer = new KmsReplicas([{ url, client: createKmsCall({ ...options, url }) }]);
     return {
       call: (method, body, session, until) => balancer.ask((call) => call(method, body, session, until), until),
-      anonymous: { trust, client: null, bind: false, token },
+      // Admin ports of upstream dstack and of 0.2 answer nothing without the token, and anybody can pose as one of those.
+      anonymous: { trust, client: null, bind: false, token, tokenAfterProof: options.requireSessionBinding },
       // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
       request: { vm_config: '', launch_ticket: launchTicket || undefined, root_epoch_hash: rootEpochHash },
       signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),

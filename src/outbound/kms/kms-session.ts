@@ -33,6 +33,8 @@ export interface KmsSession {
   readonly clientSpki: Uint8Array | null;
   /** A call on this connection that leaves it open. */
   readonly call: (method: string, body: Readonly<Record<string, unknown>>) => Promise<JsonFields>;
+  /** The same before the KMS has proved the session. */
+  readonly callUnproved: KmsSession['call'];
   readonly signal: AbortSignal;
 }
 
@@ -52,7 +54,7 @@ async function checkKmsSession(
   { verifier, appraisal, random }: Omit<KmsSessionOptions, 'evidence'>,
 ): Promise<void> {
   const nonce = random(NONCE_BYTES);
-  const answer = await session.call('GetSessionEvidence', { nonce: hex(nonce) });
+  const answer = await session.callUnproved('GetSessionEvidence', { nonce: hex(nonce) });
   try {
     const { raw } = session.socket.getPeerCertificate(false);
     const binding = { exporter: exporterOf(session.socket), spki: parseCertificate(Uint8Array.from(raw)).spki, nonce };

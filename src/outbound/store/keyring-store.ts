@@ -57,10 +57,14 @@ export function createKeyringStore(paths: KeyDirectories, options: DiskKeyStoreO
     const domain =
       (await readOptionalText(certDir, 'rpc-domain')) ?? (await readOptionalText(keyringDir, 'rpc-domain'));
     const rpcDomain = domain?.trim() ?? null;
+    const earlierRoots = await readEarlierRoots(keyringDir, newest, options.warn);
     return {
       ...root,
-      earlierRoots: await readEarlierRoots(keyringDir, newest, options.warn),
-      ...(await loadTlsFiles(certDir, root, files, { ...options, domain: options.domain || (rpcDomain ?? '') })),
+      earlierRoots,
+      ...(await loadTlsFiles(certDir, earlierRoots[0] ?? root, files, {
+        ...options,
+        domain: options.domain || (rpcDomain ?? ''),
+      })),
       rpcDomain,
       bootstrapInfo: root.bootstrapInfo ?? ((await readOptionalText(keyringDir, 'bootstrap-info.json')) || null),
     };

@@ -13,6 +13,8 @@ import { DstackError } from '../../../src/errors/base.js';
 import { PolicyError } from '../../../src/errors/policy-error.js';
 import type { AdmissionRules } from '../../../src/kms/admit.js';
 import type { Authorization } from '../../../src/kms/app-authorizer.js';
+import { OwnVerdict } from '../../../src/kms/own-verdict.js';
+import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self-authorization.js';
 import { createDevPolicy } from '../../../src/outbound/policy/dev-policy.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
 import { developmentGcpImage } from '../../../src/simulator/gcp-image.js';
@@ -129,6 +131,18 @@ export function rulesOf(operator: Operator): { readonly rules: AdmissionRules; r
     sevSnpKeyRelease: operator.sevSnpKeyRelease === true,
   };
   return { rules, asked };
+}
+
+/** The self-authorization of a KMS that runs on `machine`. */
+export function selfOn(machine: Machine, rules: AdmissionRules): SelfAuthorization {
+  const verdict = new OwnVerdict({
+    ...rules,
+    evidence: machine,
+    verifier: verifierOf(machine),
+    clock,
+    maxAgeSeconds: 600,
+  });
+  return createSelfAuthorization({ ...rules, verdict });
 }
 
 /** `accepted`, or class and code of the refusal. */
