@@ -57,7 +57,7 @@ async function run(given: Omit<VerifyCommandOptions, 'at' | 'json'>): Promise<Ou
   const lines: string[] = [];
   const options = { ...given, at: null, json: true };
   const status = await runVerify(options, {
-    readFile,
+    readFile: (path) => readFile(path),
     now: () => Date.now() / 1000,
     out: (line) => void lines.push(line),
     err: () => undefined,
