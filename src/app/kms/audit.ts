@@ -48,6 +48,8 @@ export async function startAudit(
     root,
     ask: checkpointOf(services),
     memory: directory === null ? NO_CHECKPOINT_FILE : checkpointFile(directory),
+    ownLog: () => audit.checkpoint?.log,
+    logsAreTemporary: directory === null,
     log,
   });
   await audit.start();

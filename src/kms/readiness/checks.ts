@@ -11,17 +11,31 @@ const ENDS_SOON = 30 * DAY;
 const CLOCK_TOLERANCE = 300;
 /** Refreshes of collateral that may fail in a row without a warning. */
 const MISSED_REFRESHES = 2;
+/** Seconds before the end of collateral from which on it is a warning: time to carry a file to a site without a network. */
+const COLLATERAL_ENDS_SOON = 7 * DAY;
+/** Bytes left on the disk of the audit log below which it is a warning: some 60,000 records. */
+const LITTLE_DISK = 64 * 1024 * 1024;
+/** Milliseconds for which a clock that was set back is a warning. It may have been wrong before, by years. */
+const SET_BACK_MS = DAY * 1000;
 
 /** The parts of a KMS that the checks read. */
 export interface WatchedServices {
   readonly readiness: Readiness;
   readonly policy: { assertUsable(): Promise<void> };
-  readonly sources: { state(): { readonly issuedAt: number | null; readonly oldestSeconds: number | null } | null };
+  readonly sources: {
+    state(): {
+      readonly issuedAt: number | null;
+      readonly oldestSeconds: number | null;
+      readonly firstEndSeconds: number | null;
+    } | null;
+  };
   /** Unix seconds. */
   readonly clock: () => number;
   readonly config: {
     readonly enforceSelfAuthorization: boolean;
-    readonly attestation: { readonly collateralCache: { readonly refreshSeconds: number } };
+    readonly attestation: {
+      readonly collateralCache: { readonly refreshSeconds: number; readonly maxAgeSeconds: number | null };
+    };
   };
 }
 
@@ -32,7 +46,11 @@ export interface ServingConditions {
   /** Certificate of the KMS before this start, PEM: it tells when that was. */
   readonly earlierCert: string;
   /** Reasons why the audit log, or its next file, cannot be written; null when all is well. */
-  readonly audit: { readonly problem: string | null; readonly nextProblem: string | null };
+  readonly audit: {
+    readonly problem: string | null;
+    readonly nextProblem: string | null;
+    readonly freeBytes: number | null;
+  };
 }
 
 /** Adds the checks of a KMS that has its keys. `docs/guides/operations.md` says why each of them fails or warns. */
@@ -56,15 +74,18 @@ export function watchServingKms(
 
   readiness.set('audit log', () => {
     if (audit.problem !== null) return failed('releases cannot be recorded, so there are none', audit.problem);
-    return audit.nextProblem === null ? null : warning('the audit log will be full soon', audit.nextProblem);
+    if (audit.nextProblem !== null) return warning('the audit log will be full soon', audit.nextProblem);
+    if (audit.freeBytes === null || audit.freeBytes >= LITTLE_DISK) return null;
+    return warning('the disk of the audit log is nearly full', `${Math.floor(audit.freeBytes / 2 ** 20)} MiB are free`);
   });
 
   readiness.set('certificates', () => certificateProblem(shown, clock()));
 
   let latest = Math.max(clock(), madeAt(certificateEnd(earlierCert)));
+  let rightAt = performance.now();
   readiness.set('clock', () => {
     const now = clock();
-    latest = Math.max(latest, now);
+    if (now >= latest || performance.now() - rightAt > SET_BACK_MS) [latest, rightAt] = [now, performance.now()];
     const issuedAt = sources.state()?.issuedAt ?? 0;
     if (now < issuedAt - CLOCK_TOLERANCE)
       return failed(
@@ -78,8 +99,17 @@ export function watchServingKms(
 
   // All replicas ask the same services, and known machines are verified without them.
   readiness.set('collateral', () => {
-    const age = sources.state()?.oldestSeconds ?? 0;
-    const { refreshSeconds } = config.attestation.collateralCache;
+    const { refreshSeconds, maxAgeSeconds } = config.attestation.collateralCache;
+    const state = sources.state();
+    const [age, left] = [state?.oldestSeconds ?? 0, state?.firstEndSeconds ?? Infinity];
+    const advice = 'renew collateral_file, or see in the log why the collateral service gives nothing newer';
+    if (left < 0)
+      return warning(
+        'collateral has ended, so machines of its kind are refused',
+        `it ended at ${time(clock() + left)}: ${advice}`,
+      );
+    if (left < Math.min(COLLATERAL_ENDS_SOON, (maxAgeSeconds ?? Infinity) / 4))
+      return warning('collateral ends soon', `it ends at ${time(clock() + left)}: ${advice}`);
     if (age < (1 + MISSED_REFRESHES) * refreshSeconds) return null;
     return warning('collateral cannot be refreshed', `some of it was confirmed ${Math.floor(age / 3600)} hours ago`);
   });

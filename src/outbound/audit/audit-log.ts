@@ -64,6 +64,7 @@ export class AuditLog implements ReleaseLog {
   #start: string | null = null;
   #failure: { readonly error: unknown; readonly at: number } | null = null;
   #nextProblem: string | null = null;
+  #freeBytes: number | null = null;
   readonly #lastRoom = new LastRoom();
   /** The last one written. */
   #checkpoint: LogCheckpoint | null = null;
@@ -126,6 +127,11 @@ export class AuditLog implements ReleaseLog {
   /** Why the next file cannot be allocated: releases will stop when the current one is full. */
   get nextProblem(): string | null {
     return this.#nextProblem;
+  }
+
+  /** Bytes left on the disk of the log, some seconds ago; null when that is not known. */
+  get freeBytes(): number | null {
+    return this.#freeBytes;
   }
 
   get count(): number {
@@ -235,6 +241,10 @@ export class AuditLog implements ReleaseLog {
     if (this.#failure !== null || (this.#hasUnsigned && performance.now() - this.#signedAt >= CHECKPOINT_MS))
       void this.#sign();
     if (this.#name !== '') void this.#prepareNext();
+    void this.#options.store.freeBytes?.().then(
+      (bytes) => (this.#freeBytes = bytes),
+      () => (this.#freeBytes = null),
+    );
   }
 
   async #prepareNext(): Promise<void> {

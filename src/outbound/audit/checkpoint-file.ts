@@ -19,13 +19,27 @@ export function checkpointFile(directory: string): CheckpointMemory {
       if (bytes === null) return NOTHING_KNOWN;
       const refuse = (detail: string): Error => new KeyStoreError('STORE_MALFORMED', detail);
       const fields = JsonFields.parse(bytes.toString('utf8'), path, null, refuse);
+      const added = (name: string): readonly JsonFields[] => fields.objects(name, MAX_PEER_CHECKPOINTS, 'optional');
       return {
         checkpoints: fields.objects('peer_audit_checkpoints', MAX_PEER_CHECKPOINTS).map(readCheckpoint),
         broken: fields.strings('broken', MAX_PEER_CHECKPOINTS),
+        places: added('places').map((place) => ({
+          url: place.string('url'),
+          log: place.string('log'),
+          isShared: place.boolean('shared', false),
+        })),
+        replaced: added('replaced').map((entry) => ({ log: entry.string('log'), by: entry.string('by') })),
+        successors: added('successors').map(readCheckpoint),
       };
     },
-    save: ({ checkpoints, broken }) => {
-      const content = { peer_audit_checkpoints: checkpoints.map(checkpointJson), broken };
+    save: ({ checkpoints, broken, places = [], replaced = [], successors = [] }) => {
+      const content = {
+        peer_audit_checkpoints: checkpoints.map(checkpointJson),
+        broken,
+        places: places.map(({ url, log, isShared }) => ({ url, log, shared: isShared })),
+        replaced,
+        successors: successors.map(checkpointJson),
+      };
       return files.replace(path, `${JSON.stringify(content)}\n`, 0o644);
     },
   };

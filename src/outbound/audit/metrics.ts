@@ -14,5 +14,6 @@ export function auditMetrics(audit: AuditLog): readonly Metric[] {
       '1 when the next file of the audit log has its disk space; 0 when releases stop once the current one is full.',
       audit.nextProblem === null ? 1 : 0,
     ),
+    gauge('dstack_kms_audit_disk_free_bytes', 'Bytes left on the disk of the audit log.', audit.freeBytes),
   ];
 }

@@ -3,6 +3,7 @@ import { isSignedBy, type LogCheckpoint } from '../../kms/log-checkpoint.js';
 import { gauge, type Metric } from '../../metrics/metric.js';
 import type { ProcessLog } from './audit-log.js';
 import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.js';
+import { type PeerPlace, ReplacedLogs, type Replacement } from './replaced-logs.js';
 
 /** Milliseconds between two rounds. */
 const ROUND_MS = 60_000;
@@ -18,6 +19,10 @@ export interface PeerLogsOptions {
   readonly ask: (url: string, signal: AbortSignal) => Promise<LogCheckpoint | null>;
   /** Where the checkpoints survive a restart. */
   readonly memory: CheckpointMemory;
+  /** Name of the log of this KMS, which a URL may lead to as well. */
+  readonly ownLog?: () => string | undefined;
+  /** True where replicas have no audit directory, and so begin a log at every start. */
+  readonly logsAreTemporary?: boolean;
   readonly log: ProcessLog;
 }
 
@@ -26,6 +31,10 @@ export interface KnownLogs {
   readonly checkpoints: readonly LogCheckpoint[];
   /** Names of logs that went back. */
   readonly broken: readonly string[];
+  readonly places?: readonly PeerPlace[];
+  readonly replaced?: readonly Replacement[];
+  /** The last position of each log that replaced another. */
+  readonly successors?: readonly LogCheckpoint[];
 }
 
 export interface CheckpointMemory {
@@ -34,7 +43,7 @@ export interface CheckpointMemory {
 }
 
 /**
- * Keeps the last checkpoint of the audit log of every peer, so that a peer whose log was cut or rewritten is found out.
+ * Keeps the last checkpoint of the audit log of every peer, so that a peer whose log was cut, rewritten or removed is found out.
  * Answers need no verified connection: only the holders of the root can sign a checkpoint.
  */
 export class PeerLogs {
@@ -43,8 +52,7 @@ export class PeerLogs {
   readonly #known = new Map<string, LogCheckpoint>();
   /** Logs that went back. Their checkpoints are evidence, so nothing replaces them. */
   readonly #broken = new Set<string>();
-  /** Name of the log that a URL showed last. */
-  readonly #shown = new Map<string, string>();
+  readonly #replaced = new ReplacedLogs();
   readonly #stopped = new AbortController();
   #timer: NodeJS.Timeout | undefined;
 
@@ -56,10 +64,15 @@ export class PeerLogs {
     const { peers, memory, log, root } = this.#options;
     if (peers.length === 0) return;
     try {
-      const { checkpoints, broken } = await memory.load();
-      for (const checkpoint of checkpoints)
+      const { checkpoints, broken, places = [], replaced = [], successors = [] } = await memory.load();
+      for (const checkpoint of [...checkpoints, ...successors])
         if (isSignedBy(root, checkpoint)) this.#known.set(checkpoint.log, checkpoint);
       for (const name of broken) if (this.#known.has(name)) this.#broken.add(name);
+      const isKnown = (entry: { readonly log: string }): boolean => this.#known.has(entry.log);
+      this.#replaced.load(
+        places.filter(({ url }) => peers.includes(url)),
+        replaced.filter(isKnown),
+      );
     } catch (error) {
       log.warn({ error: messageChain(error) }, 'the last positions of the audit logs of other KMSs cannot be read');
     }
@@ -67,8 +80,9 @@ export class PeerLogs {
     void this.look();
   }
 
+  /** Without the logs that replaced another: a checkpoint of one would confirm that it is whole. */
   get checkpoints(): readonly LogCheckpoint[] {
-    return [...this.#known.values()];
+    return [...this.#known.values()].filter(({ log }) => !this.#replaced.isSuccessor(log));
   }
 
   metrics(): readonly Metric[] {
@@ -76,7 +90,7 @@ export class PeerLogs {
       gauge(
         'dstack_kms_peer_audit_logs_broken',
         'Audit logs of other KMSs that have lost records which they had before.',
-        this.#broken.size,
+        new Set([...this.#broken, ...this.#replaced.replacements.map(({ log }) => log)]).size,
       ),
     ];
   }
@@ -88,7 +102,7 @@ export class PeerLogs {
 
   /** Asks every peer once. Never rejects. */
   async look(): Promise<void> {
-    const { peers, ask, log, memory } = this.#options;
+    const { peers, ask, log, memory, root } = this.#options;
     // A KMS may have several names here, and answers overtake each other: one is old only if more was known before asking.
     const before = new Map(this.#known);
     const news = await Promise.all(
@@ -97,12 +111,13 @@ export class PeerLogs {
           const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(ROUND_MS / 2)]);
           const checkpoint = await ask(url, signal);
           if (checkpoint === null) return false;
-          const previous = this.#shown.get(url);
-          const isUnknown = !this.#known.has(checkpoint.log);
-          const isNews = this.#compare(url, checkpoint, before.get(checkpoint.log));
-          if (isNews && isUnknown && previous !== undefined)
-            await this.#reportNewLog(url, previous, checkpoint.log, signal);
-          return isNews;
+          if (!isSignedBy(root, checkpoint)) {
+            log.warn({ peer: url }, `${url} shows an audit checkpoint that no KMS of this root has signed`);
+            return false;
+          }
+          const kept = before.get(checkpoint.log);
+          const hasMoved = await this.#follow(url, checkpoint, kept, signal);
+          return this.#compare(url, checkpoint, kept) || hasMoved;
         } catch (error) {
           if (!this.#stopped.signal.aborted)
             log.info({ peer: url, error: messageChain(error) }, `the audit log of ${url} cannot be watched now`);
@@ -111,7 +126,13 @@ export class PeerLogs {
       }),
     );
     if (!news.includes(true)) return;
-    const known = { checkpoints: this.checkpoints, broken: [...this.#broken] };
+    const known = {
+      checkpoints: this.checkpoints,
+      broken: [...this.#broken],
+      places: this.#replaced.places,
+      replaced: this.#replaced.replacements,
+      successors: [...this.#known.values()].filter((checkpoint) => this.#replaced.isSuccessor(checkpoint.log)),
+    };
     await memory.save(known).catch((error: unknown) => {
       log.warn({ error: messageChain(error) }, 'the positions of the audit logs of other KMSs are kept in memory only');
     });
@@ -122,13 +143,8 @@ export class PeerLogs {
    * @param kept position of the same log that was known before `url` was asked
    */
   #compare(url: string, seen: LogCheckpoint, kept: LogCheckpoint | undefined): boolean {
-    const { root, log } = this.#options;
-    if (!isSignedBy(root, seen)) {
-      log.warn({ peer: url }, `${url} shows an audit checkpoint that no KMS of this root has signed`);
-      return false;
-    }
+    const { log } = this.#options;
     const latest = this.#known.get(seen.log);
-    this.#shown.set(url, seen.log);
     if (this.#broken.has(seen.log) || (kept?.count === seen.count && kept.head === seen.head)) return false;
     if (kept !== undefined && seen.count <= kept.count) {
       this.#broken.add(seen.log);
@@ -143,24 +159,53 @@ export class PeerLogs {
     return true;
   }
 
+  /** Notes which log `url` leads to. True when there is something new to keep. */
+  async #follow(
+    url: string,
+    seen: LogCheckpoint,
+    kept: LogCheckpoint | undefined,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const { log, ownLog, logsAreTemporary = false } = this.#options;
+    // An old answer that somebody repeats does not bring a log back.
+    if (kept !== undefined && seen.count < kept.count) return false;
+    const place = this.#replaced.at(url);
+    const previous = place === undefined ? undefined : this.#known.get(place.log);
+    if (
+      place === undefined ||
+      previous === undefined ||
+      previous.log === seen.log ||
+      (place.isShared && kept !== undefined)
+    )
+      return this.#replaced.shows(url, seen.log, false);
+    const fields = { peer: url, before: previous.log, now: seen.log };
+    const isBack = this.#replaced.isReplaced(seen.log) || [previous.log, seen.log].includes(ownLog?.() ?? '');
+    const isShared = isBack || (await this.#stillShows(url, previous, signal));
+    const text = `${url} has begun another audit log; the last one had ${previous.count} records`;
+    if (isShared) log.info(fields, `${url} also leads to another replica, with an audit log of its own`);
+    else if (this.#stopped.signal.aborted) return false;
+    else if (place.isShared || logsAreTemporary) log.warn(fields, text);
+    else {
+      this.#replaced.replace(previous.log, seen.log);
+      log.error(fields, text);
+    }
+    return this.#replaced.shows(url, seen.log, isShared);
+  }
+
   /** Behind a load balancer, a new log is that of another replica as long as the previous one is still shown. */
-  async #reportNewLog(url: string, before: string, now: string, signal: AbortSignal): Promise<void> {
-    const { ask, root, log } = this.#options;
-    const fields = { peer: url, before, now };
-    const count = this.#known.get(before)?.count ?? 0;
+  async #stillShows(url: string, previous: LogCheckpoint, signal: AbortSignal): Promise<boolean> {
+    const { ask, root } = this.#options;
     for (let probe = 0; probe < PROBES && !signal.aborted; probe++) {
       const seen = await ask(url, signal).catch(() => null);
-      if (seen?.log !== before || seen.count < count || !isSignedBy(root, seen)) continue;
-      log.info(fields, `${url} also leads to another replica, with an audit log of its own`);
-      return;
+      if (seen?.log === previous.log && seen.count >= previous.count && isSignedBy(root, seen)) return true;
     }
-    log.warn(fields, `${url} has begun another audit log; the last one had ${count} records`);
+    return false;
   }
 
   #keep(checkpoint: LogCheckpoint): void {
     this.#known.delete(checkpoint.log);
     this.#known.set(checkpoint.log, checkpoint);
-    const oldest = [...this.#known.keys()].find((name) => !this.#broken.has(name));
+    const oldest = [...this.#known.keys()].find((name) => !this.#broken.has(name) && !this.#replaced.isReplaced(name));
     if (this.#known.size > MAX_PEER_CHECKPOINTS && oldest !== undefined) this.#known.delete(oldest);
   }
 }

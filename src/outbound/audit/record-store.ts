@@ -27,5 +27,7 @@ export interface RecordStore {
   startNext(end: ChainEnd): Promise<void>;
   /** Allocates that file ahead, unless that is done. */
   prepareNext(): Promise<void>;
+  /** Bytes that the disk has left; missing for a store without one. */
+  freeBytes?(): Promise<number>;
   close(): Promise<void>;
 }

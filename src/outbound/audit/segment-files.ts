@@ -1,5 +1,5 @@
 import { constants, type Stats } from 'node:fs';
-import { copyFile, type FileHandle, mkdir, open, readdir, stat } from 'node:fs/promises';
+import { copyFile, type FileHandle, mkdir, open, readdir, stat, statfs } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { readWholeFile } from '../../files/read-file.js';
 import type { LockFile } from '../store/directory-lock.js';
@@ -121,6 +121,12 @@ export class SegmentFiles implements RecordStore {
       this.#preparing = null;
     });
     return this.#preparing;
+  }
+
+  async freeBytes(): Promise<number> {
+    const { bavail, bsize, blocks } = await statfs(this.#options.directory);
+    if (blocks === 0) throw new Error('the file system does not tell its size');
+    return bavail * bsize;
   }
 
   async close(): Promise<void> {

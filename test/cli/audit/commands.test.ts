@@ -3,8 +3,9 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { exportAudit, type ExportOptions, tailAudit } from '../../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../../src/cli/audit/verify.js';
+import { checkpointJson } from '../../../src/outbound/audit/read-checkpoint.js';
 import { filesOf, FIRST_FILE, linesOf, logWith, printed, rehashed, textOf } from '../../support/kms/audit-files.js';
-import { newDirectory, openLog, releaseOf, root } from '../../support/kms/audit-log.js';
+import { auditKeys, newDirectory, openLog, releaseOf, root } from '../../support/kms/audit-log.js';
 
 const APP = 'ab'.repeat(20);
 
@@ -62,6 +63,24 @@ describe('audit verify', () => {
       expect.stringContaining('records 1 to 8 only after a restart'),
     ]);
     expect(await verify(await run(logWith(many), 0))).toEqual([1, expect.stringContaining('no signature among')]);
+  });
+
+  it('fails for a saved checkpoint of a log that was removed, and names the other logs that a peer knows', async () => {
+    const { checkpoint: now } = JSON.parse(lines[2] ?? '') as { checkpoint: object };
+    const old = checkpointJson(auditKeys.sign({ log: '01'.repeat(16), count: 40, head: 'aa'.repeat(32), time: 1 }));
+    const saved = (meta: object): string => {
+      const file = join(newDirectory(onTestFinished), 'meta.json');
+      writeFileSync(file, JSON.stringify(meta));
+      return file;
+    };
+    expect(await verify(clean, saved({ audit_checkpoint: old }), saved({ audit_checkpoint: now }))).toEqual([
+      1,
+      expect.stringContaining('knows only logs that are not here'),
+    ]);
+    expect(await verify(clean, saved({ audit_checkpoint: old, peer_audit_checkpoints: [now] }))).toEqual([
+      0,
+      expect.stringContaining('each must be the log of another replica'),
+    ]);
   });
 
   it('says how far a checkpoint reaches, reads it as PowerShell saves it, and verifies its signature', async () => {

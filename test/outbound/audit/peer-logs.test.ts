@@ -1,8 +1,13 @@
-import { expect, it, vi } from 'vitest';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setImmediate as settled } from 'node:timers/promises';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import type { LogCheckpoint } from '../../../src/kms/log-checkpoint.js';
+import { SILENT } from '../../../src/log/log.js';
 import { metricsText } from '../../../src/metrics/metric.js';
+import { checkpointFile } from '../../../src/outbound/audit/checkpoint-file.js';
 import { type KnownLogs, PeerLogs } from '../../../src/outbound/audit/peer-logs.js';
-import { auditKeys, root } from '../../support/kms/audit-log.js';
+import { auditKeys, newDirectory, root } from '../../support/kms/audit-log.js';
 
 const URL_OF_PEER = 'https://kms-a.example';
 
@@ -26,6 +31,7 @@ async function watch(shown: readonly (LogCheckpoint | null)[], kept: readonly Lo
     log: { info: say('info'), warn: say('warn'), error: say('error') },
   });
   await peers.start();
+  await settled();
   while (waiting.length > 0) await peers.look();
   peers.close();
   return { said, saved: known.checkpoints, broken: metricsText(peers.metrics()).trimEnd().endsWith(' 1') };
@@ -61,11 +67,46 @@ it('replicas behind one URL are no reason to warn', async () => {
   expect(saved).toHaveLength(2);
 });
 
-it('another log behind the same URL is said once', async () => {
+it('a log that gave way to another counts as broken, and the new one gets no confirmation, also over a restart', async () => {
+  const directory = newDirectory(onTestFinished);
+  const run = async (shown: LogCheckpoint, options: object = {}) => {
+    const said: string[] = [];
+    const log = { ...SILENT, error: (_: object, text: string) => void said.push(text) };
+    const memory = checkpointFile(directory);
+    let isAsked = false;
+    const peers = new PeerLogs({
+      peers: [URL_OF_PEER],
+      root,
+      ask: async () => (isAsked ? shown : null),
+      memory,
+      log,
+      ...options,
+    });
+    await peers.start();
+    isAsked = true;
+    await peers.look();
+    peers.close();
+    return { said, shown: peers.checkpoints, broken: metricsText(peers.metrics()).trimEnd().endsWith(' 1') };
+  };
   const other = position(3, 'aa', '02');
-  const { said, saved } = await watch([position(10), other, other, other]);
-  expect(said).toEqual([expect.stringMatching(/^warn: .* has begun another audit log; the last one had 10 records$/)]);
-  expect(saved).toHaveLength(2);
+  await run(position(10));
+  const said = [expect.stringMatching(/has begun another audit log; the last one had 10 records$/)];
+  expect(await run(other)).toEqual({ said, shown: [position(10)], broken: true });
+  expect(await run(other)).toEqual({ said: [], shown: [position(10)], broken: true });
+
+  // What the guide says for a replica that was given a new disk on purpose.
+  const file = join(directory, 'peers.json');
+  writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), replaced: [] }));
+  expect(await run(other)).toEqual({ said: [], shown: [position(10), other], broken: false });
+  expect(await run(position(3, 'aa', '03'), { logsAreTemporary: true })).toMatchObject({ said: [], broken: false });
+});
+
+it('a replica that was only away from behind a load balancer is not lost, nor is one that leaves it later', async () => {
+  const [other, third] = [position(3, 'aa', '02'), position(3, 'aa', '03')];
+  const times = (checkpoint: LogCheckpoint) => Array.from({ length: 25 }, () => checkpoint);
+  expect(await watch([position(10), ...times(other), position(9)])).toMatchObject({ broken: true });
+  const { saved, broken } = await watch([position(10), ...times(other), position(11), ...times(third)]);
+  expect([saved.length, broken]).toEqual([3, false]);
 });
 
 it('a position that the root has not signed counts for nothing', async () => {
