@@ -317,6 +317,8 @@ async function prepare(
     publicGpus: config.external?.gpuEvidence ?? false,
     onDemoCertificateError: (error) => log.warn({ error: messageChain(error) }, 'no demonstration certificate yet'),
   });
+  // Nothing renews this CA while the agent runs. With a KMS, that signs instead.
+  if (provisioned.keys.keyProvider.kind !== 'kms') shown.set('app-ca', provisioned.keys.caCert);
   const identity = identityFor(provisioned.keys, keyInputs, shown);
   closing.push(() => identity.close());
   return { services, sources, identity };

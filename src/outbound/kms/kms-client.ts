@@ -6,6 +6,7 @@ import { hex } from '../../encoding/hex.js';
 import type { JsonFields } from '../../encoding/json-fields.js';
 import { epochsOf, sealedEnvKeyOf } from '../../guest-agent/app-keys.js';
 import type { KmsAppKeys, KmsKeySource } from '../../guest-agent/provision.js';
+import { certificateEnd } from '../../x509/certificate-end.js';
 import { type ClientCertificateOptions, makeClientCertificate, readTempCa, type TempCa } from './client-certificate.js';
 import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
@@ -55,6 +56,8 @@ const MAX_CHAIN = 16;
  * hour, and the temporary CA came over an unverified connection: a wrong one must not lock us out for ever.
  */
 const REUSED_MS = 600_000;
+/** Seconds before its end from which on the certificate of a known root is no longer used. */
+const ROOT_END_MARGIN = 86_400;
 
 /**
  * Follows the steps of spec/guest-agent.md section 13.1. Only GetTempCaCert uses an unverified connection: it transfers
@@ -72,9 +75,14 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     check: (certificate) => checkKmsServer(certificate, options),
   });
 
+  // A pin is a key, and outlives its certificate. Then the KMS is asked for the present one, and checked as at a boot.
+  const rootEnd = options.rootPem === null || options.rootSpki === null ? Infinity : endOf(options.rootPem);
+  const knownRoot = (): string | null => (options.clock() < rootEnd - ROOT_END_MARGIN ? options.rootPem : null);
+
   const reused = { maxAgeMs: REUSED_MS, now: () => options.clock() * 1000 };
   const tempCa = new Recent(async (): Promise<TempCa> => {
-    const trust = options.rootPem === null ? { rootPem: null, check: async () => null } : trustOf(options.rootPem);
+    const known = knownRoot();
+    const trust = known === null ? { rootPem: null, check: async () => null } : trustOf(known);
     const answer = await call('GetTempCaCert', {}, { trust, client: null, bind: false }, deadline());
     const found = readTempCa(answer);
     try {
@@ -89,7 +97,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   const attested = async (method: string, body: Record<string, unknown>): Promise<JsonFields> => {
     const { caCert } = await tempCa.get();
     const session = {
-      trust: trustOf(options.rootPem ?? caCert),
+      trust: trustOf(knownRoot() ?? caCert),
       client: await clientCertificate.get(),
       bind: options.bindSession,
     };
@@ -98,11 +106,11 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   };
   // Where nothing secret is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
   // certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md section 1.7).
-  const publicSession = async (bind: boolean): Promise<KmsCallSession> => ({
+  const publicSession = async (bind: boolean, known = knownRoot()): Promise<KmsCallSession> => ({
     trust:
-      options.rootPem === null || bind
-        ? trustOf(options.rootPem ?? (await tempCa.get()).caCert)
-        : { rootPem: options.rootPem, check: async (certificate) => (checkKmsUsage(certificate), null) },
+      known === null || bind
+        ? trustOf(known ?? (await tempCa.get()).caCert)
+        : { rootPem: known, check: async (certificate) => (checkKmsUsage(certificate), null) },
     client: bind ? await clientCertificate.get() : null,
     bind,
   });
@@ -146,6 +154,15 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       return chain;
     },
   };
+}
+
+/** Unix seconds. A root that cannot be read is left for the first connection to refuse. */
+function endOf(rootPem: string): number {
+  try {
+    return certificateEnd(rootPem);
+  } catch {
+    return Infinity;
+  }
 }
 
 /** Fields that a policy may ask for beside the evidence. A KMS that does not know them ignores them. */

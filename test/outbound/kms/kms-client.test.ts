@@ -261,6 +261,17 @@ describe('createKmsClient trusts no server', () => {
   });
 });
 
+it('createKmsClient goes on when the certificate of the known root has ended, under the same key only', async () => {
+  const ended = defaultValidity(clock() - 3651 * 86_400);
+  const known = (key: P256Key) => ({ rootPem: certificatePem(issueRootCa(key, ended)), rootSpki: key.spki });
+  const { client, kms: server } = await start({}, known(ROOT_KEY));
+  const { csr, signature } = await certificateRequest();
+  expect(await client.signCert(csr, signature, '')).toHaveLength(3);
+  expect(await client.getKey('a')).toHaveProperty('key');
+  const stranger = clientOf(server.url, known(new P256Key(new Uint8Array(32).fill(7))));
+  await expect(stranger.signCert(csr, signature, '')).rejects.toEqual(failure('KMS_NOT_TRUSTED'));
+});
+
 describe('createKmsClient while collateral cannot be had', () => {
   const blind = createAttestationVerifier({
     roots: developmentRoots(new Uint8Array(32).fill(9)),
