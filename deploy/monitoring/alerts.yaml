@@ -73,11 +73,25 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Releases stop when the current audit file is full. Free disk space.
+      - alert: DstackKmsAuditDiskFilling
+        expr: |
+          dstack_kms_audit_disk_free_bytes < 64 * 1024 * 1024
+          or (predict_linear(dstack_kms_audit_disk_free_bytes[6h], 4 * 86400) < 0 and dstack_kms_audit_disk_free_bytes offset 6h)
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The disk of the audit log is nearly full, or will be within four days. Archive files or enlarge it.
+      - alert: DstackCollateralEnding
+        expr: dstack_collateral_next_update_seconds < 2 * 86400
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: Collateral ends within two days, and machines of its kind are then refused. Renew collateral_file, or check the PCCS.
       - alert: DstackKmsPeerAuditLogBroken
         expr: dstack_kms_peer_audit_logs_broken > 0
         labels: { severity: critical }
         annotations:
-          summary: Another replica has lost audit records. Run dstack audit verify --checkpoint on its log.
+          summary: Another replica has lost audit records, or its whole log. Run dstack audit verify --checkpoint on its log.
       - alert: DstackKmsTcbUpdateNeeded
         expr: dstack_kms_tcb_hosts{state=~"announced|grace"} > 0
         for: 15m

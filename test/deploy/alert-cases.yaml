@@ -117,6 +117,26 @@ tests:
           - { labels: '{job="dstack-kms",instance="bad",severity="critical"}', value: 1 }
   - interval: 1m
     input_series:
+      - { series: 'dstack_kms_audit_disk_free_bytes{job="dstack-kms",instance="low"}', values: '1000000x420' }
+      - { series: 'dstack_kms_audit_disk_free_bytes{job="dstack-kms",instance="fast"}', values: '2000000000-1000000x420' }
+      - { series: 'dstack_kms_audit_disk_free_bytes{job="dstack-kms",instance="good"}', values: '2000000000-1000x420' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsAuditDiskFilling",alertstate="firing"})
+        eval_time: 7h
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="low",severity="warning"}', value: 1 }
+          - { labels: '{job="dstack-kms",instance="fast",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'dstack_collateral_next_update_seconds{job="dstack-kms",instance="bad"}', values: '82800x30' }
+      - { series: 'dstack_collateral_next_update_seconds{job="dstack-kms",instance="good"}', values: '2000000x30' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackCollateralEnding",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="bad",severity="critical"}', value: 1 }
+  - interval: 1m
+    input_series:
       - { series: 'dstack_kms_peer_audit_logs_broken{job="dstack-kms",instance="bad"}', values: '1x30' }
       - { series: 'dstack_kms_peer_audit_logs_broken{job="dstack-kms",instance="good"}', values: '0x30' }
     promql_expr_test:
