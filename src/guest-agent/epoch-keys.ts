@@ -3,6 +3,7 @@ import { perObject } from '../cache/per-object.js';
 import { Recent } from '../cache/recent.js';
 import { invalidArgument } from '../errors/service-error.js';
 import type { AppKeys } from './app-keys.js';
+import { type AppKey, createKeyDeriver, type KeyRequest } from './derive-key.js';
 import { createDomainKeyDeriver, type DomainKey, type DomainKeyRequest } from './domain-key.js';
 
 export interface EpochPair {
@@ -62,6 +63,30 @@ export function createEpochDomainKeys(boot: EpochKeys, keysOf: KeysOfEpochs): Ep
       if (rootEpoch === null && appEpoch === null) return deriverOf(boot).getKey(request);
       const epochs = { rootEpoch: rootEpoch ?? boot.rootEpoch ?? 0, appEpoch: appEpoch ?? boot.appEpoch ?? 0 };
       return keysOf(epochs).then((keys) => deriverOf(keys).getKey(request));
+    },
+  };
+}
+
+export interface EpochPathKeys {
+  /** Synchronous for a request that names no epoch. Its answer names none either, as long as both are 0. */
+  getKey(
+    request: KeyRequest,
+    wanted: { readonly [Name in keyof EpochPair]?: number | undefined },
+  ): PathKey | Promise<PathKey>;
+}
+
+export type PathKey = AppKey & Partial<EpochPair>;
+
+/** The unversioned GetKey for any pair of epochs. */
+export function createEpochPathKeys(boot: EpochKeys, keysOf: KeysOfEpochs): EpochPathKeys {
+  const deriverOf = perObject((keys: EpochKeys) => createKeyDeriver(keys));
+  const booted = { rootEpoch: boot.rootEpoch ?? 0, appEpoch: boot.appEpoch ?? 0 };
+  const named = booted.rootEpoch + booted.appEpoch === 0 ? {} : booted;
+  return {
+    getKey(request, { rootEpoch, appEpoch }) {
+      if (rootEpoch === undefined && appEpoch === undefined) return { ...deriverOf(boot).getKey(request), ...named };
+      const epochs = { rootEpoch: rootEpoch ?? booted.rootEpoch, appEpoch: appEpoch ?? booted.appEpoch };
+      return keysOf(epochs).then((keys) => ({ ...deriverOf(keys).getKey(request), ...epochs }));
     },
   };
 }

@@ -1,7 +1,8 @@
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../attestation/evidence/gpu-source.js';
-import { type KeyDeriver, keyPath } from '../guest-agent/derive-key.js';
+import { keyPath } from '../guest-agent/derive-key.js';
+import type { EpochPathKeys, PathKey } from '../guest-agent/epoch-keys.js';
 import type { InstanceInfo } from '../guest-agent/info.js';
 import type { MeasuredLog } from '../guest-agent/measured-log.js';
 import { getNsmDocument } from '../guest-agent/nsm-document.js';
@@ -23,7 +24,7 @@ import { wantedCertificate } from './wanted-certificate.js';
 
 export interface GuestAgentDependencies {
   readonly evidence: EvidenceSource;
-  readonly keys: KeyDeriver;
+  readonly keys: EpochPathKeys;
   readonly sealing: SealedEnvInputs;
   readonly tlsKeys: TlsKeys;
   readonly quoter: Quoter;
@@ -67,9 +68,9 @@ export function guestAgentService(
       ),
 
       getKey: anonymous(
-        inTurn(turns, 'small', ({ path, name, purpose, algorithm }) => {
-          const { key, signatureChain } = keys.getKey({ path: keyPath(path, name), purpose, algorithm });
-          return { key, signatureChain: [...signatureChain] };
+        inTurn(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
+          const key = keys.getKey({ path: keyPath(path, name), purpose, algorithm }, { rootEpoch, appEpoch });
+          return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['path', 'name'], prpcAliases: ['getKey'] },
       ),
@@ -130,4 +131,8 @@ export function guestAgentService(
     },
     [getQuoteUrl(quoter, getQuoteEncoding), getAttestationUrl(evidence), metricsUrl(metrics)],
   );
+}
+
+function keyResponse(key: PathKey): Omit<PathKey, 'signatureChain'> & { signatureChain: Uint8Array[] } {
+  return { ...key, signatureChain: [...key.signatureChain] };
 }

@@ -1,4 +1,5 @@
 import { Tappd } from '../../gen/dstack/guestagent/v1/tappd_pb.js';
+import { invalidArgument } from '../errors/service-error.js';
 import { type KeyDeriver, keyPath } from '../guest-agent/derive-key.js';
 import type { InstanceInfo } from '../guest-agent/info.js';
 import type { TaggedQuoter } from '../guest-agent/tagged-quote.js';
@@ -36,7 +37,8 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
       ),
 
       deriveK256Key: anonymous(
-        inTurn(turns, 'small', ({ path, name, purpose, algorithm }) => {
+        inTurn(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
+          if ((rootEpoch ?? appEpoch) !== undefined) throw invalidArgument('DeriveK256Key takes no epoch: use GetKey');
           const { key, signatureChain } = keys.getKey({ path: keyPath(path, name), purpose, algorithm });
           return { k256Key: key, k256SignatureChain: [...signatureChain] };
         }),

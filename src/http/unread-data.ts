@@ -6,6 +6,9 @@ import { invalidArgument } from '../errors/service-error.js';
 /** Longest part of an unknown name that an error repeats, in characters. */
 const MAX_ECHO = 64;
 
+/** Names that choose a generation of keys, as `normalizedName` writes them. */
+const EPOCHS: ReadonlySet<string> = new Set(['rootepoch', 'appepoch', 'epoch']);
+
 /** `altNames`, `Alt-Names` and `alt_names[0]` all mean `alt_names`. */
 export const normalizedName = (name: string): string => name.replaceAll(/[_-]|\[.*/gs, '').toLowerCase();
 
@@ -30,7 +33,7 @@ export class UnreadData {
 
   /**
    * Unknown fields may stand beside a main field, since clients can be newer than the server. Another spelling of a
-   * known field may not, unless the right one was sent too.
+   * known field may not, unless the right one was sent too. Nor may an epoch: the answer would be of another.
    * @param sent names of all fields in the request
    * @param camelCase the codec also reads the JSON names of fields
    */
@@ -41,7 +44,9 @@ export class UnreadData {
       lacksMain ??= this.#main.length > 0 && !hasAny(message, this.#main);
       const field = this.#fieldMeant(name);
       const refused =
-        field === undefined ? lacksMain : !sent.has(field.name) && !(camelCase && sent.has(field.jsonName));
+        field === undefined
+          ? lacksMain || isEpoch(name)
+          : !sent.has(field.name) && !(camelCase && sent.has(field.jsonName));
       if (refused) throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
     }
   }
@@ -49,15 +54,22 @@ export class UnreadData {
   /** The query of a POST is not read, as in upstream dstack. It may repeat what the body says. */
   checkPostQuery(message: Message, query: string | null): void {
     const { fields } = this.#method.input;
-    if (query === null || query === 'json' || fields.length === 0) return;
+    if (query === null || query === 'json') return;
+    if (fields.length === 0) return this.checkNoEpoch(new URLSearchParams(query).keys());
     const lacksMain = !hasAny(message, this.#main.length > 0 ? this.#main : fields);
     for (const [name, value] of new URLSearchParams(query)) {
       if (name === 'json' || (name === 'encoding' && value === 'hex')) continue;
       const field = this.#fieldMeant(name);
-      if (field === undefined ? !lacksMain : value === textOf(message, field)) continue;
+      if (field === undefined ? !lacksMain && !isEpoch(name) : value === textOf(message, field)) continue;
       const advice = field === undefined ? this.#takes() : `a POST takes ${field.name}`;
       throw invalidArgument(`parameter \`${name.slice(0, MAX_ECHO)}\` is not read: ${advice} in the body`);
     }
+  }
+
+  /** For methods without arguments, which ignore everything else. */
+  checkNoEpoch(sent: Iterable<string>): void {
+    for (const name of sent)
+      if (isEpoch(name)) throw invalidArgument(`unknown field \`${name.slice(0, MAX_ECHO)}\`: ${this.#takes()}`);
   }
 
   #fieldMeant(name: string): DescField | undefined {
@@ -66,7 +78,7 @@ export class UnreadData {
   }
 
   #takes(): string {
-    return `${this.#method.name} takes ${this.#method.input.fields.map(({ name }) => name).join(', ')}`;
+    return `${this.#method.name} takes ${this.#method.input.fields.map(({ name }) => name).join(', ') || 'nothing'}`;
   }
 }
 
@@ -74,6 +86,10 @@ export class UnreadData {
 export function checkGetBody(body: Uint8Array, parameters: readonly string[]): void {
   if (!/^(?:\{\s*\}|null)?$/.test(Buffer.from(body).toString().trim()))
     throw invalidArgument(`the body is not read: a GET takes ${parameters.join(', ')} in the URL`);
+}
+
+function isEpoch(name: string): boolean {
+  return EPOCHS.has(normalizedName(name));
 }
 
 function hasAny(message: Message, fields: readonly DescField[]): boolean {

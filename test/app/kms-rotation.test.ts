@@ -6,9 +6,11 @@ import { promisify } from 'node:util';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { DstackClientV1 } from '../../sdk/typescript/src/dstack-client-v1.js';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
+import { fetchVariables } from '../../src/cli/run/environment.js';
 import { sha256 } from '../../src/crypto/sha256.js';
 import { freePort } from '../../src/dev/free-port.js';
 import { hex } from '../../src/encoding/hex.js';
+import { dstack } from '../support/bin/run-dstack.js';
 import { SEED, testApp } from '../support/development-kms.js';
 import { callAdmin } from '../support/kms/admin-client.js';
 import { post, serving } from '../support/kms/onboard-client.js';
@@ -162,8 +164,17 @@ it('agents keep working through a rotation, and a redeployed one gets its old ke
   };
   const getKey = (epochs = {}) => new DstackClientV1(files.dstackSock).getKey('data', 'ed25519', epochs);
 
+  const variables = async (epochs = {}): Promise<string[]> => {
+    const said: string[] = [];
+    const options = { key: ['KEY=db'], keyEncoding: 'hex', sealedEnv: [], endpoint: files.dstackSock } as const;
+    const set = await fetchVariables({ ...options, ...epochs }, (line) => said.push(line));
+    return [...set.values(), ...said];
+  };
+
   await boot(first);
   const old = await getKey();
+  const [oldVariable, ...nothing] = await variables();
+  expect(nothing).toEqual([]);
   const next = await rotate();
   await owner.rotateApp();
   for (const subject of ['during.example', 'after.example']) {
@@ -181,6 +192,27 @@ it('agents keep working through a rotation, and a redeployed one gets its old ke
 
   await boot(next);
   const rotated = await getKey();
+  expect(await variables()).toEqual([
+    expect.not.stringMatching(String(oldVariable)),
+    'KEY is the key of --root-epoch 1 --app-epoch 1',
+  ]);
+  expect(await variables({ rootEpoch: 0, appEpoch: 0 })).toEqual([
+    oldVariable,
+    'KEY is the key of --root-epoch 0 --app-epoch 0',
+  ]);
+  const printed = await dstack([
+    'key',
+    'get',
+    'db',
+    '--json',
+    '--root-epoch',
+    '0',
+    '--app-epoch',
+    '0',
+    '--endpoint',
+    files.dstackSock,
+  ]);
+  expect(JSON.parse(String(printed.stdout))).toMatchObject({ key: oldVariable, root_epoch: 0, app_epoch: 0 });
   // As dstack 0.6 writes it: the epochs in the provider only, and no temporary CA.
   const written = JSON.parse(readFileSync(files.keysFile, 'utf8')) as object;
   const provider = { Kms: { url: `${kms.url}/prpc`, pubkey: next.ca_pubkey, root_epoch: 1, app_epoch: 1 } };

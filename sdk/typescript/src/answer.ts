@@ -11,6 +11,10 @@ export class Answer {
     this.#fields = typeof fields === 'object' && fields !== null ? { ...fields } : {};
   }
 
+  has(name: string): boolean {
+    return (this.#fields[name] ?? null) !== null;
+  }
+
   /** @param absent taken where older agents have no such field */
   text(name: string, absent?: string): string {
     const value = this.#fields[name] ?? absent;

@@ -14,7 +14,7 @@ import type { Containers } from '../../guest-agent/containers.js';
 import { createKeyDeriver } from '../../guest-agent/derive-key.js';
 import { createFreshLimit, type FreshLimitOptions } from '../../guest-agent/fresh-limit.js';
 import { createDomainKeyDeriver } from '../../guest-agent/domain-key.js';
-import { createEpochDomainKeys, type KeysOfEpochs } from '../../guest-agent/epoch-keys.js';
+import { createEpochDomainKeys, createEpochPathKeys, type KeysOfEpochs } from '../../guest-agent/epoch-keys.js';
 import { createInfo, type InstanceInfo, publicInfo, publicInfoV1 } from '../../guest-agent/info.js';
 import type { Machine } from '../../guest-agent/machine.js';
 import type { MeasuredLog } from '../../guest-agent/measured-log.js';
@@ -139,7 +139,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   return {
     guestAgent: {
       evidence,
-      keys: deriver,
+      keys: createEpochPathKeys(keys, inputs.keysOfEpochs),
       sealing: inputs,
       tlsKeys,
       quoter,

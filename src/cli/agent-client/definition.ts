@@ -2,6 +2,7 @@ import { Command, Option } from 'commander';
 import type { Agent } from './ask-agent.js';
 import type { CommandResult } from '../command-result.js';
 import type { KeyOptions } from './key.js';
+import { epochArgument } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
 
 interface AgentOptions {
@@ -18,9 +19,15 @@ export function keyCommand(): Command {
     .argument('<name>', 'the same name gives the same key, until keys are rotated')
     .option('--hex', 'print hex to a file or pipe too, as $(…) needs it', false)
     .option('--allow-empty-name', 'accept "" as a name', false)
+    .option(
+      '--root-epoch <number>',
+      'generation of the root keys, if not the one that the agent booted with',
+      epochArgument,
+    )
+    .option('--app-epoch <number>', "the same for the application's keys", epochArgument)
     .action(async (name: string, options: AgentOptions & KeyOptions) => {
       const { getKey } = await import('./key.js');
-      await ask(options, (agent) => getKey(agent, name, options));
+      await ask(options, () => getKey(name, options, terminalIo()));
     });
   return new Command('key').description('keys of this application').addCommand(get);
 }

@@ -1,24 +1,26 @@
 import { CommandError } from '../../errors/command-error.js';
-import type { Agent } from './ask-agent.js';
+import { askKey, epochOptionsText, type KeySource } from './ask-key.js';
 import { hex } from '../../encoding/hex.js';
-import type { CommandResult } from '../command-result.js';
+import type { CommandOutput, CommandResult } from '../command-result.js';
 
-export interface KeyOptions {
+export interface KeyOptions extends KeySource {
   readonly hex?: boolean;
   readonly allowEmptyName?: boolean;
 }
 
 /** `dstack key get`: the key of that name, as applications get it. */
-export async function getKey(agent: Agent, name: string, options: KeyOptions = {}): Promise<CommandResult> {
+export async function getKey(name: string, options: KeyOptions, output: CommandOutput): Promise<CommandResult> {
   if (name === '' && !options.allowEmptyName)
     throw new CommandError(
       'USAGE',
       'the name of the key is empty: is a variable not set? --allow-empty-name gives that key',
     );
-  const key = await agent.getKey(name);
+  const { key, signatureChain, epochs } = await askKey(name, options);
+  if (epochs !== null) output.err(`This is the key of ${epochOptionsText(epochs)}`);
+  const named = epochs === null ? {} : { root_epoch: epochs.rootEpoch, app_epoch: epochs.appEpoch };
   return {
     text: [hex(key)],
-    json: { key: hex(key), signature_chain: key.signature_chain.map(hex) },
-    ...(options.hex ? {} : { bytes: key.key }),
+    json: { key: hex(key), signature_chain: signatureChain.map(hex), ...named },
+    ...(options.hex ? {} : { bytes: key }),
   };
 }

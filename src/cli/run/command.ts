@@ -11,7 +11,7 @@ export async function runWithSecrets(argv: readonly [string, ...string[]], optio
     // Before the secrets are opened, so that a sealed PATH cannot choose the program.
     const path = findProgram(argv[0], process.env['PATH']);
     if (!protectMemory()) complain('warning: without the native addon, a core file could hold the secrets');
-    replaceProcess(path, argv, await fetchVariables(options, (warning) => complain(`warning: ${warning}`)));
+    replaceProcess(path, argv, await fetchVariables(options, complain));
   } catch (error) {
     if (!(error instanceof ExecError)) return runCommand(false, () => Promise.reject(error));
     complain(error.message);

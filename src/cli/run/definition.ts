@@ -1,4 +1,5 @@
 import { Command, Option } from 'commander';
+import { epochArgument } from '../option-values.js';
 import type { RunOptions } from './environment.js';
 
 const MORE_HELP = `
@@ -18,6 +19,12 @@ export function runProgramCommand(): Command {
     .addOption(
       new Option('--key-encoding <name>', 'of those keys').choices(['hex', 'base64', 'base64url']).default('hex'),
     )
+    .option(
+      '--root-epoch <number>',
+      'generation of the root keys, if not the one that the agent booted with',
+      epochArgument,
+    )
+    .option('--app-epoch <number>', "the same for the application's keys", epochArgument)
     .option('--sealed-env <file>', 'set the variables in a file of `dstack env seal`; may be repeated', several, [])
     .option('--service <name>', 'set exactly the environment of this service of the Compose file')
     .addOption(

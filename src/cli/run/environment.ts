@@ -6,28 +6,37 @@ import { hex } from '../../encoding/hex.js';
 import { messageChain } from '../../errors/base.js';
 import { CommandError } from '../../errors/command-error.js';
 import { readWholeFile } from '../../files/read-file.js';
+import { askKey, epochOptionsText, type KeySource } from '../agent-client/ask-key.js';
 import { checkEntrySize } from './entry-size.js';
 
-export interface RunOptions {
+export interface RunOptions extends KeySource {
   /** `VAR=name` each. */
   readonly key: readonly string[];
   readonly keyEncoding: 'hex' | 'base64' | 'base64url';
   readonly sealedEnv: readonly string[];
   readonly service?: string;
-  readonly endpoint?: string;
 }
 
 /** The variables to add, from the guest agent. Each is set once, so that nobody seals a value in place of a key. */
-export async function fetchVariables(options: RunOptions, warn: (warning: string) => void): Promise<Variables> {
+export async function fetchVariables(options: RunOptions, say: (line: string) => void): Promise<Variables> {
   const { key, keyEncoding, sealedEnv, endpoint } = options;
+  const warn = (warning: string): void => say(`warning: ${warning}`);
+  if (key.length === 0 && (options.rootEpoch ?? options.appEpoch) !== undefined)
+    throw new CommandError(
+      'USAGE',
+      '--root-epoch and --app-epoch choose the keys of --key; a sealed file names its own epochs',
+    );
   const [keys, sealed] = [new Map<string, string>(), new Map<string, string>()];
   const add = (variables: Map<string, string>, name: string, value: string): void => {
     if (keys.has(name) || sealed.has(name))
       throw new CommandError('USAGE', `${name} is set twice by --key or --sealed-env`);
     variables.set(name, value);
   };
-  for (const [variable, name] of key.map(readAssignment))
-    add(keys, variable, Buffer.from((await new DstackClient(endpoint).getKey(name)).key).toString(keyEncoding));
+  for (const [variable, name] of key.map(readAssignment)) {
+    const { key: bytes, epochs } = await askKey(name, options);
+    add(keys, variable, Buffer.from(bytes).toString(keyEncoding));
+    if (epochs !== null) say(`${variable} is the key of ${epochOptionsText(epochs)}`);
+  }
   for (const file of sealedEnv) {
     const request = { sealed_env: hex(await readWholeFile(file, MAX_ENVELOPE_BYTES)) };
     const answer = await new AgentConnection(endpoint, {}).call('/OpenSealedEnv', request);

@@ -11,10 +11,19 @@ import { parseQuery } from './query-tree.js';
 
 type Request = MessageShape<DescMessage>;
 
+/** How much of a body that is not read is searched for an epoch. */
+const SEARCHED_BYTES = 4096;
+
 /** The message in the body of a POST. Throws ServiceError INVALID_ARGUMENT. */
 export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncoding, body: Uint8Array): Request {
   const { method, unread } = entry;
-  if (body.length === 0 || method.input.typeName === 'google.protobuf.Empty') return create(method.input);
+  if (body.length === 0) return create(method.input);
+  if (method.input.typeName === 'google.protobuf.Empty') {
+    // Any body is accepted here, also one that is not JSON.
+    const start = Buffer.from(body.subarray(0, SEARCHED_BYTES)).toString('latin1');
+    unread.checkNoEpoch(start.match(/(?<=")[\w-]{1,16}(?="\s*:)/g) ?? []);
+    return create(method.input);
+  }
   if (encoding === 'protobuf') return decodePrpcBinary(method.input, body, unread);
   if (mode.strict === true && hasByteOrderMark(body))
     throw invalidArgument('the body begins with a byte order mark: remove it, or leave out `?json`');
@@ -32,7 +41,7 @@ export function decodeQuery({ method, unread }: PrpcEntry, query: string | null)
     sent.delete('json');
     sent.delete('encoding');
     unread.checkNames(message, sent);
-  }
+  } else if (query !== null) unread.checkNoEpoch(new URLSearchParams(query).keys());
   return message;
 }
 

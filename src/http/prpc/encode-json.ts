@@ -45,20 +45,26 @@ const messageEncoder = perObject((desc: DescMessage): Encode => {
   const fields = prpcFields(desc).map((field) => ({
     key: `${asciiJsonString(field.name)}:`,
     local: field.local,
-    omitEmpty: field.omitEmpty,
+    isOmitted: omission(field),
     encode: fieldEncoder(field),
   }));
   return (source) => {
     let json = '';
-    for (const { key, local, omitEmpty, encode } of fields) {
+    for (const { key, local, isOmitted, encode } of fields) {
       const value = source[local];
-      if (omitEmpty && isEmpty(value)) continue;
+      if (isOmitted?.(value)) continue;
       json += json === '' ? key : `,${key}`;
       json += encode(value);
     }
     return `{${json}}`;
   };
 });
+
+/** An `optional` field that is set to 0 is not empty. */
+function omission({ omitEmpty, nullable }: PrpcField): ((value: unknown) => boolean) | null {
+  if (!omitEmpty) return null;
+  return nullable ? (value) => value === undefined : isEmpty;
+}
 
 function isEmpty(value: unknown): boolean {
   if (value instanceof Uint8Array || Array.isArray(value)) return value.length === 0;

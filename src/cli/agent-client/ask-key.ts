@@ -1,0 +1,39 @@
+import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
+import { CommandError } from '../../errors/command-error.js';
+import type { EpochPair } from '../../guest-agent/epoch-keys.js';
+
+export interface KeySource extends Partial<EpochPair> {
+  /** Unix socket or URL; missing for the usual socket. */
+  readonly endpoint?: string;
+}
+
+export interface AgentKey {
+  readonly key: Uint8Array;
+  readonly signatureChain: readonly Uint8Array[];
+  /** null where nothing was rotated and no epoch was named, and from an older agent. */
+  readonly epochs: EpochPair | null;
+}
+
+/** The key of the unversioned GetKey. @throws CommandError, and the errors of the SDK */
+export async function askKey(name: string, { endpoint, rootEpoch, appEpoch }: KeySource): Promise<AgentKey> {
+  const request = { path: name, purpose: '', algorithm: 'secp256k1', root_epoch: rootEpoch, app_epoch: appEpoch };
+  const answer = await new AgentConnection(endpoint, {}).call('/GetKey', request);
+  const epochs = answer.has('root_epoch')
+    ? { rootEpoch: answer.count('root_epoch'), appEpoch: answer.count('app_epoch') }
+    : null;
+  // Agents before 0.3 ignore the fields, and answer with the key of their boot.
+  if (
+    (rootEpoch !== undefined && rootEpoch !== epochs?.rootEpoch) ||
+    (appEpoch !== undefined && appEpoch !== epochs?.appEpoch)
+  )
+    throw new CommandError(
+      'REFUSED',
+      'this guest agent gives no key of a named epoch: upgrade it, or ask the KMS with `dstack get-key --agent`',
+    );
+  return { key: answer.bytes('key'), signatureChain: answer.byteStrings('signature_chain'), epochs };
+}
+
+/** The options that give a key again after a rotation. */
+export function epochOptionsText({ rootEpoch, appEpoch }: EpochPair): string {
+  return `--root-epoch ${rootEpoch} --app-epoch ${appEpoch}`;
+}
