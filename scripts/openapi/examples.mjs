@@ -39,6 +39,7 @@ export const EXAMPLES = {
   'dstack.kms.v1.Admin/ClearImageCache': { image_hash: '00'.repeat(32), config_hash: '' },
   'dstack.kms.v1.Admin/CreateRootEpoch': { replace: false },
   'dstack.kms.v1.Admin/FetchRootEpochs': { source_url: '' },
+  'dstack.kms.v1.Admin/RollBackEpoch': { root_epoch: 0 },
   'dstack.kms.v1.Admin/GetKmsKey': { vm_config: '' },
   'dstack.kms.v1.Admin/GetSessionEvidence': { nonce: '00'.repeat(32) },
   'dstack.kms.v1.Admin/BindSession': { attestation: '' },

@@ -1,7 +1,10 @@
 import { Admin } from '../../gen/dstack/kms/v1/admin_pb.js';
 import { peerText } from '../caller/caller.js';
+import { hex } from '../encoding/hex.js';
+import { invalidArgument } from '../errors/service-error.js';
 import { healthRoute } from '../http/health-route.js';
 import { type ClearableImages, clearImageCache } from '../kms/clear-image-cache.js';
+import type { MadeBackup } from '../kms/backup/create-backup.js';
 import type { Handover } from '../kms/handover.js';
 import type { RefusalList } from '../kms/refusals/refusal-list.js';
 import type { ReadinessReport } from '../kms/readiness/readiness.js';
@@ -31,8 +34,7 @@ export interface ServingKms {
   readonly rotation: RootRotation;
   /** Those of the root that is current now. */
   readonly decisions: () => HandoverDependencies;
-  /** Resolves to the text of the backup file. */
-  readonly createBackup: (peer: string) => Promise<string>;
+  readonly createBackup: (peer: string) => Promise<MadeBackup>;
 }
 
 export interface AdminDependencies {
@@ -81,9 +83,18 @@ export function adminService({
       }),
 
       reload: anonymous(
-        () => {
+        async () => {
           const { changes, needRestart, problems } = reload();
-          return { changes: [...changes], needRestart: [...needRestart], problems: [...problems] };
+          // Before there are keys, nothing has been served.
+          const epochProblems = await Promise.resolve()
+            .then(() => serving().rotation.fileSetbacks())
+            .catch(() => []);
+          return {
+            changes: [...changes],
+            needRestart: [...needRestart],
+            problems: [...problems],
+            epochProblems: [...epochProblems],
+          };
         },
         { postOnly: true },
       ),
@@ -96,12 +107,9 @@ export function adminService({
         { postOnly: true },
       ),
 
-      createBackup: anonymous(
-        async (_, { caller }) => ({ backup: await serving().createBackup(peerText(caller.peer)) }),
-        {
-          postOnly: true,
-        },
-      ),
+      createBackup: anonymous((_, { caller }) => serving().createBackup(peerText(caller.peer)), {
+        postOnly: true,
+      }),
 
       listRootEpochs: anonymous(() => serving().rotation.report()),
 
@@ -120,6 +128,29 @@ export function adminService({
           await rotation
             .fetch({ sourceUrl, token, launchTicket, signal })
             .catch((error: unknown) => explainJoin(error, 'Failed to fetch roots'));
+          return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      discardRootEpoch: anonymous(
+        async () => {
+          const { rotation } = serving();
+          await rotation.discard().catch(explainStore);
+          return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      rollBackEpoch: anonymous(
+        async ({ rootEpoch, appId, appEpoch }, { caller }) => {
+          const { rotation } = serving();
+          const peer = peerText(caller.peer);
+          if (rootEpoch !== undefined && appId.length === 0 && appEpoch === undefined)
+            await rotation.rollBack(null, rootEpoch, peer);
+          else if (rootEpoch === undefined && appId.length === 20 && appEpoch !== undefined)
+            await rotation.rollBack(hex(appId), appEpoch, peer);
+          else throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
           return rotation.report();
         },
         { postOnly: true },

@@ -19,6 +19,14 @@ export interface PublicRoots {
 
 const UNKNOWN =
   'the root keys were rotated, and the policy does not say which are current: only auth services since dstack 0.6.4 do, and a policy file with rootEpochs';
+const GIVING_UP =
+  'To give up a root that was never active, register the one before it, start, and run `dstack kms epochs discard`';
+
+export interface MissingRoot {
+  readonly epoch: number;
+  /** Its chain hash, hex. */
+  readonly hash: string;
+}
 
 export interface HeldEpoch extends RootEpoch {
   readonly deriver: AppKeyDeriver;
@@ -72,11 +80,8 @@ export class Keyring {
   }
 
   /** The newest registered root, if it is later than the served one and this KMS does not have it. */
-  missing(registry: CurrentRoot | undefined): { readonly epoch: number; readonly hash: string } | null {
-    if (registry === undefined) return null;
-    const { latestRootEpoch: epoch = registry.rootEpoch, latestRootEpochHash: hash = registry.rootEpochHash } =
-      registry;
-    return epoch > this.currentEpoch && this.hashAt(epoch) !== hash ? { epoch, hash } : null;
+  missing(registry: CurrentRoot | undefined): MissingRoot | null {
+    return missingRoot(this, registry);
   }
 
   /**
@@ -100,6 +105,22 @@ export class Keyring {
   }
 }
 
+/** As `Keyring.missing`. */
+export function missingRoot(
+  held: Pick<Keyring, 'currentEpoch' | 'hashAt'>,
+  registry: CurrentRoot | undefined,
+): MissingRoot | null {
+  if (registry === undefined) return null;
+  const { latestRootEpoch: epoch = registry.rootEpoch, latestRootEpochHash: hash = registry.rootEpochHash } = registry;
+  return epoch > held.currentEpoch && held.hashAt(epoch) !== hash ? { epoch, hash } : null;
+}
+
+/** The chain hashes of roots that are not in a keyring. */
+export function hashesOf(roots: readonly PublicRoots[]): Pick<Keyring, 'hashAt'> {
+  const hashes = chainHashes(roots);
+  return { hashAt: (epoch) => hashes[epoch] };
+}
+
 /** The hash that the registry of root keys has for the last of these epochs, hex (spec/epochs.md section 4). */
 export function rootEpochHash(epochs: readonly PublicRoots[]): string {
   return chainHashes(epochs).at(-1) ?? '00'.repeat(32);
@@ -118,13 +139,16 @@ function chainHashes(epochs: readonly PublicRoots[]): readonly string[] {
  * releases nothing, so that it can fetch the rest. That is never its newest, which may have to be replaced.
  * @throws PolicyError BACKEND_…, EPOCH_NOT_HELD
  */
-export async function currentRootEpoch(authorizer: AppAuthorizer, roots: readonly PublicRoots[]): Promise<number> {
+export async function currentRootEpoch(
+  authorizer: Pick<AppAuthorizer, 'currentRoot'>,
+  roots: readonly PublicRoots[],
+): Promise<number> {
   // Starts without its policy service, as long as there is no choice.
   if (roots.length === 1) return 0;
   const wanted = await authorizer.currentRoot?.();
-  if (wanted === undefined) throw notHeld(UNKNOWN);
+  if (wanted === undefined) throw notHeld(`${UNKNOWN}. ${GIVING_UP}`);
   const { rootEpoch, rootEpochHash: hash } = wanted;
-  return chainHashes(roots)[rootEpoch] === hash ? rootEpoch : Math.min(rootEpoch, roots.length - 2);
+  return chainHashes(roots)[rootEpoch] === hash ? rootEpoch : Math.max(0, Math.min(rootEpoch - 1, roots.length - 2));
 }
 
 /**

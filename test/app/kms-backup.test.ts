@@ -154,7 +154,9 @@ it('3 of 5 holders restore the same keys in every epoch, and 2 restore nothing',
     .map(({ parentPath, name }) => readFileSync(join(parentPath, name), 'utf8').split('\0', 1)[0])
     .join('');
   expect(log).toContain(`"event":"start","backup":${JSON.stringify(policy)}`);
-  expect(log).toContain(`"backup":${JSON.stringify({ id, latestRootEpoch: 2, ...policy })}`);
+  expect(log.replace(/"latestRootEpochHash":"[0-9a-f]{64}",/, '')).toContain(
+    `"backup":${JSON.stringify({ id, latestRootEpoch: 2, ...policy })}`,
+  );
   rmSync(lost.workspace.directory, { recursive: true });
 
   const kms = await start('empty');

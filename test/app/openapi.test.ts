@@ -128,7 +128,13 @@ describe('what the services answer is what openapi/ says', () => {
     await checkAll('kms', attested, ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/IssueSvid', '/prpc/SignCert']);
     const socketPath = join(workspace.directory, 'admin.sock');
     const needTls = ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/GetSessionChallenge', '/prpc/GetSessionEvidence'];
-    const needSetup = ['/prpc/CreateBackup', '/prpc/CreateRootEpoch', '/prpc/FetchRootEpochs'];
+    const needSetup = [
+      '/prpc/CreateBackup',
+      '/prpc/CreateRootEpoch',
+      '/prpc/DiscardRootEpoch',
+      '/prpc/FetchRootEpochs',
+      '/prpc/RollBackEpoch',
+    ];
     await checkAll('admin', sender('http://localhost', { connect: { socketPath } }), [...needTls, ...needSetup]);
   });
 });

@@ -8,7 +8,6 @@ import { createRequestHandler } from '../../http/request-handler.js';
 import { createBackup } from '../../kms/backup/create-backup.js';
 import { ReservedNames } from '../../kms/certificate-names.js';
 import { EnvEncryptKeys } from '../../kms/env-encrypt-key.js';
-import { onlyCurrentKeys } from '../../kms/keyring.js';
 import { createMeta } from '../../kms/meta.js';
 import { bindingOwnApplication } from '../../kms/own-application.js';
 import { OwnVerdict } from '../../kms/own-verdict.js';
@@ -20,10 +19,11 @@ import { appVersionHeader } from '../../files/build-version.js';
 import { certificateEnds, CertificateRenewal, type ServingListener } from '../../ra-tls/certificate-renewal.js';
 import { callerIdentification } from '../../caller/identify-caller.js';
 import type { AdminListeners } from './admin-listeners.js';
-import { type KmsAudit, startAudit } from './audit.js';
+import type { KmsAudit } from './audit.js';
+import { type KmsEpochs, openEpochs } from './epochs.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
-import { awaitRootEpoch, type Waiting } from '../../outbound/policy/await-root-epoch.js';
+import type { Waiting } from '../../outbound/policy/await-root-epoch.js';
 import { kmsWeaknesses } from '../../config/weaknesses/kms.js';
 import { weaknessGauge } from '../weaknesses.js';
 import { logIdentity } from './start-log.js';
@@ -37,10 +37,7 @@ import type { ServingKms } from '../../handlers/admin.js';
 import { appIdOf, auditAndCount } from '../../handlers/release-audit.js';
 import type { RequestHandler } from '../../http/connection.js';
 import { LateHandler } from '../../http/late-handler.js';
-import { LiveKeyring } from '../../kms/epochs/live-keyring.js';
-import { RootRotation } from '../../kms/epochs/root-rotation.js';
-import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served-roots.js';
-import { RootFollower } from '../../outbound/policy/root-follower.js';
+import type { ServedRoots } from '../../kms/epochs/served-roots.js';
 import { openReadOnlyListener } from './read-only-listener.js';
 import { acrossActivation } from '../../handlers/across-activation.js';
 
@@ -62,28 +59,22 @@ export interface ServingLife extends ServingKms {
 export async function prepareServingLife(services: KmsServices, waiting: Waiting): Promise<ServingLife> {
   const { config, clock, log, sources, server } = services;
   const all = await services.store.load();
-  const first = await serveRoots(all, await awaitRootEpoch(services, loadRoots(all), waiting), 'start', services);
-  const live = new LiveKeyring(all, first, services, serve);
-  const rotation = new RootRotation(live, services);
-  const follower = new RootFollower(live, rotation, services);
-  services.closeToo(() => follower.close());
+  const epochs = await openEpochs(services, all, waiting, { serve, record: (act) => audit.log.appendSigned(act) });
+  const { first, live, rotation, follower, audits } = epochs;
   const handler = new LateHandler();
   const resume = acrossActivation();
   const shown = new Map<string, string>();
   const ports: (TlsListener | null | undefined)[] = [];
   const replaceIdentity = (next: TlsIdentity): void => ports.forEach((port) => port?.replaceIdentity(next));
-  let audit = await startAudit(services, first.keys, first.keyring.currentEpoch);
+  let audit: KmsAudit = await audits.begin(first);
   const verdict = new OwnVerdict({ ...services, ...services.rules, maxAgeSeconds: config.callerEvidenceMaxAgeSeconds });
-  let decisions = dependencies(services, first, follower, audit, verdict);
+  let decisions = dependencies(services, first, epochs, audit, verdict);
   let identity: TlsIdentity;
 
   /** Builds the handler for a set of roots. Bound sessions stay bound. */
   async function serve(roots: ServedRoots): Promise<void> {
-    if (roots.keyring.currentEpoch !== live.keyring.currentEpoch) {
-      audit.stopWatchingPeers();
-      audit = await startAudit(services, roots.keys, roots.keyring.currentEpoch);
-    }
-    decisions = { ...dependencies(services, roots, follower, audit, verdict), sessions: decisions.sessions };
+    if (roots.keyring.currentEpoch !== live.keyring.currentEpoch) audit = await audits.begin(roots);
+    decisions = { ...dependencies(services, roots, epochs, audit, verdict), sessions: decisions.sessions };
     watchServingKms(services, { self: decisions.release.self, shown, earlierCert: all.rpcCert, audit: audit.log });
     handler.become(
       handlerOf(services, decisions, resume, () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics()]),
@@ -98,7 +89,7 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
     rotation,
     decisions: () => decisions,
     createBackup: (peer) =>
-      createBackup(peer, { ...services, ...decisions.release, backup: config.backup, audit: audit.log }),
+      createBackup(peer, { ...services, ...decisions.release, rotation, backup: config.backup, audit: audit.log }),
     open: async (place, admin) => {
       services.verifier.start();
       await loadConnectLibrary();
@@ -114,7 +105,7 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
       ports.push(listener);
       // A root may have been activated while the ports were opening.
       replaceIdentity(identity);
-      follower.start();
+      epochs.start();
       if (!config.attestRpcCert) return listener;
       const makeIdentity = async (): Promise<TlsIdentity> => identityOf(await live.renew(), shown);
       const renewal = { makeIdentity, clock, recovery: () => sources.recovery(), log };
@@ -155,14 +146,14 @@ function handlerOf(
 function dependencies(
   services: KmsServices,
   { keys, keyring, links, stored, rpcCert }: ServedRoots,
-  follower: RootFollower,
+  epochs: KmsEpochs,
   audit: KmsAudit,
   verdict: OwnVerdict,
 ): KmsDependencies {
   const { config, evidence, verifier, policy, clock, random, readiness, handover } = services;
   const { names } = policy;
   const binding = bindingOwnApplication(policy.authorizer, keyring.currentEpoch, [stored.rpcCert, rpcCert]);
-  const authorizer = onlyCurrentKeys(binding, keyring, follower.observe);
+  const authorizer = epochs.guarded(binding, keyring);
   const rules = { ...services.rules, authorizer };
   const full = createSelfAuthorization({ ...rules, verdict });
   const self = config.enforceSelfAuthorization ? full : exportsOnly(full, authorizer);
@@ -184,7 +175,7 @@ function dependencies(
       reserved,
       random,
       trustDomain: services.trustDomain,
-      registry: () => follower.registry,
+      registry: () => epochs.follower.registry,
       releases: audit.releases,
     },
     environment: new EnvEncryptKeys({ self, authorizer, keyring, clock }),

@@ -1,6 +1,8 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
 import type { AdminCall } from './admin-client.js';
 import type { CommandResult } from '../command-result.js';
+import { epochArgument, hexArgument } from '../option-values.js';
+import type { RollbackOptions } from './epochs.js';
 import { terminalIo } from '../terminal-io.js';
 
 const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
@@ -45,8 +47,7 @@ export function kmsAdminCommands(): readonly Command[] {
 
 function epochsCommand(): Command {
   const epochs = () => import('./epochs.js');
-  const exitStatus =
-    '\nExit status: 0 this KMS can serve every registered root, 1 it cannot or refused, 2 used wrongly, 3 no answer.';
+  const exitStatus = '\nExit status: 0 no problem, 1 a problem or refused, 2 used wrongly, 3 no answer.';
   const list = adminCommand('list', 'the roots of this KMS, and the next step of a rotation').action(
     (options: AdminOptions) => administer(options, async (call) => (await epochs()).listEpochs(call)),
   );
@@ -62,11 +63,24 @@ function epochsCommand(): Command {
     .action((url: string, options: AdminOptions & { tokenFile?: string; ticketFile?: string }) =>
       administer(options, async (call) => (await epochs()).fetchEpochs(call, url, options)),
     );
+  const discard = adminCommand(
+    'discard',
+    'set aside a pending root that is not registered and was never served',
+  ).action((options: AdminOptions) => administer(options, async (call) => (await epochs()).discardEpoch(call)));
+  const rollback = adminCommand('rollback', 'serve the retired keys that the policy has gone back to; this is audited')
+    .option('--root-epoch <number>', 'the root epoch that the policy names now', epochArgument)
+    .option('--app-id <hex>', 'an application, in place of the root', hexArgument(20))
+    .option('--app-epoch <number>', 'the epoch that the policy names for it now', epochArgument)
+    .action((options: AdminOptions & RollbackOptions) =>
+      administer(options, async (call) => (await epochs()).rollBackEpoch(call, options)),
+    );
   return new Command('epochs')
     .description('rotate the root keys')
     .addCommand(list.addHelpText('after', exitStatus), { isDefault: true })
     .addCommand(create.addHelpText('after', exitStatus))
-    .addCommand(get.addHelpText('after', exitStatus));
+    .addCommand(get.addHelpText('after', exitStatus))
+    .addCommand(discard.addHelpText('after', exitStatus))
+    .addCommand(rollback.addHelpText('after', exitStatus));
 }
 
 const commands = () => import('./administer.js');

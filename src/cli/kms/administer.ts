@@ -46,15 +46,22 @@ function handoverText({ handover, handover_seconds_left: left }: Readonly<Record
 export async function reloadKms(call: AdminCall): Promise<CommandResult> {
   const report = await call('Reload');
   const [changes, needRestart, problems] = ['changes', 'need_restart', 'problems'].map((name) => textsOf(report[name]));
+  const epochProblems = textsOf(report['epoch_problems']);
   const text = [
     ...(changes ?? []),
     ...(needRestart ?? []).map((key) => `needs a restart: ${key}`),
     ...(problems ?? []).map((problem) => `not used: ${problem}`),
+    ...epochProblems.map((problem) => `PROBLEM: ${problem}`),
   ];
   return {
     text: text.length === 0 ? ['Nothing has changed.'] : text,
-    json: { changes, need_restart: needRestart, problems },
-    status: problems?.length === 0 ? 0 : 1,
+    json: {
+      changes,
+      need_restart: needRestart,
+      problems,
+      ...(epochProblems.length === 0 ? {} : { epoch_problems: epochProblems }),
+    },
+    status: problems?.length === 0 && epochProblems.length === 0 ? 0 : 1,
   };
 }
 

@@ -21,6 +21,30 @@ export async function createEpoch(call: AdminCall, replace: boolean): Promise<Co
   return resultOf(await call('CreateRootEpoch', { replace }, CALL_MS));
 }
 
+export async function discardEpoch(call: AdminCall): Promise<CommandResult> {
+  return resultOf(await call('DiscardRootEpoch', {}, CALL_MS));
+}
+
+export interface RollbackOptions {
+  readonly rootEpoch?: number;
+  readonly appId?: string;
+  readonly appEpoch?: number;
+}
+
+export async function rollBackEpoch(
+  call: AdminCall,
+  { rootEpoch, appId, appEpoch }: RollbackOptions,
+): Promise<CommandResult> {
+  const isOfRoot = rootEpoch !== undefined && appId === undefined && appEpoch === undefined;
+  const isOfApp = rootEpoch === undefined && appId !== undefined && appEpoch !== undefined;
+  if (!isOfRoot && !isOfApp) throw new CommandError('USAGE', 'name either --root-epoch, or --app-id and --app-epoch');
+  const result = resultOf(
+    await call('RollBackEpoch', { root_epoch: rootEpoch, app_id: appId, app_epoch: appEpoch }, CALL_MS),
+  );
+  const done = isOfRoot ? `root epoch ${rootEpoch}` : `app epoch ${appEpoch} of ${appId}`;
+  return { ...result, text: [`This KMS serves ${done} again. Do the same on every replica.`, '', ...result.text] };
+}
+
 interface CredentialOptions {
   readonly tokenFile?: string;
   readonly ticketFile?: string;
@@ -52,7 +76,12 @@ function resultOf(json: Readonly<Record<string, unknown>>): CommandResult {
       ? problems.map((text) => `PROBLEM: ${text}`)
       : nextStep(newest, epochs.length - 1);
   return {
-    text: [...table([['epoch', 'state', 'root public key'], ...rows]), '', ...advice],
+    text: [
+      ...table([['epoch', 'state', 'root public key'], ...rows]),
+      '',
+      ...advice,
+      ...answer.strings('notes', MAX_ROWS, 'optional'),
+    ],
     // The newest root also in the form of Bootstrap's answer, which `verify` and `chain register --roots` read.
     json: {
       ...Object.fromEntries(['ca_pubkey', 'k256_pubkey', 'attestation'].map((key) => [key, newest?.string(key)])),
@@ -81,6 +110,13 @@ function nextStep(root: JsonFields, epoch: number): readonly string[] {
       return register;
     case 'registered':
       return activate;
+    case 'pending':
+      return [`Epoch ${epoch} is registered in a block that is not confirmed yet. Wait for that.`];
+    case 'served':
+      return [
+        `Epoch ${epoch} has been served, so its number stays with this root. The next rotation activates it again.`,
+        ...register,
+      ];
     default:
       return ['The policy does not say whether the newest root is registered.', ...register, ...activate];
   }

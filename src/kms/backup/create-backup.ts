@@ -1,4 +1,5 @@
 import { invalidArgument } from '../../errors/service-error.js';
+import type { RootRotation } from '../epochs/root-rotation.js';
 import type { KmsKeyDependencies } from '../release-kms-keys.js';
 import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.js';
 import type { BackupPolicy } from './holders.js';
@@ -9,9 +10,19 @@ import { backupId } from './signatures.js';
 export interface BackupRecord extends BackupPolicy {
   readonly id: string;
   readonly latestRootEpoch: number;
+  /** Chain hash of its roots, hex. */
+  readonly latestRootEpochHash: string;
 }
 
-export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'rules' | 'keyring' | 'tmpCaKey'> {
+export interface MadeBackup {
+  /** Text of the backup file. */
+  readonly backup: string;
+  /** A sentence for each of its roots that is not registered. */
+  readonly problems: string[];
+}
+
+export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'rules' | 'tmpCaKey'> {
+  readonly rotation: Pick<RootRotation, 'rootsToBackUp'>;
   /** From the configuration; null when backups are off. */
   readonly backup: BackupPolicy | null;
   /** As `ReleaseLog.append`: no record, no backup. */
@@ -23,20 +34,22 @@ export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'r
 
 /**
  * Admin.CreateBackup (spec/backup.md section 2). The administrator decides when, and nothing else.
- * @returns the text of the backup file
  * @throws ServiceError
  */
 export async function createBackup(
   peer: string,
-  { backup: policy, self, rules, keyring, tmpCaKey, audit, random, clock }: BackupDependencies,
-): Promise<string> {
-  const roots = keyring.epochs;
+  { backup: policy, self, rules, rotation, tmpCaKey, audit, random, clock }: BackupDependencies,
+): Promise<MadeBackup> {
   if (policy === null) throw invalidArgument('backups are off: the configuration of this KMS has no core.backup');
   if (rules.authorizer.development) throw invalidArgument('a KMS with a development policy exports no root keys');
+  await self.check('kms_export_keys');
+  const { keyring, problems } = await rotation.rootsToBackUp();
+  const roots = keyring.epochs;
   if (roots.length > MAX_BACKUP_EPOCHS)
     throw invalidArgument(`a backup holds at most ${MAX_BACKUP_EPOCHS} root epochs`);
-  await self.check('kms_export_keys');
   const backup = await sealBackup({ tmpCaKey, roots }, policy, { random, now: clock() });
-  await audit.appendBackup(peer, { id: backupId(backup), latestRootEpoch: roots.length - 1, ...policy });
-  return writeBackup(backup);
+  const latestRootEpoch = roots.length - 1;
+  const latestRootEpochHash = keyring.hashAt(latestRootEpoch) ?? '';
+  await audit.appendBackup(peer, { id: backupId(backup), latestRootEpoch, latestRootEpochHash, ...policy });
+  return { backup: writeBackup(backup), problems };
 }

@@ -1,9 +1,10 @@
 import type { CurrentRoot } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
+import type { HeldHashes, ServedEpochs } from './served-epochs.js';
 
 export interface EpochRow {
   readonly epoch: number;
-  readonly state: 'retired' | 'current' | 'registered' | 'unregistered' | 'unknown';
+  readonly state: 'retired' | 'current' | 'registered' | 'pending' | 'served' | 'unregistered' | 'unknown';
   readonly caPubkey: Uint8Array;
   readonly k256Pubkey: Uint8Array;
   readonly chainHash: Uint8Array;
@@ -14,47 +15,89 @@ export interface EpochRow {
 export interface EpochReport {
   readonly epochs: EpochRow[];
   readonly problems: string[];
+  /** Worth knowing, and no reason to stop. */
+  readonly notes: string[];
 }
 
-/** undefined where the policy registers no roots, null where it gave no answer. */
-type Registry = CurrentRoot | undefined | null;
+/** What the policy says of the roots. */
+export interface Registries {
+  /** undefined where the policy registers no roots, null where it gave no answer. */
+  readonly confirmed: CurrentRoot | undefined | null;
+  /** By the head of a chain; undefined for other policies. */
+  readonly head: CurrentRoot | undefined;
+}
 
-/** Compares the held roots with the registered ones. */
-export function epochReport(keyring: Keyring, registry: Registry, problems: readonly string[]): EpochReport {
-  const mismatch = registry === null ? null : registryProblem(keyring, registry);
-  return {
-    epochs: keyring.epochs.map(({ rootCaKey, k256, attestation = new Uint8Array() }, epoch) => ({
-      epoch,
-      state: stateOf(epoch, keyring, registry),
-      caPubkey: rootCaKey.spki,
-      k256Pubkey: k256.publicKey,
-      chainHash: Buffer.from(keyring.hashAt(epoch) ?? '', 'hex'),
-      attestation: epoch < keyring.currentEpoch ? new Uint8Array() : attestation,
-    })),
-    problems: mismatch === null ? [...problems] : [mismatch, ...problems],
-  };
+type ComparedRoots = Pick<Keyring, 'hashAt' | 'missing' | 'currentEpoch'>;
+
+export function epochRows(keyring: Keyring, registries: Registries, served: ServedEpochs): EpochRow[] {
+  return keyring.epochs.map(({ rootCaKey, k256, attestation = new Uint8Array() }, epoch) => ({
+    epoch,
+    state: stateOf(epoch, keyring, registries, served),
+    caPubkey: rootCaKey.spki,
+    k256Pubkey: k256.publicKey,
+    chainHash: Buffer.from(keyring.hashAt(epoch) ?? '', 'hex'),
+    attestation: epoch < keyring.currentEpoch ? new Uint8Array() : attestation,
+  }));
 }
 
 /** What keeps a KMS from serving the newest registered root; null if nothing does. */
-export function registryProblem(keyring: Keyring, registry: CurrentRoot | undefined): string | null {
-  const missing = keyring.missing(registry);
-  if (missing !== null)
-    return `this KMS lacks the registered root of epoch ${missing.epoch}: run \`dstack kms epochs fetch <url of a replica that has it>\``;
-  if ((registry?.rootEpoch ?? 0) < keyring.currentEpoch)
-    return `the policy went back from root epoch ${keyring.currentEpoch}: undo that, or restart this KMS`;
-  return registry === undefined || keyring.hashAt(registry.rootEpoch) === registry.rootEpochHash
-    ? null
+export function registryProblem(
+  roots: ComparedRoots,
+  registry: CurrentRoot | undefined,
+  served: ServedEpochs,
+): string | null {
+  const setback = served.setback(registry?.rootEpoch ?? 0);
+  if (registry === undefined)
+    return setback === null
+      ? null
+      : `the policy registers no roots, and this KMS has served root epoch ${served.rootEpoch}: register them again`;
+  const rivalry = setback ?? registeredRival(registry, served);
+  if (rivalry !== null) return rivalry;
+  const missing = roots.missing(registry);
+  if (missing !== null) return lacking(missing.epoch);
+  return roots.hashAt(registry.rootEpoch) === registry.rootEpochHash
+    ? served.rivalry(roots, registry.rootEpoch)
     : `the root keys up to epoch ${registry.rootEpoch} are not the registered ones`;
 }
 
-function stateOf(epoch: number, keyring: Keyring, registry: Registry): EpochRow['state'] {
-  if (registry === null) return 'unknown';
-  if (registry === undefined) return 'unregistered';
-  const { rootEpoch, rootEpochHash, latestRootEpoch, latestRootEpochHash } = registry;
+/** The same for a registration that a chain has not confirmed yet. */
+export function unconfirmedProblem(roots: ComparedRoots, head: CurrentRoot | undefined): string | null {
+  const missing = roots.missing(head);
+  if (missing === null) return null;
+  return `a root that this KMS lacks is being registered for epoch ${missing.epoch}: fetch it when the chain has confirmed that`;
+}
+
+/** Why the registry cannot be followed, when it gives the number of a served root to another; null otherwise. */
+export function registeredRival(registry: CurrentRoot, served: ServedEpochs): string | null {
+  const { rootEpoch, rootEpochHash, latestRootEpoch = rootEpoch, latestRootEpochHash = rootEpochHash } = registry;
+  const rival = (epoch: number, hash: string): string | null =>
+    epoch === 0 || epoch > served.highestRootEpoch ? null : served.rivalry({ hashAt: () => hash }, epoch);
+  return rival(rootEpoch, rootEpochHash) ?? rival(latestRootEpoch, latestRootEpochHash);
+}
+
+function lacking(epoch: number): string {
+  return `this KMS lacks the registered root of epoch ${epoch}: run \`dstack kms epochs fetch <url of a replica that has it>\``;
+}
+
+export function stateOf(
+  epoch: number,
+  roots: HeldHashes,
+  { confirmed, head }: Registries,
+  served: ServedEpochs,
+): EpochRow['state'] {
+  if (confirmed === null) return 'unknown';
+  const { rootEpoch = -1, rootEpochHash } = confirmed ?? {};
   if (epoch < rootEpoch) return 'retired';
-  if (epoch === rootEpoch) return keyring.hashAt(epoch) === rootEpochHash ? 'current' : 'unregistered';
-  if (latestRootEpoch === undefined) return 'unknown';
-  return epoch <= latestRootEpoch && keyring.hashAt(latestRootEpoch) === latestRootEpochHash
-    ? 'registered'
+  if (epoch === rootEpoch && roots.hashAt(epoch) === rootEpochHash) return 'current';
+  if (lists(confirmed, roots, epoch)) return 'registered';
+  if (lists(head, roots, epoch)) return 'pending';
+  if (epoch > 0 && epoch <= served.highestRootEpoch && served.rivalry(roots, epoch) === null) return 'served';
+  return confirmed !== undefined && epoch > rootEpoch && confirmed.latestRootEpoch === undefined
+    ? 'unknown'
     : 'unregistered';
+}
+
+function lists(registry: CurrentRoot | undefined, roots: HeldHashes, epoch: number): boolean {
+  const { latestRootEpoch = -1, latestRootEpochHash } = registry ?? {};
+  return epoch <= latestRootEpoch && roots.hashAt(latestRootEpoch) === latestRootEpochHash;
 }

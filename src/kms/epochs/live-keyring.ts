@@ -1,19 +1,24 @@
 import { oneAtATime } from '../../cache/one-at-a-time.js';
 import { hex } from '../../encoding/hex.js';
+import { messageChain } from '../../errors/base.js';
 import { invalidArgument } from '../../errors/service-error.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 import type { StoredKeySet } from '../key-store.js';
-import { Keyring } from '../keyring.js';
+import { hashesOf, Keyring, rootEpochHash } from '../keyring.js';
+import { loadRoot } from '../load-root-keys.js';
 import { storedRoot } from '../onboard/generate-keys.js';
 import type { RootEpoch } from '../root-keys.js';
+import type { ServedEpochs } from './served-epochs.js';
 import { loadRoots, type RootServices, type ServedRoots, serveRoots } from './served-roots.js';
+
+type KeyringServices = RootServices & { readonly served: ServedEpochs };
 
 /** The roots of a running KMS. Changes happen one at a time, and on the disk before anything is served with them. */
 export class LiveKeyring {
   #stored: StoredKeySet;
   #served: ServedRoots;
   #isClosed = false;
-  readonly #services: RootServices;
+  readonly #services: KeyringServices;
   readonly #serve: (next: ServedRoots) => Promise<void>;
   readonly #alone = oneAtATime();
 
@@ -21,7 +26,7 @@ export class LiveKeyring {
   constructor(
     stored: StoredKeySet,
     served: ServedRoots,
-    services: RootServices,
+    services: KeyringServices,
     serve: (next: ServedRoots) => Promise<void>,
   ) {
     this.#stored = stored;
@@ -34,27 +39,74 @@ export class LiveKeyring {
     return this.#served.keyring;
   }
 
-  /** Moves on to `wanted` if it is held. A running KMS never goes back to a retired root. @throws as `serveRoots` */
+  /** Moves on to `wanted` if it is held. @throws as `serveRoots`; ServiceError INVALID_ARGUMENT */
   activate(wanted: CurrentRoot): Promise<void> {
     return this.#change(async () => {
       if (!this.keyring.isOutdated(wanted)) return;
-      await this.#publish(await serveRoots(this.#stored, wanted.rootEpoch, 'running', this.#services));
+      const { served } = this.#services;
+      const objection = served.setback(wanted.rootEpoch) ?? served.rivalry(this.keyring, wanted.rootEpoch);
+      if (objection !== null) throw invalidArgument(objection);
+      await this.#switchTo(wanted.rootEpoch);
       this.#services.log.warn({ epoch: wanted.rootEpoch }, `activated root epoch ${wanted.rootEpoch}`);
+    });
+  }
+
+  /** Makes a retired root the current one again, after a rollback is on record. @throws as `serveRoots` */
+  returnTo(epoch: number): Promise<void> {
+    return this.#change(async () => {
+      if (epoch < this.keyring.currentEpoch) await this.#switchTo(epoch);
     });
   }
 
   /** Stores the root of a later epoch than the current one. @throws KeyStoreError, ServiceError INVALID_ARGUMENT */
   add(epoch: number, root: RootEpoch): Promise<void> {
     return this.#change(async () => {
-      const { store, log } = this.#services;
+      const { store, served, log } = this.#services;
       const { epochs, currentEpoch } = this.keyring;
       if (epoch <= currentEpoch) throw invalidArgument(`root epoch ${epoch} has been activated and cannot be replaced`);
+      const rivalry = served.rivalry(hashesOf([...epochs.slice(0, epoch), root]), epoch);
+      if (rivalry !== null) throw invalidArgument(rivalry);
       await store.addRoot(epoch, storedRoot(root));
       this.#stored = await store.load();
       const roots = [...epochs.slice(0, epoch), ...loadRoots(this.#stored).slice(epoch)];
       await this.#publish({ ...this.#served, keyring: new Keyring(roots, currentEpoch) });
       log.warn({ epoch, root: hex(root.k256.publicKey) }, `stored root epoch ${epoch}; earlier backups do not have it`);
     });
+  }
+
+  /** Sets the newest root aside. @throws KeyStoreError; ServiceError INVALID_ARGUMENT for one that was served */
+  discard(epoch: number): Promise<void> {
+    return this.#change(async () => {
+      const { store, served, log } = this.#services;
+      const { epochs, currentEpoch } = this.keyring;
+      const wasServed = epoch <= served.highestRootEpoch && served.rivalry(this.keyring, epoch) === null;
+      if (epoch <= currentEpoch || wasServed)
+        throw invalidArgument(`root epoch ${epoch} has been activated and cannot be discarded`);
+      await store.discardRoot(epoch);
+      this.#stored = await store.load();
+      await this.#publish({ ...this.#served, keyring: new Keyring(epochs.slice(0, epoch), currentEpoch) });
+      log.warn({ epoch }, `discarded root epoch ${epoch}; it is kept in replaced/`);
+    });
+  }
+
+  /** The root that was set aside for `epoch` and has this chain hash; undefined for none. @throws KeyStoreError */
+  async findSetAside(epoch: number, hash: string): Promise<RootEpoch | undefined> {
+    const { store, log } = this.#services;
+    const earlier = this.keyring.epochs.slice(0, epoch);
+    for (const stored of await store.rootsSetAside(epoch)) {
+      try {
+        const root = loadRoot(stored, 'replaced/');
+        if (rootEpochHash([...earlier, root]) === hash) return root;
+      } catch (error) {
+        log.warn({ epoch, error: messageChain(error) }, 'a root that was set aside is damaged');
+      }
+    }
+    return undefined;
+  }
+
+  /** Runs `task` while no root is added, discarded or activated. */
+  whileUnchanged(task: (keyring: Keyring) => Promise<void>): Promise<void> {
+    return this.#change(() => task(this.keyring));
   }
 
   /** The served roots with a new TLS certificate. @throws as `serveRoots` */
@@ -74,6 +126,14 @@ export class LiveKeyring {
 
   #change<T>(task: () => Promise<T>): Promise<T> {
     return this.#alone(() => (this.#isClosed ? Promise.reject(invalidArgument('the KMS is stopping')) : task()));
+  }
+
+  async #switchTo(epoch: number): Promise<void> {
+    const { served, log } = this.#services;
+    const next = await serveRoots(this.#stored, epoch, 'running', this.#services);
+    // Every decision tries this again, and releases nothing before it succeeds.
+    await served.rememberRoot(next.keyring).catch((error: unknown) => log.error({ epoch }, messageChain(error)));
+    await this.#publish(next);
   }
 
   async #publish(next: ServedRoots): Promise<void> {

@@ -5,17 +5,32 @@ import { messageChain } from '../../errors/base.js';
 import { invalidArgument } from '../../errors/service-error.js';
 import type { AdmissionRules } from '../admit.js';
 import type { CurrentRoot, KmsOperation, WantedEpochs } from '../app-authorizer.js';
-import { rootEpochHash } from '../keyring.js';
+import { type Keyring, rootEpochHash } from '../keyring.js';
 import { generateNextRoot } from '../onboard/generate-keys.js';
 import { checkSourceToken, checkSourceUrl } from '../onboard/join-request.js';
 import type { KeySource } from '../onboard/key-source.js';
 import { type ReceiveKeysRequest, receiveRootKeys } from '../onboard/receive-keys.js';
 import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
-import { type EpochReport, epochReport } from './epoch-report.js';
+import { describeSetback, type EpochGuard } from './epoch-guard.js';
+import {
+  type EpochReport,
+  epochRows,
+  registeredRival,
+  type Registries,
+  registryProblem,
+  stateOf,
+  unconfirmedProblem,
+} from './epoch-report.js';
+import { rollBackApp, rollBackRoot, type RollbackServices } from './epoch-rollback.js';
 import type { LiveKeyring } from './live-keyring.js';
+import type { NextActivation } from './next-activation.js';
 import { nextEpoch } from './next-epoch.js';
 
-export interface RotationServices {
+export interface RotationServices extends Pick<RollbackServices, 'served' | 'record' | 'log'> {
+  readonly guard: EpochGuard;
+  readonly next: NextActivation;
+  /** The other replicas. `look` asks them, and never rejects. */
+  readonly peers: { look(): Promise<void>; readonly problems: readonly string[]; readonly isBehind: boolean };
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
   /** With the policy itself: a KMS that lacks the current root must still be able to ask it. */
   readonly rules: AdmissionRules;
@@ -26,6 +41,11 @@ export interface RotationServices {
   /** Unix seconds. */
   readonly clock: () => number;
 }
+
+/** Applications that a report names. */
+const NAMED_APPS = 100;
+const FORGETFUL =
+  'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
 
 export type RootSource = Omit<ReceiveKeysRequest, 'expectedRoots'>;
 
@@ -42,10 +62,13 @@ export class RootRotation {
 
   /** Never rejects: the roots are listed also while the policy is unavailable. */
   async report(): Promise<EpochReport> {
+    const { served, guard, next, peers } = this.#services;
     const problems: string[] = [];
     const note = (what: string) => (error: unknown) => (problems.push(`${what}: ${messageChain(error)}`), null);
     const registry = await this.#ask('kms_serve').catch(note('the policy does not allow this KMS, or gives no answer'));
+    const head = (await this.#head().catch(note('the newest block of the chain cannot be read'))) ?? undefined;
     if (registry) {
+      await this.recover(newerOf(registry, head)).catch(note('a root that was set aside cannot be brought back'));
       await this.#live.activate(registry).catch(note(`root epoch ${registry.rootEpoch} cannot be activated`));
       const { latestRootEpoch: rootEpoch = 0 } = registry;
       // A contract starts each epoch with empty allow lists: activating it then would stop every replica.
@@ -54,7 +77,60 @@ export class RootRotation {
           note(`this KMS is not allowed in root epoch ${rootEpoch}`),
         );
     }
-    return epochReport(this.#live.keyring, registry, problems);
+    await Promise.all([guard.refresh(), next.prepare(true), peers.look()]);
+    const { keyring } = this.#live;
+    const mismatch =
+      registry === null ? null : (registryProblem(keyring, registry, served) ?? unconfirmedProblem(keyring, head));
+    const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
+    return {
+      epochs: epochRows(keyring, { confirmed: registry, head }, served),
+      problems: [
+        ...(mismatch === null ? [] : [mismatch]),
+        ...problems,
+        ...this.appSetbacks(),
+        ...peers.problems,
+        ...next.problems,
+      ],
+      notes: [...(await next.notes(keyring)), ...(isRotated && served.store.path === null ? [FORGETFUL] : [])],
+    };
+  }
+
+  /** The applications whose epoch went back, a sentence each. */
+  appSetbacks(): readonly string[] {
+    const all = this.#services.guard.setbacks();
+    const more =
+      all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
+    return [...all.slice(0, NAMED_APPS).map(describeSetback), ...more];
+  }
+
+  /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */
+  async fileSetbacks(): Promise<readonly string[]> {
+    const { rules, served } = this.#services;
+    if (rules.authorizer.listedAppEpochs?.() === undefined) return [];
+    const registry = await rules.authorizer.currentRoot?.().catch(() => null);
+    const isBack = registry !== null && (registry?.rootEpoch ?? 0) < served.rootEpoch;
+    const root = isBack ? registryProblem(this.#live.keyring, registry, served) : null;
+    return [...(root === null ? [] : [root]), ...this.appSetbacks()];
+  }
+
+  /**
+   * The held roots, and a sentence for each that is not registered.
+   * @throws ServiceError INVALID_ARGUMENT while a registered one is missing; PolicyError
+   */
+  async rootsToBackUp(): Promise<{ readonly keyring: Keyring; readonly problems: string[] }> {
+    const { served } = this.#services;
+    const registries = await this.#catchUp();
+    const { confirmed, head } = registries;
+    const { keyring } = this.#live;
+    const problem = registryProblem(keyring, confirmed, served) ?? unconfirmedProblem(keyring, head);
+    if (problem !== null) throw invalidArgument(`no backup is made, since ${problem}`);
+    const problems = [...keyring.epochs.keys()]
+      .filter((epoch) => epoch > 0 && stateOf(epoch, keyring, registries, served) === 'unregistered')
+      .map(
+        (epoch) =>
+          `root epoch ${epoch} is not registered, and another root may take its place: back up again when one is registered`,
+      );
+    return { keyring, problems };
   }
 
   /**
@@ -63,14 +139,48 @@ export class RootRotation {
    */
   create(replace: boolean): Promise<void> {
     return this.#alone(async () => {
-      const { config, evidence, random, clock } = this.#services;
-      const registry = await this.#ask('kms_serve');
-      if (registry !== undefined) await this.#live.activate(registry);
+      const { config, served, peers, evidence, random, clock } = this.#services;
+      const { confirmed, head } = await this.#catchUp();
       const { keyring } = this.#live;
-      keyring.assertCurrent(registry);
+      const setback = served.setback(confirmed?.rootEpoch ?? 0);
+      if (setback !== null) throw invalidArgument(setback);
+      keyring.assertCurrent(confirmed);
       if (keyring.epochs.length > keyring.currentEpoch + 1 && !replace) return;
-      await this.#live.add(nextEpoch(registry, config.persist), await generateNextRoot(evidence, random, clock()));
+      const epoch = nextEpoch(confirmed, config.persist);
+      assertUnlisted(epoch, head);
+      await peers.look();
+      if (peers.isBehind) throw invalidArgument(`root epoch ${epoch} is in use already: ${peers.problems.join('; ')}`);
+      await this.#live.add(epoch, await generateNextRoot(evidence, random, clock()));
     });
+  }
+
+  /** Sets the newest root aside, unless it is registered or was served. @throws as `create` */
+  discard(): Promise<void> {
+    return this.#alone(async () => {
+      const { served, next } = this.#services;
+      const registries = await this.#catchUp();
+      const { keyring } = this.#live;
+      const epoch = keyring.epochs.length - 1;
+      if (epoch === keyring.currentEpoch) throw invalidArgument('no root is pending');
+      if (['registered', 'pending'].includes(stateOf(epoch, keyring, registries, served)))
+        throw invalidArgument(`root epoch ${epoch} is registered: withdraw it first`);
+      await this.#live.discard(epoch);
+      await next.release(epoch);
+    });
+  }
+
+  /** @param appId null for the root epoch. @throws as `rollBackRoot` */
+  rollBack(appId: string | null, epoch: number, peer: string): Promise<void> {
+    return this.#alone(async () => {
+      const services = { ...this.#services, live: this.#live, authorizer: this.#services.rules.authorizer };
+      if (appId === null) await rollBackRoot(epoch, await this.#ask('kms_serve'), peer, services);
+      else await rollBackApp(appId, epoch, peer, services);
+    });
+  }
+
+  /** Brings back a registered root that this KMS lacks, if it was set aside here. @throws KeyStoreError */
+  recover(registry: CurrentRoot | undefined): Promise<void> {
+    return this.#alone(() => this.#recover(registry));
   }
 
   /** Stores the registered roots that `source` has and this KMS lacks. @throws as `receiveRootKeys`; KeyStoreError */
@@ -96,6 +206,30 @@ export class RootRotation {
     if (missing !== null) throw invalidArgument(`${source.sourceUrl} does not hold root epoch ${missing.epoch} either`);
   }
 
+  async #recover(registry: CurrentRoot | undefined): Promise<void> {
+    const missing = this.#live.keyring.missing(registry);
+    if (missing === null || registry === undefined || registeredRival(registry, this.#services.served) !== null) return;
+    const root = await this.#live.findSetAside(missing.epoch, missing.hash);
+    if (root === undefined) return;
+    await this.#live.add(missing.epoch, root);
+    this.#services.log.warn(
+      { epoch: missing.epoch },
+      `the registered root of epoch ${missing.epoch} was found in replaced/`,
+    );
+  }
+
+  /** Asks the policy, and follows it as far as the key directory allows. */
+  async #catchUp(): Promise<Registries & { readonly confirmed: CurrentRoot | undefined }> {
+    const [confirmed, head] = await Promise.all([this.#ask('kms_serve'), this.#head()]);
+    await this.#recover(newerOf(confirmed, head));
+    if (confirmed !== undefined) await this.#live.activate(confirmed);
+    return { confirmed, head };
+  }
+
+  async #head(): Promise<CurrentRoot | undefined> {
+    return this.#services.rules.authorizer.unconfirmedRoot?.();
+  }
+
   async #ask(operation: KmsOperation, wanted?: WantedEpochs): Promise<CurrentRoot | undefined> {
     const { config, evidence, verifier, rules } = this.#services;
     const { authorizer, appraisal } = rules;
@@ -103,4 +237,16 @@ export class RootRotation {
     const info = await ownBootInfo(await verifyOwnEvidence(evidence, verifier), appraisal, authorizer);
     return (await authorizer.authorizeKms(info, operation, wanted)).epochs;
   }
+}
+
+/** While both list an epoch, the confirmed entry counts: a root is never swapped back and forth. */
+function newerOf(confirmed: CurrentRoot | undefined, head: CurrentRoot | undefined): CurrentRoot | undefined {
+  return (head?.latestRootEpoch ?? -1) > (confirmed?.latestRootEpoch ?? -1) ? head : confirmed;
+}
+
+function assertUnlisted(epoch: number, head: CurrentRoot | undefined): void {
+  if ((head?.latestRootEpoch ?? 0) >= epoch)
+    throw invalidArgument(
+      `root epoch ${epoch} is registered already, and the chain has not confirmed that yet: wait for it`,
+    );
 }

@@ -1,9 +1,10 @@
 import type { KmsConfig } from '../../config/kms-config.js';
 import { messageChain } from '../../errors/base.js';
 import type { AppAuthorizer, CurrentRoot } from '../../kms/app-authorizer.js';
-import { registryProblem } from '../../kms/epochs/epoch-report.js';
+import { registeredRival, registryProblem } from '../../kms/epochs/epoch-report.js';
 import type { LiveKeyring } from '../../kms/epochs/live-keyring.js';
 import type { RootRotation } from '../../kms/epochs/root-rotation.js';
+import type { ServedEpochs } from '../../kms/epochs/served-epochs.js';
 import type { Problem, Readiness } from '../../kms/readiness/readiness.js';
 import type { Log } from '../../log/log.js';
 import { gauge, type Metric } from '../../metrics/metric.js';
@@ -18,11 +19,12 @@ const FETCH_PAUSE = { first: 2_000, most: 30_000 };
 export interface FollowerServices {
   readonly config: Pick<KmsConfig, 'join' | 'joinTicketFile' | 'joinTokenFile'>;
   readonly policy: { readonly authorizer: AppAuthorizer };
+  readonly served: ServedEpochs;
   readonly readiness: Readiness;
   readonly log: Log;
 }
 
-/** Keeps a KMS in step with its policy: fetches registered roots from `core.join`, and activates the current one. */
+/** Keeps a KMS in step with its policy: gets registered roots from `replaced/` or `core.join`, and activates the current one. */
 export class RootFollower {
   readonly #live: LiveKeyring;
   readonly #rotation: RootRotation;
@@ -30,6 +32,9 @@ export class RootFollower {
   readonly #stopped = new AbortController();
   #timer: NodeJS.Timeout | undefined;
   #registry: CurrentRoot | undefined;
+  #hasAnswer = false;
+  /** Chain hash of the last root that was looked for in `replaced/`. */
+  #sought = '';
   #activating: Promise<void> | null = null;
   #fetching: Promise<void> | null = null;
 
@@ -51,16 +56,22 @@ export class RootFollower {
 
   /** Takes what an answer of the policy says of the roots. Resolves when an activation that is due has been tried. */
   readonly observe = (registry: CurrentRoot | undefined): Promise<void> | void => {
-    if (registry === undefined) return void (this.#registry = undefined);
-    const { config, readiness, log } = this.#services;
+    const { config, served, readiness, log } = this.#services;
     const { keyring } = this.#live;
-    if (this.#registry === undefined) readiness.set('root epochs', () => this.#problem());
+    const isFirst = registry === undefined ? !this.#hasAnswer && served.rootEpoch > 0 : this.#registry === undefined;
+    if (isFirst) readiness.set('root epochs', () => this.#problem());
+    this.#hasAnswer = true;
+    if (registry === undefined) return void (this.#registry = undefined);
     // An answer that names only the current root does not withdraw a pending one.
     if (registry.latestRootEpoch !== undefined || registry.rootEpochHash !== this.#registry?.rootEpochHash)
       this.#registry = registry;
-    if (this.#fetching === null && config.join.length > 0 && keyring.missing(registry) !== null)
+    const missing = registeredRival(registry, served) === null ? keyring.missing(registry) : null;
+    if (missing === null) this.#sought = '';
+    else if (this.#fetching === null && (config.join.length > 0 || missing.hash !== this.#sought)) {
+      this.#sought = missing.hash;
       this.#fetching = this.#fetch().finally(() => (this.#fetching = null));
-    if (!keyring.isOutdated(registry)) return undefined;
+    }
+    if (!keyring.isOutdated(registry) || served.setback(registry.rootEpoch) !== null) return undefined;
     this.#activating ??= this.#live
       .activate(registry)
       .catch((error: unknown) => log.error({ error: messageChain(error) }, 'the new root cannot be activated'))
@@ -99,7 +110,8 @@ export class RootFollower {
   async #fetch(): Promise<void> {
     const { config, log } = this.#services;
     const { signal } = this.#stopped;
-    for (let round = 1; ; round++) {
+    await this.#recover();
+    for (let round = 1; config.join.length > 0; round++) {
       for (const sourceUrl of config.join) {
         const missing = this.#live.keyring.missing(this.#registry);
         if (missing === null || signal.aborted) return;
@@ -118,10 +130,22 @@ export class RootFollower {
     }
   }
 
+  async #recover(): Promise<void> {
+    try {
+      await this.#rotation.recover(this.#registry);
+      if (this.#registry !== undefined) await this.#live.activate(this.#registry);
+    } catch (error) {
+      this.#services.log.warn({ error: messageChain(error) }, 'a root that was set aside cannot be brought back');
+    }
+  }
+
   #problem(): Problem | null {
     const { keyring } = this.#live;
-    const detail = this.#registry === undefined ? null : registryProblem(keyring, this.#registry);
+    const { served } = this.#services;
+    const detail = this.#hasAnswer ? registryProblem(keyring, this.#registry, served) : null;
     if (detail === null) return null;
+    if ((this.#registry?.rootEpoch ?? 0) < served.rootEpoch)
+      return { status: 'failed', reason: 'the policy went back to a retired root', detail };
     return keyring.hashAt(keyring.currentEpoch) === this.#registry?.rootEpochHash
       ? { status: 'warning', reason: 'the next root is not held yet', detail }
       : { status: 'failed', reason: 'the current root is not served', detail };

@@ -8,6 +8,7 @@ import type { CreateBackupResponseSchema } from "./backup_pb.js";
 import { file_dstack_kms_v1_backup } from "./backup_pb.js";
 import type { BindSessionRequestSchema, BindSessionResponseSchema, GetKmsKeyRequestSchema, GetSessionEvidenceRequestSchema, KmsKeyResponseSchema, SessionChallengeSchema, SessionEvidenceSchema } from "./kms_pb.js";
 import { file_dstack_kms_v1_kms } from "./kms_pb.js";
+import { file_dstack_options_v1_options } from "../../options/v1/options_pb.js";
 import type { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { file_google_protobuf_empty } from "@bufbuild/protobuf/wkt";
 import type { Message } from "@bufbuild/protobuf";
@@ -16,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLjAQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiSQoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIikKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCCJZChZGZXRjaFJvb3RFcG9jaHNSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSFAoMc291cmNlX3Rva2VuGAIgASgJEhUKDWxhdW5jaF90aWNrZXQYAyABKAkiUAoSUm9vdEVwb2Noc1Jlc3BvbnNlEigKBmVwb2NocxgBIAMoCzIYLmRzdGFjay5rbXMudjEuUm9vdEVwb2NoEhAKCHByb2JsZW1zGAIgAygJInoKCVJvb3RFcG9jaBINCgVlcG9jaBgBIAEoDRINCgVzdGF0ZRgCIAEoCRIRCgljYV9wdWJrZXkYAyABKAwSEwoLazI1Nl9wdWJrZXkYBCABKAwSEgoKY2hhaW5faGFzaBgFIAEoDBITCgthdHRlc3RhdGlvbhgGIAEoDDLpCAoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLjAQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIikKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCCJZChZGZXRjaFJvb3RFcG9jaHNSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSFAoMc291cmNlX3Rva2VuGAIgASgJEhUKDWxhdW5jaF90aWNrZXQYAyABKAkidAoUUm9sbEJhY2tFcG9jaFJlcXVlc3QSFwoKcm9vdF9lcG9jaBgBIAEoDUgAiAEBEg4KBmFwcF9pZBgCIAEoDBIWCglhcHBfZXBvY2gYAyABKA1IAYgBAUINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIl8KElJvb3RFcG9jaHNSZXNwb25zZRIoCgZlcG9jaHMYASADKAsyGC5kc3RhY2sua21zLnYxLlJvb3RFcG9jaBIQCghwcm9ibGVtcxgCIAMoCRINCgVub3RlcxgDIAMoCSJ6CglSb290RXBvY2gSDQoFZXBvY2gYASABKA0SDQoFc3RhdGUYAiABKAkSEQoJY2FfcHVia2V5GAMgASgMEhMKC2syNTZfcHVia2V5GAQgASgMEhIKCmNoYWluX2hhc2gYBSABKAwSEwoLYXR0ZXN0YXRpb24YBiABKAwykQoKBUFkbWluElAKD0NsZWFySW1hZ2VDYWNoZRIlLmRzdGFjay5rbXMudjEuQ2xlYXJJbWFnZUNhY2hlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJFCglHZXRTdGF0dXMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIC5kc3RhY2sua21zLnYxLkdldFN0YXR1c1Jlc3BvbnNlEj8KBlJlbG9hZBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5rbXMudjEuUmVsb2FkUmVzcG9uc2USPAoFRHJhaW4SGy5kc3RhY2sua21zLnYxLkRyYWluUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJLCgxMaXN0UmVmdXNhbHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkxpc3RSZWZ1c2Fsc1Jlc3BvbnNlEksKDENyZWF0ZUJhY2t1cBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuQ3JlYXRlQmFja3VwUmVzcG9uc2USVAoRU2V0SGFuZG92ZXJXaW5kb3cSJy5kc3RhY2sua21zLnYxLlNldEhhbmRvdmVyV2luZG93UmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJLCg5MaXN0Um9vdEVwb2NocxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElsKD0NyZWF0ZVJvb3RFcG9jaBIlLmRzdGFjay5rbXMudjEuQ3JlYXRlUm9vdEVwb2NoUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElsKD0ZldGNoUm9vdEVwb2NocxIlLmRzdGFjay5rbXMudjEuRmV0Y2hSb290RXBvY2hzUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlEk0KEERpc2NhcmRSb290RXBvY2gSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJXCg1Sb2xsQmFja0Vwb2NoEiMuZHN0YWNrLmttcy52MS5Sb2xsQmFja0Vwb2NoUmVxdWVzdBohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlEksKCUdldEttc0tleRIfLmRzdGFjay5rbXMudjEuR2V0S21zS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuS21zS2V5UmVzcG9uc2USXgoSR2V0U2Vzc2lvbkV2aWRlbmNlEiguZHN0YWNrLmttcy52MS5HZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Gh4uZHN0YWNrLmttcy52MS5TZXNzaW9uRXZpZGVuY2USTgoTR2V0U2Vzc2lvbkNoYWxsZW5nZRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRofLmRzdGFjay5rbXMudjEuU2Vzc2lvbkNoYWxsZW5nZRJUCgtCaW5kU2Vzc2lvbhIhLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXF1ZXN0GiIuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlc3BvbnNlQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -226,6 +227,13 @@ export type ReloadResponse = Message<"dstack.kms.v1.ReloadResponse"> & {
    * @generated from field: repeated string problems = 3;
    */
   problems: string[];
+
+  /**
+   * Where the policy file names earlier epochs than this KMS has served. Those keys are not released.
+   *
+   * @generated from field: repeated string epoch_problems = 4;
+   */
+  epochProblems: string[];
 };
 
 /**
@@ -509,6 +517,41 @@ export const FetchRootEpochsRequestSchema: GenMessage<FetchRootEpochsRequest> = 
   messageDesc(file_dstack_kms_v1_admin, 12);
 
 /**
+ * RollBackEpochRequest names either a root epoch, or an application and its epoch. The policy must name the same.
+ *
+ * @generated from message dstack.kms.v1.RollBackEpochRequest
+ */
+export type RollBackEpochRequest = Message<"dstack.kms.v1.RollBackEpochRequest"> & {
+  /**
+   * Root epoch to serve again.
+   *
+   * @generated from field: optional uint32 root_epoch = 1;
+   */
+  rootEpoch?: number | undefined;
+
+  /**
+   * Application id, 20 bytes.
+   *
+   * @generated from field: bytes app_id = 2;
+   */
+  appId: Uint8Array;
+
+  /**
+   * Its epoch to serve again.
+   *
+   * @generated from field: optional uint32 app_epoch = 3;
+   */
+  appEpoch?: number | undefined;
+};
+
+/**
+ * Describes the message dstack.kms.v1.RollBackEpochRequest.
+ * Use `create(RollBackEpochRequestSchema)` to create a new message.
+ */
+export const RollBackEpochRequestSchema: GenMessage<RollBackEpochRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 13);
+
+/**
  * RootEpochsResponse lists the roots of a KMS.
  *
  * @generated from message dstack.kms.v1.RootEpochsResponse
@@ -522,11 +565,18 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
   epochs: RootEpoch[];
 
   /**
-   * Why this KMS could not serve the newest registered root; empty if it could.
+   * Where this KMS differs from its policy or its peers, and what the next activation would break.
    *
    * @generated from field: repeated string problems = 2;
    */
   problems: string[];
+
+  /**
+   * What else an operator should know.
+   *
+   * @generated from field: repeated string notes = 3;
+   */
+  notes: string[];
 };
 
 /**
@@ -534,7 +584,7 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
  * Use `create(RootEpochsResponseSchema)` to create a new message.
  */
 export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 13);
+  messageDesc(file_dstack_kms_v1_admin, 14);
 
 /**
  * RootEpoch is the public part of one root.
@@ -550,7 +600,8 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
   epoch: number;
 
   /**
-   * `retired`, `current`, `registered` (awaits activation), `unregistered`, or `unknown` if the policy does not say.
+   * `retired`, `current`, `registered` (awaits activation), `pending` (a chain has not confirmed its registration),
+   * `served` (was current, and is not registered now), `unregistered`, or `unknown` if the policy does not say.
    *
    * @generated from field: string state = 2;
    */
@@ -590,7 +641,7 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
  * Use `create(RootEpochSchema)` to create a new message.
  */
 export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 14);
+  messageDesc(file_dstack_kms_v1_admin, 15);
 
 /**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.
@@ -697,6 +748,26 @@ export const Admin: GenService<{
   fetchRootEpochs: {
     methodKind: "unary";
     input: typeof FetchRootEpochsRequestSchema;
+    output: typeof RootEpochsResponseSchema;
+  },
+  /**
+   * DiscardRootEpoch sets aside a pending root that is not registered and was never served.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.DiscardRootEpoch
+   */
+  discardRootEpoch: {
+    methodKind: "unary";
+    input: typeof EmptySchema;
+    output: typeof RootEpochsResponseSchema;
+  },
+  /**
+   * RollBackEpoch confirms that the policy has gone back to an earlier epoch than this KMS has served. It is audited.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.RollBackEpoch
+   */
+  rollBackEpoch: {
+    methodKind: "unary";
+    input: typeof RollBackEpochRequestSchema;
     output: typeof RootEpochsResponseSchema;
   },
   /**

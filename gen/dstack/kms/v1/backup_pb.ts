@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/backup.proto.
  */
 export const file_dstack_kms_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chpkc3RhY2sva21zL3YxL2JhY2t1cC5wcm90bxINZHN0YWNrLmttcy52MSJPCgxCYWNrdXBQb2xpY3kSEQoJdGhyZXNob2xkGAEgASgNEiwKB2hvbGRlcnMYAiADKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cEhvbGRlciIvCgxCYWNrdXBIb2xkZXISDAoEbmFtZRgBIAEoCRIRCglyZWNpcGllbnQYAiABKAkiJgoUQ3JlYXRlQmFja3VwUmVzcG9uc2USDgoGYmFja3VwGAEgASgJIikKFEdldFJlc3RvcmVLZXlSZXF1ZXN0EhEKCWNoYWxsZW5nZRgBIAEoDCI/ChVHZXRSZXN0b3JlS2V5UmVzcG9uc2USEQoJcmVjaXBpZW50GAEgASgJEhMKC2F0dGVzdGF0aW9uGAIgASgMIj0KElN1Ym1pdFNoYXJlUmVxdWVzdBIOCgZiYWNrdXAYASABKAkSFwoPZW5jcnlwdGVkX3NoYXJlGAIgASgJIk8KE1N1Ym1pdFNoYXJlUmVzcG9uc2USDwoHaG9sZGVycxgBIAMoCRIVCg1vdGhlcl9ob2xkZXJzGAIgAygJEhAKCHJlc3RvcmVkGAMgASgIQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw");
+  fileDesc("Chpkc3RhY2sva21zL3YxL2JhY2t1cC5wcm90bxINZHN0YWNrLmttcy52MSJPCgxCYWNrdXBQb2xpY3kSEQoJdGhyZXNob2xkGAEgASgNEiwKB2hvbGRlcnMYAiADKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cEhvbGRlciIvCgxCYWNrdXBIb2xkZXISDAoEbmFtZRgBIAEoCRIRCglyZWNpcGllbnQYAiABKAkiOAoUQ3JlYXRlQmFja3VwUmVzcG9uc2USDgoGYmFja3VwGAEgASgJEhAKCHByb2JsZW1zGAIgAygJIikKFEdldFJlc3RvcmVLZXlSZXF1ZXN0EhEKCWNoYWxsZW5nZRgBIAEoDCI/ChVHZXRSZXN0b3JlS2V5UmVzcG9uc2USEQoJcmVjaXBpZW50GAEgASgJEhMKC2F0dGVzdGF0aW9uGAIgASgMIj0KElN1Ym1pdFNoYXJlUmVxdWVzdBIOCgZiYWNrdXAYASABKAkSFwoPZW5jcnlwdGVkX3NoYXJlGAIgASgJIk8KE1N1Ym1pdFNoYXJlUmVzcG9uc2USDwoHaG9sZGVycxgBIAMoCRIVCg1vdGhlcl9ob2xkZXJzGAIgAygJEhAKCHJlc3RvcmVkGAMgASgIQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw");
 
 /**
  * BackupPolicy says who can recover the root keys from a backup, without any KMS.
@@ -80,6 +80,13 @@ export type CreateBackupResponse = Message<"dstack.kms.v1.CreateBackupResponse">
    * @generated from field: string backup = 1;
    */
   backup: string;
+
+  /**
+   * A sentence for each root in the backup that is not registered.
+   *
+   * @generated from field: repeated string problems = 2;
+   */
+  problems: string[];
 };
 
 /**

@@ -12,10 +12,17 @@ export async function saveBackup(call: AdminCall, file: string): Promise<Command
   if (file === '-') throw new CommandError('USAGE', '--output takes the name of a file');
   // It may be the only backup of another root.
   if (existsSync(file)) throw new CommandError('USAGE', `${file} exists: choose another name`);
-  const text = String((await call('CreateBackup'))['backup']);
+  const answer = await call('CreateBackup');
+  const text = String(answer['backup']);
   const backup = intactBackup(text, 'the answer of the KMS', null);
   await new DurableFiles().replace(file, text, 0o600).catch((error: unknown) => {
     throw new CommandError('USAGE', `cannot write ${file}: ${messageChain(error)}`);
   });
-  return describeBackup(`Wrote ${file}. Give every holder a copy.`, backup, { file });
+  const problems = Array.isArray(answer['problems']) ? answer['problems'].map(String) : [];
+  if (problems.length === 0) return describeBackup(`Wrote ${file}. Give every holder a copy.`, backup, { file });
+  const { text: lines, json } = describeBackup(`Wrote ${file}, which may not outlast the next rotation.`, backup, {
+    file,
+    problems,
+  });
+  return { text: [...lines, '', ...problems.map((problem) => `PROBLEM: ${problem}`)], json, status: 1 };
 }

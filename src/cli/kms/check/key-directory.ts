@@ -4,17 +4,14 @@ import type { KmsConfig } from '../../../config/kms-config.js';
 import { whyUnwritable } from '../../../files/why-unwritable.js';
 import { inspectKeyDirectory } from '../../../outbound/store/disk-key-store.js';
 import { inspectKeyring } from '../../../outbound/store/keyring-store.js';
+import { compareWithRegistry, type Finding } from './registered-roots.js';
 import { type Trial, trial } from './trial.js';
 
-/** Whether there are root keys, or can be. No key is read. */
-export function tryKeyDirectory({
-  certDir,
-  keyringDir,
-  persist,
-  expectedRoots,
-  join,
-  onboard,
-}: KmsConfig): Promise<Trial> {
+const READ_ONLY: Finding = { status: 'warning', says: 'is read-only: renewed certificates are kept in memory' };
+
+/** Whether there are root keys that the policy accepts, or can be. */
+export function tryKeyDirectory(config: KmsConfig): Promise<Trial> {
+  const { certDir, keyringDir, persist, expectedRoots, join, onboard } = config;
   return trial('key directory', keyringDir ?? certDir, async () => {
     if (!persist) return { says: 'holds no keys: they stay in memory, and will come from a KMS of core.join' };
     const inspection = keyringDir === null ? inspectKeyDirectory(certDir) : inspectKeyring({ keyringDir, certDir });
@@ -27,9 +24,12 @@ export function tryKeyDirectory({
         () => true,
         () => false,
       );
-      return isWritable
-        ? { says: 'has root keys' }
-        : { status: 'warning', says: 'has root keys, but is read-only: renewed certificates are kept in memory' };
+      const findings = [...(isWritable ? [] : [READ_ONLY]), ...(await compareWithRegistry(config))];
+      if (findings.length === 0) return { says: 'has root keys' };
+      return {
+        status: findings.some(({ status }) => status === 'failed') ? 'failed' : 'warning',
+        says: `has root keys, but ${findings.map(({ says }) => says).join('; ')}`,
+      };
     }
     const missing = state === 'absent' ? 'does not exist' : 'has no keys';
     const unwritable = (await whyUnwritable(keyringDir ?? certDir)) ?? (await whyUnwritable(certDir));

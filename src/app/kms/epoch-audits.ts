@@ -1,0 +1,86 @@
+import { oneAtATime } from '../../cache/one-at-a-time.js';
+import { messageChain } from '../../errors/base.js';
+import type { ServedRoots } from '../../kms/epochs/served-roots.js';
+import { trimLog } from '../../outbound/audit/epoch-log-files.js';
+import { logDirectory } from '../../outbound/audit/epoch-logs.js';
+import { type KmsAudit, startAudit } from './audit.js';
+import type { KmsServices } from './services.js';
+
+/** Milliseconds for which the log of a retired root stays open, for calls that were allowed under it. */
+const GRACE_MS = 120_000;
+
+interface OpenLog {
+  readonly audit: KmsAudit;
+  readonly close: () => Promise<void>;
+  timer?: NodeJS.Timeout;
+}
+
+/** The audit log of the current root, and for a while that of the one before. Retired logs keep no room ahead. */
+export class EpochAudits {
+  readonly #services: KmsServices;
+  readonly #directory: string | null;
+  readonly #open = new Map<number, OpenLog>();
+  readonly #alone = oneAtATime();
+
+  /** @param directory of the log of epoch 0; null without one */
+  constructor(services: KmsServices, directory: string | null) {
+    this.#services = services;
+    this.#directory = directory;
+  }
+
+  /** Opens the log of the current root of `roots`, and retires the others. */
+  begin({ keys, keyring: { currentEpoch } }: ServedRoots): Promise<KmsAudit> {
+    return this.#alone(async () => {
+      await this.#close(currentEpoch);
+      const closers: (() => Promise<void>)[] = [];
+      const audit = await startAudit(
+        { ...this.#services, closeToo: (close) => closers.push(close) },
+        keys,
+        currentEpoch,
+      );
+      for (const [epoch, log] of this.#open) {
+        log.audit.stopWatchingPeers();
+        log.timer ??= setTimeout(() => void this.#alone(() => this.#retire(epoch, log)), GRACE_MS).unref();
+      }
+      for (let epoch = 0; epoch < currentEpoch; epoch++) if (!this.#open.has(epoch)) await this.#trim(epoch);
+      this.#open.set(currentEpoch, {
+        audit,
+        close: async () => void (await Promise.all(closers.map((close) => close()))),
+      });
+      return audit;
+    });
+  }
+
+  close(): Promise<void> {
+    return this.#alone(async () => {
+      for (const epoch of this.#open.keys()) await this.#close(epoch);
+    });
+  }
+
+  /** Never rejects. */
+  async #retire(epoch: number, log: OpenLog): Promise<void> {
+    // A rollback may have opened it anew.
+    if (this.#open.get(epoch) !== log) return;
+    await this.#close(epoch).catch((error: unknown) => this.#warn(epoch, error));
+    await this.#trim(epoch);
+  }
+
+  async #close(epoch: number): Promise<void> {
+    const log = this.#open.get(epoch);
+    this.#open.delete(epoch);
+    clearTimeout(log?.timer);
+    await log?.close();
+  }
+
+  async #trim(epoch: number): Promise<void> {
+    if (this.#directory !== null)
+      await trimLog(logDirectory(this.#directory, epoch)).catch((error: unknown) => this.#warn(epoch, error));
+  }
+
+  #warn(epoch: number, error: unknown): void {
+    this.#services.log.warn(
+      { error: messageChain(error) },
+      `the audit log of root epoch ${epoch} keeps its unused room`,
+    );
+  }
+}

@@ -1,0 +1,127 @@
+import { X509Certificate } from 'node:crypto';
+import { join } from 'node:path';
+import type { KmsConfig } from '../../../config/kms-config.js';
+import { K256Key } from '../../../crypto/sign-message.js';
+import { messageChain } from '../../../errors/base.js';
+import { buildVersion } from '../../../files/build-version.js';
+import type { AppAuthorizer, CurrentRoot } from '../../../kms/app-authorizer.js';
+import { describeSetback, setbacksIn } from '../../../kms/epochs/epoch-guard.js';
+import { registeredRival, registryProblem } from '../../../kms/epochs/epoch-report.js';
+import { currentRootEpoch, hashesOf, missingRoot, type PublicRoots } from '../../../kms/keyring.js';
+import { createChainPolicy } from '../../../outbound/policy/chain/chain-policy.js';
+import { appEpochsOf, registeredRoots } from '../../../outbound/policy/file-epochs.js';
+import { readJsonFile } from '../../../outbound/policy/json-file.js';
+import { POLICY_FORMAT } from '../../../outbound/policy/policy-format.js';
+import { createWebhookPolicy } from '../../../outbound/policy/webhook-policy.js';
+import { foldersSetAside } from '../../../outbound/store/add-root.js';
+import { EARLIER, readEpochMarker } from '../../../outbound/store/earlier-roots.js';
+import { readPublicFile } from '../../../outbound/store/key-files.js';
+import { servedBefore } from '../../../outbound/store/served-before.js';
+import { protectMemory } from '../../../process/exec.js';
+import { PATIENCE_MS, type TrialStatus } from './trial.js';
+
+export interface Finding {
+  readonly status: Exclude<TrialStatus, 'ok'>;
+  readonly says: string;
+}
+
+interface Registry {
+  readonly roots: CurrentRoot | undefined;
+  readonly appEpochs?: ReadonlyMap<string, number>;
+}
+
+/**
+ * Compares a complete key directory with the policy and with what it has served, as a start would. Changes nothing.
+ * @throws KeyStoreError, PolicyError EPOCH_NOT_HELD where the KMS would not start
+ */
+export async function compareWithRegistry(config: KmsConfig): Promise<readonly Finding[]> {
+  const directory = config.keyringDir ?? config.certDir;
+  const newest = await readEpochMarker(directory);
+  const folders = Array.from({ length: newest + 1 }, (_, epoch) =>
+    epoch === newest && config.keyringDir === null ? directory : join(directory, EARLIER, String(epoch)),
+  );
+  protectMemory();
+  let roots: readonly PublicRoots[];
+  try {
+    roots = await Promise.all(folders.map(publicRoot));
+  } catch (error) {
+    const isForbidden = error instanceof Error && Reflect.get(Object(error.cause), 'code') === 'EACCES';
+    return [
+      {
+        status: isForbidden ? 'warning' : 'failed',
+        says: `they are not compared with the policy: ${messageChain(error)}`,
+      },
+    ];
+  }
+  const findings: Finding[] = [];
+  const served = await servedBefore(config, roots, (says) => findings.push({ status: 'warning', says }));
+  const registry = await registryOf(config).catch(() => null);
+  // The trial of the policy says why.
+  if (registry === null)
+    return newest === 0
+      ? findings
+      : [...findings, { status: 'warning', says: 'they are not compared with the policy, which gives no answer' }];
+
+  const named =
+    served.rootEpoch > 0 && registry.roots === undefined
+      ? 0
+      : await currentRootEpoch({ currentRoot: async () => registry.roots }, roots);
+  const held = { ...hashesOf(roots), currentEpoch: named };
+  const missing = missingRoot(held, registry.roots);
+  const problem = registryProblem({ ...held, missing: () => missing }, registry.roots, served);
+  const isOnlyMissing =
+    missing !== null &&
+    registry.roots !== undefined &&
+    (served.setback(registry.roots.rootEpoch) ?? registeredRival(registry.roots, served)) === null;
+  if (isOnlyMissing && (await isSetAside(directory, roots.slice(0, missing.epoch), missing.hash)))
+    findings.push({
+      status: 'warning',
+      says: `the registered root of epoch ${missing.epoch} is in replaced/, and the KMS will bring it back`,
+    });
+  else if (problem !== null) findings.push({ status: 'failed', says: problem });
+  const [setback, ...more] = setbacksIn(served, registry.appEpochs ?? new Map());
+  if (setback !== undefined)
+    findings.push({
+      status: 'failed',
+      says: describeSetback(setback) + (more.length > 0 ? `; so did ${more.length} more` : ''),
+    });
+  return findings;
+}
+
+/** The secp256k1 root has no certificate, so its public key comes from the private one. */
+async function publicRoot(folder: string): Promise<PublicRoots> {
+  const { publicKey } = new X509Certificate(await readPublicFile(join(folder, 'root-ca.crt')));
+  return {
+    rootCaKey: { spki: publicKey.export({ type: 'spki', format: 'der' }) },
+    k256: { publicKey: new K256Key(await readPublicFile(join(folder, 'root-k256.key'))).publicKey },
+  };
+}
+
+async function isSetAside(directory: string, earlier: readonly PublicRoots[], hash: string): Promise<boolean> {
+  for (const folder of await foldersSetAside(directory, earlier.length)) {
+    const root = await publicRoot(folder).catch(() => null);
+    if (root !== null && hashesOf([...earlier, root]).hashAt(earlier.length) === hash) return true;
+  }
+  return false;
+}
+
+async function registryOf({ authApi }: KmsConfig): Promise<Registry | null> {
+  const ask = async (policy: AppAuthorizer): Promise<Registry> => ({ roots: await policy.currentRoot?.() });
+  switch (authApi.type) {
+    case 'dev':
+      return { roots: undefined };
+    case 'webhook':
+      return ask(createWebhookPolicy({ ...authApi, version: buildVersion().version, timeoutMs: PATIENCE_MS }));
+    case 'chain': {
+      const policy = createChainPolicy(authApi);
+      return ask(policy).finally(() => policy.close());
+    }
+    case 'file': {
+      const { json, conflicts } = readJsonFile(authApi.path);
+      const { general, apps } = POLICY_FORMAT.understand(json, conflicts).parts;
+      return general === null || apps === null
+        ? null
+        : { roots: registeredRoots(general), appEpochs: appEpochsOf(apps) };
+    }
+  }
+}

@@ -1,0 +1,107 @@
+import { PolicyError } from '../../errors/policy-error.js';
+import type { Log } from '../../log/log.js';
+import { type AppAuthorizer, type Authorization, forwardingTo } from '../app-authorizer.js';
+import type { Keyring } from '../keyring.js';
+import type { ServedEpochs } from './served-epochs.js';
+
+/** A development policy admits any id. */
+const MAX_SEEN_APPS = 100_000;
+
+/** An application whose policy names an earlier epoch than was served. */
+export interface AppSetback {
+  readonly appId: string;
+  readonly served: number;
+  readonly named: number;
+}
+
+/** @param epochs those that the policy names. An application that it does not list has not gone back */
+export function setbacksIn({ appEpochs }: ServedEpochs, epochs: ReadonlyMap<string, number>): readonly AppSetback[] {
+  const found: AppSetback[] = [];
+  for (const [appId, served] of appEpochs) {
+    const named = epochs.get(appId) ?? served;
+    if (named < served) found.push({ appId, served, named });
+  }
+  return found;
+}
+
+export function describeSetback({ appId, served, named }: AppSetback): string {
+  return `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\``;
+}
+
+/** Holds every decision of the policy against the epochs that were served, and records later ones. */
+export class EpochGuard {
+  readonly #served: ServedEpochs;
+  readonly #policy: AppAuthorizer;
+  readonly #log: Log;
+  /** The epoch in the last decision about each application. */
+  readonly #named = new Map<string, number>();
+
+  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log) {
+    this.#served = served;
+    this.#policy = policy;
+    this.#log = log;
+  }
+
+  /** Those that were allowed since the start, and those on record. */
+  get appIds(): ReadonlySet<string> {
+    return new Set([...this.#named.keys(), ...this.#served.appEpochs.keys()]);
+  }
+
+  /** A policy file is compared as a whole. Of other policies only the last decisions are known. */
+  setbacks(): readonly AppSetback[] {
+    return setbacksIn(this.#served, this.#policy.listedAppEpochs?.() ?? this.#named);
+  }
+
+  /** Asks again about the applications that went back, since they may not call again. Never rejects. */
+  async refresh(): Promise<void> {
+    if (this.#policy.listedAppEpochs?.() !== undefined) return;
+    for (const { appId, named } of this.setbacks())
+      this.#named.set(appId, await this.#policy.appEpoch(appId, 'admin').catch(() => named));
+  }
+
+  /**
+   * The same policy, whose yes comes only when its epochs are on record.
+   * @param authorizer one that allows only the current root of `keyring`: see `onlyCurrentKeys`
+   */
+  around(authorizer: AppAuthorizer, keyring: Keyring): AppAuthorizer {
+    const served = this.#served;
+    const recorded = async <T>(answer: T | Promise<T>): Promise<T> => {
+      const result = await answer;
+      await served.rememberRoot(keyring);
+      return result;
+    };
+    return {
+      ...forwardingTo(authorizer),
+      authorizeApp: async (info, ...question) => {
+        const decision = await recorded(this.#forwards(info.appId, () => authorizer.authorizeApp(info, ...question)));
+        await served.rememberApp(keyring, info.appId, appEpochOf(decision));
+        return decision;
+      },
+      authorizeKms: (...question) => recorded(authorizer.authorizeKms(...question)),
+      currentRoot: () => recorded(authorizer.currentRoot?.()),
+      // Nobody seals a secret to a retired key, whether the policy went back or its answer is a second old.
+      appEpoch: async (appId, sender) =>
+        Math.max(await authorizer.appEpoch(appId, sender), served.appEpochs.get(appId) ?? 0),
+    };
+  }
+
+  /** @throws PolicyError EPOCH_NOT_HELD when the application's epoch went back; what `decide` throws */
+  async #forwards(appId: string, decide: () => Promise<Authorization>): Promise<Authorization> {
+    const served = (): number => this.#served.appEpochs.get(appId) ?? 0;
+    let decision = await decide();
+    // While the epoch is raised, a later answer can overtake this one.
+    if (appEpochOf(decision) < served()) decision = await decide();
+    const [named, before] = [appEpochOf(decision), this.#named.get(appId)];
+    if (before !== undefined || this.#named.size < MAX_SEEN_APPS) this.#named.set(appId, named);
+    if (named >= served()) return decision;
+    if (named !== before) this.#log.error({ appId }, describeSetback({ appId, served: served(), named }));
+    throw new PolicyError(
+      'EPOCH_NOT_HELD',
+      `the policy went back from app epoch ${served()} to ${named}: its owner must undo that, or the operator of the KMS confirm it`,
+    );
+  }
+}
+
+function appEpochOf({ epochs }: Authorization): number {
+  return epochs?.appEpoch ?? 0;
+}

@@ -1,0 +1,64 @@
+import { messageChain } from '../../errors/base.js';
+import { invalidArgument, ServiceError } from '../../errors/service-error.js';
+import type { Log } from '../../log/log.js';
+import type { AppAuthorizer, CurrentRoot } from '../app-authorizer.js';
+import type { LiveKeyring } from './live-keyring.js';
+import type { ServedEpochs } from './served-epochs.js';
+
+/** What the audit log says about a rollback. */
+export interface RollbackRecord {
+  readonly event: 'rollback';
+  readonly peer: string;
+  /** Missing for the root epoch. */
+  readonly appId?: string;
+  readonly from: number;
+  readonly to: number;
+}
+
+export interface RollbackServices {
+  readonly live: LiveKeyring;
+  readonly served: ServedEpochs;
+  readonly authorizer: AppAuthorizer;
+  /** Resolves when the record is in the audit log: no record, no rollback. */
+  readonly record: (rollback: RollbackRecord) => Promise<void>;
+  readonly log: Log;
+}
+
+// Going back takes two: the owner of the policy names the earlier epoch, and an administrator of each KMS confirms it.
+// Both functions throw ServiceError, and what the policy throws.
+
+export async function rollBackRoot(
+  to: number,
+  registry: CurrentRoot | undefined,
+  peer: string,
+  services: RollbackServices,
+): Promise<void> {
+  const { live, served, record, log } = services;
+  const from = Math.max(served.rootEpoch, live.keyring.currentEpoch);
+  if (to >= from) throw invalidArgument(`root epoch ${to} is not earlier than ${from}, which this KMS serves`);
+  if (registry?.rootEpoch !== to)
+    throw invalidArgument(`the policy does not name root epoch ${to} as the current one: change it first`);
+  if (live.keyring.hashAt(to) !== registry.rootEpochHash)
+    throw invalidArgument(`the root keys up to epoch ${to} are not the registered ones`);
+  await record({ event: 'rollback', peer, from, to });
+  await served.lowerRoot(to).catch(notStored);
+  await live.returnTo(to);
+  log.warn({ from, to }, `an administrator went back from root epoch ${from} to ${to}`);
+}
+
+/** @param appId 20 bytes, lower-case hex */
+export async function rollBackApp(appId: string, to: number, peer: string, services: RollbackServices): Promise<void> {
+  const { served, authorizer, record, log } = services;
+  const from = served.appEpochs.get(appId) ?? 0;
+  if (to >= from) throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
+  const named = await authorizer.appEpoch(appId, 'admin');
+  if (named !== to)
+    throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change it first`);
+  await record({ event: 'rollback', peer, appId, from, to });
+  await served.lowerApp(appId, to).catch(notStored);
+  log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
+}
+
+function notStored(cause: unknown): never {
+  throw new ServiceError('INTERNAL_ERROR', `the rollback cannot be stored: ${messageChain(cause)}`, { cause });
+}

@@ -1,0 +1,157 @@
+import { oneAtATime } from '../../cache/one-at-a-time.js';
+import { PolicyError } from '../../errors/policy-error.js';
+import { ServiceError } from '../../errors/service-error.js';
+import type { Keyring } from '../keyring.js';
+
+/** What a KMS has served (spec/epochs.md section 19). */
+export interface ServedRecord {
+  /** The chain hash of each root epoch up to the highest that was served, hex. A rollback keeps them all. */
+  readonly rootHashes: readonly string[];
+  /** No earlier root may become the current one. Only a rollback lowers it. */
+  readonly rootEpoch: number;
+  /** The same for each application that has left epoch 0, by its id. */
+  readonly appEpochs: ReadonlyMap<string, number>;
+}
+
+export const NOTHING_SERVED: ServedRecord = { rootHashes: [], rootEpoch: 0, appEpochs: new Map() };
+
+/** Port: keeps the record across restarts. */
+export interface ServedRecordStore {
+  /** The file; null where there is no disk to write to. */
+  readonly path: string | null;
+  /** Reads `record` at once, and resolves when it is on the disk. */
+  save(record: ServedRecord): Promise<void>;
+  /** Sets room aside, so that the next `save` succeeds on a full disk. */
+  reserve(): Promise<void>;
+  release(): Promise<void>;
+}
+
+export type HeldHashes = Pick<Keyring, 'hashAt'>;
+
+/** Stands for the root among the ids of applications. */
+const ROOT = '';
+
+/** The epochs that this KMS has served. It never serves earlier ones as current, nor other roots under their numbers. */
+export class ServedEpochs {
+  readonly store: ServedRecordStore;
+  #rootHashes: readonly string[];
+  #rootEpoch: number;
+  readonly #appEpochs: Map<string, number>;
+  /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
+  readonly #unsaved = new Map<string, symbol>();
+  readonly #alone = oneAtATime();
+
+  constructor({ rootHashes, rootEpoch, appEpochs }: ServedRecord, store: ServedRecordStore) {
+    this.store = store;
+    this.#rootHashes = rootHashes;
+    this.#rootEpoch = rootEpoch;
+    this.#appEpochs = new Map(appEpochs);
+  }
+
+  get rootEpoch(): number {
+    return this.#rootEpoch;
+  }
+
+  get highestRootEpoch(): number {
+    return Math.max(0, this.#rootHashes.length - 1);
+  }
+
+  get appEpochs(): ReadonlyMap<string, number> {
+    return this.#appEpochs;
+  }
+
+  /** Why these roots cannot be those up to `epoch`; null if they can. */
+  rivalry(roots: HeldHashes, epoch: number): string | null {
+    const at = Math.min(epoch, this.#rootHashes.length - 1);
+    if (at < 0 || roots.hashAt(at) === this.#rootHashes[at]) return null;
+    return `this KMS has served another root as epoch ${at}, and an epoch never names a second key: register the served root again`;
+  }
+
+  /** Why `epoch` cannot be the current root epoch; null if it can. */
+  setback(epoch: number): string | null {
+    if (epoch >= this.#rootEpoch) return null;
+    return `the policy went back from root epoch ${this.#rootEpoch} to ${epoch}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${epoch}\``;
+  }
+
+  /** Takes note of a root epoch that was served before there was a record. */
+  adopt(roots: HeldHashes, epoch: number): void {
+    if (epoch > this.highestRootEpoch && this.rivalry(roots, epoch) === null) this.#raiseRoot(roots, epoch);
+  }
+
+  /**
+   * Resolves when the current root of `keyring` is on record. Epoch 0 needs none.
+   * @throws PolicyError EPOCH_NOT_HELD if it must not be served; ServiceError NOT_READY
+   */
+  async rememberRoot(keyring: Keyring): Promise<void> {
+    const { currentEpoch } = keyring;
+    const objection = this.setback(currentEpoch) ?? this.rivalry(keyring, currentEpoch);
+    if (objection !== null) throw new PolicyError('EPOCH_NOT_HELD', objection);
+    if (currentEpoch > this.#rootEpoch) this.#raiseRoot(keyring, currentEpoch);
+    if (this.#unsaved.has(ROOT)) await this.#save(ROOT);
+  }
+
+  /** Resolves when `epoch`, or a later one, is on record. @throws ServiceError NOT_READY */
+  async rememberApp(roots: HeldHashes, appId: string, epoch: number): Promise<void> {
+    if (epoch > (this.#appEpochs.get(appId) ?? 0)) {
+      // The first root tells whose record this is.
+      if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+      this.#appEpochs.set(appId, epoch);
+      this.#unsaved.set(appId, Symbol());
+    }
+    if (this.#unsaved.has(appId)) await this.#save(appId);
+  }
+
+  /** Takes effect when it is on the disk. @throws what the store throws */
+  lowerRoot(rootEpoch: number): Promise<void> {
+    return this.#alone(async () => {
+      await this.store.save({ ...this.#record, rootEpoch });
+      this.#rootEpoch = rootEpoch;
+    });
+  }
+
+  /** As `lowerRoot`. */
+  lowerApp(appId: string, epoch: number): Promise<void> {
+    const lowered = (epochs: Map<string, number>): Map<string, number> => {
+      if (epoch === 0) epochs.delete(appId);
+      else epochs.set(appId, epoch);
+      return epochs;
+    };
+    return this.#alone(async () => {
+      await this.store.save({ ...this.#record, appEpochs: lowered(new Map(this.#appEpochs)) });
+      lowered(this.#appEpochs);
+    });
+  }
+
+  /** Waits for a write in progress. */
+  async settled(): Promise<void> {
+    await this.#alone(async () => undefined);
+  }
+
+  get #record(): ServedRecord {
+    return { rootHashes: this.#rootHashes, rootEpoch: this.#rootEpoch, appEpochs: this.#appEpochs };
+  }
+
+  #raiseRoot(roots: HeldHashes, epoch: number): void {
+    if (epoch >= this.#rootHashes.length) this.#rootHashes = hashesUpTo(roots, epoch);
+    this.#rootEpoch = epoch;
+    this.#unsaved.set(ROOT, Symbol());
+  }
+
+  /** Changes that come during a write share the next one. */
+  #save(subject: string): Promise<void> {
+    return this.#alone(async () => {
+      if (!this.#unsaved.has(subject)) return;
+      const changes = [...this.#unsaved];
+      await this.store.save(this.#record).catch((cause: unknown) => {
+        throw new ServiceError('NOT_READY', 'a new epoch cannot be recorded, and none of its keys leaves before', {
+          cause,
+        });
+      });
+      for (const [saved, change] of changes) if (this.#unsaved.get(saved) === change) this.#unsaved.delete(saved);
+    });
+  }
+}
+
+function hashesUpTo(roots: HeldHashes, epoch: number): readonly string[] {
+  return Array.from({ length: epoch + 1 }, (_, at) => roots.hashAt(at) ?? '');
+}

@@ -1,0 +1,161 @@
+import { oneAtATime } from '../../cache/one-at-a-time.js';
+import { equalBytes } from '../../encoding/bytes.js';
+import { hex } from '../../encoding/hex.js';
+import type { JsonFields } from '../../encoding/json-fields.js';
+import type { Keyring } from '../../kms/keyring.js';
+import type { Log } from '../../log/log.js';
+import { followRootLinks, MAX_ROOT_LINKS } from '../../x509/root-links.js';
+import { verifySealingKey } from '../kms/sealing-key.js';
+
+/** Milliseconds for all questions to one peer. An administrator may be waiting. */
+const PATIENCE_MS = 5_000;
+/** Applications that are compared in one round. */
+const APPS_PER_ROUND = 8;
+const MAX_ROOTS = 1000;
+const ADVICE = 'give every replica the same policy';
+
+export interface PeerEpochsOptions {
+  /** URLs of KMSs. */
+  readonly peers: readonly string[];
+  /** Makes a public call. The connection proves nothing. */
+  readonly ask: (
+    url: string,
+    method: string,
+    body: Record<string, unknown>,
+    signal: AbortSignal,
+  ) => Promise<JsonFields>;
+  readonly keyring: () => Keyring;
+  /** The applications to compare, in turn. */
+  readonly appIds: () => Iterable<string>;
+  /** By the policy of this KMS. */
+  readonly appEpoch: (appId: string) => Promise<number>;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly log: Log;
+}
+
+type Ask = (method: string, body?: Record<string, unknown>) => Promise<JsonFields>;
+
+interface Findings {
+  /** The epoch of this KMS at the time. */
+  readonly rootEpoch: number;
+  readonly problems: readonly string[];
+  /** True when a peer has proved that it serves a later root. */
+  readonly isBehind: boolean;
+}
+
+/**
+ * Finds replicas that serve other epochs than this one. That is never more than a warning: whoever has a leaked root
+ * could otherwise take every replica out of service.
+ */
+export class PeerEpochs {
+  readonly #options: PeerEpochsOptions;
+  readonly #stopped = new AbortController();
+  readonly #alone = oneAtATime();
+  /** The round in which each application was last found in agreement; -1 after a difference. */
+  readonly #compared = new Map<string, number>();
+  #round = 0;
+  #found: Findings = { rootEpoch: 0, problems: [], isBehind: false };
+
+  constructor(options: PeerEpochsOptions) {
+    this.#options = options;
+  }
+
+  /** As of the last `look`. */
+  get problems(): readonly string[] {
+    return this.#found.rootEpoch === this.#options.keyring().currentEpoch ? this.#found.problems : [];
+  }
+
+  get isBehind(): boolean {
+    return this.problems.length > 0 && this.#found.isBehind;
+  }
+
+  /** Asks every peer once. Never rejects: one that gives no answer disagrees with nobody. */
+  look(): Promise<void> {
+    return this.#alone(async () => {
+      const { peers, log } = this.#options;
+      if (peers.length === 0) return;
+      const keyring = this.#options.keyring();
+      const apps = this.#nextApps();
+      const found = await Promise.all(peers.map((url) => this.#compare(url, keyring, apps).catch(() => [])));
+      const problems = found.flat().map(({ text }) => text);
+      for (const text of problems) if (!this.problems.includes(text)) log.warn({}, text);
+      this.#found = {
+        rootEpoch: keyring.currentEpoch,
+        problems,
+        isBehind: found.flat().some(({ isAhead }) => isAhead),
+      };
+    });
+  }
+
+  close(): void {
+    this.#stopped.abort();
+  }
+
+  /** Those that differed come first, then those that were never compared. */
+  #nextApps(): readonly string[] {
+    const last = (appId: string): number => this.#compared.get(appId) ?? 0;
+    const apps = [...this.#options.appIds()].toSorted((a, b) => last(a) - last(b)).slice(0, APPS_PER_ROUND);
+    this.#round++;
+    for (const appId of apps) this.#compared.set(appId, this.#round);
+    return apps;
+  }
+
+  async #compare(
+    url: string,
+    keyring: Keyring,
+    apps: readonly string[],
+  ): Promise<readonly { text: string; isAhead?: boolean }[]> {
+    const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(PATIENCE_MS)]);
+    const ask: Ask = (method, body = {}) => this.#options.ask(url, method, body, signal);
+    const { currentEpoch: own, current } = keyring;
+    const isOwn = (roots: readonly string[], epoch: number): boolean =>
+      roots[epoch] === hex(keyring.at(epoch).k256.publicKey);
+    let roots = await rootsOf(ask);
+    if (!isOwn(roots, 0)) return [];
+    let links: readonly string[] = [];
+    if (roots.length - 1 !== own) {
+      // This call also makes an idle peer ask its policy, and activate a root that has just become current.
+      links = await ask('GetTempCaCert').then(
+        (answer) => answer.strings('root_links', MAX_ROOT_LINKS, 'optional'),
+        () => [],
+      );
+      roots = await rootsOf(ask);
+    }
+    const theirs = roots.length - 1;
+    const common = Math.min(own, theirs);
+    if (!isOwn(roots, common))
+      return [{ text: `${url} has another root for epoch ${common} than this KMS: ${ADVICE}` }];
+    if (theirs === own) return (await this.#compareApps(url, ask, keyring, apps)).map((text) => ({ text }));
+    const isAhead = !equalBytes(followRootLinks(current.rootCaKey.spki, links), current.rootCaKey.spki);
+    // Link certificates reach only so far back.
+    if (theirs > own && !isAhead && theirs - own <= MAX_ROOT_LINKS) return [];
+    return [{ text: `${url} serves root epoch ${theirs}, and this KMS epoch ${own}: ${ADVICE}`, isAhead }];
+  }
+
+  /** The root signs the epoch with an application's public key. */
+  async #compareApps(url: string, ask: Ask, { current }: Keyring, apps: readonly string[]): Promise<readonly string[]> {
+    const { appEpoch, clock } = this.#options;
+    const problems: string[] = [];
+    for (const appId of apps) {
+      try {
+        const answer = await ask('GetSealedEnvPubKey', { app_id: appId });
+        const request = { appId: Buffer.from(appId, 'hex'), legacy: false, now: clock() };
+        const theirs = verifySealingKey(answer, current.k256.publicKey, request).epochs?.appEpoch ?? 0;
+        const own = await appEpoch(appId);
+        if (theirs === own) continue;
+        this.#compared.set(appId, -1);
+        problems.push(`${url} serves app epoch ${theirs} of ${appId}, and this KMS epoch ${own}: ${ADVICE}`);
+      } catch {
+        // The peer is older than this call, or does not know the application.
+      }
+    }
+    return problems;
+  }
+}
+
+/** The secp256k1 roots up to the current one, hex. */
+async function rootsOf(ask: Ask): Promise<readonly string[]> {
+  const meta = await ask('GetMeta');
+  return [...meta.strings('earlier_k256_pubkeys', MAX_ROOTS, 'optional'), meta.string('k256_pubkey')];
+}
