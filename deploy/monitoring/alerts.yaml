@@ -92,6 +92,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Another replica has lost audit records, or its whole log. Run dstack audit verify --checkpoint on its log.
+      - alert: DstackKmsRootEpochsDiffer
+        expr: max by (job) (dstack_kms_root_epoch) != min by (job) (dstack_kms_root_epoch)
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: Replicas serve different root epochs, so a key depends on who answers. Run dstack kms epochs on each.
       - alert: DstackKmsTcbUpdateNeeded
         expr: dstack_kms_tcb_hosts{state=~"announced|grace"} > 0
         for: 15m

@@ -17,7 +17,7 @@ import { trySnpMinimum } from './sev-snp.js';
 import type { Trial } from './trial.js';
 
 /**
- * `dstack kms check`: whether a KMS with this configuration would find all it needs. Changes nothing, and reads no key.
+ * `dstack kms check`: whether a KMS with this configuration would find all it needs. Changes nothing.
  * @param file as for `dstack kms --config`, or null
  */
 export async function checkKms(
