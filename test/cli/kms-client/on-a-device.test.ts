@@ -82,7 +82,14 @@ it('get-keys and get-key get keys from a KMS that verifies images', async ({ ski
   };
   const lines: string[] = [];
   const print = (line: string): void => void lines.push(line);
-  const io = { readFile, now: clock, out: print, err: print, write: () => undefined, isTerminal: true };
+  const io = {
+    readFile: (path: string) => readFile(path),
+    now: clock,
+    out: print,
+    err: print,
+    write: () => undefined,
+    isTerminal: true,
+  };
   const outcome = async (run: Promise<number>): Promise<string> => `${await run} ${lines.splice(0).join(' ')}`;
   const shared = sharing({ vm_config: vmConfig });
   const { key } = await getKey(port, machineOf(APP, { imageHash, vmConfig }));

@@ -36,7 +36,7 @@ export async function doctor(
   { now = clock, ...more }: Partial<Surroundings> & { readonly now?: () => number } = {},
 ) {
   const options = { kmsUrl: [], root: [], pccs: [], certificateHost: [], amdKds: DEFAULT_AMD_KDS_URL, ...given };
-  const io = { readFile, now, out: () => undefined, err: () => undefined };
+  const io = { readFile: (path: string) => readFile(path), now, out: () => undefined, err: () => undefined };
   const { status, text, json } = await runDoctor(options, { io, environment: {}, ...more });
   const { checks, mend } = json as { checks: readonly Check[]; mend: Check | null };
   const statuses = Object.fromEntries(checks.map((check) => [check.subject, check.status]));

@@ -77,7 +77,7 @@ export async function verify(
   const lines: string[] = [];
   const given = { file, at: null, reportData: null, json: false, ...trust, ...options };
   const status = await runVerify(given, {
-    readFile,
+    readFile: (path: string) => readFile(path),
     now: clock,
     out: (line) => lines.push(line),
     err: () => undefined,
