@@ -48,9 +48,12 @@ export class OwnVerdict {
     this.#options = options;
   }
 
-  /** @throws what making, verifying and appraising evidence throws */
-  async bootInfo(): Promise<BootInfo> {
-    const { appraisal, authorizer, accepted } = this.#options;
+  /**
+   * @param authorizer is asked for the minimum firmware of SEV-SNP
+   * @throws what making, verifying and appraising evidence throws
+   */
+  async bootInfo(authorizer: AppAuthorizer = this.#options.authorizer): Promise<BootInfo> {
+    const { appraisal, accepted } = this.#options;
     const verdict = await this.#current();
     const { verified, info } = verdict;
     // On SEV-SNP the TCB status depends on the policy, which may have changed.

@@ -20,7 +20,7 @@ export interface SelfAuthorization {
    * @throws ServiceError INTERNAL_ERROR: the KMS, not its caller, is at fault
    */
   check(operation?: KmsOperation): Promise<void>;
-  /** For calls that anybody may make: reuses an answer for a second. @throws as `check` */
+  /** For calls that anybody may make: reuses an answer for a second, or longer on a chain. @throws as `check` */
   checkRecent(): Promise<void>;
   /**
    * As `checkRecent`, and checks the platform gate for this KMS's own platform.
@@ -54,20 +54,23 @@ export function exportsOnly(full: SelfAuthorization, authorizer: AppAuthorizer):
 export interface SelfAuthorizationOptions extends ReleaseGates {
   readonly verdict: OwnVerdict;
   readonly authorizer: AppAuthorizer;
+  /** Asked in its place for calls that anybody may make. */
+  readonly forAnybody?: AppAuthorizer;
 }
 
 /** The policy is asked for every release. */
 export function createSelfAuthorization({
   verdict,
   authorizer,
+  forAnybody = authorizer,
   ...gates
 }: SelfAuthorizationOptions): SelfAuthorization {
-  const authorized = async (operation: KmsOperation = 'kms_serve'): Promise<BootInfo> => {
-    const info = await verdict.bootInfo().catch((cause: unknown) => {
+  const authorized = async (policy: AppAuthorizer, operation: KmsOperation = 'kms_serve'): Promise<BootInfo> => {
+    const info = await verdict.bootInfo(policy).catch((cause: unknown) => {
       throw failed('KMS self authorization failed: Failed to load cached self boot info', cause);
     });
     try {
-      await authorizer.authorizeKms(info, operation);
+      await policy.authorizeKms(info, operation);
       return info;
     } catch (cause) {
       throw failed(
@@ -76,9 +79,9 @@ export function createSelfAuthorization({
       );
     }
   };
-  const recent = new Recent(authorized, { maxAgeMs: PUBLIC_ANSWER_MS });
+  const recent = new Recent(() => authorized(forAnybody), { maxAgeMs: PUBLIC_ANSWER_MS });
   return {
-    check: async (operation) => void (await authorized(operation)),
+    check: async (operation) => void (await authorized(authorizer, operation)),
     checkRecent: async () => void (await recent.get()),
     checkGate: async () => assertGateOpen((await recent.get()).teeVariant, gates),
   };

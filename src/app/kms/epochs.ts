@@ -74,7 +74,8 @@ export async function openEpochs(
   const guard = new EpochGuard(served, policy.authorizer, log);
   const peers = peerEpochs(services, live, guard);
   const rotation = new RootRotation(live, { ...services, served, guard, next, peers, record: hooks.record });
-  const follower = new RootFollower(live, rotation, { ...services, served });
+  const polled = { authorizer: policy.forAnybody ?? policy.authorizer };
+  const follower = new RootFollower(live, rotation, { ...services, served, policy: polled });
   const audits = new EpochAudits(services, directory);
   let timer: NodeJS.Timeout | undefined;
   services.closeToo(async () => {

@@ -155,8 +155,9 @@ function dependencies(
   const binding = bindingOwnApplication(policy.authorizer, keyring.currentEpoch, [stored.rpcCert, rpcCert]);
   const authorizer = epochs.guarded(binding, keyring);
   const rules = { ...services.rules, authorizer };
-  const full = createSelfAuthorization({ ...rules, verdict });
-  const self = config.enforceSelfAuthorization ? full : exportsOnly(full, authorizer);
+  const forAnybody = policy.forAnybody === undefined ? authorizer : epochs.guarded(policy.forAnybody, keyring);
+  const full = createSelfAuthorization({ ...rules, forAnybody, verdict });
+  const self = config.enforceSelfAuthorization ? full : exportsOnly(full, forAnybody);
   const reserved = new ReservedNames([
     ...('shareDomain' in config.evidence ? [] : [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '']),
     ...config.rpc.altNames,
