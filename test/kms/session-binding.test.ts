@@ -73,6 +73,14 @@ beforeEach(() => {
   now = NOW;
 });
 
+it('is not bound by another device with the same ids and measurements', async () => {
+  const [{ session, caller }, sessions] = [await connection(1), bindings()];
+  const platform = { ...caller.platform, ppid: new Uint8Array(16).fill(7) };
+  await expect(
+    sessions.bind(session, { ...caller, platform }, await proof(sessions.challenge(session))),
+  ).rejects.toMatchObject({ code: 'SESSION_OTHER_MACHINE' });
+});
+
 describe('SessionBindings', () => {
   it('binds a connection for as long as evidence of it counts', async () => {
     const { session, caller } = await connection(1);

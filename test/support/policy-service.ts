@@ -27,6 +27,8 @@ export class PolicyService {
   tickets: readonly string[] | null = null;
   /** Reasons for which it refuses everybody, by operation. */
   refusals: Readonly<Record<string, string>> = {};
+  /** A root epoch that nobody may ask for; null for none. */
+  closedRootEpoch: number | null = null;
   /** All requests since the last `take`. */
   #asked: PolicyRequest[] = [];
   readonly #server: Server;
@@ -81,9 +83,10 @@ export class PolicyService {
     };
   }
 
-  #objection({ operation, launchTicketHash }: PolicyRequest['body']): string {
+  #objection({ operation, launchTicketHash, requestedRootEpoch }: PolicyRequest['body']): string {
     const refusal = this.refusals[String(operation)];
     if (refusal !== undefined) return refusal;
+    if (this.closedRootEpoch !== null && requestedRootEpoch === this.closedRootEpoch) return 'not in that epoch';
     if (operation === 'kms_bootstrap') return '';
     if (this.rootEpochHash === NO_ROOTS) return 'Root epoch not registered';
     if (this.tickets === null || operation === 'kms_serve' || operation === 'kms_export_keys') return '';

@@ -1,0 +1,62 @@
+// A well-formed call of each method that gives away a key or a certificate.
+import { randomBytes } from 'node:crypto';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { randomP256Key } from '../../../src/crypto/p256.js';
+import { certificateReportData } from '../../../src/crypto/report-data.js';
+import { svidReportData } from '../../../src/crypto/svid-report-data.js';
+import { signCsr } from '../../../src/x509/csr.js';
+
+export interface Asker {
+  /** Makes the evidence in a request, given the report data; null to send none. */
+  readonly machine: EvidenceSource | null;
+  /** As from GetIdentityBundle. */
+  readonly challenge: Uint8Array;
+}
+
+interface Row {
+  readonly request: (asker: Asker) => Promise<Record<string, Uint8Array | string | number>>;
+  /** A member of the answer that holds what is released. */
+  readonly gives: string;
+}
+
+const key = randomP256Key(randomBytes);
+const evidence = async ({ machine }: Asker, reportData: Uint8Array): Promise<Uint8Array> =>
+  machine === null ? new Uint8Array() : encodeAttestation(await machine.attest(reportData));
+const CERTIFICATE = {
+  organization: null,
+  subject: 'app.example',
+  subjectAltNames: [],
+  serverAuth: true,
+  clientAuth: true,
+  withAttestation: false,
+  withAppInfo: false,
+  notBefore: null,
+  notAfter: null,
+};
+
+export const RELEASING = {
+  'KMS.GetKey': { request: async () => ({ name: 'a' }), gives: 'key' },
+  'KMS.GetAppKey': { request: async () => ({ api_version: 1 }), gives: 'disk_crypt_key' },
+  'KMS.SignCert': {
+    request: async (asker) => ({
+      api_version: 2,
+      ...signCsr(key, CERTIFICATE, await evidence(asker, certificateReportData(key.spki))),
+    }),
+    gives: 'certificate_chain',
+  },
+  'KMS.IssueSvid': {
+    async request(asker) {
+      const { challenge } = asker;
+      const reportData = svidReportData(key.spki, challenge);
+      const attestation = await evidence(asker, reportData);
+      return { public_key: key.spki, challenge, attestation, signature: key.sign(reportData) };
+    },
+    gives: 'certificate',
+  },
+  'KMS.GetKmsKey': { request: async () => ({}), gives: 'keys' },
+  'Admin.GetKmsKey': { request: async () => ({}), gives: 'keys' },
+  'Admin.CreateBackup': { request: async () => ({}), gives: 'backup' },
+} satisfies Record<string, Row>;
+
+export type ReleasingMethod = keyof typeof RELEASING;
