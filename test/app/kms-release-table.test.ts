@@ -30,7 +30,7 @@ const RELEASES_NOTHING = {
   KMS: 'GetAppEnvEncryptPubKey GetSealedEnvPubKey GetMeta GetTempCaCert GetIdentityBundle GetSessionEvidence GetSessionChallenge BindSession',
   ReadOnly: 'GetMeta GetAppEnvEncryptPubKey GetSealedEnvPubKey',
   Admin:
-    'ClearImageCache GetStatus Reload Drain ListRefusals SetHandoverWindow ListRootEpochs CreateRootEpoch FetchRootEpochs GetSessionEvidence GetSessionChallenge BindSession',
+    'ClearImageCache GetStatus Reload Drain ListRefusals SetHandoverWindow ListRootEpochs CreateRootEpoch FetchRootEpochs DiscardRootEpoch RollBackEpoch GetSessionEvidence GetSessionChallenge BindSession',
   Onboard: 'Bootstrap Onboard GetAttestationInfo GetRestoreKey SubmitShare GetSetupStatus Finish',
 };
 
@@ -86,7 +86,11 @@ const UNBOUND = 'session is not bound';
 
 const TABLE: readonly (readonly [string, Case, Answers])[] = [
   ['nothing is wrong', {}, { all: RELEASED }],
-  ['the KMS may not serve', refusing('kms_serve'), { all: SELF, ...exports(RELEASED) }],
+  [
+    'the KMS may not serve',
+    refusing('kms_serve'),
+    { all: SELF, ...handovers(RELEASED), 'Admin.CreateBackup': 'the policy says no' },
+  ],
   ['the KMS may not export', refusing('kms_export_keys'), { all: RELEASED, ...exports(SELF) }],
   [
     'the KMS may do neither, and self-authorization is off',
