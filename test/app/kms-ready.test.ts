@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { createServer, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { connect } from 'node:http2';
@@ -111,17 +112,29 @@ describe('a KMS is ready', () => {
     expect(policy.asked.length).toBeLessThan(5);
   });
 
-  it('until a certificate has ended, with a warning when the clock was set back', async () => {
-    let now = NOW;
-    const { ready } = await startKms({}, () => now);
-    const years = (count: number): number => count * 365 * 86_400;
-    now = NOW + years(9.95);
-    expect((await ready())[1]).toMatchObject({ certificates: 'warning' });
-    now = NOW + years(11);
-    expect(await ready()).toMatchObject([503, { certificates: 'failed' }]);
-    now = NOW;
-    expect(await ready()).toEqual([200, { clock: 'warning' }]);
-  });
+  it.each([true, false])(
+    'beyond the end of its first CAs, with a warning when the clock was set back (attested: %s)',
+    async (attested) => {
+      let now = NOW;
+      const { ready, client } = await startKms(
+        { attest_rpc_cert: attested, enforce_self_authorization: false },
+        () => now,
+      );
+      const authorities = async (): Promise<X509Certificate[]> => {
+        const answer = (await client.call('GetTempCaCert')).json();
+        return ['ca_cert', 'temp_ca_cert'].map((name) => new X509Certificate(String(answer[name])));
+      };
+      const first = await authorities();
+      now = NOW + 11 * 365 * 86_400;
+      await expect.poll(async () => (await ready())[1]['certificates'], { timeout: 20_000 }).toBeUndefined();
+      for (const [at, renewed] of (await authorities()).entries()) {
+        expect(Date.parse(renewed.validTo) / 1000).toBeGreaterThan(now + 9 * 365 * 86_400);
+        expect(first[at]?.publicKey.equals(renewed.publicKey)).toBe(true);
+      }
+      now = NOW;
+      expect(await ready()).toEqual([200, { clock: 'warning' }]);
+    },
+  );
 });
 
 it('a KMS warns when its clock is behind the time of its last start', async () => {

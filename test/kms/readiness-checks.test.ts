@@ -1,6 +1,8 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { watchServingKms } from '../../src/kms/readiness/checks.js';
 import { Readiness } from '../../src/kms/readiness/readiness.js';
+import { certificatePem } from '../../src/x509/pem.js';
+import { issueRootCa } from '../../src/x509/profiles.js';
 import { keys } from '../support/kms/root-keys.js';
 
 const [DAY, MIB] = [86_400, 1024 * 1024];
@@ -9,6 +11,7 @@ const earlierCert = keys.rootCa.certificatePem;
 function watched(maxAgeSeconds: number | null = null) {
   const state = { issuedAt: 0, oldestSeconds: 0, firstEndSeconds: 30 * DAY, now: 1_800_000_000 };
   const audit = { problem: null, nextProblem: null, freeBytes: 1024 * MIB };
+  const shown = new Map<string, string>();
   const readiness = new Readiness();
   const config = {
     enforceSelfAuthorization: true,
@@ -22,13 +25,13 @@ function watched(maxAgeSeconds: number | null = null) {
       sources: { state: () => state },
       clock: () => state.now,
     } as never,
-    { self: { checkRecent: async () => undefined }, shown: new Map(), earlierCert, audit } as never,
+    { self: { checkRecent: async () => undefined }, shown, earlierCert, audit } as never,
   );
   const said = async (): Promise<string> =>
     (await readiness.report()).checks
       .flatMap(({ status, reason }) => (status === 'ok' ? [] : `${status}: ${reason}`))
       .join();
-  return { state, audit, said };
+  return { state, audit, shown, said };
 }
 
 it.each([
@@ -42,6 +45,14 @@ it.each([
   const { state, said } = watched(maxAge);
   state.firstEndSeconds = days * DAY;
   expect(await said()).toBe(expected);
+});
+
+it('warns of a certificate that could not be renewed, and fails once it has ended', async () => {
+  const { state, shown, said } = watched();
+  shown.set('root-ca', certificatePem(issueRootCa(keys.rpcKey, { notBefore: 0, notAfter: state.now + 20 * DAY })));
+  expect(await said()).toBe('warning: a certificate ends soon');
+  state.now += 21 * DAY;
+  expect(await said()).toBe('failed: a certificate has ended');
 });
 
 it('warns of a disk that fills while the next file still fits', async () => {

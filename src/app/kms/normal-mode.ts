@@ -106,7 +106,6 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
       // A root may have been activated while the ports were opening.
       replaceIdentity(identity);
       epochs.start();
-      if (!config.attestRpcCert) return listener;
       const makeIdentity = async (): Promise<TlsIdentity> => identityOf(await live.renew(), shown);
       const renewal = { makeIdentity, clock, recovery: () => sources.recovery(), log };
       return new CertificateRenewal({ ...listener, replaceIdentity }, first.rpcCert, renewal).listener;

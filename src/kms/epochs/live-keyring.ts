@@ -2,6 +2,7 @@ import { oneAtATime } from '../../cache/one-at-a-time.js';
 import { hex } from '../../encoding/hex.js';
 import { messageChain } from '../../errors/base.js';
 import { invalidArgument } from '../../errors/service-error.js';
+import { certificateEnd } from '../../x509/certificate-end.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 import type { StoredKeySet } from '../key-store.js';
 import { hashesOf, Keyring, rootEpochHash } from '../keyring.js';
@@ -10,6 +11,9 @@ import { storedRoot } from '../onboard/generate-keys.js';
 import type { RootEpoch } from '../root-keys.js';
 import type { ServedEpochs } from './served-epochs.js';
 import { loadRoots, type RootServices, type ServedRoots, serveRoots } from './served-roots.js';
+
+/** Seconds that a new CA certificate must gain. Once the stored one ends soon, every renewal issues another. */
+const WORTH_REPLACING = 365 * 86_400;
 
 type KeyringServices = RootServices & { readonly served: ServedEpochs };
 
@@ -109,11 +113,14 @@ export class LiveKeyring {
     return this.#change(() => task(this.keyring));
   }
 
-  /** The served roots with a new TLS certificate. @throws as `serveRoots` */
+  /** The served roots with a new TLS certificate, and new CA certificates where those end soon. @throws as `serveRoots` */
   renew(): Promise<ServedRoots> {
     return this.#change(async () => {
-      const { rpcCert, links } = await serveRoots(this.#stored, this.keyring.currentEpoch, 'running', this.#services);
-      this.#served = { ...this.#served, rpcCert, links };
+      const next = await serveRoots(this.#stored, this.keyring.currentEpoch, 'running', this.#services);
+      const gained = (ca: 'rootCa' | 'tmpCa'): number =>
+        certificateEnd(next.keys[ca].certificatePem) - certificateEnd(this.#served.keys[ca].certificatePem);
+      if (Math.max(gained('rootCa'), gained('tmpCa')) > WORTH_REPLACING) await this.#publish(next);
+      else this.#served = { ...this.#served, rpcCert: next.rpcCert, links: next.links };
       return this.#served;
     });
   }
