@@ -39,6 +39,8 @@ export interface KmsDependencies {
   readonly environment: EnvEncryptKeys;
   readonly tempCa: () => Promise<TempCa>;
   readonly meta: () => Promise<Meta>;
+  /** See `RootRotation.servedLater`. */
+  readonly servedLater: () => Uint8Array[];
   readonly sessions: SessionBindings;
   readonly readiness: () => Promise<ReadinessReport>;
 }
@@ -161,8 +163,8 @@ function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {
     ),
 
     getMeta: anonymous(async () => {
-      const { meta, release } = current();
-      return metaResponse(await meta(), release);
+      const { meta, release, servedLater } = current();
+      return metaResponse(await meta(), release, servedLater());
     }),
   };
 }
@@ -191,6 +193,7 @@ function attestedAndBound(sessions: SessionBindings): typeof attested {
 function metaResponse(
   meta: Meta,
   { keyring, rules }: ReleaseDependencies,
+  laterK256Pubkeys: Uint8Array[],
 ): MessageInitShape<typeof GetMetaResponseSchema> {
   const { development, bootstrapInfo, audit } = meta;
   const { gatewayAppId, kmsContractAddress, chainId, appImplementation } = meta.authorizer;
@@ -203,6 +206,7 @@ function metaResponse(
     osImageVerification: rules.images !== null,
     authApiInfo: meta.authorizer.authApiInfo ?? '',
     earlierK256Pubkeys: keyring.epochs.slice(0, keyring.currentEpoch).map(({ k256 }) => k256.publicKey),
+    laterK256Pubkeys,
     ...(gatewayAppId === null ? {} : { gatewayAppId }),
     ...(kmsContractAddress === null ? {} : { kmsContractAddress }),
     ...(chainId === null ? {} : { chainId }),

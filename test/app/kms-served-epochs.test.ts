@@ -97,6 +97,19 @@ it('a replica refuses a second root for an epoch that it has served', async () =
   await expect(a.key(APP)).rejects.toThrow();
 }, 120_000);
 
+it('a replica that never served a root learns from its peer that the number is taken', async () => {
+  const a = await Replica.bootstrap([APP]);
+  const [yesterday, b] = [a.policy, await a.join()];
+  await b.epochs('CreateRootEpoch');
+  const { k256_pubkey: root } = await a.rotate();
+  a.policy = yesterday;
+  await rollBackEpoch(a.call, { rootEpoch: 0 });
+  const says = `has served root ${root} as epoch 1`;
+  expect((await b.epochs()).problems).toEqual([containing(says)]);
+  expect((await b.epochs('DiscardRootEpoch')).problems).toEqual([]);
+  await expect(b.epochs('CreateRootEpoch')).rejects.toThrow(says);
+}, 120_000);
+
 it('an app epoch does not go back, also after a restart, and other applications are served', async () => {
   const kms = await Replica.bootstrap([APP, OTHER]);
   const [yesterday, first, appId] = [kms.policy, await kms.key(APP), hex(APP.appId)];

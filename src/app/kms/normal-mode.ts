@@ -191,6 +191,7 @@ function dependencies(
       clock,
       random,
     }),
+    servedLater: () => epochs.rotation.servedLater(),
     readiness: () => readiness.report(),
   };
 }

@@ -30,7 +30,11 @@ export interface RotationServices extends Pick<RollbackServices, 'served' | 'rec
   readonly guard: EpochGuard;
   readonly next: NextActivation;
   /** The other replicas. `look` asks them, and never rejects. */
-  readonly peers: { look(): Promise<void>; readonly problems: readonly string[]; readonly isBehind: boolean };
+  readonly peers: {
+    look(): Promise<void>;
+    readonly problems: readonly string[];
+    readonly nextEpochInUse: string | null;
+  };
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
   /** With the policy itself: a KMS that lacks the current root must still be able to ask it. */
   readonly rules: AdmissionRules;
@@ -95,6 +99,12 @@ export class RootRotation {
     };
   }
 
+  /** The secp256k1 public keys of the roots after the current one that were served before a rollback. */
+  servedLater(): Uint8Array[] {
+    const { epochs, currentEpoch } = this.#live.keyring;
+    return epochs.slice(currentEpoch + 1, this.#services.served.highestRootEpoch + 1).map(({ k256 }) => k256.publicKey);
+  }
+
   /** The applications whose epoch went back, a sentence each. */
   appSetbacks(): readonly string[] {
     const all = this.#services.guard.setbacks();
@@ -149,7 +159,8 @@ export class RootRotation {
       const epoch = nextEpoch(confirmed, config.persist);
       assertUnlisted(epoch, head);
       await peers.look();
-      if (peers.isBehind) throw invalidArgument(`root epoch ${epoch} is in use already: ${peers.problems.join('; ')}`);
+      if (peers.nextEpochInUse !== null)
+        throw invalidArgument(`root epoch ${epoch} is in use already: ${peers.nextEpochInUse}`);
       await this.#live.add(epoch, await generateNextRoot(evidence, random, clock()));
     });
   }

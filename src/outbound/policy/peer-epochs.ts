@@ -12,7 +12,7 @@ const PATIENCE_MS = 5_000;
 /** Applications that are compared in one round. */
 const APPS_PER_ROUND = 8;
 const MAX_ROOTS = 1000;
-const ADVICE = 'give every replica the same policy';
+const K256_KEY = /^[0-9a-f]{66}$/;
 
 export interface PeerEpochsOptions {
   /** URLs of KMSs. */
@@ -36,13 +36,19 @@ export interface PeerEpochsOptions {
 
 type Ask = (method: string, body?: Record<string, unknown>) => Promise<JsonFields>;
 
-interface Findings {
-  /** The epoch of this KMS at the time. */
-  readonly rootEpoch: number;
-  readonly problems: readonly string[];
-  /** True when a peer has proved that it serves a later root. */
-  readonly isBehind: boolean;
+interface Finding {
+  readonly text: string;
+  /** False for what is wrong only once this KMS makes a root. */
+  readonly isProblem: boolean;
+  /** True when the peer has served the epoch after the current one of this KMS. */
+  readonly usesNextEpoch: boolean;
 }
+
+const disagreement = (text: string, usesNextEpoch = false): Finding => ({
+  text: `${text}: give every replica the same policy`,
+  isProblem: true,
+  usesNextEpoch,
+});
 
 /**
  * Finds replicas that serve other epochs than this one. That is never more than a warning: whoever has a leaked root
@@ -55,7 +61,8 @@ export class PeerEpochs {
   /** The round in which each application was last found in agreement; -1 after a difference. */
   readonly #compared = new Map<string, number>();
   #round = 0;
-  #found: Findings = { rootEpoch: 0, problems: [], isBehind: false };
+  /** With the epoch of this KMS at the time. */
+  #found: { readonly rootEpoch: number; readonly findings: readonly Finding[] } = { rootEpoch: 0, findings: [] };
 
   constructor(options: PeerEpochsOptions) {
     this.#options = options;
@@ -63,11 +70,12 @@ export class PeerEpochs {
 
   /** As of the last `look`. */
   get problems(): readonly string[] {
-    return this.#found.rootEpoch === this.#options.keyring().currentEpoch ? this.#found.problems : [];
+    return this.#findings.filter(({ isProblem }) => isProblem).map(({ text }) => text);
   }
 
-  get isBehind(): boolean {
-    return this.problems.length > 0 && this.#found.isBehind;
+  /** Why a new root would give the next epoch a second key; null if no peer says so. */
+  get nextEpochInUse(): string | null {
+    return this.#findings.find(({ usesNextEpoch }) => usesNextEpoch)?.text ?? null;
   }
 
   /** Asks every peer once. Never rejects: one that gives no answer disagrees with nobody. */
@@ -78,18 +86,18 @@ export class PeerEpochs {
       const keyring = this.#options.keyring();
       const apps = this.#nextApps();
       const found = await Promise.all(peers.map((url) => this.#compare(url, keyring, apps).catch(() => [])));
-      const problems = found.flat().map(({ text }) => text);
-      for (const text of problems) if (!this.problems.includes(text)) log.warn({}, text);
-      this.#found = {
-        rootEpoch: keyring.currentEpoch,
-        problems,
-        isBehind: found.flat().some(({ isAhead }) => isAhead),
-      };
+      const known = this.problems;
+      this.#found = { rootEpoch: keyring.currentEpoch, findings: found.flat() };
+      for (const text of this.problems) if (!known.includes(text)) log.warn({}, text);
     });
   }
 
   close(): void {
     this.#stopped.abort();
+  }
+
+  get #findings(): readonly Finding[] {
+    return this.#found.rootEpoch === this.#options.keyring().currentEpoch ? this.#found.findings : [];
   }
 
   /** Those that differed come first, then those that were never compared. */
@@ -101,17 +109,13 @@ export class PeerEpochs {
     return apps;
   }
 
-  async #compare(
-    url: string,
-    keyring: Keyring,
-    apps: readonly string[],
-  ): Promise<readonly { text: string; isAhead?: boolean }[]> {
+  async #compare(url: string, keyring: Keyring, apps: readonly string[]): Promise<readonly Finding[]> {
     const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(PATIENCE_MS)]);
     const ask: Ask = (method, body = {}) => this.#options.ask(url, method, body, signal);
     const { currentEpoch: own, current } = keyring;
     const isOwn = (roots: readonly string[], epoch: number): boolean =>
       roots[epoch] === hex(keyring.at(epoch).k256.publicKey);
-    let roots = await rootsOf(ask);
+    let { roots, later } = await rootsOf(ask);
     if (!isOwn(roots, 0)) return [];
     let links: readonly string[] = [];
     if (roots.length - 1 !== own) {
@@ -120,23 +124,28 @@ export class PeerEpochs {
         (answer) => answer.strings('root_links', MAX_ROOT_LINKS, 'optional'),
         () => [],
       );
-      roots = await rootsOf(ask);
+      ({ roots, later } = await rootsOf(ask));
     }
     const theirs = roots.length - 1;
     const common = Math.min(own, theirs);
-    if (!isOwn(roots, common))
-      return [{ text: `${url} has another root for epoch ${common} than this KMS: ${ADVICE}` }];
-    if (theirs === own) return (await this.#compareApps(url, ask, keyring, apps)).map((text) => ({ text }));
+    if (!isOwn(roots, common)) return [disagreement(`${url} has another root for epoch ${common} than this KMS`)];
+    if (theirs === own)
+      return [...afterRollback(url, later[0], keyring), ...(await this.#compareApps(url, ask, keyring, apps))];
     const isAhead = !equalBytes(followRootLinks(current.rootCaKey.spki, links), current.rootCaKey.spki);
     // Link certificates reach only so far back.
     if (theirs > own && !isAhead && theirs - own <= MAX_ROOT_LINKS) return [];
-    return [{ text: `${url} serves root epoch ${theirs}, and this KMS epoch ${own}: ${ADVICE}`, isAhead }];
+    return [disagreement(`${url} serves root epoch ${theirs}, and this KMS epoch ${own}`, theirs > own)];
   }
 
   /** The root signs the epoch with an application's public key. */
-  async #compareApps(url: string, ask: Ask, { current }: Keyring, apps: readonly string[]): Promise<readonly string[]> {
+  async #compareApps(
+    url: string,
+    ask: Ask,
+    { current }: Keyring,
+    apps: readonly string[],
+  ): Promise<readonly Finding[]> {
     const { appEpoch, clock } = this.#options;
-    const problems: string[] = [];
+    const problems: Finding[] = [];
     for (const appId of apps) {
       try {
         const answer = await ask('GetSealedEnvPubKey', { app_id: appId });
@@ -145,7 +154,7 @@ export class PeerEpochs {
         const own = await appEpoch(appId);
         if (theirs === own) continue;
         this.#compared.set(appId, -1);
-        problems.push(`${url} serves app epoch ${theirs} of ${appId}, and this KMS epoch ${own}: ${ADVICE}`);
+        problems.push(disagreement(`${url} serves app epoch ${theirs} of ${appId}, and this KMS epoch ${own}`));
       } catch {
         // The peer is older than this call, or does not know the application.
       }
@@ -154,8 +163,18 @@ export class PeerEpochs {
   }
 }
 
-/** The secp256k1 roots up to the current one, hex. */
-async function rootsOf(ask: Ask): Promise<readonly string[]> {
+/** @param served the root that the peer served as the next epoch before it went back, hex */
+function afterRollback(url: string, served: string | undefined, { epochs, currentEpoch }: Keyring): readonly Finding[] {
+  if (served === undefined) return [];
+  const pending = epochs[currentEpoch + 1];
+  const text = `${url} has served root ${served} as epoch ${currentEpoch + 1}: register that one, and fetch it`;
+  return [{ text, isProblem: pending !== undefined && hex(pending.k256.publicKey) !== served, usesNextEpoch: true }];
+}
+
+/** The secp256k1 roots up to the current one, and those after it that were served; hex. */
+async function rootsOf(ask: Ask): Promise<{ roots: readonly string[]; later: readonly string[] }> {
   const meta = await ask('GetMeta');
-  return [...meta.strings('earlier_k256_pubkeys', MAX_ROOTS, 'optional'), meta.string('k256_pubkey')];
+  const keys = (name: string): string[] =>
+    meta.strings(name, MAX_ROOTS, 'optional').filter((key) => K256_KEY.test(key));
+  return { roots: [...keys('earlier_k256_pubkeys'), meta.string('k256_pubkey')], later: keys('later_k256_pubkeys') };
 }
