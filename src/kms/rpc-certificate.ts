@@ -2,8 +2,11 @@ import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
 import type { P256Key } from '../crypto/p256.js';
 import { certificateReportData } from '../crypto/report-data.js';
+import { DstackError } from '../errors/base.js';
+import { parseCertificate } from '../x509/certificate.js';
+import { readEvidence } from '../x509/dstack-extensions.js';
 import type { CertificateIssuer } from '../x509/issue.js';
-import { certificatePem } from '../x509/pem.js';
+import { certificatePem, parsePemChain } from '../x509/pem.js';
 import { issueKmsRpc } from '../x509/profiles.js';
 import { defaultValidity } from '../x509/validity.js';
 import type { OwnEvidence } from './own-evidence.js';
@@ -39,4 +42,15 @@ export async function makeRpcCertificate({
   return certificatePem(
     issueKmsRpc({ domain, altNames, spki: key.spki, attestation, validity: defaultValidity(now) }, rootCa),
   );
+}
+
+/** The versioned attestation in a TLS certificate (PEM); null where it has none that can be read. */
+export function attestationIn(pem: string): Uint8Array | null {
+  try {
+    const evidence = readEvidence(parseCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array()));
+    return evidence?.kind === 'versioned' ? evidence.attestation : null;
+  } catch (error) {
+    if (error instanceof DstackError) return null;
+    throw error;
+  }
 }

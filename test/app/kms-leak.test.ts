@@ -12,6 +12,7 @@ import { sessionReportData } from '../../src/crypto/session-report-data.js';
 import { freePort } from '../../src/dev/free-port.js';
 import { hex } from '../../src/encoding/hex.js';
 import { decodeAttestation } from '../../src/attestation/wire/decode.js';
+import { attestationIn } from '../../src/kms/rpc-certificate.js';
 import { parseCertificate } from '../../src/x509/certificate.js';
 import { signCsr } from '../../src/x509/csr.js';
 import { certificatePem } from '../../src/x509/pem.js';
@@ -134,9 +135,10 @@ it('a later root certifies only keys that are not stored, and another one at eac
   const activated = shownBy(await connect(kms.port));
   const restarted = shownBy(await connect(await serving(await restart(kms))));
   expect(new Set([stored, spkiOf(activated), spkiOf(restarted)]).size).toBe(3);
-  expect(copyOf(kms)).toEqual(copy);
+  const kept = copyOf(kms);
+  expect([kept.key, attestationIn(kept.cert)]).toEqual([copy.key, attestationIn(copy.cert)]);
   const root = createPublicKey({ key: Buffer.from(next.ca_pubkey, 'hex'), format: 'der', type: 'spki' });
-  expect([activated, restarted, new X509Certificate(copy.cert)].map((leaf) => leaf.verify(root))).toEqual([
+  expect([activated, restarted, new X509Certificate(kept.cert)].map((leaf) => leaf.verify(root))).toEqual([
     true,
     true,
     false,
@@ -162,6 +164,8 @@ it('a renewed certificate of a later root fits the key in memory', async () => {
   await expect
     .poll(async () => shownBy(await connect(port)).validTo, { timeout: 20_000, interval: 300 })
     .not.toBe(first.validTo);
+  const stored = new X509Certificate(copyOf(kms).cert);
+  expect(Date.parse(stored.validTo), 'the stored one tells the time too').toBeGreaterThan(Date.parse(first.validTo));
 });
 
 it('a joining KMS that requires bound sessions gives its token to no server with a copied TLS key', async () => {

@@ -1,9 +1,12 @@
 import { perObject } from '../../cache/per-object.js';
 import { type P256Key, randomP256Key } from '../../crypto/p256.js';
+import { p256KeyFromPem } from '../../crypto/p256-pem.js';
 import { hex } from '../../encoding/hex.js';
 import { messageChain } from '../../errors/base.js';
 import { KeyStoreError } from '../../errors/key-store-error.js';
 import type { Log } from '../../log/log.js';
+import { certificatePem } from '../../x509/pem.js';
+import { issueKmsRpc } from '../../x509/profiles.js';
 import { issueRootLinks } from '../../x509/root-links.js';
 import { defaultValidity } from '../../x509/validity.js';
 import type { CertificateFile, KeyStore, StoredKeySet } from '../key-store.js';
@@ -12,6 +15,7 @@ import { loadRoot, loadRootKeys } from '../load-root-keys.js';
 import type { OwnEvidence } from '../own-evidence.js';
 import { type RefreshedCertificates, refreshCertificates } from '../refresh-certificates.js';
 import type { RootEpoch, RootKeys } from '../root-keys.js';
+import { attestationIn } from '../rpc-certificate.js';
 import { allRoots, asNewest } from './stored-roots.js';
 
 /** What a KMS serves with while one root is current. Immutable: a call never sees two roots. */
@@ -64,8 +68,11 @@ export async function serveRoots(
   const loaded = withTlsKey(loadRootKeys(stored), epoch, services);
   // `root-ca.crt` belongs to the newest root on the disk, which a running KMS may be changing.
   const ownsRootFile = moment === 'start' && earlier === undefined;
-  const writes = { 'root-ca.crt': ownsRootFile, 'tmp-ca.crt': true, 'rpc.crt': epoch === 0 };
-  const { keys, rpcCert } = await freshCertificates(loaded, stored.rpcDomain, writes, services).catch(
+  const toStore: ToStore = (file, pem, domain) => {
+    if (file === 'rpc.crt' && epoch > 0) return underFirstRoot(all, domain, clock());
+    return file === 'root-ca.crt' && !ownsRootFile ? null : pem;
+  };
+  const { keys, rpcCert } = await freshCertificates(loaded, stored.rpcDomain, toStore, services).catch(
     (error: unknown) => {
       if (config.attestRpcCert || moment === 'running' || epoch > 0) throw error;
       log.warn({ error: messageChain(error) }, 'certificates could not be renewed; the stored ones are used on');
@@ -93,10 +100,24 @@ function withTlsKey(keys: RootKeys, epoch: number, { store, random }: RootServic
   return { ...keys, rpcKey };
 }
 
+/**
+ * `rpc.crt` while a later root is served. Its date tells the next start whether the clock was set back, and its evidence
+ * which application `rpc.key` passes for.
+ */
+function underFirstRoot(all: StoredKeySet, domain: string, now: number): string {
+  const { rootCa } = loadRoot(all.earlierRoots[0] ?? all, 'epochs/0/');
+  const attestation = attestationIn(all.rpcCert);
+  const { spki } = p256KeyFromPem(all.rpcKey);
+  return certificatePem(issueKmsRpc({ domain, spki, attestation, validity: defaultValidity(now) }, rootCa));
+}
+
+/** What is written in place of a new certificate; null for nothing. */
+type ToStore = (file: CertificateFile, pem: string, domain: string) => string | null;
+
 async function freshCertificates(
   keys: RootKeys,
   storedDomain: string | null,
-  writes: Readonly<Record<CertificateFile, boolean>>,
+  toStore: ToStore,
   { config, store, evidence, clock, log }: RootServices,
 ): Promise<RefreshedCertificates> {
   const domain = config.onboard.autoBootstrapDomain || storedDomain;
@@ -108,7 +129,8 @@ async function freshCertificates(
   const refreshed = await refreshCertificates(keys, {
     store: {
       async replaceCertificate(file, pem) {
-        if (writes[file]) await store.replaceCertificate(file, pem);
+        const text = toStore(file, pem, domain);
+        if (text !== null) await store.replaceCertificate(file, text);
       },
     },
     domain,
