@@ -1,9 +1,10 @@
+import { certificateEnd } from '../x509/certificate-end.js';
 import type { TlsKeys } from './tls-key.js';
 
 /** The certificate that Info returns as `app_cert` (spec/guest-agent.md section 6.5). */
 export interface DemoCertificate {
   /**
-   * PEM chain joined by line feeds; "" until it was issued. Calling it without a certificate starts another attempt.
+   * PEM chain joined by line feeds; "" until it was issued. Calling it without a valid certificate starts another attempt.
    */
   current(): string;
   /** Settles when the current attempt, or a new one, has ended. Never rejects. */
@@ -14,19 +15,26 @@ export interface DemoCertificateOptions {
   readonly tlsKeys: TlsKeys;
   /** Milliseconds, monotonic. */
   readonly now: () => number;
+  /** Unix seconds. */
+  readonly clock: () => number;
   readonly onError: (error: unknown) => void;
 }
 
 /** Least milliseconds between attempts triggered by callers of Info: each may cost a quote and a call to the KMS. */
 const RETRY_MS = 5_000;
 
-export function createDemoCertificate({ tlsKeys, now, onError }: DemoCertificateOptions): DemoCertificate {
+export function createDemoCertificate({ tlsKeys, now, clock, onError }: DemoCertificateOptions): DemoCertificate {
   let chain = '';
+  let end = Number.NEGATIVE_INFINITY;
+  // One that was signed under a clock far behind has ended when that is corrected.
+  const isDue = (): boolean => clock() > end;
   let running: Promise<void> | null = null;
   let lastAt = Number.NEGATIVE_INFINITY;
   const attempt = async (): Promise<void> => {
     try {
-      chain = (await tlsKeys.fresh(DEMO)).certificateChain.join('\n');
+      const { certificateChain } = await tlsKeys.fresh(DEMO);
+      end = certificateEnd(certificateChain[0] ?? '');
+      chain = certificateChain.join('\n');
     } catch (error) {
       onError(error);
     } finally {
@@ -34,7 +42,7 @@ export function createDemoCertificate({ tlsKeys, now, onError }: DemoCertificate
     }
   };
   const request = (): Promise<void> => {
-    if (chain !== '') return Promise.resolve();
+    if (!isDue()) return Promise.resolve();
     if (running === null) {
       lastAt = now();
       running = attempt();
@@ -43,7 +51,7 @@ export function createDemoCertificate({ tlsKeys, now, onError }: DemoCertificate
   };
   return {
     current() {
-      if (chain === '' && now() - lastAt >= RETRY_MS) void request();
+      if (isDue() && now() - lastAt >= RETRY_MS) void request();
       return chain;
     },
     request,

@@ -77,12 +77,17 @@ export class TcbForecast {
     if (this.#timer === undefined) this.#schedule();
   };
 
+  /** Hosts that have not called for long are passed over, not deleted: the clock may be ahead for a moment. */
+  #recent(): readonly (readonly [ppid: string, host: Host])[] {
+    const now = this.#options.clock();
+    return [...this.#hosts].filter(([, { seenAt }]) => now - seenAt <= FORGET_AFTER);
+  }
+
   /** Checks each host at most once an hour, and warns of it once a day. */
   async refresh(): Promise<void> {
     const { clock, log } = this.#options;
     const now = clock();
-    for (const [ppid, host] of this.#hosts) if (now - host.seenAt > FORGET_AFTER) this.#hosts.delete(ppid);
-    for (const [ppid, host] of [...this.#hosts].filter(([, { checkedAt }]) => now - checkedAt >= HOUR)) {
+    for (const [ppid, host] of this.#recent().filter(([, { checkedAt }]) => Math.abs(now - checkedAt) >= HOUR)) {
       await nextTurn();
       if (this.#closed) return;
       await this.#check(host).catch((error: unknown) =>
@@ -92,7 +97,7 @@ export class TcbForecast {
         ),
       );
       const outlook = outlookOf(host);
-      if (outlook === null || now - host.warnedAt < DAY) continue;
+      if (outlook === null || Math.abs(now - host.warnedAt) < DAY) continue;
       host.warnedAt = now;
       const { stage, status, advisoryIds, refusedAt } = outlook;
       const deviceId = hex(sha256(Buffer.from(ppid, 'hex')));
@@ -102,7 +107,7 @@ export class TcbForecast {
   }
 
   metrics(): readonly Metric[] {
-    const hosts = [...this.#hosts.values()];
+    const hosts = this.#recent().map(([, host]) => host);
     const states = hosts.map((host) => outlookOf(host)?.stage ?? (host.announced === null ? 'current' : 'unknown'));
     const deadlines = hosts.flatMap((host) => outlookOf(host)?.refusedAt ?? []);
     const left = deadlines.length === 0 ? null : Math.floor(Math.min(...deadlines) - this.#options.clock());

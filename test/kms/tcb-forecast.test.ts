@@ -109,4 +109,6 @@ it('asks hourly, warns daily, keeps a warning through an outage, and forgets a r
   world.early = null;
   expect((await after(DAY)).state).toBe('announced');
   expect((await after(90 * DAY)).state).toBeUndefined();
+  // The clock was only ahead.
+  expect((await after(-90 * DAY)).state).toBe('announced');
 });

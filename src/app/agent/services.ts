@@ -105,7 +105,12 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
   const signer = createAppSigner(deriver);
   const quoter = createQuoter({ evidence, vmConfig, simulatorForm: platform.simulatorForm });
   const tlsKeys = createTlsKeys({ evidence, signer: inputs.signer, k256Key: keys.k256Key, random: inputs.random });
-  const demoCertificate = createDemoCertificate({ tlsKeys, now, onError: inputs.onDemoCertificateError });
+  const demoCertificate = createDemoCertificate({
+    tlsKeys,
+    now,
+    clock: inputs.clock,
+    onError: inputs.onDemoCertificateError,
+  });
   const getInfo = createInfo({
     evidence,
     compose,

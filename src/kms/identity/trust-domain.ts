@@ -50,6 +50,8 @@ export class TrustDomain {
     const { svidLifetime } = this.#settings;
     const { currentEpoch } = keyring;
     this.#lastCurrent.set(currentEpoch, now);
+    // A time from a clock that was ahead would keep a retired CA trusted for the length of the step.
+    for (const [epoch, seen] of this.#lastCurrent) if (seen > now) this.#lastCurrent.set(epoch, now);
     const newest = Math.max(currentEpoch, keyring.newestRegistered(registry));
     const authorities = [...keyring.epochs.keys()]
       .slice(0, newest + 1)

@@ -65,3 +65,10 @@ it.each([
 ])('lists no CA of a pending root that is %s', (_, registry) => {
   expect(replica().bundle(pending, 0, registry).authorities).toMatchObject([{ rootEpoch: 0 }]);
 });
+
+it('drops a retired CA after one lifetime, also when it was last current under a clock that was ahead', () => {
+  const domain = replica();
+  domain.bundle(single, 9_000_000);
+  const epochsAt = (now: number) => domain.bundle(rotated, now).authorities.map(({ rootEpoch }) => rootEpoch);
+  expect([epochsAt(1000), epochsAt(4601)]).toEqual([[0, 1], [1]]);
+});

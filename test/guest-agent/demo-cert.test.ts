@@ -1,0 +1,29 @@
+import { expect, it } from 'vitest';
+import { createDemoCertificate } from '../../src/guest-agent/demo-cert.js';
+import { certificateEnd } from '../../src/x509/certificate-end.js';
+import { certificatePem } from '../../src/x509/pem.js';
+import { issueRootCa } from '../../src/x509/profiles.js';
+import { defaultValidity } from '../../src/x509/validity.js';
+import { keys } from '../support/kms/root-keys.js';
+
+it('replaces the certificate of Info once it has ended, and not before', async () => {
+  let [time, issued] = [200_000_000, 0];
+  const fresh = async () => {
+    issued++;
+    return { certificateChain: [certificatePem(issueRootCa(keys.rpcKey, defaultValidity(time)))] };
+  };
+  const demo = createDemoCertificate({
+    tlsKeys: { fresh } as never,
+    now: () => time * 1000,
+    clock: () => time,
+    onError: () => undefined,
+  });
+  await demo.request();
+  time += 86_400;
+  demo.current();
+  expect(issued).toBe(1);
+  time = 1_800_000_000;
+  demo.current();
+  await demo.request();
+  expect([issued, certificateEnd(demo.current()) > time]).toEqual([2, true]);
+});
