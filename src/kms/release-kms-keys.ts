@@ -59,7 +59,7 @@ export async function releaseKmsKeys(
 ): Promise<ReleasedKmsKeys> {
   if (rules.authorizer.development)
     throw new PolicyError('NOT_REGISTERED', 'Boot denied: a development policy hands root keys to nobody');
-  await self.check('kms_export_keys');
+  await self.checkHandover();
   const admitFor = (rootEpoch: number): Promise<Admission> =>
     admit(
       { verified, vmConfig, launchTicket, epochs: { rootEpoch }, view: 'runtime', operation: 'kms_import_keys' },

@@ -20,6 +20,8 @@ export interface SelfAuthorization {
    * @throws ServiceError INTERNAL_ERROR: the KMS, not its caller, is at fault
    */
   check(operation?: KmsOperation): Promise<void>;
+  /** As `check('kms_export_keys')`, before a handover: there the policy also decides about the recipient. */
+  checkHandover(): Promise<void>;
   /** For calls that anybody may make: reuses an answer for a second, or longer on a chain. @throws as `check` */
   checkRecent(): Promise<void>;
   /**
@@ -32,6 +34,7 @@ export interface SelfAuthorization {
 /** Checks nothing. */
 export const NO_SELF_AUTHORIZATION: SelfAuthorization = {
   check: async () => undefined,
+  checkHandover: async () => undefined,
   checkRecent: async () => undefined,
   checkGate: async () => undefined,
 };
@@ -41,12 +44,19 @@ export const NO_SELF_AUTHORIZATION: SelfAuthorization = {
  * A release learns of a retired root from the decision about its caller. Public keys
  * have no such decision, so `checkRecent` asks.
  * @param authorizer one that throws for another root than the served one: see `onlyCurrentKeys`
+ * @param isAttested false for a KMS outside a TEE, about which no policy can be asked. Like upstream's, it hands over to
+ *   whom the policy allows to import the roots
  */
-export function exportsOnly(full: SelfAuthorization, authorizer: AppAuthorizer): SelfAuthorization {
+export function exportsOnly(
+  full: SelfAuthorization,
+  authorizer: AppAuthorizer,
+  isAttested: boolean,
+): SelfAuthorization {
   const recent = new Recent(async () => void (await authorizer.currentRoot?.()), { maxAgeMs: PUBLIC_ANSWER_MS });
   return {
     ...NO_SELF_AUTHORIZATION,
     check: async (operation = 'kms_serve') => (operation === 'kms_serve' ? undefined : full.check(operation)),
+    checkHandover: async () => (isAttested ? full.checkHandover() : undefined),
     checkRecent: () => recent.get(),
   };
 }
@@ -82,6 +92,7 @@ export function createSelfAuthorization({
   const recent = new Recent(() => authorized(forAnybody), { maxAgeMs: PUBLIC_ANSWER_MS });
   return {
     check: async (operation) => void (await authorized(authorizer, operation)),
+    checkHandover: async () => void (await authorized(authorizer, 'kms_export_keys')),
     checkRecent: async () => void (await recent.get()),
     checkGate: async () => assertGateOpen((await recent.get()).teeVariant, gates),
   };

@@ -98,6 +98,14 @@ const TABLE: readonly (readonly [string, Case, Answers])[] = [
     { all: RELEASED, ...exports(SELF) },
   ],
   [
+    'the same for a KMS that shows no evidence',
+    {
+      ...refusing('kms_serve', 'kms_export_keys'),
+      core: { enforce_self_authorization: false, attest_rpc_cert: false },
+    },
+    { all: RELEASED, 'Admin.CreateBackup': SELF },
+  ],
+  [
     "the KMS's firmware is revoked while it runs",
     { intelSays: 'Revoked', caller: nitro() },
     { all: 'KMS self authorization failed' },

@@ -156,7 +156,7 @@ function dependencies(
   const rules = { ...services.rules, authorizer };
   const forAnybody = policy.forAnybody === undefined ? authorizer : epochs.guarded(policy.forAnybody, keyring);
   const full = createSelfAuthorization({ ...rules, forAnybody, verdict });
-  const self = config.enforceSelfAuthorization ? full : exportsOnly(full, forAnybody);
+  const self = config.enforceSelfAuthorization ? full : exportsOnly(full, forAnybody, config.attestRpcCert);
   const reserved = new ReservedNames([
     ...('shareDomain' in config.evidence ? [] : [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '']),
     ...config.rpc.altNames,
