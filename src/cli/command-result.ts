@@ -19,6 +19,8 @@ export interface CommandOutput {
 export interface CommandResult {
   /** For people. */
   readonly text: readonly string[];
+  /** Follow the text on standard error, where they disturb no script that reads it. */
+  readonly warnings?: readonly string[];
   /** For programs, with `--json`. */
   readonly json: unknown;
   /** For files and pipes in place of the text. */
@@ -34,10 +36,11 @@ export async function printResult(
   run: () => Promise<CommandResult>,
 ): Promise<ExitStatus> {
   try {
-    const { text, json: value, bytes, status = 0 } = await run();
+    const { text, json: value, bytes, warnings = [], status = 0 } = await run();
     if (json) output.out(printableJson(value));
     else if (bytes !== undefined && !output.isTerminal) output.write(bytes);
     else for (const line of text) output.out(printable(line));
+    if (!json) for (const line of warnings) output.err(printable(line));
     return status;
   } catch (error) {
     if (!(error instanceof CommandError || error instanceof ClientError)) throw error;

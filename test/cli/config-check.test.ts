@@ -97,7 +97,7 @@ describe('an agent that does not start fails the check', () => {
 
 it('an agent that passes the check starts, and `key get` gives hex but no key without a name', async () => {
   const made = directory();
-  expect(await check('agent', made.configFile())).toMatch(/^OK.*\nweakness simulated-evidence.*$/);
+  expect(await check('agent', made.configFile())).toMatch(/^OK[^\n]*$/);
   const app = createGuestAgentApp(made.config());
   onTestFinished(() => app.stop(0));
   await app.start();

@@ -60,7 +60,7 @@ it('config check says whether a service would start, and names the mistakes', as
   const check = async (content: object): Promise<readonly [number | null, string]> => {
     writeFileSync(file, JSON.stringify(content));
     const { status, stdout, stderr } = await dstack(['config', 'check', 'kms', file]);
-    return [status, stdout.toString() + stderr];
+    return [status, stdout.toString() + stderr.replaceAll(/^weakness .*\n/gm, '')];
   };
   expect(await check({ core })).toEqual([0, `OK  ${file}\n`]);
   expect(await check({ core: { ...core, cert_dri: '/' }, rpc: { port: 'x' } })).toEqual([

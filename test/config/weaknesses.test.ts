@@ -108,9 +108,12 @@ describe('a KMS', () => {
       1,
       expect.stringMatching(/failed .*list its id in core.accept$/),
     ]);
-    for (const { text, json } of [await checkConfig('kms', file({}), {}), await checkKms(file({}), {})]) {
+    for (const { text, warnings = text, json } of [
+      await checkConfig('kms', file({}), {}),
+      await checkKms(file({}), {}),
+    ]) {
       expect(json).toMatchObject({ weaknesses: found });
-      expect(text).toEqual(expect.arrayContaining(found.map(weaknessLine)));
+      expect(warnings).toEqual(expect.arrayContaining(found.map(weaknessLine)));
     }
 
     const lines = found.map((weakness) => weaknessLine({ ...weakness, accepted: true }));

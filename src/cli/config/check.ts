@@ -34,7 +34,8 @@ export async function checkConfig(
     const { files } = document;
     const read = files.length === 0 ? 'no file: everything at its default' : files.join(', ');
     return {
-      text: [`OK  ${read}`, ...notes, ...weaknesses.map(weaknessLine)],
+      text: [`OK  ${read}`, ...notes],
+      warnings: weaknesses.map(weaknessLine),
       json: { valid: true, files, notes, weaknesses },
     };
   } catch (error) {
