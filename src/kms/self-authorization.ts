@@ -40,23 +40,16 @@ export const NO_SELF_AUTHORIZATION: SelfAuthorization = {
 };
 
 /**
- * For `enforce_self_authorization = false`, which lets a KMS serve without the policy's consent, but not export its roots.
- * A release learns of a retired root from the decision about its caller. Public keys
- * have no such decision, so `checkRecent` asks.
+ * For `enforce_self_authorization = false`. The policy still decides about every export: a backup needs its consent to
+ * this KMS, and a handover its consent to the recipient. A release learns of a retired root from the decision about its
+ * caller. Public keys have no such decision, so `checkRecent` asks.
  * @param authorizer one that throws for another root than the served one: see `onlyCurrentKeys`
- * @param isAttested false for a KMS outside a TEE, about which no policy can be asked. Like upstream's, it hands over to
- *   whom the policy allows to import the roots
  */
-export function exportsOnly(
-  full: SelfAuthorization,
-  authorizer: AppAuthorizer,
-  isAttested: boolean,
-): SelfAuthorization {
+export function backupsOnly(full: SelfAuthorization, authorizer: AppAuthorizer): SelfAuthorization {
   const recent = new Recent(async () => void (await authorizer.currentRoot?.()), { maxAgeMs: PUBLIC_ANSWER_MS });
   return {
     ...NO_SELF_AUTHORIZATION,
     check: async (operation = 'kms_serve') => (operation === 'kms_serve' ? undefined : full.check(operation)),
-    checkHandover: async () => (isAttested ? full.checkHandover() : undefined),
     checkRecent: () => recent.get(),
   };
 }

@@ -7,6 +7,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { createKmsPolicy } from '../../src/outbound/policy/kms-policy.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
+import { kmsWeaknesses } from '../../src/config/weaknesses/kms.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
 import { portOf } from '../support/recorded-kms.js';
 import { TlsClient } from '../support/tls-client.js';
@@ -145,8 +146,8 @@ describe('at start', () => {
     ['http://127.0.0.1:8000', 0],
     ['http://[::1]:8000', 0],
   ])('a policy service anybody on the path can speak for is said: %s', (url, lines) => {
-    start({ type: 'webhook', webhook: { url } });
-    expect(said.length).toBe(lines);
+    const weaknesses = kmsWeaknesses(parseKmsConfig({ core: { auth_api: { webhook: { url } } } }, 'test'));
+    expect(weaknesses.filter(({ id }) => id === 'plain-http-policy')).toHaveLength(lines);
   });
 
   it('a development policy is refused where real EC2 instances would get keys', async () => {

@@ -95,14 +95,6 @@ const TABLE: readonly (readonly [string, Case, Answers])[] = [
   [
     'the KMS may do neither, and self-authorization is off',
     { ...refusing('kms_serve', 'kms_export_keys'), core: { enforce_self_authorization: false } },
-    { all: RELEASED, ...exports(SELF) },
-  ],
-  [
-    'the same for a KMS that shows no evidence',
-    {
-      ...refusing('kms_serve', 'kms_export_keys'),
-      core: { enforce_self_authorization: false, attest_rpc_cert: false },
-    },
     { all: RELEASED, 'Admin.CreateBackup': SELF },
   ],
   [

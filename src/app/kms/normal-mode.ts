@@ -11,7 +11,7 @@ import { EnvEncryptKeys } from '../../kms/env-encrypt-key.js';
 import { createMeta } from '../../kms/meta.js';
 import { bindingOwnApplication } from '../../kms/own-application.js';
 import { OwnVerdict } from '../../kms/own-verdict.js';
-import { createSelfAuthorization, exportsOnly } from '../../kms/self-authorization.js';
+import { backupsOnly, createSelfAuthorization } from '../../kms/self-authorization.js';
 import { SessionBindings } from '../../kms/session-binding.js';
 import { createTempCa } from '../../kms/temp-ca.js';
 import type { Metric } from '../../metrics/metric.js';
@@ -156,7 +156,7 @@ function dependencies(
   const rules = { ...services.rules, authorizer };
   const forAnybody = policy.forAnybody === undefined ? authorizer : epochs.guarded(policy.forAnybody, keyring);
   const full = createSelfAuthorization({ ...rules, forAnybody, verdict });
-  const self = config.enforceSelfAuthorization ? full : exportsOnly(full, forAnybody, config.attestRpcCert);
+  const self = config.enforceSelfAuthorization ? full : backupsOnly(full, forAnybody);
   const reserved = new ReservedNames([
     ...('shareDomain' in config.evidence ? [] : [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '']),
     ...config.rpc.altNames,
