@@ -10,6 +10,7 @@ const FLAT = [GuestAgent, KMS].flatMap(({ file }) => file.messages).filter((desc
 const LENGTH = fc.constantFrom(0, 1, 127, 128, 16_383, 16_384);
 
 function valuesOf({ scalar, fieldKind }: DescField): fc.Arbitrary<unknown> {
+  if (scalar === ScalarType.UINT32) return fc.oneof(LENGTH, fc.constantFrom(2 ** 31, 2 ** 32 - 1));
   const one: fc.Arbitrary<unknown> =
     scalar === ScalarType.STRING
       ? fc.oneof(
@@ -24,7 +25,7 @@ function valuesOf({ scalar, fieldKind }: DescField): fc.Arbitrary<unknown> {
   return fieldKind === 'list' ? fc.array(one, { maxLength: 3 }) : one;
 }
 
-it('takes the answer of GetKey, and leaves messages with numbers to the library', () => {
+it('takes the answer of GetKey, and leaves messages with other numbers to the library', () => {
   expect(FLAT).toContain(GuestAgent.method.getKey.output);
   expect(FLAT).not.toContain(KMS.method.getKey.output);
 });
