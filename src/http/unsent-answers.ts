@@ -60,7 +60,7 @@ export class UnsentAnswers {
   }
 }
 
-/** What waits for the end of each HTTP/1.1 connection. */
+/** Callbacks to run when an HTTP/1.1 connection ends. */
 const waiting = new WeakMap<Socket, Set<() => void>>();
 
 /** Calls `ended` once, when the response is over. Node tells a pipelined response nothing when its connection closes. */

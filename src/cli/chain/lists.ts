@@ -24,7 +24,7 @@ const RANGE = 'AtEpochs(uint256,uint256,bytes32)';
 const MAX_ROWS = 1024n;
 /** Earlier epochs in which a new entry is looked for. */
 const EARLIER_ROWS = 16n;
-/** What an entry lacks where earlier epochs do not list it. */
+/** The consequence, for each kind of entry, of not being listed in earlier epochs. */
 const WITHOUT_EARLIER: Readonly<Record<string, string>> = {
   osImage: 'it serves no application that pins those roots or asks for their keys',
   composeHash: 'it gets none of their keys, and opens no file that was sealed then',

@@ -146,7 +146,7 @@ function checkReplaceable(path: string): void {
     );
 }
 
-/** Whether a file sealed for `dstack dev` would replace the one for production. */
+/** True if a file sealed for `dstack dev` would replace the one for production. */
 function replacesProduction(output: string, root: string): boolean {
   const folder = dirname(output);
   if (!existsSync(output) || !existsSync(join(folder, APP_COMPOSE)) || !isDevelopmentRoot(root)) return false;

@@ -11,7 +11,7 @@ import { readSpecialUsage, SPECIAL_USAGE } from '../../x509/dstack-extensions.js
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
 
 /**
- * Who must have certified an admin port; null where nothing is verified.
+ * Chooses the CAs that authenticate an admin port; null where its certificate is not verified.
  * @param rootCa file of `--root-ca`
  * @throws CommandError USAGE when a secret would go to a server that cannot be authenticated
  */

@@ -25,7 +25,7 @@ export interface Rehearsal {
   readonly isTemporary: boolean;
 }
 
-/** What `docker` and its credential helpers need. A guest gives Compose little else but the sealed variables. */
+/** `docker` and its credential helpers need these variables. A guest gives Compose few besides the sealed ones. */
 const INHERITED = /^(PATH|HOME|TMPDIR|XDG_RUNTIME_DIR|DBUS_SESSION_BUS_ADDRESS|(HTTPS?|NO)_PROXY)$/i;
 const POLL_MS = 500;
 

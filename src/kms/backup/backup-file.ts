@@ -59,7 +59,7 @@ export function headerBytes({ version, createdAt, threshold, roots, holders }: B
 }
 
 /**
- * What each share says about its backup: the header without the shares. A holder decrypts a share on request, and must
+ * Each share names its backup by the header without the shares. A holder decrypts a share on request, and must
  * be able to tell that it was not copied from the file of another KMS. Empty in version 1.
  */
 export function shareContext({

@@ -19,7 +19,7 @@ export interface EpochReport {
   readonly notes: string[];
 }
 
-/** What the policy says of the roots. */
+/** The roots that the policy has registered. */
 export interface Registries {
   /** undefined where the policy registers no roots, null where it gave no answer. */
   readonly confirmed: CurrentRoot | undefined | null;

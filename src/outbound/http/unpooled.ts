@@ -90,7 +90,7 @@ export async function requestUnverified(
   }
 }
 
-/** Who must have certified a server. */
+/** The CAs and the name check that authenticate a server. */
 export type ServerAuthority = Required<Pick<ConnectionOptions, 'ca' | 'checkServerIdentity'>>;
 
 /** The server's certificate was refused, and nothing was sent. */

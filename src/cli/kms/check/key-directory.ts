@@ -9,7 +9,7 @@ import { type Trial, trial } from './trial.js';
 
 const READ_ONLY: Finding = { status: 'warning', says: 'is read-only: renewed certificates are kept in memory' };
 
-/** Whether there are root keys that the policy accepts, or can be. */
+/** Checks that the KMS has root keys that the policy accepts, or can get them. */
 export function tryKeyDirectory(config: KmsConfig): Promise<Trial> {
   const { certDir, keyringDir, persist, expectedRoots, join, onboard } = config;
   return trial('key directory', keyringDir ?? certDir, async () => {
