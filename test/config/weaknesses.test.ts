@@ -1,5 +1,6 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { parse } from 'smol-toml';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
@@ -16,6 +17,7 @@ import { SILENT } from '../../src/log/log.js';
 import { createAgentDirectory } from '../support/agent-directory.js';
 import { dstack } from '../support/bin/run-dstack.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
+import { blocksOf } from '../support/page.js';
 import { portOf } from '../support/recorded-kms.js';
 
 const idsOf = (weaknesses: readonly { id: string }[]): string[] => weaknesses.map(({ id }) => id);
@@ -166,6 +168,27 @@ describe('an agent', () => {
     await expect(start([])).rejects.toThrow(/default.core.accept\n {2}weakness simulated-evidence/);
     expect((await start(['simulated-evidence'])).internal).not.toBeNull();
   });
+});
+
+it('every KMS of the guides is strict, and accepts only the weaknesses that it has', () => {
+  const files = readdirSync('docs/guides')
+    .flatMap((page) => blocksOf(`docs/guides/${page}`))
+    .filter(({ mark }) => /^kms.*\.toml$/.test(mark));
+  expect(files.length).toBeGreaterThan(0);
+  for (const { mark, text } of files) {
+    // The holders' keys are placeholders.
+    const [settings] = text.replace('<root public key>', `02${'11'.repeat(32)}`).split('[core.backup]');
+    const kms = parseKmsConfig(parse(settings as string), mark);
+    expect(kms.profile, text).toEqual({ isStrict: true, accepted: idsOf(kmsWeaknesses(kms)) });
+  }
+});
+
+it('the agent of the OS image guide has no weakness if its compose file pins the KMS', () => {
+  const { text = '' } = blocksOf('docs/guides/os-image.md').find(({ language }) => language === 'toml') ?? {};
+  const config = parseAgentConfig(parse(text), 'dstack.toml');
+  const found = (pin: number): string[] =>
+    idsOf(agentWeaknesses(config, { keyProvider: 'kms', keyProviderId: new Uint8Array(pin) }));
+  expect([config.core.profile.isStrict, found(91), found(0)]).toEqual([true, [], ['unpinned-kms']]);
 });
 
 it('the reference has every weakness, in its own words', () => {

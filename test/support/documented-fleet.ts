@@ -3,11 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import { expect, onTestFinished } from 'vitest';
-import { freePort } from '../../src/dev/free-port.js';
 import { type RunningService, startService } from './bin/service.js';
 import { createMachine } from './development-machine.js';
 import { post } from './kms/onboard-client.js';
 import { type Reader } from './page.js';
+import { sparePort } from './spare-port.js';
 import { TlsClient } from './tls-client.js';
 
 export interface DocumentedFleet extends Required<Pick<Reader, 'folder' | 'own'>> {
@@ -30,9 +30,14 @@ export async function documentedFleet(name: string): Promise<DocumentedFleet> {
   );
   const { image, evidence, attestation } = (parse(settings) as { core: Record<string, object> }).core;
   const platform = dotted({ image, evidence, attestation });
-  const own: Record<string, string> = {};
+  const own: Record<string, string> = {
+    'accept = [': 'accept = ["simulated-evidence", ',
+    // The simulated machine has its own address, and a file of collateral.
+    'onboard.address = "127.0.0.1"\njoin': 'join',
+    'attestation.collateral_cache_dir = "collateral"\n': '',
+  };
   for (const kms of ['kms-a', 'kms-b', 'kms-c', 'kms-d']) {
-    const place = { address: '127.0.0.1', port: await freePort(0) };
+    const place = { address: '127.0.0.1', port: await sparePort() };
     const start = `[core]\ncert_dir = "${kms}"\n`;
     own[start] = `${dotted({ rpc: place })}${start}${dotted({ onboard: place })}${platform}`;
     own[`${kms}.example.com:8000`] = `localhost:${place.port}`;

@@ -38,7 +38,7 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
   'open-onboard': {
     applies: ({ onboard }) => onboard.enabled && !isLoopback(onboard.address),
     says: 'while this KMS has no keys, whoever reaches Onboard can set it up',
-    remedy: 'set core.onboard.enabled = false once it has keys, or core.onboard.address to loopback',
+    remedy: 'set core.onboard.address to loopback, or core.onboard.enabled = false if it has keys and no core.join',
   },
   'open-handover': {
     applies: (kms) => kms.handover === 'policy' && kms.publicHandover,
