@@ -10,7 +10,6 @@ import { decodeAttestation } from '../../src/attestation/wire/decode.js';
 import { sha256 } from '../../src/crypto/sha256.js';
 import { bootstrap, caPublicKey } from '../../src/dev/bootstrap.js';
 import type { DstackProcess } from '../../src/dev/child.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { tlsClient } from '../../src/dev/http.js';
 import { computeKmsMeasurement } from '../../src/dev/kms-measurement.js';
 import { createWorkspace, type Workspace } from '../../src/dev/workspace.js';
@@ -20,6 +19,7 @@ import { createAgentDirectory } from '../support/agent-directory.js';
 import { temporaryFolder } from '../support/images/small-image.js';
 import { DSTACK } from '../support/kms-process.js';
 import { call } from '../support/running-agent.js';
+import { sparePort } from '../support/spare-port.js';
 import { hex, unhex } from '../support/vectors.js';
 
 // Current machines get their keys from a KMS that runs on a kms.toml of dstack 0.6 and verifies their images. HAProxy
@@ -164,8 +164,8 @@ it('gives getKey("my-api-key") to a TDX, an SEV-SNP and a NitroTPM guest', async
     if (process.env['REQUIRE_DEVICES'] === '1') throw new Error('haproxy is not installed');
     skip('haproxy is not installed');
   }
-  const workspace = createWorkspace(temporaryFolder(), { kms: await freePort(0), agent: 0 }, Date.now() / 1000);
-  const site = { ...workspace, proxyPort: await freePort(0) };
+  const workspace = createWorkspace(temporaryFolder(), { kms: await sparePort(), agent: 0 }, Date.now() / 1000);
+  const site = { ...workspace, proxyPort: await sparePort() };
   startProxy(site);
   const compose = await startKms(site);
   await expect(getMeta(site, '127.0.0.1'), 'without a server name').rejects.toMatchObject({ code: 'ECONNRESET' });

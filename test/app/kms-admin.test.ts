@@ -2,9 +2,9 @@ import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { createKmsApp } from '../../src/app/kms/kms.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../support/development-kms.js';
 import { callAdmin } from '../support/kms/admin-client.js';
+import { sparePort } from '../support/spare-port.js';
 
 const stops: (() => Promise<unknown>)[] = [];
 afterEach(async () => {
@@ -81,7 +81,7 @@ describe('the TCP port of administrators', () => {
   });
 
   it('asks for the token, in each of the forms that existing tools use', async () => {
-    const port = await freePort(0);
+    const port = await sparePort();
     await startKms({ enabled: true, port, auth_token: ' secret token\n' });
     const status = async (headers: Record<string, string>): Promise<number> =>
       (await callAdmin(port, 'GetStatus', {}, headers)).status;
@@ -98,7 +98,7 @@ describe('the TCP port of administrators', () => {
   });
 
   it('takes the passwords of an htpasswd file, whose changes count at once', async () => {
-    const port = await freePort(0);
+    const port = await sparePort();
     const file = join(createWorkspace().directory, 'htpasswd');
     const status = async (credentials: string): Promise<number> =>
       (await callAdmin(port, 'GetStatus', {}, basic(credentials))).status;
@@ -113,7 +113,7 @@ describe('the TCP port of administrators', () => {
   });
 
   it('does nothing for a page of another site, whose requests carry the password that the browser knows', async () => {
-    const port = await freePort(0);
+    const port = await sparePort();
     await startKms({ enabled: true, port, auth_token: 'secret' });
     const drain = (origin: string): Promise<number> =>
       callAdmin(port, 'Drain', {}, { ...basic('admin:secret'), origin }).then(({ status }) => status);
@@ -122,7 +122,7 @@ describe('the TCP port of administrators', () => {
   });
 
   it('tells nothing to others, whatever the path', async () => {
-    const port = await freePort(0);
+    const port = await sparePort();
     await startKms({ enabled: true, port, auth_token: 'secret' });
     for (const path of ['/health', '/openapi.json', '/nowhere', '/grpc.health.v1.Health/Check']) {
       const answer = await fetch(`http://127.0.0.1:${port}${path}`);

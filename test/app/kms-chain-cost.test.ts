@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, rmSync } from 'node:fs';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { callFinish, callOnboard } from '../../src/cli/kms/onboard-client.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { computeKmsMeasurement } from '../../src/dev/kms-measurement.js';
 import type { Hex } from '../../src/outbound/policy/chain/abi.js';
 import { type Behaviour, forwardTo, startProxy } from '../support/chain/rpc-proxy.js';
@@ -17,6 +16,7 @@ import {
   testApp,
 } from '../support/development-kms.js';
 import { portOf, startKms } from '../support/recorded-kms.js';
+import { sparePort } from '../support/spare-port.js';
 import { TlsClient } from '../support/tls-client.js';
 
 const SECONDS = 120;
@@ -45,7 +45,7 @@ it.each([true, false])(
       skipped += seconds * 1000;
     };
 
-    const readOnlyPort = await freePort(0);
+    const readOnlyPort = await sparePort();
     const config = configOf(workspace, {
       enforce_self_authorization: enforces,
       read_only: { enabled: true, address: '127.0.0.1', port: readOnlyPort },

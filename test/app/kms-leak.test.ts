@@ -9,7 +9,6 @@ import { createKmsApp } from '../../src/app/kms/kms.js';
 import { evidenceInCertificate } from '../../src/attestation/ra-tls/sent-evidence.js';
 import { p256KeyFromPem } from '../../src/crypto/p256-pem.js';
 import { sessionReportData } from '../../src/crypto/session-report-data.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { hex } from '../../src/encoding/hex.js';
 import { decodeAttestation } from '../../src/attestation/wire/decode.js';
 import { attestationIn } from '../../src/kms/rpc-certificate.js';
@@ -21,6 +20,7 @@ import { post, serving } from '../support/kms/onboard-client.js';
 import { restart, start, type Started, startSource, stopAll, stops } from '../support/kms/replicas.js';
 import { fileGovernance, newestRoot, pinnedClient } from '../support/kms/rotation.js';
 import { openSession, type SessionClient } from '../support/session-client.js';
+import { sparePort } from '../support/spare-port.js';
 import type { ClientIdentity } from '../support/tls-client.js';
 
 const APP = testApp('application');
@@ -170,7 +170,7 @@ it('a renewed certificate of a later root fits the key in memory', async () => {
 
 it('a joining KMS that requires bound sessions gives its token to no server with a copied TLS key', async () => {
   const copy = copyOf(
-    await startSource({ admin: { enabled: true, port: await freePort(0), tls: {}, auth_token: 't' } }),
+    await startSource({ admin: { enabled: true, port: await sparePort(), tls: {}, auth_token: 't' } }),
   );
   const replica = await start({ require_session_binding: true });
   for (const [status, body, reason] of [

@@ -5,13 +5,13 @@ import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
 import { callAdmin } from '../support/kms/admin-client.js';
+import { sparePort } from '../support/spare-port.js';
 
 it('serves from [listeners.*] and a keyring, with the same keys after cert_dir is lost', async () => {
   const { directory, keys, core } = createWorkspace();
-  const [port, adminPort, keyring] = [await freePort(0), await freePort(0), join(directory, 'keyring')];
+  const [port, adminPort, keyring] = [await sparePort(), await sparePort(), join(directory, 'keyring')];
   const hash = createHash('sha256').update('token').digest('hex');
   const start = async (admin: object): Promise<KmsApp> => {
     const listeners = {
@@ -60,7 +60,7 @@ it.each([
   [{}, 'onboarding'],
   [{ open_before_keys: false }, 'ECONNREFUSED'],
 ])('with core.admin %j, the plain admin port of a KMS without keys gives %s', async (setting, expected) => {
-  const port = await freePort(0);
+  const port = await sparePort();
   const app = createKmsApp(
     configOf(createWorkspace(), { admin: { enabled: true, port, auth_token: 't', ...setting } }),
     { clock },

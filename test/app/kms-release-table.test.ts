@@ -8,7 +8,6 @@ import { KMS, ReadOnly } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { Onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { readHex } from '../../src/encoding/hex.js';
 import { deriveAuthority } from '../../src/kms/identity/authority.js';
 import { createChallenge } from '../../src/kms/identity/challenge.js';
@@ -23,6 +22,7 @@ import { RELEASING, type ReleasingMethod } from '../support/kms/releasing-method
 import { PolicyService } from '../support/policy-service.js';
 import { portOf } from '../support/recorded-kms.js';
 import { openSession, sessionEvidence } from '../support/session-client.js';
+import { sparePort } from '../support/spare-port.js';
 import { TlsClient } from '../support/tls-client.js';
 
 /** Every other method. The key of the temporary CA is public by design. */
@@ -165,7 +165,7 @@ const TABLE: readonly (readonly [string, Case, Answers])[] = [
 ];
 
 async function startKms(given: Case) {
-  const [service, workspace, adminPort] = [new PolicyService(), createWorkspace(), await freePort(0)];
+  const [service, workspace, adminPort] = [new PolicyService(), createWorkspace(), await sparePort()];
   const roots = given.second === undefined ? [first] : [first, second];
   const rootEpoch = given.second === 'current' ? 1 : 0;
   service.rootEpoch = rootEpoch;

@@ -3,13 +3,13 @@ import { cpSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
-import { freePort } from '../../src/dev/free-port.js';
 import { hex } from '../../src/encoding/hex.js';
 import { messageChain } from '../../src/errors/base.js';
 import { attestedClient, createWorkspace, machineOf, type Workspace } from '../support/development-kms.js';
 import { type KmsProcess, runKms } from '../support/kms-process.js';
 import { start, stopAll } from '../support/kms/replicas.js';
 import { chainGovernance, fileGovernance, newestRoot, pinnedClient } from '../support/kms/rotation.js';
+import { sparePort } from '../support/spare-port.js';
 
 /** A key directory of version 0.1.0, its application, and the key `a` that that version gave it (stored.txt). */
 const RELEASE = join(import.meta.dirname, '../vectors/releases/0.1.0/stored.tar.gz');
@@ -126,7 +126,7 @@ it.each([
     const { workspace: template } = await start({}, [APP]);
     await stopAll();
     const owner = await govern(template.policyFile, APP);
-    const replica = async (): Promise<Replica> => new Replica(await freePort(0), template);
+    const replica = async (): Promise<Replica> => new Replica(await sparePort(), template);
     const fleet = [await replica(), await replica(), await replica()] as const;
     const [a, b, c] = fleet;
 
@@ -135,7 +135,7 @@ it.each([
     const admin = {
       socket: a.path('admin.sock'),
       enabled: true,
-      port: await freePort(0),
+      port: await sparePort(),
       tls: {},
       auth_token: 'token',
     };

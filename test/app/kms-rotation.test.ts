@@ -8,7 +8,6 @@ import { DstackClientV1 } from '../../sdk/typescript/src/dstack-client-v1.js';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { fetchVariables } from '../../src/cli/run/environment.js';
 import { sha256 } from '../../src/crypto/sha256.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { hex } from '../../src/encoding/hex.js';
 import { dstack } from '../support/bin/run-dstack.js';
 import { SEED, testApp } from '../support/development-kms.js';
@@ -17,6 +16,7 @@ import { post, serving } from '../support/kms/onboard-client.js';
 import { restart, start, type Started, startSource, stopAll, stops } from '../support/kms/replicas.js';
 import { fileGovernance, type ListedRoot, newestRoot, pinnedClient, verifier } from '../support/kms/rotation.js';
 import { agentDirectory, call } from '../support/running-agent.js';
+import { sparePort } from '../support/spare-port.js';
 import { TlsClient } from '../support/tls-client.js';
 
 const APP = testApp('rotating');
@@ -48,7 +48,7 @@ const admin = async ({ workspace }: Started, method: string, message = {}): Prom
   (await callAdmin(join(workspace.directory, 'admin.sock'), method, message)).text;
 
 it('an idle KMS activates each new root, and curl reaches both its listeners with any of them', async () => {
-  const port = await freePort(0);
+  const port = await sparePort();
   const { kms, first, rotate } = await registered({ read_only: { enabled: true, address: '127.0.0.1', port } });
   const [second, third] = [await rotate(), await rotate()];
   const meta = async (folder: string, at: number): Promise<unknown> => {
@@ -111,7 +111,7 @@ it('of two replicas that made a root, the one that lost fetches the other, also 
 }, 180_000);
 
 it('the admin port hands over the roots to a listed, attested KMS with the token, and the main port to nobody', async () => {
-  const port = await freePort(0);
+  const port = await sparePort();
   const source = await startSource({
     admin: { enabled: true, port, tls: {}, auth_token: 'token' },
     onboard: { address: '127.0.0.1', port: 0, public_key_handover: false },
@@ -236,7 +236,7 @@ it('agents keep working through a rotation, and a redeployed one gets its old ke
 }, 180_000);
 
 it('the read-only listener answers the call that finds a new root current', async () => {
-  const port = await freePort(0);
+  const port = await sparePort();
   const { rotate } = await registered({ read_only: { enabled: true, address: '127.0.0.1', port } });
   await rotate();
   const answer = await client(port).call('ReadOnly.GetSealedEnvPubKey', { app_id: hex(APP.appId) });

@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
-import { freePort } from '../../src/dev/free-port.js';
 import { AGENT_V8_FLAGS } from '../../src/process/nursery.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { startKms } from '../support/bin/kms.js';
 import { type RunningService, startService } from '../support/bin/service.js';
+import { sparePort } from '../support/spare-port.js';
 
 const WITH_CORES = 'ulimit -c unlimited';
 
@@ -53,7 +53,7 @@ test('neither a KMS nor an agent leaves a core file where those are allowed', as
 });
 
 test('SIGUSR1 opens no debugger, neither while a service starts nor later', async () => {
-  const port = await freePort(0);
+  const port = await sparePort();
   const early = 'data:text/javascript,process.kill(process.pid,"SIGUSR1")';
   const agent = await startAgent({ node: [`--inspect-port=${port}`, '--import', early] });
   expect(agent.log()).toMatch(/Debugger listening/);

@@ -8,8 +8,8 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 import { FIXTURE_DIR } from '../support/agent-fixture.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { call } from '../support/running-agent.js';
+import { sparePort } from '../support/spare-port.js';
 
 const DSTACK = fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url));
 
@@ -84,7 +84,7 @@ test('reads the file of the existing simulator, and serves on TCP too', async ()
   const cwd = folder();
   cpSync(fileURLToPath(FIXTURE_DIR), cwd, { recursive: true });
   writeFileSync(join(cwd, 'dstack.toml'), EXISTING);
-  const port = await freePort(0);
+  const port = await sparePort();
   await simulator(cwd, 2, '--tcp', String(port));
   const answer = await call(null, `http://127.0.0.1:${port}/GetKey`, { path: 'test' });
   expect(answer.json['key']).toBe(KEY);
@@ -111,7 +111,7 @@ test('completes its start, and ends with status 0 on SIGTERM', async () => {
 });
 
 test('ends with status 1 when its start fails halfway', async () => {
-  const port = await freePort(0);
+  const port = await sparePort();
   const taken = createServer().listen(port, '127.0.0.1');
   onTestFinished(() => void taken.close());
   const running = promisify(execFile)(process.execPath, [DSTACK, 'simulator', '--tcp', String(port)], {

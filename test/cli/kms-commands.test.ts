@@ -3,14 +3,14 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import { parseKmsConfig } from '../../src/config/kms-config.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { dstack } from '../support/bin/run-dstack.js';
 import { clock, createWorkspace, type Workspace } from '../support/development-kms.js';
+import { sparePort } from '../support/spare-port.js';
 
 vi.setConfig({ testTimeout: 60_000 });
 
 async function startNewKms({ core }: Workspace): Promise<string> {
-  const port = await freePort(0);
+  const port = await sparePort();
   const onboard = { address: '127.0.0.1', port };
   const own = { ...core, onboard, enforce_self_authorization: false, auth_api: { type: 'dev' } };
   const app = createKmsApp(parseKmsConfig({ rpc: onboard, core: own }, 'test'), { clock });

@@ -6,11 +6,11 @@ import { parse as parseToml } from 'smol-toml';
 import { beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { parse } from 'yaml';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { freePort } from '../../src/dev/free-port.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
 import { startKms } from '../support/kms-process.js';
 import { LISTED, observedWorkspace } from '../support/observed-kms.js';
+import { sparePort } from '../support/spare-port.js';
 
 const read = (path: string): string => readFileSync(join(import.meta.dirname, '../..', path), 'utf8');
 const ALERTS = read('deploy/monitoring/alerts.yaml');
@@ -32,7 +32,7 @@ function promtool(args: readonly string[], input = ''): string {
 async function startPrometheus(cwd: string, config: string): Promise<(query: string) => Promise<number[]>> {
   writeFileSync(join(cwd, 'alerts.yaml'), ALERTS);
   writeFileSync(join(cwd, 'prometheus.yml'), `global: { scrape_interval: 1s }\n${config}`);
-  const address = `127.0.0.1:${await freePort(0)}`;
+  const address = `127.0.0.1:${await sparePort()}`;
   const args = ['--config.file=prometheus.yml', '--storage.tsdb.path=data', `--web.listen-address=${address}`];
   const child = spawn('prometheus', args, { cwd, stdio: 'ignore' });
   const exited = once(child, 'exit');
@@ -65,7 +65,7 @@ describe('with Prometheus', { timeout: 120_000 }, () => {
     const workspace = observedWorkspace();
     const kms = await startKms(workspace);
     onTestFinished(() => kms.kill('SIGKILL'));
-    const [directory, agentPort] = [agentDirectory(), await freePort(0)];
+    const [directory, agentPort] = [agentDirectory(), await sparePort()];
     const sockets = parseToml(guideBlock('toml').replace('0.0.0.0', '127.0.0.1').replace('9464', String(agentPort)));
     const agent = createGuestAgentApp(directory.config(sockets), {
       engineSocket: join(directory.path, 'no-engine.sock'),

@@ -1,13 +1,13 @@
 import { expect, it, onTestFinished } from 'vitest';
-import { freePort } from '../../src/dev/free-port.js';
 import { DSTACK } from '../support/bin/dev.js';
 import { dstack } from '../support/bin/run-dstack.js';
 import { PLATFORMS } from '../support/cli/machines.js';
 import { scratch } from '../support/native/addon.js';
 import { follow } from '../support/page.js';
+import { sparePort } from '../support/spare-port.js';
 
 it('examines a development system, and writes a report that verifies', async () => {
-  const [folder, port] = [await scratch(), await freePort(0)];
+  const [folder, port] = [await scratch(), await sparePort()];
   const started = `dstack dev --kms-port ${port} --agent-port 0`;
   // The output names the command too, and must stay as it is.
   const own = { 'dstack dev': started, [`${started}\``]: 'dstack dev`', ':12001': `:${port}` };

@@ -2,16 +2,16 @@ import { copyFileSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { freePort } from '../../src/dev/free-port.js';
 import { startService } from '../support/bin/service.js';
 import { follow } from '../support/page.js';
+import { sparePort } from '../support/spare-port.js';
 
 it('an image is measured, and an enclave gets its keys through the relay', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nitro-'));
   onTestFinished(() => rmSync(folder, { recursive: true, maxRetries: 5 }));
   const at = (name: string): string => join(folder, name);
   copyFileSync(new URL('../vectors/nitro/signed.eif', import.meta.url), at('my-enclave.eif'));
-  const [kmsPort, relayPort] = [await freePort(0), await freePort(0)];
+  const [kmsPort, relayPort] = [await sparePort(), await sparePort()];
   const ports = ['--kms-port', String(kmsPort), '--agent-port', '0'];
   const dev = startService(['dev', '--platform', 'nitro', '--dir', at('dev'), ...ports]);
   onTestFinished(async () => void (dev.child.kill(), await dev.ended));

@@ -2,16 +2,16 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { parse } from 'yaml';
-import { freePort } from '../../src/dev/free-port.js';
 import { scratch } from '../support/native/addon.js';
 import { installPacked } from '../support/packed-package.js';
 import { blocksOf, examplesOf, follow } from '../support/page.js';
+import { sparePort } from '../support/spare-port.js';
 
 const PAGE = 'docs/guides/python-application.md';
 
 it('leads from the installed package to a verified Python service that passes its own tests', async () => {
   const [folder, installed] = [await scratch(), await installPacked(await scratch())];
-  const [port, other] = [String(await freePort(0)), String(await freePort(0))];
+  const [port, other] = [String(await sparePort()), String(await sparePort())];
   const own = {
     '~/.local/lib/node_modules/dstack-node': installed,
     'dstack dev': 'dstack dev --kms-port 0 --agent-port 0',

@@ -1,10 +1,10 @@
 import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { freePort } from '../../src/dev/free-port.js';
 import { scratch } from '../support/native/addon.js';
 import { root } from '../support/packed-package.js';
 import { blocksOf, examplesOf, follow } from '../support/page.js';
+import { sparePort } from '../support/spare-port.js';
 
 const PAGE = 'docs/guides/quick-start.md';
 const commandsOf = (page: string): string[] =>
@@ -15,7 +15,7 @@ const commandsOf = (page: string): string[] =>
 it('leads from a Compose file to a verified application with its key and secret', async () => {
   const folder = await scratch();
   cpSync(join(root, 'examples/hello'), folder, { recursive: true });
-  const port = String(await freePort(0));
+  const port = String(await sparePort());
   const own = {
     'dstack dev': 'dstack dev --kms-port 0 --agent-port 0',
     // A command that stays gets a new shell here, while the reader goes on in the second terminal.

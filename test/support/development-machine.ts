@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { parse, stringify } from 'smol-toml';
-import { freePort } from '../../src/dev/free-port.js';
 import { computeKmsMeasurement } from '../../src/dev/kms-measurement.js';
 import { MACHINE_KINDS } from '../../src/dev/platforms.js';
 import { createWorkspace, type Workspace } from '../../src/dev/workspace.js';
+import { sparePort } from './spare-port.js';
 
 /** A machine of the development platform for a KMS that a test configures itself. */
 export interface DevelopmentMachine {
@@ -18,8 +18,8 @@ export interface DevelopmentMachine {
 }
 
 export async function createMachine(directory: string): Promise<DevelopmentMachine> {
-  const port = await freePort(0);
-  const workspace = createWorkspace(directory, { kms: port, agent: await freePort(0) }, Date.now() / 1000);
+  const port = await sparePort();
+  const workspace = createWorkspace(directory, { kms: port, agent: await sparePort() }, Date.now() / 1000);
   const file = parse(readFileSync(workspace.paths.kmsConfig, 'utf8')) as Record<string, Record<string, unknown>>;
   const { image, onboard, evidence, attestation } = file['core'] ?? {};
   const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);

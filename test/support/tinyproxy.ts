@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream';
 import { createServer } from 'node:tls';
 import { onTestFinished, type TestContext, vi } from 'vitest';
-import { freePort } from '../../src/dev/free-port.js';
 import { temporaryFolder } from './images/small-image.js';
+import { sparePort } from './spare-port.js';
 
 export const PROXY_PASSWORD = 'hunter2';
 /** The address from which the proxy connects. */
@@ -24,7 +24,7 @@ export async function behindProxy({ task, skip }: TestContext): Promise<(url: st
     if (process.env['REQUIRE_DEVICES'] === '1') throw new Error('tinyproxy is not installed');
     skip('tinyproxy is not installed');
   }
-  const [cwd, port] = [temporaryFolder(), await freePort(0)];
+  const [cwd, port] = [temporaryFolder(), await sparePort()];
   writeFileSync(
     join(cwd, 'conf'),
     `Port ${port}\nListen 127.0.0.1\nBind ${PROXY_SOURCE}\nMaxClients 20\nBasicAuth kms ${PROXY_PASSWORD}\n`,

@@ -2,13 +2,13 @@ import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
-import { freePort } from '../../../src/dev/free-port.js';
 import { cleanups } from '../../support/cleanups.js';
 import { agentLoad, failedCalls, grpcLoad, type Load, moreCalls } from '../../support/cluster/load.js';
 import { eventually, inRepository, run } from '../../support/cluster/programs.js';
 import { type Replica, rootOf, startReplica } from '../../support/cluster/replica.js';
 import { PolicyService } from '../../support/policy-service.js';
 import { call } from '../../support/running-agent.js';
+import { sparePort } from '../../support/spare-port.js';
 
 const PROXY = '127.0.0.9';
 const VISITOR = '127.0.0.77';
@@ -34,7 +34,7 @@ async function replica(port: number, core: object = {}): Promise<Replica & { rea
 
 /** Three replicas behind the shipped configuration, with faster checks. The third cannot join while its policy service fails. */
 async function cluster(change: (config: string) => string = (config) => config) {
-  const [front, ...ports] = [await freePort(0), await freePort(0), await freePort(0), await freePort(0)];
+  const [front, ...ports] = [await sparePort(), await sparePort(), await sparePort(), await sparePort()];
   const first = await replica(ports[0]);
   const root = await rootOf(first, ports[0]);
   const file = join(first.workspace.directory, 'haproxy.cfg');

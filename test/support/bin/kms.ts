@@ -2,8 +2,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
-import { freePort } from '../../../src/dev/free-port.js';
 import { createWorkspace, type Workspace } from '../development-kms.js';
+import { sparePort } from '../spare-port.js';
 import { TlsClient } from '../tls-client.js';
 import { type RunningService, type ServiceOptions, startService } from './service.js';
 
@@ -22,7 +22,7 @@ export async function startKms(
 ): Promise<RunningKms> {
   const workspace = createWorkspace();
   const configFile = join(workspace.directory, 'kms.json');
-  const port = await freePort(0);
+  const port = await sparePort();
   const core = {
     ...workspace.core,
     auth_api: { ...(workspace.core['auth_api'] as object), ...authApi },

@@ -3,7 +3,6 @@ import { randomBytes } from 'node:crypto';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect } from 'vitest';
 import { ownShare } from '../../../src/cli/kms/backup/inputs.js';
-import { freePort } from '../../../src/dev/free-port.js';
 import { hex } from '../../../src/encoding/hex.js';
 import { readBackup } from '../../../src/kms/backup/backup-file.js';
 import { openBackup } from '../../../src/kms/backup/seal.js';
@@ -12,6 +11,7 @@ import { generateRootKeys, storedKeySet } from '../../../src/kms/onboard/generat
 import { attestedIdentity, machineOf, NOW } from '../development-kms.js';
 import { keyDirectory } from '../key-directory.js';
 import { post } from '../kms/onboard-client.js';
+import { sparePort } from '../spare-port.js';
 import { type ClientIdentity, TlsClient } from '../tls-client.js';
 import { APP, type Policy, Replica } from './replica.js';
 
@@ -75,7 +75,7 @@ export class Fleet {
 
   async start(): Promise<void> {
     while (new Set(this.#ports).size < SLOTS)
-      this.#ports.splice(0, SLOTS, await freePort(0), await freePort(0), await freePort(0));
+      this.#ports.splice(0, SLOTS, await sparePort(), await sparePort(), await sparePort());
     const first = await this.#emptySlot(this.policy);
     const store = keyDirectory(first.workspace.keys);
     await store.create(FIRST_KEYS);
