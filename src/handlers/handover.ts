@@ -2,6 +2,7 @@ import type { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { peerText } from '../caller/caller.js';
 import { rateLimitKey } from '../caller/peer-key.js';
 import { hex } from '../encoding/hex.js';
+import type { ServedEpochs } from '../kms/epochs/served-epochs.js';
 import { type KmsKeyDependencies, releaseKmsKeys } from '../kms/release-kms-keys.js';
 import type { SessionBindings } from '../kms/session-binding.js';
 import { evidenceOptions } from './evidence-options.js';
@@ -17,6 +18,7 @@ const NOT_ATTESTED = 'No attestation provided';
 export interface HandoverDependencies {
   readonly release: KmsKeyDependencies;
   readonly sessions: SessionBindings;
+  readonly served: Pick<ServedEpochs, 'hashesAfterRollback'>;
 }
 
 /** The rows that the services KMS and Admin share: the root keys, and the session binding that protects them. */
@@ -28,7 +30,7 @@ export function handoverRows(
     getKmsKey: attested(
       NOT_ATTESTED,
       async ({ vmConfig, launchTicket, rootEpochHash }, verified, { caller, session }) => {
-        const { release, sessions } = current();
+        const { release, sessions, served } = current();
         // Throws for an unbound session where binding is required.
         const sessionBound = sessions.boundMachine(session) !== null;
         const { tempCaKey, roots } = await releaseKmsKeys(
@@ -43,7 +45,8 @@ export function handoverRows(
           },
           release,
         );
-        return { tempCaKey, keys: [...roots] };
+        const servedRootHashes = served.hashesAfterRollback.map((hash) => Buffer.from(hash, 'hex'));
+        return { tempCaKey, keys: [...roots], servedRootHashes };
       },
       { maxBody: VM_CONFIG_BODY, releases: true },
     ),

@@ -22,7 +22,7 @@ import type { SessionBindings } from '../kms/session-binding.js';
 import { type SignCertificateDependencies, signCertificate } from '../kms/sign-certificate.js';
 import type { TempCa } from '../kms/temp-ca.js';
 import { retriedAfterActivation } from './across-activation.js';
-import { EVIDENCE_BODY, handoverRows, VM_CONFIG_BODY } from './handover.js';
+import { EVIDENCE_BODY, type HandoverDependencies, handoverRows, VM_CONFIG_BODY } from './handover.js';
 import { epochsUnderPin } from '../kms/epochs/pinned-epoch.js';
 import { bootstrapResponse } from './bootstrap-response.js';
 import { metricsUrl, type MetricsText } from './plain/metrics-url.js';
@@ -30,7 +30,7 @@ import { readyUrl } from './plain/ready-url.js';
 import type { ReadinessReport } from '../kms/readiness/readiness.js';
 import { anonymous, attested, type Rpcs, rpcs, type Served } from './rpcs.js';
 
-export interface KmsDependencies {
+export interface KmsDependencies extends HandoverDependencies {
   readonly release: ReleaseDependencies &
     NamedKeyDependencies &
     KmsKeyDependencies &
@@ -41,7 +41,6 @@ export interface KmsDependencies {
   readonly meta: () => Promise<Meta>;
   /** See `RootRotation.servedLater`. */
   readonly servedLater: () => Uint8Array[];
-  readonly sessions: SessionBindings;
   readonly readiness: () => Promise<ReadinessReport>;
 }
 

@@ -5,7 +5,7 @@ import { reloadKms } from '../../src/cli/kms/administer.js';
 import { listEpochs, rollBackEpoch } from '../../src/cli/kms/epochs.js';
 import { hex } from '../../src/encoding/hex.js';
 import { testApp } from '../support/development-kms.js';
-import { serving } from '../support/kms/onboard-client.js';
+import { post, serving } from '../support/kms/onboard-client.js';
 import { Replica } from '../support/kms/replica.js';
 import { stopAll } from '../support/kms/replicas.js';
 import { portOf } from '../support/recorded-kms.js';
@@ -108,6 +108,31 @@ it('a replica that never served a root learns from its peer that the number is t
   expect((await b.epochs()).problems).toEqual([containing(says)]);
   expect((await b.epochs('DiscardRootEpoch')).problems).toEqual([]);
   await expect(b.epochs('CreateRootEpoch')).rejects.toThrow(says);
+  const { url } = a;
+  await a.stop();
+  expect((await b.epochs()).notes).toEqual([containing(`${url} gave no answer`)]);
+}, 120_000);
+
+it('replicas that join after a rollback, also through each other, make no second root for the served epoch', async () => {
+  const a = await Replica.bootstrap([APP], { audit: { peers: [] } });
+  const yesterday = a.policy;
+  await a.rotate();
+  const [today, key] = [a.policy, await a.key(APP)];
+  a.policy = yesterday;
+  await rollBackEpoch(a.call, { rootEpoch: 0 });
+
+  const rotating = portOf(await a.sibling().start());
+  const refused = await post(rotating, 'Onboard', { source_url: a.url, domain: 'localhost', rotate: true });
+  expect(refused).toMatchObject({ status: 400, body: { error: containing('the source has served root epoch 1') } });
+
+  const c = await (await a.join()).join();
+  await c.start();
+  await expect(c.epochs('CreateRootEpoch')).rejects.toThrow('another root has been served as epoch 1');
+  expect(await c.key(APP)).toMatchObject({ rootEpoch: 0 });
+  a.policy = c.policy = today;
+  await a.epochs();
+  await c.epochs('FetchRootEpochs', { source_url: a.url });
+  expect(await c.key(APP)).toEqual(key);
 }, 120_000);
 
 it('an app epoch does not go back, also after a restart, and other applications are served', async () => {

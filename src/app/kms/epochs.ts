@@ -5,6 +5,7 @@ import type { RollbackRecord } from '../../kms/epochs/epoch-rollback.js';
 import { LiveKeyring } from '../../kms/epochs/live-keyring.js';
 import { NextActivation } from '../../kms/epochs/next-activation.js';
 import { RootRotation } from '../../kms/epochs/root-rotation.js';
+import type { ServedEpochs } from '../../kms/epochs/served-epochs.js';
 import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served-roots.js';
 import type { StoredKeySet } from '../../kms/key-store.js';
 import { type Keyring, onlyCurrentKeys } from '../../kms/keyring.js';
@@ -28,6 +29,7 @@ export interface KmsEpochs {
   /** The roots to start with. */
   readonly first: ServedRoots;
   readonly live: LiveKeyring;
+  readonly served: ServedEpochs;
   readonly rotation: RootRotation;
   readonly follower: RootFollower;
   readonly audits: EpochAudits;
@@ -88,6 +90,7 @@ export async function openEpochs(
   return {
     first,
     live,
+    served,
     rotation,
     follower,
     audits,

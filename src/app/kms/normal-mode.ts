@@ -191,6 +191,7 @@ function dependencies(
       clock,
       random,
     }),
+    served: epochs.served,
     servedLater: () => epochs.rotation.servedLater(),
     readiness: () => readiness.report(),
   };

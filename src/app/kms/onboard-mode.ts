@@ -1,5 +1,6 @@
 import type { KmsConfig } from '../../config/kms-config.js';
 import { hex } from '../../encoding/hex.js';
+import { messageChain } from '../../errors/base.js';
 import { onboardBrowsers, onboardService } from '../../handlers/onboard.js';
 import { onboardStatusUrl } from '../../handlers/plain/onboard-status-url.js';
 import { together, urls } from '../../handlers/rpcs.js';
@@ -7,10 +8,12 @@ import type { Listener } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { Restore } from '../../kms/backup/restore.js';
+import type { ServedRecord } from '../../kms/epochs/served-epochs.js';
 import { type KeyOrigin, Onboarding } from '../../kms/onboard/onboarding.js';
 import { createProgress } from '../../kms/onboard/progress.js';
 import { appVersionHeader } from '../../files/build-version.js';
 import { placeOfKeys } from '../../outbound/store/open-key-store.js';
+import { readServedRecord, servedRecordStore } from '../../outbound/store/served-epochs-file.js';
 import type { KmsServices } from './services.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';
@@ -44,6 +47,13 @@ export function createOnboarding({
     else if ('backupId' in from) log.warn({ root, directory, ...from }, `restored root ${root} from a backup`);
     else log.info({ root, directory, ...from }, `joined ${from.sourceUrl}: has keys of root ${root}, in ${directory}`);
   };
+  const remember = async (served: ServedRecord): Promise<void> => {
+    try {
+      await (await servedRecordStore(config, await readServedRecord(config))).save(served);
+    } catch (error) {
+      log.error({ error: messageChain(error) }, 'the epochs that the source has served cannot be recorded');
+    }
+  };
   return new Onboarding({
     store,
     evidence,
@@ -56,6 +66,7 @@ export function createOnboarding({
     noNewRoot: noNewRoot(config),
     expectedRoots: config.expectedRoots,
     onStored,
+    remember,
     random,
     clock,
   });

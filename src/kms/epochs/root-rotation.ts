@@ -33,6 +33,7 @@ export interface RotationServices extends Pick<RollbackServices, 'served' | 'rec
   readonly peers: {
     look(): Promise<void>;
     readonly problems: readonly string[];
+    readonly silent: readonly string[];
     readonly nextEpochInUse: string | null;
   };
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
@@ -95,7 +96,11 @@ export class RootRotation {
         ...peers.problems,
         ...next.problems,
       ],
-      notes: [...(await next.notes(keyring)), ...(isRotated && served.store.path === null ? [FORGETFUL] : [])],
+      notes: [
+        ...(await next.notes(keyring)),
+        ...peers.silent.map((url) => `${url} gave no answer, so its epochs were not compared with these.`),
+        ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
+      ],
     };
   }
 

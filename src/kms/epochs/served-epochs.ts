@@ -56,6 +56,11 @@ export class ServedEpochs {
     return Math.max(0, this.#rootHashes.length - 1);
   }
 
+  /** The chain hashes up to the highest served root while an earlier one is current again; otherwise none. */
+  get hashesAfterRollback(): readonly string[] {
+    return this.highestRootEpoch > this.#rootEpoch ? this.#rootHashes : [];
+  }
+
   get appEpochs(): ReadonlyMap<string, number> {
     return this.#appEpochs;
   }
@@ -64,7 +69,7 @@ export class ServedEpochs {
   rivalry(roots: HeldHashes, epoch: number): string | null {
     const at = Math.min(epoch, this.#rootHashes.length - 1);
     if (at < 0 || roots.hashAt(at) === this.#rootHashes[at]) return null;
-    return `this KMS has served another root as epoch ${at}, and an epoch never names a second key: register the served root again`;
+    return `another root has been served as epoch ${at}, and an epoch never names a second key: register the served root again`;
   }
 
   /** Why `epoch` cannot be the current root epoch; null if it can. */

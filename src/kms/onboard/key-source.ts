@@ -14,6 +14,8 @@ export interface HandedKeys {
   readonly tempCaKey: string;
   /** By epoch, from 0 on; not empty. */
   readonly roots: readonly HandedRoot[];
+  /** After a rollback: the chain hash of each root epoch that the source has served, hex. */
+  readonly servedHashes?: readonly string[];
   /** PEM. An admin listener publishes no certificates. */
   readonly tempCaCert: string | null;
   /** PEM; of the current epoch. */

@@ -16,6 +16,7 @@ import type { KeySource } from './key-source.js';
 import { type ReceivedKeys, receiveRootKeys } from './receive-keys.js';
 import { checkSourceToken, checkSourceUrl, rootsToExpect } from './join-request.js';
 import { nextEpoch } from '../epochs/next-epoch.js';
+import type { ServedRecord } from '../epochs/served-epochs.js';
 import { loadRoots } from '../epochs/served-roots.js';
 import { rootEpochHash } from '../keyring.js';
 
@@ -36,6 +37,8 @@ export interface OnboardingOptions extends AdmissionRules {
   readonly expectedRoots: readonly string[] | null;
   /** Called with the root public key, 33 bytes, as soon as the keys are stored. */
   readonly onStored: (publicKey: Uint8Array, from: KeyOrigin) => void;
+  /** Keeps what the source of the stored keys has served. Never rejects. */
+  readonly remember?: (served: ServedRecord) => Promise<void>;
   readonly random: (length: number) => Uint8Array;
   /** Unix seconds. */
   readonly clock: () => number;
@@ -145,6 +148,7 @@ export class Onboarding {
       const own = attestRpcCert ? evidence : null;
       const stored = await storedKeySet(keys, { domain, evidence: own, info, earlier, now });
       await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info }, { sourceUrl });
+      if (received.served !== null) await this.#options.remember?.(received.served);
       return keys.k256.publicKey;
     });
   }
@@ -191,9 +195,14 @@ export class Onboarding {
     }
   }
 
-  async #rotated({ keys, earlier, registry }: ReceivedKeys): Promise<ReceivedKeys & { readonly info: BootstrapInfo }> {
+  async #rotated(received: ReceivedKeys): Promise<ReceivedKeys & { readonly info: BootstrapInfo }> {
+    const { keys, earlier, registry, served } = received;
     const { evidence, persist = true, random, clock } = this.#options;
     const epoch = nextEpoch(registry, persist);
+    if (served !== null)
+      throw invalidArgument(
+        `the source has served root epoch ${epoch}, and an epoch never names a second key: activate that root again before you rotate`,
+      );
     const root = await generateNextRoot(evidence, random, clock());
     const { rootCaKey, k256, attestation } = root;
     const info = {
@@ -202,7 +211,7 @@ export class Onboarding {
       attestation,
       measurement: aggregatedMeasurement(attestation),
     };
-    return { keys: { ...keys, ...root }, earlier: [...earlier, keys].slice(0, epoch), registry, info };
+    return { ...received, keys: { ...keys, ...root }, earlier: [...earlier, keys].slice(0, epoch), info };
   }
 
   async #create<T extends BootstrapInfo | null>(

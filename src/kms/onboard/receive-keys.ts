@@ -15,6 +15,7 @@ import { parseCertificate } from '../../x509/certificate.js';
 import { parsePemChain } from '../../x509/pem.js';
 import { admit, type Admission, type AdmissionRules } from '../admit.js';
 import { isDenial } from '../denial.js';
+import { NOTHING_SERVED, type ServedRecord } from '../epochs/served-epochs.js';
 import { assertRegistered } from '../keyring.js';
 import type { RootEpoch, RootKeys } from '../root-keys.js';
 import type { HandedKeys, KeySource, KeySourceTarget } from './key-source.js';
@@ -42,6 +43,8 @@ export interface ReceivedKeys {
   readonly earlier: readonly RootEpoch[];
   /** What the policy has registered; undefined where it knows no epochs. */
   readonly registry: Admission['epochs'];
+  /** What the source had served before it went back to the current root; null without a rollback. */
+  readonly served: ServedRecord | null;
 }
 
 /**
@@ -70,7 +73,8 @@ export async function receiveRootKeys(
   };
   // An admin listener has no GetMeta.
   const expected = expectedRoots ?? (presented.token ? null : [hex(await source.publicRoot(target))]);
-  const { tmpCaKey, roots, newest } = readKeys(await source.rootKeys(target));
+  const handed = await source.rootKeys(target);
+  const { tmpCaKey, roots, newest } = readKeys(handed);
   const found = roots.map(({ k256 }) => hex(k256.publicKey));
   if (expected !== null && !found.some((root) => expected.includes(root)))
     throw new KmsClientError(
@@ -86,7 +90,15 @@ export async function receiveRootKeys(
     keys: certifiedRootKeys({ ...newest, tmpCaKey, rpcKey: randomP256Key(random) }, now),
     earlier: roots.slice(0, -1).map((root) => certifiedRoot(root, now)),
     registry: epochs,
+    served: servedBySource(handed.servedHashes ?? [], epochs),
   };
+}
+
+function servedBySource(rootHashes: readonly string[], registry: Admission['epochs']): ServedRecord | null {
+  if (registry === undefined) return null;
+  const { rootEpoch, rootEpochHash } = registry;
+  const isAhead = rootHashes.length > rootEpoch + 1 && rootHashes[rootEpoch] === rootEpochHash;
+  return isAhead ? { ...NOTHING_SERVED, rootEpoch, rootHashes } : null;
 }
 
 function refuseSource(error: unknown): never {

@@ -58,7 +58,11 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
       const answer = await getKmsKey(opened, { ...anonymous, client }, options.requireSessionBinding);
       const roots = answer.objects('keys', MAX_EPOCHS);
       if (roots.length === 0) throw answer.refusal('keys', 'is empty');
+      const servedHashes = answer.strings('served_root_hashes', MAX_EPOCHS, 'optional');
+      if (!servedHashes.every((hash) => /^[0-9a-f]{64}$/.test(hash)))
+        throw answer.refusal('served_root_hashes', 'holds something other than hashes');
       return {
+        servedHashes,
         tempCaKey: answer.string('temp_ca_key'),
         roots: roots.map((root) => ({
           caKey: root.string('ca_key'),

@@ -61,6 +61,7 @@ export class PeerEpochs {
   /** The round in which each application was last found in agreement; -1 after a difference. */
   readonly #compared = new Map<string, number>();
   #round = 0;
+  #silent: readonly string[] = [];
   /** With the epoch of this KMS at the time. */
   #found: { readonly rootEpoch: number; readonly findings: readonly Finding[] } = { rootEpoch: 0, findings: [] };
 
@@ -71,6 +72,11 @@ export class PeerEpochs {
   /** As of the last `look`. */
   get problems(): readonly string[] {
     return this.#findings.filter(({ isProblem }) => isProblem).map(({ text }) => text);
+  }
+
+  /** The peers that gave no answer in the last `look`. */
+  get silent(): readonly string[] {
+    return this.#silent;
   }
 
   /** Why a new root would give the next epoch a second key; null if no peer says so. */
@@ -85,9 +91,10 @@ export class PeerEpochs {
       if (peers.length === 0) return;
       const keyring = this.#options.keyring();
       const apps = this.#nextApps();
-      const found = await Promise.all(peers.map((url) => this.#compare(url, keyring, apps).catch(() => [])));
+      const found = await Promise.all(peers.map((url) => this.#compare(url, keyring, apps).catch(() => null)));
       const known = this.problems;
-      this.#found = { rootEpoch: keyring.currentEpoch, findings: found.flat() };
+      this.#silent = peers.filter((_, at) => found[at] === null);
+      this.#found = { rootEpoch: keyring.currentEpoch, findings: found.flatMap((each) => each ?? []) };
       for (const text of this.problems) if (!known.includes(text)) log.warn({}, text);
     });
   }
