@@ -13,10 +13,14 @@ const MAX_CONFIG_BYTES = 1024 * 1024;
 /**
  * Reads a configuration file: `.toml` is TOML, anything else JSON (spec/kms.md section 2).
  * @param onMistake is told of mistakes that change no setting
- * @throws ConfigError CONFIG_UNREADABLE (missing, larger than 1 MiB) or CONFIG_MALFORMED.
+ * @throws ConfigError CONFIG_UNREADABLE (missing, larger than `maxBytes`) or CONFIG_MALFORMED.
  */
-export function loadConfigFile(path: string, onMistake: (mistake: string) => void = () => {}): unknown {
-  const bytes = readConfiguredFile(path, MAX_CONFIG_BYTES);
+export function loadConfigFile(
+  path: string,
+  onMistake: (mistake: string) => void = () => {},
+  maxBytes = MAX_CONFIG_BYTES,
+): unknown {
+  const bytes = readConfiguredFile(path, maxBytes);
   const report = (reason: string): void => onMistake(`${path} ${reason}`);
   const hint = /\.(toml|json)$/i.test(path) ? '' : ' (the name of a TOML file must end in .toml)';
   return readOrThrow(

@@ -4,6 +4,7 @@ import { basename, join, relative } from 'node:path';
 import { stringify } from 'smol-toml';
 import { loadConfigFile } from '../config/load-file.js';
 import { isTable } from '../config/merge.js';
+import { MAX_COMPOSE_BYTES } from '../encoding/compose-limits.js';
 import { messageChain } from '../errors/base.js';
 import { readManifest, replaceFile, writeManifest } from './folder.js';
 import { isSame, mergeEdits, type Settings, valueAt } from './merge-edits.js';
@@ -52,7 +53,11 @@ export function editedFiles(directory: string): string[] {
 
 export function readSettings(path: string): Settings {
   try {
-    const settings = loadConfigFile(path);
+    const settings = loadConfigFile(
+      path,
+      undefined,
+      basename(path) === 'app-compose.json' ? MAX_COMPOSE_BYTES : undefined,
+    );
     if (isTable(settings)) return settings;
     throw new Error(`${path} is not a JSON object`);
   } catch (error) {

@@ -50,6 +50,13 @@ it.each([1, 2])(
   },
 );
 
+it('takes a compose file that is larger than any configuration', () => {
+  const { composeHash } = start();
+  edit('agent/app-compose.json', 'services: {}', `services: {} # ${'a'.repeat(2 ** 21)}`);
+  expect(start().composeHash).not.toBe(composeHash);
+  expect(editedFiles(folder)).toEqual(['agent/app-compose.json']);
+});
+
 it('keeps edited collateral and a file with a syntax error, and replaces a deleted file', () => {
   start();
   write('collateral.json', '{}');
