@@ -167,6 +167,10 @@ it('refuses the next start after a revocation, until it is allowed again', async
   for (const command of ['init --force', 'policy revoke app-compose.json'])
     expect(dstack(command)).toMatchObject({ status: 0 });
   await stop();
+  const refused = dstack(
+    'dev --dir dev --kms-port 0 --agent-port 0 --compose app-compose.json -- printf %s-%s has run',
+  );
+  expect([refused.status, refused.stdout.includes('has-run')]).toEqual([125, false]);
   await start('--compose app-compose.json');
   expect(output).toMatch(/keeps asking for keys: .*compose hash/i);
   expect(dstack(`run --endpoint ${socketOf('web-2')} --key K=a echo started`)).toMatchObject({ status: 3, stdout: '' });
