@@ -1,0 +1,67 @@
+import { expect, it } from 'vitest';
+import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
+import { EpochGuard } from '../../../src/kms/epochs/epoch-guard.js';
+import { Keyring } from '../../../src/kms/keyring.js';
+import { SILENT } from '../../../src/log/log.js';
+import { createDevPolicy } from '../../../src/outbound/policy/dev-policy.js';
+import { MACHINE } from '../../support/chain/machines.js';
+import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+
+/** A KMS that has served epoch 2 of `app`. Its policy names the app epochs of `answers` in turn, and then the last. */
+function guarded(answers: number[], more: Partial<AppAuthorizer> = {}) {
+  const { served, disk } = servedOf('A', { app: 2 });
+  const appEpoch = async () => (answers.length > 1 ? answers.shift() : answers[0]) as number;
+  const authorizeApp = async () => ({ gatewayAppId: '', epochs: registryOf('AB', await appEpoch()) });
+  const policy = { ...createDevPolicy(''), authorizeApp, appEpoch, ...more };
+  const guard = new EpochGuard(served, policy, SILENT);
+  const around = guard.around(policy, new Keyring(rootsOf('AB'), 1));
+  const ask = async (appId = 'app') =>
+    (await around.authorizeApp({ ...MACHINE, appId }, 'app_get_key')).epochs?.appEpoch;
+  return { guard, around, ask, disk };
+}
+
+it.each<[string, (policy: AppAuthorizer) => unknown]>([
+  ['an application', (policy) => policy.authorizeApp(MACHINE, 'app_get_key')],
+  ['a KMS', (policy) => policy.authorizeKms(MACHINE, 'kms_serve')],
+  ['the current root', (policy) => policy.currentRoot?.()],
+])('no answer about %s comes before the root is on record', async (_subject, question) => {
+  const { around, disk } = guarded([0]);
+  disk.isFull = true;
+  await expect(question(around)).rejects.toThrow('cannot be recorded');
+  disk.isFull = false;
+  await question(around);
+  expect(disk.saved).toMatchObject([{ rootEpoch: 1 }]);
+});
+
+it('asks again only when an answer was overtaken, and refuses if the epoch stays behind', async () => {
+  const { ask } = guarded([2, 1, 3, 2]);
+  expect([await ask(), await ask()]).toEqual([2, 3]);
+  await expect(ask()).rejects.toThrow('went back from app epoch 3 to 2');
+});
+
+it('remembers what a policy service said last, and asks it again about a setback', async () => {
+  const answers = [1];
+  const { guard, ask } = guarded(answers);
+  expect(guard.setbacks()).toEqual([]);
+  await expect(ask()).rejects.toThrow('went back');
+  answers[0] = 0;
+  await ask('other');
+  expect([...guard.appIds].toSorted()).toEqual(['app', 'other']);
+  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
+  answers[0] = 2;
+  await guard.refresh();
+  expect(guard.setbacks()).toEqual([]);
+});
+
+it('keeps a setback while the policy service gives no answer', async () => {
+  const { guard, ask } = guarded([1], { appEpoch: () => Promise.reject(new Error('away')) });
+  expect([...guard.appIds]).toEqual(['app']);
+  await expect(ask()).rejects.toThrow('went back');
+  await guard.refresh();
+  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
+});
+
+it('publishes the key of the later of the served and the named epoch', async () => {
+  const { around } = guarded([1, 3]);
+  expect([await around.appEpoch('app', ''), await around.appEpoch('app', '')]).toEqual([2, 3]);
+});

@@ -1,0 +1,80 @@
+import { expect, it, vi } from 'vitest';
+import { loadRoots } from '../../../src/kms/epochs/served-roots.js';
+import { storedRoot } from '../../../src/kms/onboard/generate-keys.js';
+import { certificateEnd } from '../../../src/x509/certificate-end.js';
+import { hashOf, holding, lettersOf, registryOf, rootOf } from '../../support/kms/held-roots.js';
+
+type Kms = Awaited<ReturnType<typeof holding>>;
+const DAY = 86_400;
+const activate = (registry: string) => (kms: Kms) => kms.live.activate(registryOf(registry));
+const add = (epoch: number, letter: string) => (kms: Kms) => kms.live.add(epoch, rootOf(letter));
+const discard = (epoch: number) => (kms: Kms) => kms.live.discard(epoch);
+const returnTo = (epoch: number) => (kms: Kms) => kms.live.returnTo(epoch);
+
+it.each<[held: string, served: string, after: string, change: (kms: Kms) => Promise<void>, refusal?: string]>([
+  ['A|B', '', 'AB', activate('AB')],
+  ['A|X', '', 'A|X', activate('AB')],
+  ['AB', 'AB', 'AB', activate('A')],
+  ['A|X', 'A|B', 'A|X', activate('AX'), 'second key'],
+  ['A|BC', 'ABC', 'A|BC', activate('AB'), 'went back'],
+  ['AB', 'A|B', 'A|B', returnTo(0)],
+  ['A|BC', '', 'A|BC', returnTo(1)],
+  ['AB', 'AB', 'AB|C', add(2, 'C')],
+  ['A|B', '', 'A|X', add(1, 'X')],
+  ['A|X', 'A|B', 'A|B', add(1, 'B')],
+  ['AB', '', 'AB', add(1, 'X'), 'cannot be replaced'],
+  ['A|B', 'A|B', 'A|B', add(1, 'X'), 'second key'],
+  ['A', '', 'A', add(2, 'C'), 'cannot be added'],
+  ['A|BC', '', 'A|BC', add(1, 'X'), 'cannot be added'],
+  ['AB|C', 'AB', 'AB', discard(2)],
+  ['A|X', 'A|B', 'A', discard(1)],
+  ['A|B', 'A|B', 'A|B', discard(1), 'cannot be discarded'],
+  ['AB', '', 'AB', discard(1), 'cannot be discarded'],
+  ['A|BC', '', 'A|BC', discard(1), 'not the newest'],
+])('holding %s, having served "%s", it ends with %s (%#)', async (held, served, after, change, refusal = undefined) => {
+  const kms = await holding(held, served);
+  await (refusal === undefined ? change(kms) : expect(change(kms)).rejects.toThrow(refusal));
+  expect(kms.holds()).toBe(after);
+  expect(lettersOf(loadRoots(await kms.store.load()))).toBe(after.replace('|', ''));
+  expect(kms.published.map(({ keyring }) => keyring)).toEqual(after === held ? [] : [kms.live.keyring]);
+});
+
+it('records an activation, and goes through with it when the record must wait', async () => {
+  const kms = await holding('A|BC');
+  await kms.live.activate(registryOf('AB'));
+  expect(kms.disk.saved).toMatchObject([{ rootEpoch: 1 }]);
+  kms.disk.isFull = true;
+  await kms.live.activate(registryOf('ABC'));
+  expect(kms.holds()).toBe('ABC');
+});
+
+it('brings back only the root with the wanted hash, also from behind a damaged one', async () => {
+  const { live, store } = await holding('A|Y');
+  const [other, wanted] = [storedRoot(rootOf('X')), storedRoot(rootOf('B'))];
+  vi.spyOn(store, 'rootsSetAside').mockResolvedValue([{ ...wanted, rootCaKey: '' }, other, wanted]);
+  expect((await live.findSetAside(1, hashOf('AB')))?.k256.publicKey).toEqual(rootOf('B').k256.publicKey);
+  expect(await live.findSetAside(1, hashOf('AC'))).toBeUndefined();
+});
+
+it('changes nothing once it is closed', async () => {
+  const { live, holds } = await holding('A');
+  await live.close();
+  await expect(live.add(1, rootOf('B'))).rejects.toThrow('stopping');
+  expect(holds()).toBe('A');
+});
+
+it('renews the TLS certificate alone, until the CAs are about to end', async () => {
+  const { live, first, published, time } = await holding('AB');
+  time.now += DAY;
+  const renewed = await live.renew();
+  expect(certificateEnd(renewed.rpcCert)).toBeGreaterThan(certificateEnd(first.rpcCert));
+  expect([renewed.keyring, published]).toEqual([first.keyring, []]);
+  const end = certificateEnd(first.keys.rootCa.certificatePem);
+  time.now = end - DAY;
+  const { keyring } = await live.renew();
+  expect(certificateEnd(keyring.current.rootCa.certificatePem)).toBeGreaterThan(end);
+  // The stored certificate still ends soon, so each renewal issues another.
+  time.now += 2;
+  await live.renew();
+  expect(published.map((roots) => roots.keyring)).toEqual([keyring]);
+});

@@ -1,0 +1,71 @@
+import { expect, it } from 'vitest';
+import { NextActivation } from '../../../src/kms/epochs/next-activation.js';
+import { hashOf, holding, registryOf } from '../../support/kms/held-roots.js';
+
+async function preparing(held: string) {
+  const kms = await holding(held);
+  const audit = { reserved: new Set<number>(), isFull: false, pinning: [] as string[], backup: null as string | null };
+  const logs = {
+    async reserve(epoch: number) {
+      if (audit.isFull) throw new Error('full');
+      audit.reserved.add(epoch);
+    },
+    release: async (epoch: number) => void audit.reserved.delete(epoch),
+    appsHeldTo: async () => audit.pinning,
+    hasBackup: async (hash: string) => (audit.backup === null ? Promise.reject(new Error()) : audit.backup === hash),
+  };
+  return { ...kms, audit, next: new NextActivation(kms.live, logs, kms.disk) };
+}
+
+it('holds room for the records of each pending root, until it is discarded', async () => {
+  const { next, live, audit, disk } = await preparing('A|BC');
+  const room = () => [...audit.reserved, disk.isReserved];
+  expect(next.problems).toEqual([]);
+  await next.prepare();
+  expect(room()).toEqual([1, 2, true]);
+  await live.discard(2);
+  await next.release(2);
+  expect(room()).toEqual([1, true]);
+  await live.activate(registryOf('AB'));
+  await next.release(1);
+  expect(room()).toEqual([1, false]);
+});
+
+it('reports a lack of room once, and not for other roots than it was found with', async () => {
+  const { next, live, audit } = await preparing('A|BC');
+  audit.isFull = true;
+  await next.prepare();
+  expect(next.problems).toEqual([expect.stringContaining('no room for the records of root epoch 1')]);
+  await live.activate(registryOf('ABC'));
+  expect(next.problems).toEqual([]);
+});
+
+it('names the applications that the ninth rotation locks out, and searches the log again only when asked', async () => {
+  const { next, live, audit } = await preparing('ABCDEFGH|IJ');
+  audit.pinning = [...'abcdef'];
+  await next.prepare();
+  const problem = expect.stringMatching(
+    /^activating root epoch 9 .* pin root epoch 0, as a, b, c, d, e and 1 more did/,
+  );
+  expect(next.problems).toEqual([problem]);
+  expect(await next.notes(live.keyring)).toEqual([expect.stringContaining('pin root epoch 0 cannot connect')]);
+  audit.pinning = [];
+  await next.prepare();
+  expect(next.problems).toEqual([problem]);
+  await next.prepare(true);
+  expect(next.problems).toEqual([]);
+  audit.pinning = [...'abcde'];
+  await live.activate(registryOf('ABCDEFGHI'));
+  await next.prepare();
+  expect(next.problems).toEqual([expect.stringContaining('as a, b, c, d, e did')]);
+});
+
+it.each([
+  ['A|BC', 'ABC', ['a recent backup with root epoch 2']],
+  ['A|BC', 'AB', ['no recent backup with root epoch 2']],
+  ['AB', 'AB', []],
+])('holding %s with a backup of %s, it notes %j', async (held, backup, notes) => {
+  const { next, live, audit } = await preparing(held);
+  audit.backup = hashOf(backup);
+  expect(await next.notes(live.keyring)).toEqual(notes.map((note) => expect.stringContaining(note)));
+});

@@ -1,0 +1,71 @@
+import { expect, it } from 'vitest';
+import { hashesOf, Keyring } from '../../../src/kms/keyring.js';
+import { hashOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+
+const serving = (letters: string) => new Keyring(rootsOf(letters), letters.length - 1);
+const recordOf = (rootEpoch: number, roots: string[], apps = {}) => ({
+  rootEpoch,
+  rootHashes: roots.map(hashOf),
+  appEpochs: new Map(Object.entries(apps)),
+});
+
+it('writes a later root once, and nothing for the first', async () => {
+  const { served, disk } = servedOf('');
+  await served.rememberRoot(serving('A'));
+  expect(disk.saved).toEqual([]);
+  for (let call = 0; call < 2; call++) await served.rememberRoot(serving('AB'));
+  await served.rememberRoot(serving('ABC'));
+  expect(disk.saved).toEqual([recordOf(1, ['A', 'AB']), recordOf(2, ['A', 'AB', 'ABC'])]);
+});
+
+it.each([
+  ['AB', 'A', 'went back'],
+  ['AB', 'AX', 'second key'],
+  ['AB', 'AXC', 'second key'],
+  ['A|BC', 'AX', 'second key'],
+  ['A', 'X', 'second key'],
+])('after %s it refuses to serve %s', async (before, now, reason) => {
+  const { served, disk } = servedOf(before);
+  await expect(served.rememberRoot(serving(now))).rejects.toThrow(reason);
+  expect(disk.saved).toEqual([]);
+});
+
+it('still knows the later roots when it goes forward again after a rollback', async () => {
+  const { served, disk } = servedOf('A|BC');
+  await served.rememberRoot(serving('AB'));
+  await served.rememberApp(serving('AB'), 'app', 1);
+  expect(disk.saved.at(-1)).toEqual(recordOf(1, ['A', 'AB', 'ABC'], { app: 1 }));
+});
+
+it.each([
+  ['', 'AB', 1],
+  ['AB', 'ABC', 2],
+  ['AB', 'AXC', 1],
+  // The audit log still shows the epoch that an administrator went back from.
+  ['A|B', 'AB', 0],
+  ['ABC', 'AB', 2],
+])('with a record of "%s", an audit log of %s makes epoch %i the lowest', (before, logged, lowest) => {
+  const { served } = servedOf(before);
+  served.adopt(hashesOf(rootsOf(logged)), logged.length - 1);
+  expect(served.rootEpoch).toBe(lowest);
+});
+
+it('names the first root in the record of an application, and writes only a later epoch', async () => {
+  const { served, disk } = servedOf('');
+  for (const epoch of [2, 2, 1]) await served.rememberApp(serving('A'), 'app', epoch);
+  expect(disk.saved).toEqual([recordOf(0, ['A'], { app: 2 })]);
+});
+
+it('a rollback changes one epoch, and only once it is on the disk', async () => {
+  const { served, disk } = servedOf('AB', { one: 2, other: 1 });
+  disk.isFull = true;
+  await expect(served.lowerRoot(0)).rejects.toThrow('full');
+  await expect(served.lowerApp('one', 1)).rejects.toThrow('full');
+  expect([served.rootEpoch, served.appEpochs.get('one')]).toEqual([1, 2]);
+  disk.isFull = false;
+  void served.lowerRoot(0);
+  void served.lowerApp('one', 1);
+  void served.lowerApp('other', 0);
+  await served.settled();
+  expect(disk.saved.at(-1)).toEqual(recordOf(0, ['A', 'AB'], { one: 1 }));
+});
