@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { admit, type AdmissionRequest } from '../../src/kms/admit.js';
+import { admit, type AdmissionRequest, type AdmissionRules } from '../../src/kms/admit.js';
+import type { Authorization } from '../../src/kms/app-authorizer.js';
 import { IMAGE } from '../support/development-kms.js';
 import {
   debugNitro,
@@ -16,6 +17,7 @@ import {
   tdx,
   verified,
 } from '../support/kms/callers.js';
+import { registryOf } from '../support/kms/held-roots.js';
 
 type Row = [caller: string, outcome: string, asked: string, evidence: Machine, operator?: Operator];
 
@@ -81,5 +83,49 @@ describe('who may have keys', () => {
     const vmConfig = '{"os_image_hash":"zz"}';
     expect(await decide(tdx(), {}, { vmConfig })).toBe('ServiceError INVALID_ARGUMENT, asked: nobody');
     expect(await decide(tdx({ vmConfig }), {})).toBe('VerificationError VM_CONFIG_MALFORMED, asked: nobody');
+  });
+});
+
+describe('an admission', async () => {
+  const caller = { verified: await verified(tdx()), vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
+  const { rules } = rulesOf({});
+  const answering = (decision: Partial<Authorization>): AdmissionRules => {
+    const authorize = async () => ({ gatewayAppId: '', ...decision });
+    return { ...rules, authorizer: { ...rules.authorizer, authorizeApp: authorize, authorizeKms: authorize } };
+  };
+
+  it('takes a session for unbound unless told otherwise', async () => {
+    const binding = answering({ requireSessionBinding: true });
+    expect(await outcomeOf(() => admit(caller, binding))).toBe('AppraisalError SESSION_NOT_BOUND');
+    expect(await outcomeOf(() => admit({ ...caller, sessionBound: true }, binding))).toBe('accepted');
+  });
+
+  it("needs AMD's revocation list where that is required, and for SEV-SNP only", async () => {
+    const machine = await verified(snp());
+    const outcome = (revocationChecked: boolean, requireSnpRevocationList: boolean, from = machine) => {
+      const platform = { ...from.platform, revocationChecked };
+      const strict = { ...rules, sevSnpKeyRelease: true, requireSnpRevocationList };
+      return outcomeOf(() => admit({ ...caller, verified: { ...from, platform } }, strict));
+    };
+    expect(await outcome(false, true)).toBe('CollateralError COLLATERAL_UNAVAILABLE');
+    for (const other of [outcome(true, true), outcome(false, false), outcome(false, true, caller.verified)])
+      expect(await other).toBe('accepted');
+  });
+
+  it('tells the audit log whether the image was checked, and the current root of a KMS', async () => {
+    const acceptedUnchecked = () => expect.unreachable();
+    expect(await admit(caller, { ...rules, acceptedUnchecked })).toMatchObject({ imageChecked: true, unchecked: [] });
+    expect(await admit(caller, { ...rules, images: null })).toMatchObject({ imageChecked: false, unchecked: [] });
+    const kms = await admit({ ...caller, operation: 'kms_import_keys' }, answering({ epochs: registryOf('AB', 3) }));
+    expect(kms.keyEpochs).toEqual({ rootEpoch: 1, appEpoch: 0 });
+  });
+
+  it.each([
+    ['no', 1],
+    ['no answer', 0],
+  ] as const)('lists a refusal when the policy says %s: %i times', async (app, times) => {
+    let listed = 0;
+    await expect(admit(caller, { ...rulesOf({ app }).rules, refused: () => void listed++ })).rejects.toThrow();
+    expect(listed).toBe(times);
   });
 });

@@ -5,6 +5,7 @@ import { K256Key } from '../../src/crypto/sign-message.js';
 import type { CurrentEpochs } from '../../src/kms/app-authorizer.js';
 import { assertRegistered, currentRootEpoch, Keyring, onlyCurrentKeys, rootEpochHash } from '../../src/kms/keyring.js';
 import { createDevPolicy } from '../../src/outbound/policy/dev-policy.js';
+import { registryOf, rootsOf } from '../support/kms/held-roots.js';
 import { keys as first } from '../support/kms/root-keys.js';
 
 const second = {
@@ -78,6 +79,14 @@ it.each([
   expect(told).toBe(calls);
 });
 
+it('has no keys of an epoch that it does not hold, and misses only later roots', () => {
+  const keyring = new Keyring(rootsOf('AB'), 1);
+  expect(() => keyring.at(2)).toThrow('root epoch 2 is not held');
+  const registries = ['A', 'AB', 'AX', 'AB|C'].map((letters) => registryOf(letters));
+  expect(registries.map((wanted) => keyring.missing(wanted)?.epoch)).toEqual([undefined, undefined, undefined, 2]);
+  expect([undefined, ...registries].filter((wanted) => keyring.isOutdated(wanted))).toEqual([]);
+});
+
 describe('a KMS that starts', () => {
   const saying = (rootEpoch: 0 | 1 | null) => ({
     ...createDevPolicy(''),
@@ -92,6 +101,17 @@ describe('a KMS that starts', () => {
     expect(await currentRootEpoch(saying(1), [first, first])).toBe(0);
   });
 
+  it.each([
+    ['AB', 'ABCD', 0],
+    ['ABC', 'ABCD', 1],
+    ['ABXY', 'ABC', 1],
+  ])(
+    'with the roots %s, where %s are active, serves epoch %i, so that the rest can be fetched',
+    async (held, active, epoch) => {
+      expect(await currentRootEpoch({ currentRoot: async () => registryOf(active) }, rootsOf(held))).toBe(epoch);
+    },
+  );
+
   it('asks nobody while there is one root', async () => {
     const away = { ...saying(null), currentRoot: () => Promise.reject(new Error('away')) };
     expect(await currentRootEpoch(away, [first])).toBe(0);
@@ -99,6 +119,7 @@ describe('a KMS that starts', () => {
 
   it('does not guess', async () => {
     await expect(currentRootEpoch(saying(null), [first, second])).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
+    await expect(currentRootEpoch({}, [first, second])).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
   });
 });
 

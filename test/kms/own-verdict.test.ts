@@ -2,11 +2,12 @@ import { expect, it } from 'vitest';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
 import { CollateralError } from '../../src/errors/collateral-error.js';
+import { PolicyError } from '../../src/errors/policy-error.js';
 import { OwnVerdict } from '../../src/kms/own-verdict.js';
 import { createDevPolicy } from '../../src/outbound/policy/dev-policy.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { machineOf, NOW, SEED } from '../support/development-kms.js';
-import { app, outcomeOf, tcb } from '../support/kms/callers.js';
+import { app, outcomeOf, snp, tcb, verified, verifierOf } from '../support/kms/callers.js';
 
 const MAX_AGE = 600;
 const DAY = 86_400;
@@ -59,6 +60,7 @@ it('is too old when the clock was set back', async () => {
 
 it('is renewed once for all callers, and without the device', async () => {
   const { at, counts } = await judged();
+  await at(0, 'good');
   await Promise.all([at(MAX_AGE, 'good'), at(MAX_AGE, 'good')]);
   await at(MAX_AGE + 1, 'good');
   expect(counts).toEqual({ quotes: 1, lookups: 2 });
@@ -68,9 +70,32 @@ it('outlasts an outage of the vendor until its collateral expires, and no longer
   const { at, counts } = await judged();
   expect([await at(29 * DAY, 'away'), await at(29 * DAY + 1, 'away')]).toEqual(['accepted', 'accepted']);
   expect(counts.lookups).toBe(2);
-  expect(await at(30 * DAY + 1, 'away')).toBe('CollateralError COLLATERAL_UNAVAILABLE');
+  const end = (await verified(machine)).validUntil - NOW;
+  expect(await at(end, 'away')).toBe('accepted');
+  expect(await at(end + 1, 'away')).toBe('CollateralError COLLATERAL_UNAVAILABLE');
 });
 
 it('does not wait for a vendor that never answers', async () => {
   expect(await (await judged()).at(MAX_AGE, 'silent')).toBe('accepted');
+});
+
+it('on SEV-SNP asks the policy each time, reports the machine once, and needs no new evidence after an outage', async () => {
+  const [guest, policy, counts] = [snp(), createDevPolicy('any'), { quotes: 0, accepted: 0 }];
+  const verdict = new OwnVerdict({
+    evidence: { attest: (data) => (counts.quotes++, guest.attest(data)) },
+    verifier: verifierOf(guest),
+    appraisal: STRICT_POLICY,
+    authorizer: policy,
+    accepted: () => void counts.accepted++,
+    clock: () => NOW,
+    maxAgeSeconds: MAX_AGE,
+  });
+  const away = {
+    ...policy,
+    sevSnpTcbRequirements: () => Promise.reject(new PolicyError('BACKEND_UNAVAILABLE', 'away')),
+  };
+  await verdict.bootInfo();
+  await expect(verdict.bootInfo(away)).rejects.toThrow('away');
+  await verdict.bootInfo();
+  expect(counts).toEqual({ quotes: 1, accepted: 1 });
 });

@@ -75,6 +75,7 @@ describe('self-authorisation', () => {
     });
     const error: unknown = await self.check().catch((thrown: unknown) => thrown);
     expect(error).toMatchObject({ name: 'ServiceError', code: 'INTERNAL_ERROR' });
+    for (const check of [self.checkHandover, self.checkRecent]) await expect(check()).rejects.toThrow('not allowed');
     expect(messageChain(error)).toBe('KMS self authorization failed: KMS is not allowed: Aggregated MR not allowed');
     listed = true;
     await self.check();

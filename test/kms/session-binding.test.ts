@@ -48,11 +48,11 @@ const proof = async (
   sender: 'peer',
 });
 
-const bindings = (required = true): SessionBindings =>
+const bindings = (required = true, appraisal = STRICT_POLICY): SessionBindings =>
   new SessionBindings({
     evidence: { attest: own.attest },
     verifier,
-    appraisal: STRICT_POLICY,
+    appraisal,
     required,
     maxAgeSeconds: 600,
     clock,
@@ -143,6 +143,34 @@ describe('SessionBindings', () => {
     await expect(
       sessions.bind(session, caller, { attestation: new Uint8Array([1]), sender: 'peer' }),
     ).rejects.toMatchObject({ code: 'RESOURCE_EXHAUSTED' });
+  });
+
+  it('is not bound, and takes no answer, after the clock was set back', async () => {
+    const [{ session, caller }, sessions] = [await connection(1), bindings(false)];
+    await sessions.bind(session, caller, await proof(sessions.challenge(session)));
+    const answer = await proof(sessions.challenge(session));
+    now -= 1;
+    expect(sessions.boundMachine(session)).toBe(null);
+    await expect(sessions.bind(session, caller, answer)).rejects.toMatchObject(NOT_BOUND);
+  });
+
+  it('appraises the fresh evidence, which may be worse than that in the certificate', async () => {
+    const { session, caller } = await connection(1);
+    const sessions = bindings(true, { ...STRICT_POLICY, acceptedTcbStatuses: ['OutOfDate'] });
+    await expect(sessions.bind(session, caller, await proof(sessions.challenge(session)))).rejects.toMatchObject({
+      code: 'TCB_STATUS_NOT_ACCEPTED',
+    });
+  });
+
+  it.each([
+    ['UNAUTHORIZED', { peerCertificate: null }],
+    ['INVALID_ARGUMENT', { ownCertificate: () => null }],
+  ])('binds no connection that lacks a certificate: %s', async (code, lack) => {
+    const [{ session, caller }, sessions] = [await connection(1), bindings()];
+    const lacking = { ...session, ...lack };
+    await expect(sessions.bind(lacking, caller, await proof(sessions.challenge(lacking)))).rejects.toMatchObject({
+      code,
+    });
   });
 
   it('needs TLS', () => {

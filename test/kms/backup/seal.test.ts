@@ -9,7 +9,7 @@ import { FormatError, tryRead } from '../../../src/errors/format-error.js';
 import { ageDecrypt, type AgeKey, generateAgeKey, readAgeKey } from '../../../src/kms/backup/age.js';
 import { type Backup, readBackup } from '../../../src/kms/backup/backup-file.js';
 import { checkHolders } from '../../../src/kms/backup/holders.js';
-import { type BackedUpKeys, openBackup, sealBackup } from '../../../src/kms/backup/seal.js';
+import { type BackedUpKeys, holderOfShare, openBackup, sealBackup } from '../../../src/kms/backup/seal.js';
 import { verifyBackup } from '../../../src/kms/backup/signatures.js';
 import { requireAge } from '../../support/kms/age-program.js';
 
@@ -25,6 +25,7 @@ const scalarsOf = ({ tmpCaKey, roots }: BackedUpKeys): string[] =>
   [tmpCaKey, ...roots.flatMap(({ rootCaKey, k256 }) => [rootCaKey, k256])].map(({ scalar }) => hex(scalar));
 const sharesOf = ({ holders }: Backup, all: readonly AgeKey[]): Promise<Uint8Array[]> =>
   Promise.all(all.map(async (key, at) => (await ageDecrypt(key, holders[at]?.share ?? '')) ?? new Uint8Array()));
+const named = (name: string): string => text.replace(/"name": ".*"/, `"name": "${name}"`);
 const shares = await sharesOf(stored, keys);
 
 it('opens a stored backup of version 1', async () => {
@@ -60,7 +61,7 @@ it('refuses a backup that contains other keys than it names', async () => {
     { ...first, k256 },
   ])
     await expect(
-      sealBackup({ ...held, roots: [lying] }, { threshold: 2, holders }, { random: randomBytes, now: 0 }),
+      sealBackup({ ...held, roots: [second, lying] }, { threshold: 2, holders }, { random: randomBytes, now: 0 }),
     ).rejects.toThrow('contains other keys than it names');
 });
 
@@ -73,9 +74,45 @@ it('finds a changed bit in any byte of the file', () => {
   expect(accepted).toEqual([]);
 });
 
+it('reads a file and a name of the greatest length', () => {
+  expect(readBackup(named('x'.repeat(64)).padStart(2 ** 19).padEnd(2 ** 20)).holders[0]?.name).toHaveLength(64);
+});
+
+it('does not open with a changed header or tag', async () => {
+  const ciphertext = stored.ciphertext.replace(/.{32}$/, '0'.repeat(32));
+  for (const change of [{ createdAt: 1 }, { ciphertext }])
+    await expect(openBackup({ ...stored, ...change }, shares)).rejects.toThrow('do not open');
+});
+
+it('takes only the signature of a pinned root, and none that cannot be read', () => {
+  const [first = '', second = ''] = stored.roots.map(({ k256Pubkey }) => k256Pubkey);
+  const damaged = { ...stored, signatures: stored.signatures.with(1, { k256: '00'.repeat(65) }) };
+  verifyBackup(damaged, [first]);
+  expect(() => verifyBackup(damaged, [second])).toThrow('the signature of root epoch 1 does not verify');
+  expect(() => verifyBackup(stored, ['other'])).toThrow(`is of root ${second}, not of other`);
+});
+
+it('finds no holder for a share that was copied into the file of other holders', async () => {
+  const holders = keys.map(({ recipient }, at) => ({ name: `${at}`, recipient }));
+  const backup = await sealBackup(
+    await openBackup(stored, shares),
+    { threshold: 2, holders },
+    { random: randomBytes, now: 0 },
+  );
+  const [share = new Uint8Array()] = await sharesOf(backup, keys);
+  expect(holderOfShare(backup, share)?.name).toBe('0');
+  const renamed = backup.holders.map((holder) => ({ ...holder, name: `other ${holder.name}` }));
+  expect(holderOfShare({ ...backup, holders: renamed }, share)).toBeUndefined();
+});
+
 it.each([
   ['format version 3', text.replace('"version": 1', '"version": 3')],
   ['is not a KMS backup', '{}'],
+  ['roots is empty', JSON.stringify({ ...JSON.parse(text), roots: [] })],
+  ['is less than 2', JSON.stringify({ ...JSON.parse(text), threshold: 1 })],
+  ['lacks that of a root', JSON.stringify({ ...JSON.parse(text), signatures: [] })],
+  ['must have 1 to 64 characters', named('')],
+  ['must have 1 to 64 characters', named('x'.repeat(65))],
   ['is larger than', ' '.repeat(2 ** 20 + 1)],
 ])('says of a file: %s', (reason, content) => {
   expect(() => readBackup(content)).toThrow(reason);
