@@ -23,16 +23,14 @@ export function expectations(
   const { keepPrevious, osImage } = options;
   const earlier = target.isDevelopment ? before.expected : withoutDevelopment(before.expected, before.previous);
   const roots = earlier.kmsRoots?.map(plainHex) ?? [];
-  // Another KMS usually means another site, with other images.
   const isSameSite = target.kmsRoot === null ? roots.length === 0 : roots.includes(target.kmsRoot);
-  const keptImages = keepPrevious || isSameSite ? earlier.osImages : undefined;
   const listed = (value: string, others: readonly string[] = []): string[] =>
     keepPrevious ? [...new Set([...others.map(plainHex), value])] : [value];
   const expected = {
     version: 1,
     appId: plainHex(options.appId ?? before.expected.appId ?? target.appId ?? firstAppId(composeHash)),
     composeHashes: listed(composeHash, earlier.composeHashes),
-    osImages: osImage.length > 0 ? osImage : (target.osImages ?? keptImages),
+    osImages: osImage.length > 0 ? osImage : (target.osImages ?? earlier.osImages),
     kmsRoots: target.kmsRoot === null ? undefined : listed(target.kmsRoot, roots),
     gpus: gpuCount(options.gpus ?? null) ?? target.gpus ?? earlier.gpus,
   };
@@ -42,6 +40,9 @@ export function expectations(
     warnings.push('--keep-previous keeps nothing that was made for dstack dev, whose keys protect nothing');
   if ((expected.kmsRoots?.length ?? 0) > 1)
     warnings.push(`${EXPECT} accepts keys from an earlier KMS root too, until you run this without --keep-previous`);
+  // Another root is a rotation or another site. Without a list, any image would pass.
+  if (!isSameSite && !keepPrevious && expected.osImages !== undefined && expected.osImages === earlier.osImages)
+    warnings.push(`${EXPECT} keeps its OS images for the new KMS root; name others with --os-image`);
   if (target.isSimulated === true)
     warnings.push(`${target.label} is the root of a dstack dev, whose keys protect nothing`);
   if (expected.osImages === undefined)

@@ -159,7 +159,7 @@ describe('settings', () => {
 });
 
 describe('an upgrade', () => {
-  it('needs --force, says what changes, keeps the id, and carries no trust over to another KMS', async () => {
+  it('needs --force, says what changes, and keeps only id and OS images for another KMS', async () => {
     const p = await app();
     await p.init(production);
     const first = p.expected();
@@ -176,8 +176,10 @@ describe('an upgrade', () => {
     expect(p.expected()).toEqual({ ...first, composeHashes: [first.composeHashes?.[0], expect.any(String)] });
     const other = newRoot();
     p.write('.sealed-env', '');
-    expect((await p.init({ force: true, rootCa: other })).warnings.at(-1)).toContain('`dstack env seal` again');
-    expect(p.expected()).toEqual({ appId: first.appId, composeHashes: [expect.any(String)], kmsRoots: [other] });
+    expect((await p.init({ force: true, rootCa: other })).warnings.join()).toMatch(
+      /keeps its OS images.*env seal` again/,
+    );
+    expect(p.expected()).toEqual({ ...first, composeHashes: [expect.any(String)], kmsRoots: [other] });
   });
 
   it('keeps what was added by hand, with sorted keys, also once there are settings', async () => {
