@@ -10,7 +10,7 @@ import { table } from '../table.js';
 import { NO_IMPLEMENTATION, registerApp, revokeApp } from './application.js';
 import { castScript } from './cast-script.js';
 import { type Inputs, readInputs } from './inputs.js';
-import { addEntries, kmsRows, removeEntries } from './lists.js';
+import { addEntries, compareNextRow, kmsRows, removeEntries, type Rows } from './lists.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import { checkOwner } from './owners.js';
 import { Plan } from './plan.js';
@@ -59,21 +59,34 @@ async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise
     await checkOwner(plan, 'app owner', options.appId);
 }
 
-async function register(plan: Plan, options: ChainOptions, { roots, localCa }: Inputs): Promise<void> {
+async function register(plan: Plan, options: ChainOptions, { roots, localCa, servedImages }: Inputs): Promise<void> {
   const { appId, composeHash, device, anyDevice, activate, rootEpoch } = options;
   const kms = await kmsRows(plan);
   if (roots !== null) await registerRoots(plan, kms, roots, options);
   await addEntries(plan, kms, options, roots !== null);
+  if (kms.hasEpochs && BigInt(rootEpoch ?? 0) === kms.current + 1n)
+    await compareNextRow(plan, kms, options, await servedImages());
   if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options, localCa);
   if ((appId ?? composeHash ?? device ?? anyDevice) !== undefined) await registerApp(plan, kms, options);
 }
 
 async function revoke(plan: Plan, options: ChainOptions, quorum: Quorum): Promise<void> {
   const kms = await kmsRows(plan);
+  if (options.rootEpoch !== undefined) return revokeRoot(plan, kms, BigInt(options.rootEpoch), options);
   await removeEntries(plan, kms, options);
-  if (options.rootEpoch !== undefined) await withdrawRoot(plan, kms, BigInt(options.rootEpoch));
   if (options.appId !== undefined) await revokeApp(plan, options.appId, options);
   await cancelScheduled(plan, quorum, options);
+}
+
+/** With entries, closes retired epochs to them. Without any, withdraws a root that was never current. */
+function revokeRoot(plan: Plan, kms: Rows, epoch: bigint, options: ChainOptions): Promise<void> {
+  if ((options.osImage ?? options.mrAggregated ?? options.kmsDevice) === undefined)
+    return withdrawRoot(plan, kms, epoch);
+  if (epoch < kms.current) return removeEntries(plan, kms, options, epoch);
+  throw new CommandError(
+    'REFUSED',
+    `root epoch ${epoch} is not retired: leave out --root-epoch to revoke in every epoch`,
+  );
 }
 
 async function report(action: ChainAction, plan: Plan, { safe }: ChainOptions): Promise<CommandResult> {

@@ -36,7 +36,7 @@ export function chainCommand(): Command {
     .addCommand(
       subcommand('revoke', 'print the transactions that remove the entries from every epoch').option(
         '--root-epoch <n>',
-        'withdraw the root of this epoch, which was never activated',
+        'remove them only up to this retired epoch; without entries, withdraw a root that was never activated',
         wholeNumber,
       ),
     );

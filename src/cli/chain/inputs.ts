@@ -8,6 +8,8 @@ import { hex, readHex } from '../../encoding/hex.js';
 import { readJson } from '../../encoding/json.js';
 import { isJsonObject } from '../../encoding/json-fields.js';
 import { messageChain } from '../../errors/base.js';
+import { logDirectories } from '../../outbound/audit/epoch-logs.js';
+import { lastReleases } from '../../outbound/audit/read-log.js';
 import { CommandError } from '../../errors/command-error.js';
 import { readOrThrow } from '../../errors/format-error.js';
 import type { Hex } from '../../outbound/policy/chain/abi.js';
@@ -17,10 +19,15 @@ import { terminalIo } from '../terminal-io.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import type { Roots } from './roots.js';
 
+/** Of the audit log of each root epoch. */
+const SEARCHED_RELEASES = 20_000;
+
 export interface Inputs {
   readonly config: ChainConfig;
   /** The public key of the newest root CA in the key directory, where that can be read. */
   readonly localCa: Hex | null;
+  /** The OS images of the applications that this KMS has served lately; null where its audit log cannot be read. */
+  readonly servedImages: () => Promise<readonly Hex[] | null>;
   readonly roots: Roots | null;
 }
 
@@ -34,12 +41,14 @@ export async function readInputs(
   if (mistake !== null) throw new CommandError('USAGE', mistake);
   try {
     const roots = options.roots === undefined ? null : await readRoots(options.roots);
-    if (options.config === undefined) return { config: fromOptions(options, environment), localCa: null, roots };
+    if (options.config === undefined)
+      return { config: fromOptions(options, environment), localCa: null, servedImages: async () => null, roots };
     const document = readKmsConfig(options.config);
-    const { authApi, certDir, keyringDir } = parseKmsConfig(document.value, sourceOf(document), environment);
+    const { authApi, certDir, keyringDir, audit } = parseKmsConfig(document.value, sourceOf(document), environment);
     if (authApi.type !== 'chain')
       throw new Error(`${options.config}: core.auth_api.type is "${authApi.type}", not "chain"`);
-    return { config: authApi, localCa: await localCa(certDir, keyringDir), roots };
+    const servedImages = () => imagesIn(audit.directory || join(keyringDir ?? certDir, 'audit'));
+    return { config: authApi, localCa: await localCa(certDir, keyringDir), servedImages, roots };
   } catch (error) {
     throw new CommandError('USAGE', messageChain(error));
   }
@@ -48,8 +57,8 @@ export async function readInputs(
 function usageMistake(action: ChainAction, options: ChainOptions): string | null {
   const has = (...names: (keyof ChainOptions)[]): boolean => names.some((name) => options[name] !== undefined);
   const isOfApp = has('composeHash', 'device', 'anyDevice');
-  if (action === 'revoke' && has('rootEpoch') && has('osImage', 'mrAggregated', 'kmsDevice', 'appId'))
-    return '--root-epoch withdraws a root, and goes alone; entries are revoked in every epoch';
+  if (action === 'revoke' && has('rootEpoch') && has('appId'))
+    return '--root-epoch does not go with --app-id: the entries of an application are revoked in every epoch';
   const withdraws = action === 'revoke' && has('rootEpoch');
   if (
     action !== 'check' &&
@@ -104,6 +113,17 @@ async function readRoots(path: string): Promise<Roots> {
     k256: key('k256_pubkey', 33),
     ca: typeof fields['ca_cert'] === 'string' ? publicKeyOf(fields['ca_cert']) : key('ca_pubkey', 91),
   };
+}
+
+async function imagesIn(auditDirectory: string): Promise<readonly Hex[] | null> {
+  try {
+    const images = new Set<string>();
+    for (const log of await logDirectories(auditDirectory))
+      for (const { osImageHash } of await lastReleases(log, SEARCHED_RELEASES)) images.add(String(osImageHash));
+    return [...images].filter((image) => /^[0-9a-f]{64}$/.test(image)).map((image): Hex => `0x${image}`);
+  } catch {
+    return null;
+  }
 }
 
 async function localCa(certDir: string, keyringDir: string | null): Promise<Hex | null> {

@@ -109,9 +109,45 @@ async function earlierRowsWithout(
   return rows;
 }
 
-/** Clears every row: callers may ask for earlier epochs, and a prepared one becomes current later. */
-export async function removeEntries(plan: Plan, rows: Rows, options: ChainOptions): Promise<void> {
-  const { kind, contract, hasEpochs, last } = rows;
+/**
+ * Warns of what is allowed now, and would not be in the next root epoch, whose lists begin empty.
+ * @param servedImages null where they are not known
+ */
+export async function compareNextRow(
+  plan: Plan,
+  { contract, current }: Rows,
+  { osImage = [], mrAggregated = [] }: ChainOptions,
+  servedImages: readonly Hex[] | null,
+): Promise<void> {
+  const [images, measurements] = LISTS;
+  const has = async (getter: string, row: bigint, value: Hex): Promise<boolean> =>
+    (await plan.view.head.probe(contract, isListed(getter, row, value))) === true;
+  const next = current + 1n;
+  const loss = `applications on it get no keys of root epoch ${next}`;
+  if (servedImages === null)
+    plan.note('warning', images.name, `no audit log was read: name each image in use with --os-image, or ${loss}`);
+  for (const image of servedImages ?? [])
+    if (
+      !osImage.includes(image) &&
+      (await has(images.getter, current, image)) &&
+      !(await has(images.getter, next, image))
+    )
+      plan.note('warning', images.name, `${image} is in use, and ${loss} unless you name it with --os-image too`);
+  for (const value of mrAggregated)
+    if (!(await has(measurements.getter, current, value)))
+      plan.note(
+        'warning',
+        measurements.name,
+        `${value} is not in root epoch ${current}, so no KMS that serves now has it`,
+      );
+}
+
+/**
+ * Clears every row: callers may ask for earlier epochs, and a prepared one becomes current later.
+ * @param last to clear only the retired rows up to this one
+ */
+export async function removeEntries(plan: Plan, rows: Rows, options: ChainOptions, last = rows.last): Promise<void> {
+  const { kind, contract, hasEpochs } = rows;
   if (last > MAX_ROWS) throw new CommandError('REFUSED', `${contract} has more than ${MAX_ROWS} epochs`);
   for (const { name, getter, setter, value } of entries(rows, options)) {
     const found: (boolean | null)[] = [];
@@ -119,7 +155,8 @@ export async function removeEntries(plan: Plan, rows: Rows, options: ChainOption
       found.push(await plan.view.head.probe(contract, isListed(getter, row, value)));
     const epochs = found.flatMap((isThere, row) => (isThere === true ? [row] : []));
     if (found.includes(null)) plan.note('failed', name, ownRules(contract));
-    else if (epochs.length === 0) plan.note('ok', name, `${value} is not listed in any epoch`);
+    else if (epochs.length === 0)
+      plan.note('ok', name, `${value} is not listed in any epoch${last < rows.last ? ` up to ${last}` : ''}`);
     else {
       plan.note('listed', name, `${value} in ${kind} epoch ${epochs.join(', ')}`);
       if (hasEpochs) plan.add('owner', contract, `remove${setter}${RANGE}`, 0n, last, value);

@@ -24,6 +24,7 @@ import {
 } from '../../support/chain/machines.js';
 import { forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
 import { startTestChain, type TestChain } from '../../support/chain/test-chain.js';
+import { openLog, releaseTo } from '../../support/kms/audit-log.js';
 import { vectorText } from '../../support/recorded-kms.js';
 
 const VERSION = { appId: APP_ID, composeHash: [COMPOSE] };
@@ -197,13 +198,35 @@ it.each(['cert_dir', 'keyring_dir'])('activates only the root that is in %s, and
       ...says(1, 'revoke --root-epoch 1 prints popRootEpoch'),
       json: { transactions: [] },
     });
-  await expect(run('revoke', { ...IMAGE, rootEpoch: 1 })).rejects.toThrow('goes alone');
+  await expect(run('revoke', { ...IMAGE, rootEpoch: 1 })).rejects.toThrow('is not retired');
   await send('revoke', { rootEpoch: 1 });
   expect(await run('revoke', { rootEpoch: 1 })).toMatchObject(says(0, 'is not registered'));
   const ca = new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
   await node.chain.send(node.kms, 'registerRootEpoch(bytes,bytes,string)', `0x${ca}`, filled(2, 33), 'https://x/');
   await send('register', { ...next, config });
   await expect(run('revoke', { rootEpoch: 1 })).rejects.toThrow('has been activated');
+});
+
+it('warns of what the next root epoch lacks, and closes a retired one', async () => {
+  const { audit } = await openLog(join(folder, 'audit'));
+  const release = releaseTo('an application');
+  await audit.append(release).finally(() => audit.close());
+  const inUse: Hex = `0x${release.admission.bootInfo.osImageHash}`;
+  const config = join(folder, 'kms.toml');
+  writeFileSync(config, stringify({ core: { cert_dir: folder, auth_api: { type: 'chain', chain: node.settings } } }));
+  await send('register', { osImage: [inUse, filled(9)], mrAggregated: [MEASUREMENT] });
+  await addRoot(node, 1);
+  const next = { osImage: [filled(9)], mrAggregated: [MEASUREMENT], kmsDevice: [DEVICE], rootEpoch: 1 };
+  expect(await run('register', next)).toMatchObject(says(0, 'no audit log was read'));
+  expect(await run('register', { ...next, config })).toMatchObject(says(0, `${inUse} is in use`));
+  expect(await run('register', { ...next, mrAggregated: [filled(8)] })).toMatchObject(
+    says(0, 'no KMS that serves now'),
+  );
+  const whole = { ...next, osImage: [inUse, filled(9)], config, activate: true };
+  expect((await run('register', whole)).output).not.toMatch(/is in use|serves now|no audit log/);
+  await send('register', whole);
+  await send('revoke', { osImage: [inUse], rootEpoch: 0 });
+  expect(await run('revoke', { osImage: [inUse] })).toMatchObject(says(0, `${inUse} in root epoch 1\n`));
 });
 
 it('warns of an entry that earlier epochs lack', async () => {
