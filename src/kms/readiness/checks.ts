@@ -12,7 +12,7 @@ const CLOCK_TOLERANCE = 300;
 /** Refreshes of collateral that may fail in a row without a warning. */
 const MISSED_REFRESHES = 2;
 /** Seconds before the end of collateral from which on it is a warning: time to carry a file to a site without a network. */
-const COLLATERAL_ENDS_SOON = 7 * DAY;
+export const COLLATERAL_ENDS_SOON = 7 * DAY;
 /** Bytes left on the disk of the audit log below which it is a warning: some 60,000 records. */
 const LITTLE_DISK = 64 * 1024 * 1024;
 /** Milliseconds for which a clock that was set back is a warning. It may have been wrong before, by years. */

@@ -6,7 +6,7 @@ import { readConfiguredText } from '../../config/load-file.js';
 import { DstackError } from '../../errors/base.js';
 import { versionOf } from '../bounded-file.js';
 
-const MAX_FILE_BYTES = 24 * 1024 * 1024;
+export const MAX_FILE_BYTES = 24 * 1024 * 1024;
 
 /**
  * `collateral_file`: read at start, so that mistakes show at once, and again on any lookup after the file has changed.

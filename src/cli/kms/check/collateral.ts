@@ -1,9 +1,16 @@
 import { DEFAULT_PCCS_URL } from '../../../attestation/dcap/ask-pccs.js';
 import { pccsBase, ROOT_CRL_PATH } from '../../../attestation/dcap/pccs-answers.js';
 import type { KmsConfig } from '../../../config/kms-config.js';
-import { CollateralFile } from '../../../outbound/collateral/collateral-file.js';
+import { readConfiguredText } from '../../../config/load-file.js';
+import { trustRoots } from '../../../config/trust.js';
+import { messageChain } from '../../../errors/base.js';
+import { COLLATERAL_ENDS_SOON } from '../../../kms/readiness/checks.js';
+import { SILENT } from '../../../log/log.js';
+import { CollateralFile, MAX_FILE_BYTES } from '../../../outbound/collateral/collateral-file.js';
+import { acceptanceOf } from '../../../outbound/collateral/collateral-source.js';
 import { HttpClient } from '../../../outbound/http/client.js';
 import { placeOf } from '../../../outbound/http/failures.js';
+import { contentsOfText } from '../../collateral/contents.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 
 const MAX_ANSWER = 8 * 1024 * 1024;
@@ -15,7 +22,7 @@ export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Tria
     return [
       trial('collateral', collateralFile, async () => {
         void new CollateralFile(collateralFile, () => undefined);
-        return { says: 'can be read' };
+        return judgeFile(collateralFile, attestation);
       }),
     ];
   const urls = pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls;
@@ -27,4 +34,21 @@ export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Tria
       return status >= 500 ? { status: 'failed', says: `answers ${status}` } : { says: 'answers' };
     });
   });
+}
+
+/** A warning at most, as in readiness: machines of other kinds may still be verified. */
+async function judgeFile(
+  path: string,
+  { rootCa, collateralCache: { maxAgeSeconds } }: KmsConfig['attestation'],
+): Promise<Pick<Trial, 'status' | 'says'>> {
+  const now = Date.now() / 1000;
+  try {
+    const accept = acceptanceOf({ root: trustRoots(rootCa, SILENT).tdx, clock: () => now, maxAgeSeconds });
+    const { sets } = await contentsOfText(readConfiguredText(path, MAX_FILE_BYTES));
+    const end = Math.min(...sets.map(([wanted, collateral]) => accept(collateral, wanted).validUntil));
+    if (end - now >= COLLATERAL_ENDS_SOON) return { status: 'ok', says: 'can be read' };
+    return { status: 'warning', says: `ends at ${new Date(end * 1000).toISOString()}: renew it` };
+  } catch (error) {
+    return { status: 'warning', says: `TDX machines are refused: ${messageChain(error)}` };
+  }
 }
