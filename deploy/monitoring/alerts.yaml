@@ -60,7 +60,7 @@ groups:
         expr: increase(dstack_kms_releases_total{method="GetKmsKey"}[15m]) > 0
         labels: { severity: warning }
         annotations:
-          summary: Another KMS got the root keys. Unless a replica was joining, run dstack audit tail.
+          summary: Another KMS got the root keys. Unless a replica was joining or fetching a new root, run dstack audit tail.
       - alert: DstackKmsAuditUnwritable
         expr: dstack_kms_audit_writable == 0
         for: 1m

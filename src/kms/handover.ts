@@ -53,7 +53,7 @@ export class Handover {
       'HANDOVER_CLOSED',
       this.mode === 'off'
         ? 'Boot denied: this KMS hands its root keys to nobody'
-        : 'Boot denied: this KMS hands over its root keys only while an administrator lets it',
+        : 'Boot denied: this KMS hands over its root keys only while an administrator lets it: run `dstack kms handover` on it',
     );
   }
 }

@@ -98,6 +98,8 @@ export class Keyring {
     const { rootEpoch, rootEpochHash: hash } = wanted;
     if (rootEpoch >= this.#epochs.length)
       throw notHeld(`root epoch ${rootEpoch} is current, but the keyring holds only up to ${this.#epochs.length - 1}`);
+    if (rootEpoch < this.currentEpoch)
+      throw notHeld(`the policy went back from root epoch ${this.currentEpoch} to ${rootEpoch}`);
     if (rootEpoch !== this.currentEpoch)
       throw notHeld(`root epoch ${rootEpoch} is current now, and this call was served under ${this.currentEpoch}`);
     if (hash !== this.hashAt(rootEpoch))

@@ -149,6 +149,7 @@ it('a key directory that can no longer be written costs nobody a key: the record
   expect((await client.call('GetAppKey')).json()).toMatchObject({ k256_key: expect.any(String) });
   const records = kms.log.filter(({ msg }) => msg === 'audit').map(({ record }) => String(record));
   expect(records).toContainEqual(expect.stringContaining('"release":"GetAppKey"'));
+  expect(kms.log).toContainEqual(expect.objectContaining({ weakness: 'unsynced-audit-log' }));
 });
 
 it('records that go to the log of the process are there whatever its level', async () => {

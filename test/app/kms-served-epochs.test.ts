@@ -1,10 +1,12 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
+import { exportAudit, tailAudit } from '../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../src/cli/audit/verify.js';
 import { reloadKms } from '../../src/cli/kms/administer.js';
 import { listEpochs, rollBackEpoch } from '../../src/cli/kms/epochs.js';
 import { hex } from '../../src/encoding/hex.js';
 import { testApp } from '../support/development-kms.js';
+import { printed } from '../support/kms/audit-files.js';
 import { post, serving } from '../support/kms/onboard-client.js';
 import { Replica } from '../support/kms/replica.js';
 import { stopAll } from '../support/kms/replicas.js';
@@ -135,6 +137,66 @@ it('replicas that join after a rollback, also through each other, make no second
   expect(await c.key(APP)).toEqual(key);
 }, 120_000);
 
+it('a replica that an application never called refuses its retired epoch too', async () => {
+  const kms = await Replica.bootstrap([APP]);
+  const yesterday = kms.policy;
+  kms.setAppEpoch(APP, 3);
+  await expect.poll(() => existsSync(kms.path(...RECORD)), { timeout: 30_000 }).toBe(true);
+  kms.policy = yesterday;
+  await expect(kms.key(APP)).rejects.toThrow('went back from app epoch 3 to 0');
+}, 120_000);
+
+it('the audit commands show a rollback, and miss the log of an earlier root', async () => {
+  const kms = await Replica.bootstrap([APP]);
+  const [yesterday, directory] = [kms.policy, kms.path('keys', 'audit')];
+  await kms.rotate();
+  const root = (await kms.epochs()).epochs.map(({ k256_pubkey: key }) => key);
+  await kms.key(APP);
+  kms.policy = yesterday;
+  await rollBackEpoch(kms.call, { rootEpoch: 0 });
+  await kms.key(APP);
+  await kms.stop();
+  const tail = async (lines: string, json: boolean) =>
+    (await printed((io) => tailAudit(directory, { lines, follow: false, json }, io))).out;
+  const verify = (roots: string[], partial = false) =>
+    printed((io) => verifyAudit(directory, { root: roots, checkpoint: [], partial, json: false }, io));
+  const rollback = containing('set the root epoch back from 1 to 0');
+  expect(await tail('2', false)).toEqual([containing('GetKey'), rollback, containing('GetKey')]);
+  expect(await tail('2', true)).toEqual([containing('"rootEpoch":1'), expect.not.stringContaining('rootEpoch')]);
+  expect(await verify(root)).toMatchObject({ status: 0, out: expect.arrayContaining([rollback]) });
+
+  rmSync(`${directory}/audit-000000000000001.jsonl`);
+  for (const [roots, says] of [
+    [root, `no log of root ${root[0]}`],
+    [root.slice(1), 'root epoch 0 is missing'],
+    [[], 'root epoch 0 is missing'],
+  ] as const)
+    expect(await verify([...roots])).toMatchObject({ status: 1, out: expect.arrayContaining([containing(says)]) });
+  expect(await printed((io) => exportAudit(directory, {}, io))).toMatchObject({ status: 1 });
+  expect(await verify([], true)).toMatchObject({ status: 0 });
+}, 120_000);
+
+it("a rotation does not clear the alarm about a peer's audit log", async () => {
+  const kms = await Replica.bootstrap([APP]);
+  writeFileSync(
+    kms.path('keys', 'audit', 'peers.json'),
+    JSON.stringify({ peer_audit_checkpoints: [], broken: ['ab'] }),
+  );
+  await kms.rotate();
+  const client = new TlsClient(portOf(kms.app));
+  const { body } = await client.get('/metrics').finally(() => client.close());
+  expect(String(body)).toContain('dstack_kms_peer_audit_logs_broken 1');
+}, 120_000);
+
+it('a retired root that is not the served one is named, and stops the start', async () => {
+  const kms = await Replica.bootstrap([APP]);
+  await kms.rotate();
+  await kms.rotate();
+  await kms.stop();
+  writeFileSync(kms.path('keys', 'epochs', '1', 'root-k256.key'), Buffer.alloc(32, 7));
+  await expect(kms.start()).rejects.toThrow('epochs/1/ in the key directory does not hold the root');
+}, 120_000);
+
 it('an app epoch does not go back, also after a restart, and other applications are served', async () => {
   const kms = await Replica.bootstrap([APP, OTHER]);
   const [yesterday, first, appId] = [kms.policy, await kms.key(APP), hex(APP.appId)];
@@ -169,6 +231,7 @@ it('no key of a new epoch leaves before it is on record', async () => {
   mkdirSync(kms.path(...RECORD));
   kms.setAppEpoch(APP, 1);
   await expect(kms.key(APP)).rejects.toThrow('cannot be recorded');
+  expect(await kms.complaints()).toEqual([containing('warning a new epoch cannot be recorded')]);
   expect(await kms.key(OTHER)).toMatchObject({ appEpoch: 0 });
   await kms.rotate();
   await expect(kms.key(OTHER)).rejects.toThrow();

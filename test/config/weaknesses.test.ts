@@ -91,6 +91,27 @@ describe('a KMS', () => {
     else refusal.toThrow(`weakness ${id}: `);
   });
 
+  it.each([
+    ['::ffff:0:0/96', true],
+    ['::/64', true],
+    ['::ffff:128.0.0.0/97', true],
+    ['::ffff:10.0.0.0/104', false],
+    ['fd00::/8', false],
+  ])('with the proxies %s trusts everybody: %s', (range, isWeak) => {
+    const config = kms({ admin: { ...admin, proxy_protocol: true, trusted_proxies: [range] } });
+    expect(idsOf(kmsWeaknesses(config))).toEqual(isWeak ? ['any-proxy'] : []);
+  });
+
+  it('does not start under the profile when its default audit directory cannot be written', async () => {
+    const workspace = createWorkspace();
+    const core = { profile: 'strict', accept: idsOf(kmsWeaknesses(configOf(workspace))), cert_dir: fileOf({}) };
+    await expect(createKmsApp(configOf(workspace, core)).start()).rejects.toThrow('weakness unsynced-audit-log');
+    const { json } = await checkKms(fileOf({ core: { ...workspace.core, ...core } }), {});
+    expect(json).toMatchObject({
+      weaknesses: expect.arrayContaining([expect.objectContaining({ id: 'unsynced-audit-log' })]),
+    });
+  });
+
   it('refuses a misspelt id, with any profile', () => {
     expect(() => assertKmsProfile(kms({ accept: ['open_admin'] }))).toThrow(/core.accept.0: .*did you mean open-admin/);
   });

@@ -48,6 +48,7 @@ it('the steps that the command prints rotate the root, in a policy file and on a
       '$EDITOR policy.json': 'dstack kms epochs --config kms-a.toml | node paste.cjs',
       '--online': '--collateral machine/collateral.json --root machine/tdx-root.pem',
       'chain register --config kms-a.toml': 'chain register --config chain.toml',
+      'chain revoke --config kms-a.toml': 'chain revoke --config chain.toml',
       'sh send.sh': `PATH=${dirname(foundryProgram('cast'))}:$PATH sh send.sh`,
       '--ledger': '--unlocked',
     },

@@ -8,7 +8,7 @@ import { AuditLog } from '../../outbound/audit/audit-log.js';
 import { checkpointFile, NO_CHECKPOINT_FILE } from '../../outbound/audit/checkpoint-file.js';
 import { auditDirectory } from '../../outbound/audit/directory.js';
 import { auditMetrics } from '../../outbound/audit/metrics.js';
-import { logDirectory } from '../../outbound/audit/epoch-logs.js';
+import { logDirectory, loggedEpochs } from '../../outbound/audit/epoch-logs.js';
 import { PeerLogs, type PeerLogsOptions } from '../../outbound/audit/peer-logs.js';
 import { processLogStore } from '../../outbound/audit/process-log-store.js';
 import { readCheckpoint } from '../../outbound/audit/read-checkpoint.js';
@@ -38,23 +38,37 @@ export async function startAudit(
   const root = hex(k256.publicKey);
   const base = await auditDirectory(config, log);
   const directory = base === null ? null : logDirectory(base, rootEpoch);
+  const putBack = (file: string): void =>
+    log.error({ directory, file }, 'the open file of the audit log was removed or replaced, and has been put back');
   const store =
     directory === null
       ? processLogStore(records)
-      : new SegmentFiles({ directory, segmentBytes: config.audit.segmentBytes, lockFile: lockIfPossible });
-  const audit = new AuditLog({ store, keys: new AuditKeys(k256), root, backup: config.backup, random, log });
+      : new SegmentFiles({ directory, segmentBytes: config.audit.segmentBytes, lockFile: lockIfPossible, putBack });
+  const otherEpochs = (base === null ? [] : await loggedEpochs(base).catch(() => [])).filter(
+    (one) => one !== rootEpoch,
+  );
+  const audit = new AuditLog({
+    store,
+    keys: new AuditKeys(k256),
+    root,
+    backup: config.backup,
+    otherEpochs,
+    random,
+    log,
+  });
   const peers = new PeerLogs({
     peers: config.audit.peers,
     root,
     ask: checkpointOf(services),
     memory: directory === null ? NO_CHECKPOINT_FILE : checkpointFile(directory),
+    brokenEarlier: base === null ? [] : await brokenLogs(otherEpochs.map((epoch) => logDirectory(base, epoch))),
     ownLog: () => audit.checkpoint?.log,
     logsAreTemporary: directory === null,
     log,
   });
   await audit.start();
-  const days = config.audit.retentionDays;
-  const stopRetention = directory && days ? startRetention({ directory, days, audit, log }) : null;
+  const days = config.audit.retentionDays ?? null;
+  const stopRetention = directory === null ? null : startRetention({ directory, days, audit, log });
   services.closeToo(async () => {
     peers.close();
     await stopRetention?.();
@@ -70,6 +84,17 @@ export async function startAudit(
     stopWatchingPeers: () => peers.close(),
     metrics: () => [...auditMetrics(audit), ...peers.metrics()],
   };
+}
+
+async function brokenLogs(directories: readonly string[]): Promise<readonly string[]> {
+  const known = await Promise.all(
+    directories.map((directory) =>
+      checkpointFile(directory)
+        .load()
+        .catch(() => null),
+    ),
+  );
+  return known.flatMap((each) => [...(each?.broken ?? []), ...(each?.replaced ?? []).map(({ log }) => log)]);
 }
 
 function checkpointOf({ evidence, verifier, rules, random }: KmsServices): PeerLogsOptions['ask'] {

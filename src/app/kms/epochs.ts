@@ -23,6 +23,8 @@ import type { KmsServices } from './services.js';
 
 /** Milliseconds between two looks at the peers and at the room for a pending root. */
 const ROUND_MS = 60_000;
+/** Milliseconds between two looks at the app epochs of a policy file. */
+const FILE_MS = 1_000;
 
 /** The parts of a serving KMS that deal with epochs. */
 export interface KmsEpochs {
@@ -73,15 +75,16 @@ export async function openEpochs(
   const directory = await auditDirectory(config, SILENT);
   const logs = directory === null ? NO_EPOCH_LOGS : epochLogs(directory, config.audit.segmentBytes);
   const next = new NextActivation(live, logs, served.store);
-  const guard = new EpochGuard(served, policy.authorizer, log);
+  const guard = new EpochGuard(served, policy.authorizer, log, config.authApi.type === 'chain');
   const peers = peerEpochs(services, live, guard);
   const rotation = new RootRotation(live, { ...services, served, guard, next, peers, record: hooks.record });
   const polled = { authorizer: policy.forAnybody ?? policy.authorizer };
   const follower = new RootFollower(live, rotation, { ...services, served, policy: polled });
   const audits = new EpochAudits(services, directory);
-  let timer: NodeJS.Timeout | undefined;
+  await guard.recordListed(first.keyring);
+  const timers: NodeJS.Timeout[] = [];
   services.closeToo(async () => {
-    clearInterval(timer);
+    timers.forEach(clearInterval);
     peers.close();
     await follower.close();
     await served.settled();
@@ -100,12 +103,18 @@ export async function openEpochs(
       readiness.set(
         'epochs',
         () =>
+          warning(
+            'a new epoch cannot be recorded, so its keys are refused',
+            served.problem === null ? [] : [served.problem],
+          ) ??
           warning('the policy went back to a retired epoch of an application', rotation.appSetbacks()) ??
           warning('replicas disagree about epochs', peers.problems) ??
           warning('the next root cannot be activated safely', next.problems),
       );
       const look = (): void => void Promise.all([peers.look(), next.prepare(), guard.refresh()]);
-      timer = setInterval(look, ROUND_MS).unref();
+      timers.push(setInterval(look, ROUND_MS).unref());
+      if (config.authApi.type === 'file')
+        timers.push(setInterval(() => void guard.recordListed(live.keyring), FILE_MS).unref());
       look();
     },
   };

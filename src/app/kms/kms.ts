@@ -1,5 +1,4 @@
 import type { KmsConfig } from '../../config/kms-config.js';
-import { kmsWeaknesses } from '../../config/weaknesses/kms.js';
 import type { ListenAddress, Listener } from '../../http/listen/listener.js';
 import type { TcpPlace } from '../../http/listen/tcp.js';
 import type { ReloadReport } from '../../handlers/admin.js';
@@ -118,7 +117,7 @@ class KmsProcess implements KmsApp {
           ...(await readiness.report()),
           life: this.life === 'stopped' ? 'starting' : this.life,
           version: appVersionHeader(build),
-          weaknesses: kmsWeaknesses(this.#config),
+          weaknesses: [...services.weaknesses],
           rootPublicKey: this.#serving?.decisions().release.keyring.current.k256.publicKey ?? null,
         }),
         reload: () => this.reload(),

@@ -24,7 +24,6 @@ import { type KmsEpochs, openEpochs } from './epochs.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
 import type { Waiting } from '../../outbound/policy/await-root-epoch.js';
-import { kmsWeaknesses } from '../../config/weaknesses/kms.js';
 import { weaknessGauge } from '../weaknesses.js';
 import { logIdentity } from './start-log.js';
 import { auditTo } from '../../http/call-log.js';
@@ -199,7 +198,7 @@ function dependencies(
 
 function metricsOf(services: KmsServices): readonly Metric[] {
   return [
-    weaknessGauge(kmsWeaknesses(services.config)),
+    weaknessGauge(services.weaknesses),
     ...services.releaseMetrics.metrics(),
     ...services.sources.metrics(),
     ...services.policy.metrics(),

@@ -6,7 +6,9 @@ import type { TrustRoots } from '../../attestation/trust-roots.js';
 import type { ConfigNews } from '../../config/config-files.js';
 import type { KmsConfig } from '../../config/kms-config.js';
 import { unwritableFolders } from '../../config/unwritable-folders.js';
-import { assertKmsProfile, requiresSnpRevocationList } from '../../config/weaknesses/kms.js';
+import type { Weakness } from '../../config/weaknesses/weakness.js';
+import { withActualAudit } from '../../outbound/audit/directory.js';
+import { assertKmsProfile, kmsWeaknesses, requiresSnpRevocationList } from '../../config/weaknesses/kms.js';
 import { ConfigError } from '../../errors/config-error.js';
 import type { BuildVersion } from '../../files/build-version.js';
 import type { AdmissionRules } from '../../kms/admit.js';
@@ -64,6 +66,7 @@ export interface KmsOverrides {
 /** The parts that both lives of the KMS use. */
 export interface KmsServices {
   readonly config: KmsConfig;
+  readonly weaknesses: readonly Weakness[];
   readonly log: Log;
   readonly records: Pick<Log, 'info'>;
   readonly build: BuildVersion;
@@ -97,8 +100,9 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const build = overrides.build ?? buildVersion();
   const environment = overrides.environment ?? {};
   if (overrides.roots === undefined) assertDevelopmentApart(config);
-  assertKmsProfile(config);
-  logSettings(config, log);
+  const actual = await withActualAudit(config);
+  assertKmsProfile(actual);
+  logSettings(actual, log);
   for (const { setting, folder, problem } of await unwritableFolders(config))
     log.error({ directory: folder }, `${setting}: ${problem}`);
   logEnvironmentProxy(environment, log);
@@ -143,6 +147,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const more: (() => Promise<void>)[] = [];
   return {
     config,
+    weaknesses: kmsWeaknesses(actual),
     log,
     records: overrides.records ?? log,
     build,

@@ -11,6 +11,7 @@ import { segmentNames } from '../../outbound/audit/segment-files.js';
 import { type LogReport, verifyLog, type VerifyLogOptions } from '../../outbound/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { onLog } from './log-directory.js';
+import { LogEvents, rollbackLine } from './log-events.js';
 import { option } from './option.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
 
@@ -52,7 +53,10 @@ export async function tailAudit(
   output: CommandOutput,
 ): Promise<ExitStatus> {
   const print = (releases: readonly Release[]): void => {
-    for (const release of releases) output.out(json ? printableJson(release) : printable(sentence(release)));
+    for (const record of releases)
+      if (record['release'] !== undefined) output.out(json ? printableJson(record) : printable(sentence(record)));
+      // Programs expect releases only.
+      else if (!json) output.out(rollbackLine(record));
   };
   return printing(output, async (warn) => {
     if (!/^\d{1,9}$/.test(lines)) throw new CommandError('USAGE', '--lines is no number');
@@ -64,8 +68,11 @@ export async function tailAudit(
     const seen = new Map<string, Position>();
     let found: readonly Release[] = [];
     await onLog(directory, async (logs) => {
-      for (const log of logs.toReversed()) {
-        const [reader, wanted] = [new LogReader(), Number(lines) - found.length];
+      for (const log of await newestFirst(logs)) {
+        const [reader, wanted] = [
+          new LogReader(),
+          Number(lines) - found.filter(({ release }) => release !== undefined).length,
+        ];
         const file = (await segmentNames(log)).at(-1) ?? '';
         found = [...(await lastReleases(log, wanted, reader)), ...found];
         if (reader.first === null && reader.problems.length === 0) reader.report('there is no record');
@@ -76,6 +83,17 @@ export async function tailAudit(
       if (follow) await printNew(directory, seen, print, warn);
     });
   });
+}
+
+/** After a rollback, the log of an earlier root has the newest releases. One from the future says nothing about that. */
+async function newestFirst(logs: readonly string[]): Promise<readonly string[]> {
+  if (logs.length === 1) return logs;
+  const now = new Date().toISOString();
+  const lastTime = async (log: string): Promise<string> =>
+    textOf((await lastReleases(log, 1)).findLast(({ release }) => release !== undefined)?.['time']);
+  const times = (await Promise.all(logs.map(lastTime))).map((time) => (time <= now ? time : ''));
+  const current = times.lastIndexOf(times.toSorted().at(-1) ?? '');
+  return [...logs.toSpliced(current, 1), ...logs.slice(current, current + 1)].toReversed();
 }
 
 /** Prints releases as they come, for ever. @param seen by folder of the log */
@@ -117,6 +135,7 @@ export async function exportAudit(
     if (await isProcessLog(directory))
       return (await processReleases(directory, { isPartial: partial, since: from }, warn)).forEach(onRelease);
     await onLog(directory, async (logs) => {
+      const events = new LogEvents();
       for (const log of logs) {
         const report = await verifyLog({
           directory: log,
@@ -125,9 +144,12 @@ export async function exportAudit(
           isPartial: partial,
           since: from,
           onRelease,
+          onEvent: events.add,
         });
         warn(log, report, report.last);
       }
+      if (!partial)
+        warn(directory, { problems: events.missingLogs(directory, logs), incompleteBytes: 0, isCutShort: false }, 0);
     });
   });
 }

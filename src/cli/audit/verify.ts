@@ -6,6 +6,7 @@ import { type CommandOutput, type ExitStatus, printResult } from '../command-res
 import { table } from '../table.js';
 import { type Checkpoint, checkpointsFrom } from './checkpoints.js';
 import { onLog } from './log-directory.js';
+import { LogEvents, rollbackLine } from './log-events.js';
 import { option } from './option.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
 
@@ -21,6 +22,7 @@ interface Expected {
   readonly roots: readonly string[];
   readonly checkpoints: readonly Checkpoint[];
   readonly partial: boolean;
+  readonly events: LogEvents;
 }
 
 /** With the process that wrote it, for a log that has no folder. */
@@ -40,12 +42,17 @@ export async function verifyAudit(
     const sources = await Promise.all(checkpoint.map(async (name) => ({ name, found: await checkpointsFrom(name) })));
     const checkpoints = sources.flatMap(({ found }) => found);
     const verify = (await isProcessLog(directory)) ? verifyProcessLogs : verifyFolder;
-    const reports = withAbsentLogs(await verify(directory, { roots, checkpoints, partial }), sources);
+    const events = new LogEvents();
+    const reports = withAbsentLogs(await verify(directory, { roots, checkpoints, partial, events }), sources);
+    const { rollbacks } = events;
     const others = new Set(checkpoints.map(({ log }) => log).filter((log) => !isAmong(reports, log)));
     isWhole = reports.every(({ problems }) => problems.length === 0);
     return {
       text: [
         ...reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
+        ...(rollbacks.length === 0
+          ? []
+          : ['', 'Rollbacks:', ...rollbacks.map((record) => `  ${rollbackLine(record)}`)]),
         ...(others.size === 0
           ? []
           : ['', `Not here, so each must be the log of another replica: ${[...others].join(', ')}`]),
@@ -53,6 +60,7 @@ export async function verifyAudit(
       json: {
         whole: isWhole,
         ...reports.at(-1),
+        ...(rollbacks.length === 0 ? {} : { rollbacks }),
         ...(others.size === 0 ? {} : { otherLogs: [...others] }),
         ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}),
       },
@@ -74,36 +82,58 @@ function withAbsentLogs(
       const logs = found.map(({ log, count }) => `${log} (${count} records)`).join(', ');
       return `${name} knows only logs that are not here: ${logs}. A log was removed, or that source does not watch this KMS`;
     });
+  return withProblems(reports, problems);
+}
+
+function withProblems(reports: readonly Report[], problems: readonly string[]): readonly Report[] {
   return reports.map((report) =>
     report === reports.at(-1) ? { ...report, problems: [...report.problems, ...problems] } : report,
   );
 }
 
-function verifyFolder(directory: string, { roots, checkpoints, partial }: Expected): Promise<readonly Report[]> {
-  return onLog(directory, (logs) => {
-    if (roots.length > 0 && roots.length !== logs.length)
+function verifyFolder(
+  directory: string,
+  { roots, checkpoints, partial, events }: Expected,
+): Promise<readonly Report[]> {
+  return onLog(directory, async (logs) => {
+    if (roots.length > 0 && roots.length < logs.length)
       throw new CommandError('USAGE', `give one --root for each log, in this order: ${logs.join(', ')}`);
-    return Promise.all(
+    const hasAll = roots.length === logs.length;
+    const reports = await Promise.all(
       logs.map((log, at) =>
         verifyLog({
           directory: log,
-          root: roots[at] ?? null,
+          root: hasAll ? (roots[at] ?? null) : null,
           checkpoints,
           isPartial: partial,
           isRetired: at < logs.length - 1,
+          onEvent: events.add,
         }),
       ),
     );
+    const unfound = hasAll ? [] : roots.filter((key) => !reports.some(({ root }) => root === key));
+    const strange = hasAll || roots.length === 0 ? [] : reports.filter(({ root }) => !roots.includes(root));
+    return withProblems(reports, [
+      ...(partial ? [] : events.missingLogs(directory, logs)),
+      ...unfound.map((key) => `there is no log of root ${key}`),
+      ...strange.map(({ log }) => `log ${log} is of none of the given roots`),
+    ]);
   });
 }
 
 /** Each start of a process begins a log. Each must be of one of the roots, and one must have a checkpoint. */
-async function verifyProcessLogs(path: string, { roots, checkpoints, partial }: Expected): Promise<readonly Report[]> {
+async function verifyProcessLogs(
+  path: string,
+  { roots, checkpoints, partial, events }: Expected,
+): Promise<readonly Report[]> {
   const logs = await processLogsIn(path);
   const isRetired = logs.some(({ identity }) => checkpoints.some(({ log }) => log === identity.log));
   const verify = (log: (typeof logs)[number]): Report => {
     const root = roots.find((key) => key === log.identity.root) ?? roots[0] ?? null;
-    return { ...log.verify({ root, checkpoints, isPartial: partial, isRetired }), source: log.source };
+    return {
+      ...log.verify({ root, checkpoints, isPartial: partial, isRetired, onEvent: events.add }),
+      source: log.source,
+    };
   };
   return logs.map(verify);
 }

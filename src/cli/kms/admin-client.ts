@@ -59,11 +59,12 @@ export function createAdminCall({ config, address, token, rootCa = null }: Admin
     if (answer.status === 401)
       throw new CommandError(
         'REFUSED',
-        `${socket === null ? url.origin : place} wants the token of administrators: set DSTACK_KMS_ADMIN_TOKEN`,
+        `${socket === null ? url.origin : place} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another'}`,
       );
     const fields = parse(answer.body);
     if (answer.status === 200) return fields;
-    throw new CommandError('REFUSED', String(fields['error'] ?? `the answer has status ${answer.status}`));
+    const hint = answer.status === 400 && socket === null && url.protocol === 'http:' ? '; try https://' : '';
+    throw new CommandError('REFUSED', String(fields['error'] ?? `the answer has status ${answer.status}${hint}`));
   };
 }
 

@@ -80,7 +80,7 @@ function epochsCommand(): Command {
     .addCommand(create.addHelpText('after', exitStatus))
     .addCommand(get.addHelpText('after', exitStatus))
     .addCommand(discard.addHelpText('after', exitStatus))
-    .addCommand(rollback.addHelpText('after', exitStatus));
+    .addCommand(rollback);
 }
 
 const commands = () => import('./administer.js');

@@ -42,7 +42,9 @@ export async function rollBackEpoch(
     await call('RollBackEpoch', { root_epoch: rootEpoch, app_id: appId, app_epoch: appEpoch }, CALL_MS),
   );
   const done = isOfRoot ? `root epoch ${rootEpoch}` : `app epoch ${appEpoch} of ${appId}`;
-  return { ...result, text: [`This KMS serves ${done} again. Do the same on every replica.`, '', ...result.text] };
+  const text = [`This KMS serves ${done} again. Do the same on every replica.`, '', ...result.text];
+  // Until the last replica has done it, they disagree.
+  return { ...result, text, status: 0 };
 }
 
 interface CredentialOptions {

@@ -1,5 +1,7 @@
+import { BlockList } from 'node:net';
 import { z } from 'zod';
 import { readEnum } from '../../encoding/enum.js';
+import type { Subnet } from '../../encoding/subnet.js';
 import { ConfigError } from '../../errors/config-error.js';
 import { readOrThrow } from '../../errors/format-error.js';
 import type { ProxyProtocolConfig } from '../proxy-protocol-config.js';
@@ -74,6 +76,14 @@ export function assertAccepted(
   );
 }
 
-/** No range of real proxies is wider than a private network's /8 or /7. */
 export const trustsEverybody = (listener: ProxyProtocolConfig | null): boolean =>
-  listener?.trustedProxies?.some(({ address, prefix }) => prefix < (address.includes(':') ? 7 : 8)) === true;
+  listener?.trustedProxies?.some(isTooWide) === true;
+
+/** No range of real proxies is wider than a private network's /8 or /7. An IPv6 range may cover mapped IPv4 addresses. */
+function isTooWide({ address, prefix }: Subnet): boolean {
+  if (!address.includes(':')) return prefix < 8;
+  const range = new BlockList();
+  range.addSubnet(address, prefix, 'ipv6');
+  const hasIpv4 = (first: number): boolean => range.check(`::ffff:${first}.0.0.0`, 'ipv6');
+  return prefix < 7 || (prefix < 96 + 8 && Array.from({ length: 256 }).some((_, first) => hasIpv4(first)));
+}

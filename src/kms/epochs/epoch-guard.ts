@@ -6,6 +6,8 @@ import type { ServedEpochs } from './served-epochs.js';
 
 /** A development policy admits any id. */
 const MAX_SEEN_APPS = 100_000;
+/** Anybody can ask about any id, and each new entry rewrites the record. */
+const MAX_ASKED_APPS = 10_000;
 
 /** An application whose policy names an earlier epoch than was served. */
 export interface AppSetback {
@@ -33,10 +35,14 @@ export class EpochGuard {
   readonly #served: ServedEpochs;
   readonly #policy: AppAuthorizer;
   readonly #log: Log;
+  readonly #isChain: boolean;
   /** The epoch in the last decision about each application. */
   readonly #named = new Map<string, number>();
+  /** The version of a policy file whose epochs are on record. */
+  #recorded: ReadonlyMap<string, number> | undefined;
 
-  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log) {
+  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, isChain = false) {
+    this.#isChain = isChain;
     this.#served = served;
     this.#policy = policy;
     this.#log = log;
@@ -50,6 +56,25 @@ export class EpochGuard {
   /** A policy file is compared as a whole. Of other policies only the last decisions are known. */
   setbacks(): readonly AppSetback[] {
     return setbacksIn(this.#served, this.#policy.listedAppEpochs?.() ?? this.#named);
+  }
+
+  /**
+   * Records all epochs that a policy file names. An application may call one replica only, and would turn to another
+   * that knows nothing of its epoch when the file goes back. Never rejects: `ServedEpochs.problem` tells of a failure.
+   */
+  async recordListed(keyring: Keyring): Promise<void> {
+    if (this.#policy.listedAppEpochs?.() === this.#recorded) return;
+    try {
+      const registry = await this.#policy.currentRoot?.();
+      // Under a file without these roots, no application gets a key of a later epoch.
+      if (registry === undefined || keyring.hashAt(registry.rootEpoch) !== registry.rootEpochHash) return;
+      const listed = this.#policy.listedAppEpochs?.();
+      const raised = [...(listed ?? [])].filter(([, epoch]) => epoch > 0);
+      await this.#served.rememberApps(keyring, raised);
+      this.#recorded = listed;
+    } catch {
+      // The next round tries again.
+    }
   }
 
   /** Asks again about the applications that went back, since they may not call again. Never rejects. */
@@ -80,8 +105,13 @@ export class EpochGuard {
       authorizeKms: (...question) => recorded(authorizer.authorizeKms(...question)),
       currentRoot: () => recorded(authorizer.currentRoot?.()),
       // Nobody seals a secret to a retired key, whether the policy went back or its answer is a second old.
-      appEpoch: async (appId, sender) =>
-        Math.max(await authorizer.appEpoch(appId, sender), served.appEpochs.get(appId) ?? 0),
+      appEpoch: async (appId, sender) => {
+        const named = await authorizer.appEpoch(appId, sender);
+        // A policy service lists nothing, but peers ask about their applications. A contract cannot go back.
+        if (!this.#isChain && served.appEpochs.size < MAX_ASKED_APPS)
+          await served.rememberApp(keyring, appId, named).catch(() => undefined);
+        return Math.max(named, served.appEpochs.get(appId) ?? 0);
+      },
     };
   }
 

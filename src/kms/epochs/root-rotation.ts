@@ -82,16 +82,21 @@ export class RootRotation {
           note(`this KMS is not allowed in root epoch ${rootEpoch}`),
         );
     }
-    await Promise.all([guard.refresh(), next.prepare(true), peers.look()]);
+    await Promise.all([guard.refresh(), guard.recordListed(this.#live.keyring), next.prepare(true), peers.look()]);
     const { keyring } = this.#live;
     const mismatch =
-      registry === null ? null : (registryProblem(keyring, registry, served) ?? unconfirmedProblem(keyring, head));
+      registry === null
+        ? null
+        : (registryProblem(keyring, registry, served) ??
+          unconfirmedProblem(keyring, head) ??
+          served.rivalry(keyring, keyring.epochs.length - 1));
     const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
     return {
       epochs: epochRows(keyring, { confirmed: registry, head }, served),
       problems: [
         ...(mismatch === null ? [] : [mismatch]),
         ...problems,
+        ...(served.problem === null ? [] : [`a new epoch cannot be recorded: ${served.problem}`]),
         ...this.appSetbacks(),
         ...peers.problems,
         ...next.problems,
@@ -120,8 +125,9 @@ export class RootRotation {
 
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */
   async fileSetbacks(): Promise<readonly string[]> {
-    const { rules, served } = this.#services;
+    const { rules, served, guard } = this.#services;
     if (rules.authorizer.listedAppEpochs?.() === undefined) return [];
+    await guard.recordListed(this.#live.keyring);
     const registry = await rules.authorizer.currentRoot?.().catch(() => null);
     const isBack = registry !== null && (registry?.rootEpoch ?? 0) < served.rootEpoch;
     const root = isBack ? registryProblem(this.#live.keyring, registry, served) : null;
@@ -157,7 +163,8 @@ export class RootRotation {
       const { config, served, peers, evidence, random, clock } = this.#services;
       const { confirmed, head } = await this.#catchUp();
       const { keyring } = this.#live;
-      const setback = served.setback(confirmed?.rootEpoch ?? 0);
+      const setback =
+        (confirmed?.rootEpoch ?? 0) < served.rootEpoch ? registryProblem(keyring, confirmed, served) : null;
       if (setback !== null) throw invalidArgument(setback);
       keyring.assertCurrent(confirmed);
       if (keyring.epochs.length > keyring.currentEpoch + 1 && !replace) return;

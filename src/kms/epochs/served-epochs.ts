@@ -1,4 +1,5 @@
 import { oneAtATime } from '../../cache/one-at-a-time.js';
+import { messageChain } from '../../errors/base.js';
 import { PolicyError } from '../../errors/policy-error.js';
 import { ServiceError } from '../../errors/service-error.js';
 import type { Keyring } from '../keyring.js';
@@ -40,6 +41,7 @@ export class ServedEpochs {
   /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
   readonly #unsaved = new Map<string, symbol>();
   readonly #alone = oneAtATime();
+  #failure: string | null = null;
 
   constructor({ rootHashes, rootEpoch, appEpochs }: ServedRecord, store: ServedRecordStore) {
     this.store = store;
@@ -65,11 +67,24 @@ export class ServedEpochs {
     return this.#appEpochs;
   }
 
+  /** Why an epoch that is in force is not on record, and its keys are refused; null when all are. */
+  get problem(): string | null {
+    return this.#unsaved.size === 0 ? null : this.#failure;
+  }
+
   /** Why these roots cannot be those up to `epoch`; null if they can. */
   rivalry(roots: HeldHashes, epoch: number): string | null {
     const at = Math.min(epoch, this.#rootHashes.length - 1);
     if (at < 0 || roots.hashAt(at) === this.#rootHashes[at]) return null;
     return `another root has been served as epoch ${at}, and an epoch never names a second key: register the served root again`;
+  }
+
+  /** Names a retired root in the key directory that is not the served one, which no fetch can mend; null for none. */
+  damage(roots: HeldHashes, newest: number): string | null {
+    const served = this.#rootHashes.slice(0, Math.min(this.#rootEpoch + 1, newest));
+    const at = served.findIndex((hash, epoch) => roots.hashAt(epoch) !== hash);
+    if (at === -1) return null;
+    return `epochs/${at}/ in the key directory does not hold the root that was served as epoch ${at}: copy that folder from another replica, or let an empty KMS join`;
   }
 
   /** Why `epoch` cannot be the current root epoch; null if it can. */
@@ -97,13 +112,15 @@ export class ServedEpochs {
 
   /** Resolves when `epoch`, or a later one, is on record. @throws ServiceError NOT_READY */
   async rememberApp(roots: HeldHashes, appId: string, epoch: number): Promise<void> {
-    if (epoch > (this.#appEpochs.get(appId) ?? 0)) {
-      // The first root tells whose record this is.
-      if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
-      this.#appEpochs.set(appId, epoch);
-      this.#unsaved.set(appId, Symbol());
-    }
+    this.#raiseApp(roots, appId, epoch);
     if (this.#unsaved.has(appId)) await this.#save(appId);
+  }
+
+  /** The same for many, in one write. */
+  async rememberApps(roots: HeldHashes, epochs: readonly (readonly [appId: string, epoch: number])[]): Promise<void> {
+    for (const [appId, epoch] of epochs) this.#raiseApp(roots, appId, epoch);
+    const [unsaved] = epochs.find(([appId]) => this.#unsaved.has(appId)) ?? [];
+    if (unsaved !== undefined) await this.#save(unsaved);
   }
 
   /** Takes effect when it is on the disk. @throws what the store throws */
@@ -142,16 +159,26 @@ export class ServedEpochs {
     this.#unsaved.set(ROOT, Symbol());
   }
 
+  #raiseApp(roots: HeldHashes, appId: string, epoch: number): void {
+    if (epoch <= (this.#appEpochs.get(appId) ?? 0)) return;
+    // The first root tells whose record this is.
+    if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
+    this.#appEpochs.set(appId, epoch);
+    this.#unsaved.set(appId, Symbol());
+  }
+
   /** Changes that come during a write share the next one. */
   #save(subject: string): Promise<void> {
     return this.#alone(async () => {
       if (!this.#unsaved.has(subject)) return;
       const changes = [...this.#unsaved];
       await this.store.save(this.#record).catch((cause: unknown) => {
+        this.#failure = messageChain(cause);
         throw new ServiceError('NOT_READY', 'a new epoch cannot be recorded, and none of its keys leaves before', {
           cause,
         });
       });
+      this.#failure = null;
       for (const [saved, change] of changes) if (this.#unsaved.get(saved) === change) this.#unsaved.delete(saved);
     });
   }

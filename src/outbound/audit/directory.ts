@@ -1,6 +1,7 @@
 import { access, constants, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { KmsConfig } from '../../config/kms-config.js';
+import { whyUnwritable } from '../../files/why-unwritable.js';
 import type { Log } from '../../log/log.js';
 
 /**
@@ -30,6 +31,13 @@ export async function auditDirectory(
     return null;
   }
   return usual;
+}
+
+/** The configuration as it takes effect on this machine, for its weaknesses. Changes nothing. */
+export async function withActualAudit(config: KmsConfig): Promise<KmsConfig> {
+  const { certDir, keyringDir, audit } = config;
+  if (audit.directory !== null || (await whyUnwritable(join(keyringDir ?? certDir, 'audit'))) === null) return config;
+  return { ...config, audit: { ...audit, directory: '' } };
 }
 
 function isReadOnly(error: unknown): boolean {

@@ -19,6 +19,8 @@ export interface PeerLogsOptions {
   readonly ask: (url: string, signal: AbortSignal) => Promise<LogCheckpoint | null>;
   /** Where the checkpoints survive a restart. */
   readonly memory: CheckpointMemory;
+  /** Logs of other root epochs that were found broken or replaced. A rotation clears no alarm. */
+  readonly brokenEarlier?: readonly string[];
   /** Name of the log of this KMS, which a URL may lead to as well. */
   readonly ownLog?: () => string | undefined;
   /** True where replicas have no audit directory, and so begin a log at every start. */
@@ -90,7 +92,11 @@ export class PeerLogs {
       gauge(
         'dstack_kms_peer_audit_logs_broken',
         'Audit logs of other KMSs that have lost records which they had before.',
-        new Set([...this.#broken, ...this.#replaced.replacements.map(({ log }) => log)]).size,
+        new Set([
+          ...(this.#options.brokenEarlier ?? []),
+          ...this.#broken,
+          ...this.#replaced.replacements.map(({ log }) => log),
+        ]).size,
       ),
     ];
   }

@@ -16,7 +16,7 @@ export async function readLogFile(directory: string, name: string): Promise<Buff
   }
 }
 
-/** The releases in the newest files of a log, `names`. `reader` collects what had to be skipped. */
+/** The releases and rollbacks in the newest files of a log, `names`. `reader` collects what had to be skipped. */
 export async function releasesIn(
   directory: string,
   names: readonly string[],
@@ -25,11 +25,11 @@ export async function releasesIn(
   const found: LogRecord[] = [];
   for (const name of names)
     for (const { record } of reader.file(name, await readLogFile(directory, name), name === names.at(-1)))
-      if (record['release'] !== undefined) found.push(record);
+      if (record['release'] !== undefined || record['event'] === 'rollback') found.push(record);
   return found;
 }
 
-/** The last `count` releases, from as few files as hold them. */
+/** The last `count` releases, from as few files as hold them, and the rollbacks among and after them. */
 export async function lastReleases(
   directory: string,
   count: number,
@@ -44,5 +44,6 @@ export async function lastReleases(
     if (lines >= count) break;
   }
   const found = await releasesIn(directory, names, reader);
-  return found.slice(Math.max(0, found.length - count));
+  const surplus = found.filter(({ release }) => release !== undefined).at(-count - 1);
+  return count <= 0 ? [] : found.slice(surplus === undefined ? 0 : found.indexOf(surplus) + 1);
 }

@@ -9,6 +9,8 @@ export const CLOCK_FILE = 'retention.json';
 const MAX_BYTES = 1024;
 /** A little faster than time itself, to make up for the hours in which the KMS did not run. */
 const PACE = 1.1;
+/** Milliseconds for which the machine's clock must stay behind this one before it is believed. */
+const BEHIND_MS = 3_000_000;
 const RECORD_START = /^\{"n":\d+,"time":"([^"]{1,32})",("event":"start"|"segment")?/gm;
 
 /**
@@ -19,6 +21,8 @@ export class RetentionClock {
   readonly #directory: string;
   readonly #monotonicMs: () => number;
   #last: { readonly ms: number; readonly at: number } | null = null;
+  /** Since when the machine's clock has been behind, by the monotonic one. */
+  #behindSince: number | null = null;
 
   constructor(directory: string, monotonicMs: () => number) {
     this.#directory = directory;
@@ -28,10 +32,15 @@ export class RetentionClock {
   /** Unix milliseconds, never after `wallMs`. */
   async read(wallMs: number): Promise<number> {
     const at = this.#monotonicMs();
-    const last = this.#last ?? { ms: (await this.#stored()) ?? (await this.#beforeStart()) ?? wallMs, at };
-    // A clock that is behind for a moment must not hold retention back for good.
-    this.#last = { ms: Math.max(last.ms, Math.min(wallMs, last.ms + (at - last.at) * PACE)), at };
-    return Math.min(wallMs, this.#last.ms);
+    const last = this.#last ?? {
+      ms: (await this.#stored()) ?? Math.min(wallMs, (await this.#beforeStart()) ?? wallMs),
+      at,
+    };
+    const ms = Math.min(wallMs, last.ms + (at - last.at) * PACE);
+    this.#behindSince = wallMs < last.ms ? (this.#behindSince ?? at) : null;
+    // A clock that is behind for a moment must not hold retention back for good. If it stays so, this one was ahead.
+    this.#last = { ms: at - (this.#behindSince ?? at) < BEHIND_MS ? Math.max(last.ms, ms) : ms, at };
+    return ms;
   }
 
   async save(): Promise<void> {

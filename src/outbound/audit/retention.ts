@@ -33,9 +33,12 @@ export function expiryIn({ event, through, before }: LogRecord): Expiry | null {
     : null;
 }
 
-/** Deletes expired files now and every hour. Returns a function that stops it. */
+/**
+ * Deletes expired files now and every hour. Without `days` it only keeps the time, so that a clock that is wrong when
+ * retention is turned on deletes nothing. Returns a function that stops it.
+ */
 export function startRetention(
-  options: RetentionOptions,
+  { days, ...options }: Omit<RetentionOptions, 'days'> & { readonly days: number | null },
   monotonicMs: () => number = () => performance.now(),
 ): () => Promise<void> {
   const { directory, log } = options;
@@ -44,6 +47,7 @@ export function startRetention(
   const expire = async (): Promise<void> => {
     const wallMs = Date.now();
     const nowMs = await clock.read(wallMs);
+    if (days === null) return clock.save().catch(() => undefined);
     const isBehind = wallMs - nowMs > DAY_MS;
     if (isBehind && !wasBehind)
       log.warn(
@@ -52,13 +56,13 @@ export function startRetention(
       );
     wasBehind = isBehind;
     // Deleting comes first, since it makes room on a full disk.
-    await deleteExpired(options, nowMs, wallMs).finally(() => clock.save());
+    await deleteExpired({ ...options, days }, nowMs, wallMs).finally(() => clock.save());
   };
   let running = Promise.resolve();
   const run = (): void => {
-    running = running
-      .then(expire)
-      .catch((error: unknown) => log.warn({ error: messageChain(error) }, 'expired audit files were not deleted'));
+    running = running.then(expire).catch((error: unknown) => {
+      if (days !== null) log.warn({ error: messageChain(error) }, 'expired audit files were not deleted');
+    });
   };
   run();
   const timer = setInterval(run, HOUR_MS).unref();

@@ -1,5 +1,5 @@
-import { constants, type Stats } from 'node:fs';
-import { copyFile, type FileHandle, mkdir, open, readdir, stat, statfs } from 'node:fs/promises';
+import { type BigIntStats, constants, type Stats } from 'node:fs';
+import { copyFile, type FileHandle, lstat, mkdir, open, readdir, stat, statfs } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { readWholeFile } from '../../files/read-file.js';
 import type { LockFile } from '../store/directory-lock.js';
@@ -23,6 +23,8 @@ export interface SegmentFilesOptions {
   /** Size of each file. */
   readonly segmentBytes: number;
   readonly lockFile: LockFile;
+  /** Told the name of the open file when it had been removed or replaced, and is back. */
+  readonly putBack?: (name: string) => void;
   /** Opens a file for writing; tests pass one that fails. */
   readonly openFile?: (path: string, flags: number, mode: number) => Promise<FileHandle>;
 }
@@ -42,6 +44,8 @@ export class SegmentFiles implements RecordStore {
   #lock: { release(): void } | null = null;
   #name = '';
   #file: FileHandle | null = null;
+  /** Device and inode of the open file. */
+  #identity = '';
   #size = 0;
   /** Where the next record goes. */
   #at = 0;
@@ -51,7 +55,7 @@ export class SegmentFiles implements RecordStore {
 
   constructor(options: SegmentFilesOptions) {
     // The lock needs a whole path.
-    this.#options = { openFile: open, ...options, directory: resolve(options.directory) };
+    this.#options = { openFile: open, putBack: () => undefined, ...options, directory: resolve(options.directory) };
   }
 
   get isFresh(): boolean {
@@ -63,12 +67,8 @@ export class SegmentFiles implements RecordStore {
   }
 
   async open(): Promise<FoundLog> {
-    const { directory, lockFile } = this.#options;
-    await mkdir(directory, { recursive: true, mode: 0o700 });
-    // A new directory has to outlive a power failure like what is written into it.
-    await this.#files.syncDirectory(dirname(directory));
-    this.#lock ??= await lockFile({ path: join(directory, '.lock'), ...LOCK });
-    const names = await segmentNames(directory);
+    await this.#enter();
+    const names = await segmentNames(this.#options.directory);
     this.#name = '';
     let found: FoundLog = { log: null, end: NO_RECORDS, cut: 0, isDamaged: false };
     for (const name of names.toReversed()) {
@@ -93,12 +93,12 @@ export class SegmentFiles implements RecordStore {
   }
 
   async write(records: Buffer): Promise<void> {
-    this.#file ??= await this.#open();
+    const file = await this.#fileInPlace();
     const end = this.#at + records.length;
     const leftover = Math.max(0, this.#writtenTo - end);
     this.#writtenTo = Math.max(this.#writtenTo, end);
     try {
-      await writeAll(this.#file, leftover === 0 ? records : Buffer.concat([records, Buffer.alloc(leftover)]), this.#at);
+      await writeAll(file, leftover === 0 ? records : Buffer.concat([records, Buffer.alloc(leftover)]), this.#at);
     } catch (error) {
       await this.#closeFile();
       throw error;
@@ -108,6 +108,7 @@ export class SegmentFiles implements RecordStore {
   }
 
   async startNext(end: ChainEnd): Promise<void> {
+    if (this.#name !== '') await this.#fileInPlace();
     await this.prepareNext();
     const name = `audit-${String(end.count + 1).padStart(15, '0')}.jsonl`;
     const { directory } = this.#options;
@@ -158,14 +159,45 @@ export class SegmentFiles implements RecordStore {
 
   /** Cuts the current file behind its last record. */
   async #finish(): Promise<void> {
-    this.#file ??= await this.#open();
-    await this.#file.truncate(this.#at);
+    await (await this.#fileInPlace()).truncate(this.#at);
     this.#size = this.#at;
     await this.#closeFile();
   }
 
-  #open(): Promise<FileHandle> {
-    return this.#options.openFile(this.#path(this.#name), WRITE_SYNCED, 0o600);
+  async #enter(): Promise<void> {
+    const { directory, lockFile } = this.#options;
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    // A new directory has to outlive a power failure like what is written into it.
+    await this.#files.syncDirectory(dirname(directory));
+    this.#lock ??= await lockFile({ path: join(directory, '.lock'), ...LOCK });
+  }
+
+  /** A file that was removed, moved or replaced still takes writes, and nobody would ever read them. */
+  async #fileInPlace(): Promise<FileHandle> {
+    const path = this.#path(this.#name);
+    if (this.#file !== null) {
+      const found = await lstat(path, { bigint: true }).catch(() => null);
+      if (found !== null && identityOf(found) === this.#identity) return this.#file;
+      await this.#putBack(this.#file, path);
+    }
+    const file = (this.#file = await this.#options.openFile(path, SYNCED, 0o600));
+    this.#identity = identityOf(await file.stat({ bigint: true }));
+    return file;
+  }
+
+  /** After a failure the file stays open, since its records may be nowhere else. */
+  async #putBack(file: FileHandle, path: string): Promise<void> {
+    const content = Buffer.alloc(Math.max(this.#size, this.#at));
+    const { bytesRead } = await file.read(content, 0, this.#at, 0);
+    if (bytesRead < this.#at) throw new Error(`${this.#name} was moved and cut short while it was open`);
+    // The lock may have gone with the folder.
+    this.#lock?.release();
+    this.#lock = null;
+    await this.#enter();
+    await this.#files.replace(path, content, 0o600);
+    this.#writtenTo = this.#at;
+    await this.#closeFile();
+    this.#options.putBack(this.#name);
   }
 
   async #closeFile(): Promise<void> {
@@ -180,7 +212,9 @@ export class SegmentFiles implements RecordStore {
 }
 
 /** Every write returns when its data are on the disk, like write(2) and fdatasync(2). */
-const WRITE_SYNCED = constants.O_WRONLY | constants.O_DSYNC | constants.O_NOFOLLOW;
+const SYNCED = constants.O_RDWR | constants.O_DSYNC | constants.O_NOFOLLOW;
+
+const identityOf = ({ dev, ino }: BigIntStats): string => `${dev} ${ino}`;
 
 async function writeAll(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
   for (let done = 0; done < bytes.length;) {

@@ -29,6 +29,8 @@ export interface VerifyLogOptions {
   readonly needsSignature?: boolean;
   /** Called with every release that can be read, before any signature covers it. */
   readonly onRelease?: (record: LogRecord) => void;
+  /** The same for starts, rollbacks and deletions. */
+  readonly onEvent?: (record: LogRecord) => void;
 }
 
 export interface RecordRange {
@@ -189,6 +191,7 @@ export class LogCheck {
       this.#hasUnsignedRelease = true;
       this.#options.onRelease?.(record);
     }
+    if (record['event'] !== undefined) this.#options.onEvent?.(record);
     if (record['event'] === 'start' && this.#hasUnsignedRelease) {
       this.#signedAfterRestart.push({ first: this.#unsignedFrom, last: before.count });
       this.#hasUnsignedRelease = false;

@@ -24,6 +24,8 @@ export async function servedBefore(
       'STORE_MALFORMED',
       `${found.path} is the record of other root keys: mount the volume with those, or remove the file if they are given up`,
     );
+  const damage = served.damage(hashes, roots.length - 1);
+  if (damage !== null) throw new KeyStoreError('STORE_MALFORMED', damage);
   for (const [epoch, root] of await activatedRoots(config)) {
     const held = roots[epoch];
     if (held !== undefined && hex(held.k256.publicKey) === root) served.adopt(hashes, epoch);

@@ -82,29 +82,32 @@ function isIoError(error: unknown): boolean {
   return error instanceof Error && !['ENOENT', 'ENOTDIR', 'EACCES'].includes(String(Reflect.get(error, 'code')));
 }
 
-/** The store in the first folder that can be written. Its file appears with the first epoch after 0. */
+/** The store in the first folder that can be written, at each write. Its file appears with the first epoch after 0. */
 export async function servedRecordStore(
   places: ServedPlaces,
   found: FoundRecord,
   files = new DurableFiles(),
 ): Promise<ServedRecordStore> {
+  let { revision } = found;
+  const stores: ServedRecordStore[] = [];
   for (const folder of foldersOf(places))
-    if ((await whyUnwritable(folder)) === null) return fileStore(folder, found.revision, files);
+    if ((await whyUnwritable(folder)) === null) stores.push(fileStore(folder, () => ++revision, files));
   const nothing = async (): Promise<void> => undefined;
-  return { path: null, save: nothing, reserve: nothing, release: nothing };
+  const [first = { path: null, save: nothing, reserve: nothing, release: nothing }, second] = stores;
+  if (second === undefined) return first;
+  return { ...first, save: (record) => first.save(record).catch(() => second.save(record)) };
 }
 
-function fileStore(folder: string, lastRevision: number, files: DurableFiles): ServedRecordStore {
+function fileStore(folder: string, nextRevision: () => number, files: DurableFiles): ServedRecordStore {
   const [path, reserve] = [join(folder, SERVED_FILE), join(folder, RESERVE)];
   const sizeOf = async (file: string): Promise<number> => (await stat(file).catch(() => null))?.size ?? 0;
   const release = (): Promise<void> => rm(reserve, { force: true });
-  let revision = lastRevision;
   return {
     path,
     async save({ rootEpoch, rootHashes, appEpochs }) {
       const json = {
         version: VERSION,
-        revision: ++revision,
+        revision: nextRevision(),
         rootEpoch,
         rootHashes,
         appEpochs: Object.fromEntries(appEpochs),

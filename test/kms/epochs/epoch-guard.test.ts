@@ -61,6 +61,36 @@ it('keeps a setback while the policy service gives no answer', async () => {
   expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
 });
 
+it('remembers an epoch of a policy service that a peer has asked about', async () => {
+  const { around, ask } = guarded([3, 2]);
+  await around.appEpoch('app', '');
+  await expect(ask()).rejects.toThrow('went back from app epoch 3 to 2');
+});
+
+it.each([
+  [
+    'AB',
+    [
+      {
+        appEpochs: new Map([
+          ['app', 2],
+          ['other', 1],
+        ]),
+      },
+    ],
+  ],
+  ['AX', []],
+])('records the epochs of a policy file with the roots %s once, if they are its own', async (roots, saved) => {
+  const listed = new Map([
+    ['app', 1],
+    ['other', 1],
+    ['third', 0],
+  ]);
+  const { guard, disk } = guarded([0], { listedAppEpochs: () => listed, currentRoot: async () => registryOf(roots) });
+  for (let round = 0; round < 2; round++) await guard.recordListed(new Keyring(rootsOf('AB'), 1));
+  expect(disk.saved).toMatchObject(saved);
+});
+
 it('publishes the key of the later of the served and the named epoch', async () => {
   const { around } = guarded([1, 3]);
   expect([await around.appEpoch('app', ''), await around.appEpoch('app', '')]).toEqual([2, 3]);

@@ -1,4 +1,15 @@
-import { appendFileSync, readdirSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  copyFileSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
@@ -94,6 +105,36 @@ describe('the audit log', () => {
     expect(said[0]).toMatch(/^warn: the last write of the audit log was interrupted/);
     expect(peersIn(directory)).toEqual(['whole', 'next']);
     expect((await report(directory)).problems).toEqual([]);
+  });
+
+  it.each<[string, (file: string, directory: string) => void]>([
+    ['removed', (file) => rmSync(file)],
+    ['moved away', (file) => renameSync(file, `${file}.old`)],
+    ['replaced by a copy', (file) => (copyFileSync(file, `${file}.new`), renameSync(`${file}.new`, file))],
+    ['removed with its folder', (_, directory) => rmSync(directory, { recursive: true, maxRetries: 5 })],
+  ])('puts its open file back when that was %s', async (_, displace) => {
+    const directory = newDirectory(onTestFinished);
+    const { audit } = await openLog(directory);
+    await audit.append(releaseTo('before'));
+    displace(lastSegment(directory), directory);
+    await audit.append(releaseTo('after'));
+    expect(peersIn(directory)).toEqual(['before', 'after']);
+    await audit.close();
+    expect((await report(directory)).problems).toEqual([]);
+  });
+
+  it('releases nothing while its open file cannot be put back, and loses no record', async () => {
+    const directory = newDirectory(onTestFinished);
+    const { audit } = await openLog(directory);
+    await audit.append(releaseTo('before'));
+    const file = lastSegment(directory);
+    rmSync(file);
+    mkdirSync(file);
+    await expect(audit.append(releaseTo('refused'))).rejects.toMatchObject({ code: 'NOT_READY' });
+    rmSync(file, { recursive: true });
+    await vi.waitFor(() => audit.append(releaseTo('after')), { timeout: 30_000, interval: 250 });
+    await audit.close();
+    expect(peersIn(directory)).toEqual(['before', 'after']);
   });
 
   it('keeps a copy when whole records behind the last good one are damaged, and reports it for ever', async () => {

@@ -4,6 +4,7 @@ import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { exportAudit } from '../../../src/cli/audit/releases.js';
 import { SILENT } from '../../../src/log/log.js';
 import { NO_RECORDS, recordLine, statedEnd } from '../../../src/outbound/audit/chain.js';
+import { RetentionClock } from '../../../src/outbound/audit/retention-clock.js';
 import { deleteExpired, startRetention } from '../../../src/outbound/audit/retention.js';
 import { verifyLog } from '../../../src/outbound/audit/verify-log.js';
 import { configOf } from '../../support/development-kms.js';
@@ -118,6 +119,34 @@ it('deletes nothing early under a clock that is ahead, however often the KMS sta
   expect(await verify()).toMatchObject({ problems: [], expired: { before: '2024-01-04T01:00:00.000Z' } });
 });
 
+it('deletes nothing when it is turned on under a clock that was ahead before', async () => {
+  const { directory, audit } = await eightDays();
+  await audit.close();
+  const [oldest] = filesOf(directory);
+  for (const [date, days] of [
+    [8, null],
+    [400, null],
+    [400, 30],
+    [8, 30],
+    [400, 30],
+  ] as const) {
+    vi.setSystemTime(day(date));
+    const opened = await openLog(directory, undefined, 8192);
+    await startRetention({ directory, days, audit: opened.audit, log: SILENT })();
+    await opened.audit.append(releaseTo('a caller'));
+    await opened.audit.close();
+  }
+  expect(filesOf(directory)[0]).toBe(oldest);
+});
+
+it('forgets a time that was ahead once the clock has stayed behind it for an hour', async () => {
+  let hours = 0;
+  const clock = new RetentionClock(newDirectory(onTestFinished), () => hours * 3_600_000);
+  const read = (date: number): Promise<number> => (hours++, clock.read(day(date)));
+  const readings = [await read(400), await read(1), await read(400), await read(1), await read(1), await read(400)];
+  expect(readings).toEqual([day(400), day(1), day(400), day(1), day(1), expect.closeTo(day(1) + 3_960_000)]);
+});
+
 it('keeps recent records that are followed by a file from a clock that was behind', async () => {
   const kms = await eightDays();
   vi.setSystemTime(day(-9000));
@@ -162,5 +191,8 @@ it('runs in a KMS only with retention_days', async () => {
   await expect(filesAfter({ retention_days: 0 })).rejects.toThrow('retention_days');
   await expect(filesAfter({ retention_days: 30, directory: '' })).rejects.toThrow('needs a directory');
   expect(await filesAfter({})).toBeGreaterThan(7);
+  // The years in which the KMS did not run count only when the operator says so.
+  expect(await filesAfter({ retention_days: 30 })).toBeGreaterThan(7);
+  rmSync(`${directory}/retention.json`);
   expect(await filesAfter({ retention_days: 30 })).toBeLessThan(3);
 }, 180_000);

@@ -68,6 +68,15 @@ it('the reserve makes room on a full disk', async () => {
   expect(readdirSync(at.certDir)).toEqual(['served-epochs.json']);
 });
 
+it('goes on in the audit directory when the key directory can no longer be written', async () => {
+  const at = places();
+  const served = await open(at);
+  rmSync(at.certDir, { recursive: true });
+  writeFileSync(at.certDir, '');
+  await served.rememberApp(ROOTS, idOf(1), 1);
+  expect((await readServedRecord(at)).record.appEpochs).toEqual(new Map([[idOf(1), 1]]));
+});
+
 it('of a file in the key directory and one in the audit directory, the later one counts', async () => {
   const at = places();
   await (await open({ ...at, persist: false })).rememberApp(ROOTS, idOf(1), 1);

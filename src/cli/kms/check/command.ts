@@ -6,6 +6,7 @@ import { weaknessLine } from '../../../config/weaknesses/weakness.js';
 import { CommandError } from '../../../errors/command-error.js';
 import { ConfigError } from '../../../errors/config-error.js';
 import type { CommandResult } from '../../command-result.js';
+import { withActualAudit } from '../../../outbound/audit/directory.js';
 import { rehearseKms } from '../../config/rehearse-kms.js';
 import { table } from '../../table.js';
 import { tryCollateral } from './collateral.js';
@@ -25,7 +26,7 @@ export async function checkKms(
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<CommandResult> {
   const { config, document } = read(file, environment);
-  const { weaknesses, ...rehearsal } = await rehearseKms(config);
+  const { weaknesses, ...rehearsal } = await rehearseKms(await withActualAudit(config));
   // The weaknesses that an error lists below its first line follow the table.
   const problems = [
     ...kmsMistakes(config, document),
