@@ -79,6 +79,17 @@ describe('who may have keys', () => {
     );
   });
 
+  it("verifies the image by the request's VM configuration, where the evidence has none", async () => {
+    const { attest, ...machine } = gcp();
+    const { config: vmConfig } = (await attest(new Uint8Array(64))).stack;
+    const bare: Machine = {
+      ...machine,
+      attest: async (data) =>
+        attest(data).then((evidence) => ({ ...evidence, stack: { ...evidence.stack, config: '' } })),
+    };
+    expect(await decide(bare, {}, { vmConfig })).toBe('accepted, asked: policy');
+  });
+
   it('an unreadable VM configuration is the fault of the request that brings it, else of the evidence', async () => {
     const vmConfig = '{"os_image_hash":"zz"}';
     expect(await decide(tdx(), {}, { vmConfig })).toBe('ServiceError INVALID_ARGUMENT, asked: nobody');

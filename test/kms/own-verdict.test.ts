@@ -95,6 +95,7 @@ it('on SEV-SNP asks the policy each time, reports the machine once, and needs no
     sevSnpTcbRequirements: () => Promise.reject(new PolicyError('BACKEND_UNAVAILABLE', 'away')),
   };
   await verdict.bootInfo();
+  expect(counts.accepted).toBe(1);
   await expect(verdict.bootInfo(away)).rejects.toThrow('away');
   await verdict.bootInfo();
   expect(counts).toEqual({ quotes: 1, accepted: 1 });

@@ -60,6 +60,11 @@ describe('GetAppKey', () => {
     expect(call.recorded.map(({ method }) => method)).toEqual(outcome === 'accepted' ? ['GetAppKey'] : []);
   });
 
+  it('takes a session for unbound unless told otherwise', async () => {
+    const { released } = getAppKey(tdx(), { requiresBinding: true });
+    expect(await outcomeOf(() => released)).toBe('AppraisalError SESSION_NOT_BOUND');
+  });
+
   it('tells an application why it was refused in the words of the existing KMS', async () => {
     const textOf = async (caller: Machine, operator: Operator) =>
       messageChain(await getAppKey(caller, operator).released.catch((error: unknown) => error));

@@ -1,4 +1,4 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
 import { messageChain } from '../../src/errors/base.js';
@@ -7,7 +7,7 @@ import { PolicyError } from '../../src/errors/policy-error.js';
 import type { AppAuthorizer } from '../../src/kms/app-authorizer.js';
 import type { OwnEvidence } from '../../src/kms/own-evidence.js';
 import { OwnVerdict } from '../../src/kms/own-verdict.js';
-import { createSelfAuthorization } from '../../src/kms/self-authorization.js';
+import { backupsOnly, createSelfAuthorization } from '../../src/kms/self-authorization.js';
 import { createDevPolicy } from '../../src/outbound/policy/dev-policy.js';
 import { createDevelopmentSnp } from '../../src/simulator/snp-platform.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
@@ -79,6 +79,20 @@ describe('self-authorisation', () => {
     expect(messageChain(error)).toBe('KMS self authorization failed: KMS is not allowed: Aggregated MR not allowed');
     listed = true;
     await self.check();
+  });
+
+  it('sees a revocation or a rotation in public calls after a second, also where only backups are checked', async () => {
+    const now = vi.spyOn(performance, 'now').mockReturnValue(0);
+    let isRefused = false;
+    const decide = (): undefined => {
+      if (isRefused) throw new PolicyError('NOT_REGISTERED', 'refused');
+    };
+    const { self } = selfWith(decide);
+    const both = [self, backupsOnly(self, { ...createDevPolicy(''), currentRoot: async () => decide() })];
+    for (const each of both) await each.checkRecent();
+    isRefused = true;
+    now.mockReturnValue(1001);
+    for (const each of both) await expect(each.checkRecent()).rejects.toThrow(/refused|not allowed/);
   });
 
   it('remembers no failure to make evidence', async () => {

@@ -14,17 +14,20 @@ import { K256Key } from '../../src/crypto/sign-message.js';
 import { ReservedNames } from '../../src/kms/certificate-names.js';
 import { VerificationError } from '../../src/errors/verification-error.js';
 import { Keyring } from '../../src/kms/keyring.js';
+import type { Release } from '../../src/kms/release-log.js';
 import type { RootKeys } from '../../src/kms/root-keys.js';
 import { NO_SELF_AUTHORIZATION } from '../../src/kms/self-authorization.js';
-import { signCertificate } from '../../src/kms/sign-certificate.js';
+import { signCertificate, type SignCertificateRequest } from '../../src/kms/sign-certificate.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
 import { loadCertificateAuthority } from '../../src/x509/certificate-authority.js';
 import { parseCertificate } from '../../src/x509/certificate.js';
-import { signCsr } from '../../src/x509/csr.js';
+import { type CsrConfig, signCsr } from '../../src/x509/csr.js';
 import { readAppInfo } from '../../src/x509/dstack-extensions.js';
 import { certificatePem, parsePemChain } from '../../src/x509/pem.js';
 import { issueRootCa, issueTempCa } from '../../src/x509/profiles.js';
 import { defaultValidity } from '../../src/x509/validity.js';
+import { IMAGE } from '../support/development-kms.js';
+import { tdx, verifierOf } from '../support/kms/callers.js';
 
 const NOW = 1_800_000_000;
 const clock = (): number => NOW;
@@ -170,6 +173,18 @@ describe('the app info of a signed certificate', () => {
     expect(composeHash).toBe(imageHash);
   });
 
+  it('states the image of the evidence where images are not verified, and the request names none', async () => {
+    const machine = tdx();
+    const evidence = encodeAttestation(await machine.attest(certificateReportData(appKey.spki)));
+    const caller = { apiVersion: 2, vmConfig: '{}', launchTicket: '', boundMachine: null, sender: '', peer: '' };
+    const [leaf = ''] = await signCertificate(
+      { ...caller, ...signCsr(appKey, config, evidence) },
+      { ...dependencies, verifier: verifierOf(machine) },
+    );
+    const info = readAppInfo(parseCertificate(parsePemChain(leaf, 1)[0] ?? new Uint8Array()));
+    expect(Buffer.from(info?.osImageHash ?? [])).toEqual(IMAGE);
+  });
+
   it('is not signed at all for evidence that names another image, whatever the request names', async () => {
     const refused = expect.objectContaining({ name: 'AppraisalError', code: 'IMAGE_HASH_MISMATCH' });
     await expect(
@@ -179,5 +194,34 @@ describe('the app info of a signed certificate', () => {
       ),
     ).rejects.toEqual(refused);
     await expect(certified(() => naming(OTHER), naming)).rejects.toEqual(refused);
+  });
+});
+
+describe('a request', () => {
+  async function recordOf(wanted: Partial<CsrConfig>, changes: Partial<SignCertificateRequest> = {}) {
+    const evidence = encodeAttestation(await enclave.attest(certificateReportData(appKey.spki)));
+    const caller = { apiVersion: 2, vmConfig: '', launchTicket: '', boundMachine: null, sender: '', peer: '' };
+    const recorded: Release[] = [];
+    await signCertificate(
+      { ...caller, ...signCsr(appKey, { ...config, ...wanted }, evidence), ...changes },
+      { ...dependencies, releases: { append: async (release) => void recorded.push(release) } },
+    );
+    return recorded[0]?.certificate;
+  }
+
+  it.each<[reason: string, Partial<CsrConfig>, Partial<SignCertificateRequest>]>([
+    ['signature', {}, { signature: appKey.sign(Buffer.from('another request')) }],
+    ['Unsupported API version: 3', {}, { apiVersion: 3 }],
+    ['not_after must be at most', { notAfter: 253_402_300_800n }, {}],
+  ])('is refused: %s', async (reason, wanted, changes) => {
+    await expect(recordOf(wanted, changes)).rejects.toThrow(reason);
+  });
+
+  it.each([
+    [true, ['serverAuth']],
+    [false, ['clientAuth']],
+  ])('for a server (%s) is recorded as %j, with the default validity', async (serverAuth, usages) => {
+    const record = await recordOf({ serverAuth, clientAuth: !serverAuth });
+    expect(record).toMatchObject({ usages, validity: defaultValidity(NOW) });
   });
 });

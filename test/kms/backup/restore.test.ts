@@ -80,6 +80,20 @@ it('keeps backups apart, takes no unsigned one, and forgets shares and key once 
   expect(await send(backup, 0)).toMatchObject({ holders: ['a'], restored: false });
 });
 
+it('a KMS that has keys makes no restore key, and reads no backup', async () => {
+  const onboarding = { made: {}, restore: () => expect.unreachable() };
+  const restore = new Restore({
+    ...rulesWith(null),
+    backup: policy,
+    expectedRoots: [],
+    domain: '',
+    onboarding,
+    log: SILENT,
+  });
+  await expect(restore.attestedKey(new Uint8Array(32))).rejects.toThrow('already has root keys');
+  await expect(restore.submit('', '')).rejects.toThrow('already has root keys');
+});
+
 it('the evidence for a restore key covers the key and a challenge of 32 bytes', () => {
   const [one, other] = [new Uint8Array(32), new Uint8Array(32).fill(1)];
   expect(restoreReportData(one, 'a')).not.toEqual(restoreReportData(one, 'b'));

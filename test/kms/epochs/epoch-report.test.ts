@@ -28,6 +28,7 @@ it.each<[held: string, states: string, confirmed: CurrentRoot | undefined | null
   ['A|X', 'current unregistered', registryOf('A'), '', 'A|B'],
   ['A|BC', 'current served unregistered', registryOf('A'), 'A|B'],
   ['A|X', 'current unregistered', registryOf('A'), 'A|B'],
+  ['A', 'unregistered', undefined],
   ['A|B', 'unregistered unregistered', undefined],
   ['A|B', 'unregistered served', undefined, 'AB'],
   ['A|B', 'unknown unknown', null],

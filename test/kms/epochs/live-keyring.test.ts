@@ -1,6 +1,6 @@
 import { expect, it, vi } from 'vitest';
 import { loadRoots } from '../../../src/kms/epochs/served-roots.js';
-import { storedRoot } from '../../../src/kms/onboard/generate-keys.js';
+import { certifiedRoot, storedRoot } from '../../../src/kms/onboard/generate-keys.js';
 import { certificateEnd } from '../../../src/x509/certificate-end.js';
 import { hashOf, holding, lettersOf, registryOf, rootOf } from '../../support/kms/held-roots.js';
 
@@ -77,4 +77,13 @@ it('renews the TLS certificate alone, until the CAs are about to end', async () 
   time.now += 2;
   await live.renew();
   expect(published.map((roots) => roots.keyring)).toEqual([keyring]);
+});
+
+it('renews the temporary CA, although a rotation has brought a younger root', async () => {
+  const { live, first, time } = await holding('A');
+  const end = certificateEnd(first.keys.tmpCa.certificatePem);
+  await live.add(1, certifiedRoot(rootOf('B'), time.now + 1000 * DAY));
+  await live.activate(registryOf('AB'));
+  time.now = end - DAY;
+  expect(certificateEnd((await live.renew()).keys.tmpCa.certificatePem)).toBeGreaterThan(end);
 });

@@ -63,6 +63,7 @@ it('names the applications that the ninth rotation locks out, and searches the l
 it.each([
   ['A|BC', 'ABC', ['a recent backup with root epoch 2']],
   ['A|BC', 'AB', ['no recent backup with root epoch 2']],
+  ['A|B', 'AB', ['a recent backup with root epoch 1']],
   ['AB', 'AB', []],
 ])('holding %s with a backup of %s, it notes %j', async (held, backup, notes) => {
   const { next, live, audit } = await preparing(held);

@@ -9,7 +9,7 @@ import { RootRotation } from '../../../src/kms/epochs/root-rotation.js';
 import { storedRoot } from '../../../src/kms/onboard/generate-keys.js';
 import type { KeySource } from '../../../src/kms/onboard/key-source.js';
 import { rulesOf, tdx, verified } from '../../support/kms/callers.js';
-import { holding, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
+import { hashOf, holding, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
 
 /** Roots are written as in `holding`. */
 interface Situation {
@@ -160,6 +160,9 @@ describe('a rollback', () => {
   });
 });
 
+const currentOnly = async () => ({ rootEpoch: 1, rootEpochHash: hashOf('AB') });
+const noExports: AppAuthorizer['authorizeKms'] = async (_info, operation) =>
+  operation === 'kms_export_keys' ? refusing.authorizeKms() : { gatewayAppId: '', epochs: registryOf('A') };
 const notInEpoch1: AppAuthorizer['authorizeKms'] = async (_info, _operation, wanted) =>
   wanted?.rootEpoch === 1 ? refusing.authorizeKms() : { gatewayAppId: '', epochs: registryOf('A|B') };
 
@@ -171,6 +174,11 @@ it.each<[situation: Situation, after: string, ...problems: string[]]>([
   [{ held: 'A|B', served: 'A|B', registry: 'A|X', setAside: 'X' }, 'A|B', 'second key'],
   [{ held: 'A|X', served: 'A|B', registry: 'AX' }, 'A|X', 'second key', 'cannot be activated'],
   [{ held: 'A', head: 'A|B' }, 'A', 'is being registered'],
+  [
+    { held: 'A|X', setAside: 'B', policy: { currentRoot: currentOnly }, config: { enforceSelfAuthorization: false } },
+    'AB',
+  ],
+  [{ held: 'A', policy: { authorizeKms: noExports } }, 'A'],
   [{ held: 'AB', served: 'AB', policy: refusing }, 'AB', 'does not allow this KMS'],
   [{ held: 'A', policy: { unconfirmedRoot: away } }, 'A', 'the newest block of the chain cannot be read'],
   [{ held: 'A|B', policy: { authorizeKms: notInEpoch1 } }, 'A|B', 'is not allowed in root epoch 1'],
@@ -228,6 +236,7 @@ describe('a backup', () => {
   it.each<[situation: Situation, roots: string, unregistered: number[]]>([
     [{ held: 'A', registry: null }, 'A', []],
     [{ held: 'A|X', registry: 'A|B', setAside: 'B' }, 'AB', []],
+    [{ held: 'A|X', registry: null, head: 'A|B', setAside: 'B' }, 'AB', []],
     [{ held: 'AB|C' }, 'ABC', [2]],
   ])('with %j has the roots %s, and marks the epochs %j', async (situation, roots, unregistered) => {
     const { keyring, problems } = await (await rotating(situation)).rotation.rootsToBackUp();

@@ -50,6 +50,11 @@ it.each([
   expect(served.rootEpoch).toBe(lowest);
 });
 
+it('tells a joining replica of its roots only after a rollback', () => {
+  expect(servedOf('AB').served.hashesAfterRollback).toEqual([]);
+  expect(servedOf('A|B').served.hashesAfterRollback).toEqual(['A', 'AB'].map(hashOf));
+});
+
 it('names the first root in the record of an application, and writes only a later epoch', async () => {
   const { served, disk } = servedOf('');
   for (const epoch of [2, 2, 1]) await served.rememberApp(serving('A'), 'app', epoch);

@@ -97,6 +97,7 @@ export interface Operator {
   readonly kms?: 'no' | 'no answer';
   readonly sevSnpKeyRelease?: true;
   readonly imagesUnverified?: true;
+  readonly requiresBinding?: true;
   readonly appraisal?: Partial<AppraisalPolicy>;
 }
 
@@ -107,7 +108,7 @@ export function rulesOf(operator: Operator): { readonly rules: AdmissionRules; r
     asked.push(subject === 'app' ? 'policy' : 'policy on kms');
     if (operator[subject] === 'no') throw new PolicyError('NOT_REGISTERED', 'not listed');
     if (operator[subject] === 'no answer') throw new PolicyError('BACKEND_UNAVAILABLE', 'policy service is away');
-    return { gatewayAppId: 'gateway' };
+    return { gatewayAppId: 'gateway', requireSessionBinding: operator.requiresBinding };
   };
   const launches = [launchMeasurements(IMAGE), { measurement: hex(snpLaunchDigest(IMAGE)) }];
   const launchMeasurementsOf = (image: string) => {

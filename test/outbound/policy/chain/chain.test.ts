@@ -1,4 +1,4 @@
-import { expect, it, onTestFinished } from 'vitest';
+import { expect, it, onTestFinished, vi } from 'vitest';
 import { chainOf, chainTable } from '../../../../src/config/chain-config.js';
 import { PolicyError } from '../../../../src/errors/policy-error.js';
 import { Chain } from '../../../../src/outbound/policy/chain/chain.js';
@@ -16,7 +16,7 @@ const at =
   (latest: number, finalized = latest): Node =>
   (block) => ({ number: { latest, finalized }[block] ?? Number(block) });
 
-/** All endpoints must agree, so that their order does not matter. */
+/** By default all endpoints must agree, so that their order does not matter. */
 async function following(nodes: Node[], settings: object = {}, clock?: () => number) {
   const asked: unknown[] = [];
   const proxies = await Promise.all(
@@ -68,6 +68,13 @@ it('takes a head of the greatest age, and none that has passed it while the endp
   let now = NOW + 300;
   const { chain } = await following([at(9)], {}, () => now++);
   await expect(chain.findView()).rejects.toThrow('chain: the head, block 9, is 301 s old');
+});
+
+it('does not ask a failing endpoint for a head on which a quorum has agreed', async () => {
+  const { chain } = await following([at(9), at(9), () => ({ number: 3, age: 400 })], { quorum: 2 });
+  const vote = vi.spyOn(chain.quorum, 'agreed');
+  expect(await blocksOf(chain)).toEqual([9, 9]);
+  expect(vote).not.toHaveBeenCalled();
 });
 
 it('uses a head for a second', async () => {

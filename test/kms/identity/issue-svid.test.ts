@@ -1,0 +1,48 @@
+import { randomBytes } from 'node:crypto';
+import { expect, it } from 'vitest';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { svidReportData } from '../../../src/crypto/svid-report-data.js';
+import { hex } from '../../../src/encoding/hex.js';
+import { issueSvid } from '../../../src/kms/identity/issue-svid.js';
+import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
+import { Keyring } from '../../../src/kms/keyring.js';
+import type { Release } from '../../../src/kms/release-log.js';
+import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self-authorization.js';
+import { NOW } from '../../support/development-kms.js';
+import { app, rulesOf, tdx, verifierOf } from '../../support/kms/callers.js';
+import { keys } from '../../support/kms/root-keys.js';
+
+it.each([
+  [-100, -160],
+  [100, -60],
+])(
+  'with a challenge of second %i, an SVID is valid from second %i, and recorded with its names',
+  async (made, from) => {
+    const [machine, keyring, key] = [tdx(), new Keyring([keys], 0), keys.rpcKey];
+    const trustDomain = new TrustDomain({ trustDomain: 'fleet.test', svidLifetime: 3600 });
+    const { challenge } = trustDomain.bundle(keyring, NOW + made);
+    const reportData = svidReportData(key.spki, challenge);
+    const attestation = encodeAttestation(await machine.attest(reportData));
+    const caller = { vmConfig: '', launchTicket: '', boundMachine: null, sender: '', peer: '' };
+    const recorded: Release[] = [];
+    await issueSvid(
+      { ...caller, publicKey: key.spki, challenge, attestation, signature: key.sign(reportData) },
+      {
+        self: NO_SELF_AUTHORIZATION,
+        verifier: verifierOf(machine),
+        rules: rulesOf({}).rules,
+        keyring,
+        trustDomain,
+        registry: () => undefined,
+        clock: () => NOW,
+        random: randomBytes,
+        releases: { append: async (release) => void recorded.push(release) },
+      },
+    );
+    expect(recorded[0]?.certificate).toMatchObject({
+      names: [`spiffe://fleet.test/app/${hex(app.appId)}`, `${hex(app.appId)}.app.fleet.test`],
+      usages: ['serverAuth', 'clientAuth'],
+      validity: { notBefore: NOW + from, notAfter: NOW + 3600 },
+    });
+  },
+);
