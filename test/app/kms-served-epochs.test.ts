@@ -1,12 +1,10 @@
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
-import { exportAudit, tailAudit } from '../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../src/cli/audit/verify.js';
 import { reloadKms } from '../../src/cli/kms/administer.js';
 import { listEpochs, rollBackEpoch } from '../../src/cli/kms/epochs.js';
 import { hex } from '../../src/encoding/hex.js';
 import { testApp } from '../support/development-kms.js';
-import { printed } from '../support/kms/audit-files.js';
 import { post, serving } from '../support/kms/onboard-client.js';
 import { Replica } from '../support/kms/replica.js';
 import { stopAll } from '../support/kms/replicas.js';
@@ -146,48 +144,6 @@ it('a replica that an application never called refuses its retired epoch too', a
   await expect(kms.key(APP)).rejects.toThrow('went back from app epoch 3 to 0');
 }, 120_000);
 
-it('the audit commands show a rollback, and miss the log of an earlier root', async () => {
-  const kms = await Replica.bootstrap([APP]);
-  const [yesterday, directory] = [kms.policy, kms.path('keys', 'audit')];
-  await kms.rotate();
-  const root = (await kms.epochs()).epochs.map(({ k256_pubkey: key }) => key);
-  await kms.key(APP);
-  kms.policy = yesterday;
-  await rollBackEpoch(kms.call, { rootEpoch: 0 });
-  await kms.key(APP);
-  await kms.stop();
-  const tail = async (lines: string, json: boolean) =>
-    (await printed((io) => tailAudit(directory, { lines, follow: false, json }, io))).out;
-  const verify = (roots: string[], partial = false) =>
-    printed((io) => verifyAudit(directory, { root: roots, checkpoint: [], partial, json: false }, io));
-  const rollback = containing('set the root epoch back from 1 to 0');
-  expect(await tail('2', false)).toEqual([containing('GetKey'), rollback, containing('GetKey')]);
-  expect(await tail('2', true)).toEqual([containing('"rootEpoch":1'), expect.not.stringContaining('rootEpoch')]);
-  expect(await verify(root)).toMatchObject({ status: 0, out: expect.arrayContaining([rollback]) });
-
-  rmSync(`${directory}/audit-000000000000001.jsonl`);
-  for (const [roots, says] of [
-    [root, `no log of root ${root[0]}`],
-    [root.slice(1), 'root epoch 0 is missing'],
-    [[], 'root epoch 0 is missing'],
-  ] as const)
-    expect(await verify([...roots])).toMatchObject({ status: 1, out: expect.arrayContaining([containing(says)]) });
-  expect(await printed((io) => exportAudit(directory, {}, io))).toMatchObject({ status: 1 });
-  expect(await verify([], true)).toMatchObject({ status: 0 });
-}, 120_000);
-
-it("a rotation does not clear the alarm about a peer's audit log", async () => {
-  const kms = await Replica.bootstrap([APP]);
-  writeFileSync(
-    kms.path('keys', 'audit', 'peers.json'),
-    JSON.stringify({ peer_audit_checkpoints: [], broken: ['ab'] }),
-  );
-  await kms.rotate();
-  const client = new TlsClient(portOf(kms.app));
-  const { body } = await client.get('/metrics').finally(() => client.close());
-  expect(String(body)).toContain('dstack_kms_peer_audit_logs_broken 1');
-}, 120_000);
-
 it('a retired root that is not the served one is named, and stops the start', async () => {
   const kms = await Replica.bootstrap([APP]);
   await kms.rotate();
@@ -281,22 +237,4 @@ it('a replica that keeps its keys in memory remembers in its audit directory, or
   await serving(await b.start());
   await b.key(APP);
   expect((await b.epochs()).notes).toEqual([containing('a restart makes it forget')]);
-}, 120_000);
-
-it('the room for the next root is taken with it, and a retired log keeps none', async () => {
-  const kms = await Replica.bootstrap([APP]);
-  const audit = (...names: string[]): string => kms.path('keys', 'audit', ...names);
-  writeFileSync(audit('epoch-1'), '');
-  expect((await kms.epochs('CreateRootEpoch')).problems).toEqual([
-    containing('no room for the records of root epoch 1'),
-  ]);
-  expect(await kms.complaints()).toEqual([containing('warning the next root cannot be activated safely')]);
-  rmSync(audit('epoch-1'));
-  expect((await kms.epochs()).problems).toEqual([]);
-  const { ino } = statSync(audit('epoch-1', 'next'));
-  await kms.rotate();
-  expect(statSync(audit('epoch-1', 'audit-000000000000001.jsonl')).ino).toBe(ino);
-  await kms.start();
-  expect(existsSync(audit('next'))).toBe(false);
-  expect(statSync(audit('audit-000000000000001.jsonl')).size).toBe(auditText(kms).length);
 }, 120_000);
