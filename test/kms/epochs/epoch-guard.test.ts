@@ -8,16 +8,16 @@ import { MACHINE } from '../../support/chain/machines.js';
 import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
 /** A KMS that has served epoch 2 of `app`. Its policy names the app epochs of `answers` in turn, and then the last. */
-function guarded(answers: number[], more: Partial<AppAuthorizer> = {}) {
+function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false) {
   const { served, disk } = servedOf('A', { app: 2 });
   const appEpoch = async () => (answers.length > 1 ? answers.shift() : answers[0]) as number;
   const authorizeApp = async () => ({ gatewayAppId: '', epochs: registryOf('AB', await appEpoch()) });
   const policy = { ...createDevPolicy(''), authorizeApp, appEpoch, ...more };
-  const guard = new EpochGuard(served, policy, SILENT);
+  const guard = new EpochGuard(served, policy, SILENT, isChain);
   const around = guard.around(policy, new Keyring(rootsOf('AB'), 1));
   const ask = async (appId = 'app') =>
     (await around.authorizeApp({ ...MACHINE, appId }, 'app_get_key')).epochs?.appEpoch;
-  return { guard, around, ask, disk };
+  return { guard, around, ask, disk, served };
 }
 
 it.each<[string, (policy: AppAuthorizer) => unknown]>([
@@ -89,6 +89,16 @@ it.each([
   const { guard, disk } = guarded([0], { listedAppEpochs: () => listed, currentRoot: async () => registryOf(roots) });
   for (let round = 0; round < 2; round++) await guard.recordListed(new Keyring(rootsOf('AB'), 1));
   expect(disk.saved).toMatchObject(saved);
+});
+
+it('records no question about a contract, and none once 10,000 applications are on record', async () => {
+  const [chain, service] = [guarded([1], {}, true), guarded([1])];
+  await chain.around.appEpoch('other', '');
+  expect(chain.disk.saved).toEqual([]);
+  const known = Array.from({ length: 9_998 }, (_, at) => [`${at}`, 1] as const);
+  await service.served.rememberApps(new Keyring(rootsOf('A'), 0), known);
+  for (const appId of ['last', 'too many']) await service.around.appEpoch(appId, '');
+  expect([...service.served.appEpochs.keys()].at(-1)).toBe('last');
 });
 
 it('publishes the key of the later of the served and the named epoch', async () => {

@@ -81,7 +81,8 @@ function table(name: string, command: (rotation: RootRotation) => Promise<unknow
 }
 
 table('creating a root', (rotation) => rotation.create(false), [
-  [{ held: 'AB' }, 'AB|?'],
+  [{ held: 'AB', served: 'AB' }, 'AB|?'],
+  [{ held: 'AB', served: 'AB', registry: 'AB|C' }, 'AB', 'is registered already: fetch'],
   [{ held: 'A|B' }, 'A|B'],
   [{ held: 'A|B', registry: 'AB' }, 'AB|?'],
   [{ held: 'A', head: 'A' }, 'A|?'],
@@ -174,6 +175,8 @@ it.each<[situation: Situation, after: string, ...problems: string[]]>([
   [{ held: 'A|B', served: 'A|B', registry: 'A|X', setAside: 'X' }, 'A|B', 'second key'],
   [{ held: 'A|X', served: 'A|B', registry: 'AX' }, 'A|X', 'second key', 'cannot be activated'],
   [{ held: 'A', head: 'A|B' }, 'A', 'is being registered'],
+  [{ held: 'A|B', served: 'A|BC' }, 'A|B'],
+  [{ held: 'A|X', served: 'A|B' }, 'A|X', 'second key'],
   [
     { held: 'A|X', setAside: 'B', policy: { currentRoot: currentOnly }, config: { enforceSelfAuthorization: false } },
     'AB',
@@ -197,6 +200,14 @@ it.each<[Situation, string | null, number]>([
   const { rotation, disk } = await rotating(situation);
   disk.path = path;
   expect((await rotation.report()).notes).toHaveLength(warnings);
+});
+
+it('the report records the epochs of a policy file, and says so for as long as that fails', async () => {
+  const { rotation, disk } = await rotating({ held: 'A', policy: { listedAppEpochs: () => new Map([['app', 1]]) } });
+  disk.isFull = true;
+  expect((await rotation.report()).problems).toEqual(['a new epoch cannot be recorded: the disk is full']);
+  disk.isFull = false;
+  expect((await rotation.report()).problems).toEqual([]);
 });
 
 describe('a reload', () => {

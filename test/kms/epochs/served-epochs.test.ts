@@ -55,6 +55,19 @@ it('tells a joining replica of its roots only after a rollback', () => {
   expect(servedOf('A|B').served.hashesAfterRollback).toEqual(['A', 'AB'].map(hashOf));
 });
 
+it.each([
+  ['ABC', 'ABC', null],
+  ['ABC', 'XBC', 0],
+  ['ABC', 'AXC', 1],
+  ['AB', 'AXC', 1],
+  // The newest root, and those that it went back from, are compared with the registry, and can be fetched.
+  ['ABC', 'ABX', null],
+  ['A|BC', 'AXC', null],
+])('after %s, a key directory with the roots %s has a damaged folder: %s', (before, held, epoch) => {
+  const found = servedOf(before).served.damage(hashesOf(rootsOf(held)), held.length - 1);
+  expect(found).toEqual(epoch === null ? null : expect.stringContaining(`epochs/${epoch}/`));
+});
+
 it('names the first root in the record of an application, and writes only a later epoch', async () => {
   const { served, disk } = servedOf('');
   for (const epoch of [2, 2, 1]) await served.rememberApp(serving('A'), 'app', epoch);
