@@ -1,6 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect, it } from 'vitest';
+import { sha256 } from '../../../src/crypto/sha256.js';
+import { hex } from '../../../src/encoding/hex.js';
 import { ageDecrypt } from '../../../src/kms/backup/age.js';
 import { authorizeRestore } from '../../../src/kms/backup/authorize-restore.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
@@ -8,7 +10,7 @@ import { type BackupRecord, createBackup } from '../../../src/kms/backup/create-
 import { Restore } from '../../../src/kms/backup/restore.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.js';
-import { backupId } from '../../../src/kms/backup/signatures.js';
+import { backupId, signBackup } from '../../../src/kms/backup/signatures.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self-authorization.js';
 import { SILENT } from '../../../src/log/log.js';
@@ -78,6 +80,31 @@ it('keeps backups apart, takes no unsigned one, and forgets shares and key once 
   await expect(send(backup, 0)).rejects.toThrow('encrypted for another KMS process');
   recipient = await recipientNow();
   expect(await send(backup, 0)).toMatchObject({ holders: ['a'], restored: false });
+});
+
+it('holds the shares of 256 holders, each of whom can still replace their own', async () => {
+  const expectedRoots = [hex(rootOf('A').k256.publicKey)];
+  const onboarding = { made: null, restore: () => expect.unreachable() };
+  const restore = new Restore({
+    ...rulesWith(null),
+    backup: policy,
+    expectedRoots,
+    domain: 'kms.example',
+    onboarding,
+    log: SILENT,
+  });
+  const { recipient } = await restore.attestedKey(new Uint8Array(32));
+  // Whoever has a leaked root can sign files with any holders.
+  const [backup, key] = [await seal('A'), new Uint8Array(33)];
+  const message = await encryptShare(recipient, { share: key, domain: '' });
+  const send = async (number: number) => {
+    const others = backup.holders.map((holder) => ({ ...holder, recipient: `${number}`, shareHash: hex(sha256(key)) }));
+    const forged = signBackup({ ...backup, version: 1, holders: others }, [rootOf('A').k256]);
+    return restore.submit(writeBackup(forged), message);
+  };
+  for (let number = 0; number < 256; number++) await send(number);
+  await expect(send(256)).rejects.toMatchObject({ code: 'RESOURCE_EXHAUSTED' });
+  expect((await send(0)).otherHolders).toHaveLength(255);
 });
 
 it('a KMS that has keys makes no restore key, and reads no backup', async () => {
