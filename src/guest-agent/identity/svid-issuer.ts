@@ -28,7 +28,8 @@ export interface Svid {
 
 /** Port: the KMS as issuer of identities. Rejects with errors that applications may see. */
 export interface SvidIssuer {
-  bundle(signal: AbortSignal): Promise<PublishedBundle>;
+  /** Of a KMS whose time is plausible, if there is one. */
+  bundle(signal: AbortSignal, isPlausible?: (timestamp: number) => boolean): Promise<PublishedBundle>;
   /** For a new key, with new evidence. */
   issue(challenge: Uint8Array, signal: AbortSignal): Promise<Svid>;
 }

@@ -1,3 +1,4 @@
+import { ServiceError } from '../../errors/service-error.js';
 import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.js';
 import { type TrustBundle, TrustedAuthorities } from './trusted-authorities.js';
 
@@ -5,6 +6,10 @@ import { type TrustBundle, TrustedAuthorities } from './trusted-authorities.js';
 const POLL = 60;
 /** Seconds by which two clocks must part to count as a jump. */
 const JUMP = 5;
+/** Seconds by which the clock of a KMS may be off. An SVID is valid from that much earlier. */
+const TOLERANCE = 60;
+/** Seconds for which a valid SVID is kept against a KMS with another time. After a pause, the clocks here are the wrong ones. */
+const DOUBT = 300;
 
 /** Milliseconds. */
 export interface Clocks {
@@ -25,6 +30,8 @@ export class SvidRenewal {
   #leadAtRefresh: number;
   #poll = POLL;
   #failures = 0;
+  /** When no KMS had a plausible time any more, by the monotonic clock. */
+  #doubtedAt: number | null = null;
 
   constructor(issuer: SvidIssuer, clocks: Clocks) {
     this.#issuer = issuer;
@@ -57,7 +64,8 @@ export class SvidRenewal {
   async #refresh(signal: AbortSignal): Promise<void> {
     this.#failures++;
     const wasDue = this.#now() >= this.#renewAt;
-    const published = await this.#issuer.bundle(signal);
+    const published = await this.#issuer.bundle(signal, (time) => this.#isPlausible(time));
+    this.#assertBelieved(published.timestamp);
     this.#accept(published);
     const before = this.#svid?.bundle;
     // A retired CA is left early, but only after the peers have had time to learn the new one.
@@ -79,6 +87,18 @@ export class SvidRenewal {
   pause(jitter: number): number {
     if (this.#failures > 0) return Math.min(this.#poll, 2 ** (this.#failures - 1)) * (1 - jitter / 2);
     return Math.max(1, Math.min(this.#poll * (1 - jitter / 4), this.#renewAt - this.#now()));
+  }
+
+  /** True for the time of this guest, and for that which follows from the last answer. */
+  #isPlausible(time: number): boolean {
+    return [this.#clocks.wallMs() / 1000, this.#now()].some((known) => Math.abs(time - known) <= TOLERANCE);
+  }
+
+  #assertBelieved(time: number): void {
+    const now = this.#clocks.monotonicMs() / 1000;
+    this.#doubtedAt = this.svid === null || this.#isPlausible(time) ? null : (this.#doubtedAt ?? now);
+    if (this.#doubtedAt !== null && now - this.#doubtedAt < DOUBT)
+      throw new ServiceError('NOT_READY', `the clock of the KMS has jumped by ${Math.round(time - this.#now())} s`);
   }
 
   #accept(published: PublishedBundle): void {

@@ -24,7 +24,17 @@ export interface KmsSvidIssuerOptions {
 /** The client's side of spec/identity.md section 2. */
 export function createKmsSvidIssuer({ replicas, evidence, vmConfig, random }: KmsSvidIssuerOptions): SvidIssuer {
   return {
-    bundle: (signal) => replicas.ask(async (kms) => readBundle(await kms.getIdentityBundle(signal))).catch(refuse),
+    bundle(signal, isPlausible = () => true) {
+      let doubtful: PublishedBundle | null = null;
+      return replicas
+        .ask(async (kms) => {
+          const bundle = readBundle(await kms.getIdentityBundle(signal));
+          if (isPlausible(bundle.timestamp)) return bundle;
+          doubtful ??= bundle;
+          throw new KmsClientError('KMS_ANSWER_INVALID', "its clock differs from this machine's by over a minute");
+        })
+        .catch((error: unknown) => doubtful ?? refuse(error));
+    },
     async issue(challenge, signal) {
       const key = randomP256Key(random);
       const reportData = svidReportData(key.spki, challenge);

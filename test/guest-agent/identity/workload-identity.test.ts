@@ -111,17 +111,28 @@ it('trusts a new CA before it uses it, and the old one for one more lifetime', a
   ]);
 });
 
-it('replaces an SVID from a clock that was ahead as soon as that is right again, and has forgotten no CA', async () => {
+it.each([6, -6])('keeps its SVID while the clock of the KMS is %i hours ahead for a moment', async (hours) => {
+  const { kms, watch, runUntil } = simulate();
+  const seen = watch();
+  await runUntil(10);
+  kms.ahead = hours * 3600;
+  await runUntil(300);
+  kms.ahead = 0;
+  await runUntil(1000);
+  expect(seen).toEqual(['0: leaf 1, CAs 0']);
+});
+
+it('replaces an SVID from a clock that stayed ahead as soon as that is right again, and has forgotten no CA', async () => {
   const { kms, watch, runUntil } = simulate();
   const seen = watch();
   await runUntil(10);
   kms.rootEpoch = 1;
   await runUntil(190);
   kms.ahead = 6 * 3600;
-  await runUntil(245);
+  await runUntil(545);
   kms.ahead = 0;
-  await runUntil(400);
-  expect(seen.slice(2)).toEqual(['180: leaf 2, CAs 0 1', '240: leaf 3, CAs 1', '300: leaf 4, CAs 0 1']);
+  await runUntil(700);
+  expect(seen.slice(2)).toEqual(['180: leaf 2, CAs 0 1', '543: leaf 3, CAs 1', '603: leaf 4, CAs 0 1']);
 });
 
 it.each([
