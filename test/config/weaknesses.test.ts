@@ -171,6 +171,7 @@ describe('an agent', () => {
       ids(provisioning({ insecure_allow_unattested_kms: true })),
       ids({ default: { core: { insecure_allow_external_trust_anchors: true } } }),
       ids({ external: { proxy_protocol: true, trusted_proxies: ['::/0'] } }),
+      ids({ internal: { address: '0.0.0.0', port: 8091 } }),
     ]).toEqual(Object.keys(AGENT_WEAKNESSES).map((id) => [id]));
     expect(ids(provisioning({ insecure_allow_unpinned_kms: true }), null)).toEqual(['unpinned-kms']);
     expect(ids(provisioning({ key_provider_id: 'ab' }), unpinned)).toEqual([]);

@@ -1,5 +1,13 @@
 import type { AgentConfig } from '../agent-config.js';
-import { assertAccepted, type Catalogue, trustsEverybody, type Weakness, weaknessesOf } from './weakness.js';
+import type { BindAddress } from '../listener-config.js';
+import {
+  assertAccepted,
+  type Catalogue,
+  isLoopback,
+  trustsEverybody,
+  type Weakness,
+  weaknessesOf,
+} from './weakness.js';
 
 /** The agent's configuration, and what the measured compose file says of its keys; null where that file is not at hand. */
 interface Agent {
@@ -8,6 +16,9 @@ interface Agent {
 }
 
 const mayUseKms = ({ compose }: Agent): boolean => (compose?.keyProvider ?? 'kms') === 'kms';
+
+const isLocal = (address: BindAddress): boolean =>
+  address.kind === 'unix' || (address.kind === 'tcp' && isLoopback(address.host));
 
 export const AGENT_WEAKNESSES: Catalogue<Agent> = {
   'no-session-binding': {
@@ -39,6 +50,12 @@ export const AGENT_WEAKNESSES: Catalogue<Agent> = {
     applies: ({ config }) => trustsEverybody(config.external),
     says: 'any client chooses its address in the log, and its share of the limits',
     remedy: 'list only your proxies in external.trusted_proxies',
+  },
+  'open-key-socket': {
+    applies: ({ config: { internal, internalV0, sockets } }) =>
+      [internal, internalV0, ...sockets].some((listener) => listener !== null && !isLocal(listener.address)),
+    says: "whoever reaches the agent over the network or from the host gets the application's keys",
+    remedy: 'give internal, internal-v0 and sockets a unix or loopback address',
   },
 };
 

@@ -6,6 +6,7 @@ import type { KmsConfig } from '../kms-config.js';
 import {
   assertAccepted,
   type Catalogue,
+  isLoopback,
   type Profile,
   protects,
   trustsEverybody,
@@ -15,8 +16,6 @@ import {
 
 /** Characters. Guesses are not slowed, so a token must be too long to guess. */
 const MIN_TOKEN = 20;
-
-const isLoopback = (host: string): boolean => /^(localhost|127(\.\d+){3}|::1)$/.test(host);
 
 /** AMD's revocation list is needed for a release, and not only used when it is there. */
 export const requiresSnpRevocationList = (profile: Profile): boolean => protects(profile, 'snp-revocation-optional');
