@@ -150,10 +150,12 @@ export class Fleet {
     const { backup: text, problems = [] } = answer.json() as { backup: string; problems?: string[] };
     const backup = readBackup(text);
     const { roots } = replica.policy;
-    expect(
-      problems.length === 0 ? backup.roots : backup.roots.slice(0, roots.length),
-      'a backup has the registered roots',
-    ).toEqual(roots);
+    expect(backup.roots.slice(0, roots.length), 'a backup has the registered roots').toEqual(roots);
+    // A root that was current before a rollback keeps its number, so a backup with it stays good.
+    const wereCurrent = this.policies.map(({ roots: listed, rootEpoch }) => listed[rootEpoch]);
+    if (problems.length === 0)
+      for (const later of backup.roots.slice(roots.length))
+        expect(wereCurrent, 'another root can take the place of one in a backup').toContainEqual(later);
     const shares = await Promise.all(
       IDENTITIES.map(async (secret) => {
         const io = { readFile: async () => Buffer.from(secret), now: () => NOW, out() {}, err() {} };
