@@ -24,12 +24,16 @@ it('the audit commands show a rollback, and miss the log of an earlier root', as
   kms.policy = yesterday;
   await rollBackEpoch(kms.call, { rootEpoch: 0 });
   await kms.key(APP);
+  const checkpoint = [kms.url];
+  expect(
+    await printed((io) => verifyAudit(directory, { root, checkpoint, partial: false, json: false }, io)),
+  ).toMatchObject({ status: 0 });
   await kms.stop();
   const tail = async (lines: string, json: boolean) =>
     (await printed((io) => tailAudit(directory, { lines, follow: false, json }, io))).out;
   const verify = (roots: string[], partial = false) =>
     printed((io) => verifyAudit(directory, { root: roots, checkpoint: [], partial, json: false }, io));
-  const rollback = containing('set the root epoch back from 1 to 0');
+  const rollback = containing('ordered the root epoch back from 1 to 0');
   expect(await tail('2', false)).toEqual([containing('GetKey'), rollback, containing('GetKey')]);
   expect(await tail('2', true)).toEqual([containing('"rootEpoch":1'), expect.not.stringContaining('rootEpoch')]);
   expect(await verify(root)).toMatchObject({ status: 0, out: expect.arrayContaining([rollback]) });
@@ -43,6 +47,11 @@ it('the audit commands show a rollback, and miss the log of an earlier root', as
     expect(await verify([...roots])).toMatchObject({ status: 1, out: expect.arrayContaining([containing(says)]) });
   expect(await printed((io) => exportAudit(directory, {}, io))).toMatchObject({ status: 1 });
   expect(await verify([], true)).toMatchObject({ status: 0 });
+  await kms.start();
+  expect(await verify(root)).toMatchObject({
+    status: 1,
+    out: expect.arrayContaining([containing('epoch 0 is missing')]),
+  });
 }, 120_000);
 
 it("a rotation does not clear the alarm about a peer's audit log", async () => {

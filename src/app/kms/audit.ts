@@ -8,7 +8,8 @@ import { AuditLog } from '../../outbound/audit/audit-log.js';
 import { checkpointFile, NO_CHECKPOINT_FILE } from '../../outbound/audit/checkpoint-file.js';
 import { auditDirectory } from '../../outbound/audit/directory.js';
 import { auditMetrics } from '../../outbound/audit/metrics.js';
-import { logDirectory, loggedEpochs } from '../../outbound/audit/epoch-logs.js';
+import { namedLogs } from '../../outbound/audit/epoch-log-files.js';
+import { logDirectory } from '../../outbound/audit/epoch-logs.js';
 import { PeerLogs, type PeerLogsOptions } from '../../outbound/audit/peer-logs.js';
 import { processLogStore } from '../../outbound/audit/process-log-store.js';
 import { readCheckpoint } from '../../outbound/audit/read-checkpoint.js';
@@ -44,15 +45,13 @@ export async function startAudit(
     directory === null
       ? processLogStore(records)
       : new SegmentFiles({ directory, segmentBytes: config.audit.segmentBytes, lockFile: lockIfPossible, putBack });
-  const otherEpochs = (base === null ? [] : await loggedEpochs(base).catch(() => [])).filter(
-    (one) => one !== rootEpoch,
-  );
+  const otherLogs = base === null ? [] : (await namedLogs(base)).filter(({ epoch }) => epoch !== rootEpoch);
   const audit = new AuditLog({
     store,
     keys: new AuditKeys(k256),
     root,
     backup: config.backup,
-    otherEpochs,
+    otherLogs,
     random,
     log,
   });
@@ -61,7 +60,7 @@ export async function startAudit(
     root,
     ask: checkpointOf(services),
     memory: directory === null ? NO_CHECKPOINT_FILE : checkpointFile(directory),
-    brokenEarlier: base === null ? [] : await brokenLogs(otherEpochs.map((epoch) => logDirectory(base, epoch))),
+    brokenEarlier: base === null ? [] : await brokenLogs(otherLogs.map(({ epoch }) => logDirectory(base, epoch))),
     ownLog: () => audit.checkpoint?.log,
     logsAreTemporary: directory === null,
     log,

@@ -1,29 +1,35 @@
+import { isJsonObject } from '../../encoding/json-fields.js';
 import { printable } from '../../encoding/printable.js';
-import { logDirectory } from '../../outbound/audit/epoch-logs.js';
 import type { LogRecord } from '../../outbound/audit/segment.js';
 
-/** What the logs of a folder say beside their releases. Their members can have any type. */
+/** Log files are untrusted, so a record's members can have any type. */
+const text = (member: unknown): string => (typeof member === 'string' ? member : JSON.stringify(member));
+
+/** What the logs of a folder say beside their releases. */
 export class LogEvents {
   readonly rollbacks: LogRecord[] = [];
-  readonly #namedEpochs = new Set<number>();
+  /** The root epoch of each log that a KMS found at a start, by its name. */
+  readonly #named = new Map<string, string>();
 
   readonly add = (record: LogRecord): void => {
-    const { event, otherEpochs } = record;
+    const { event, otherLogs } = record;
     if (event === 'rollback') this.rollbacks.push(record);
-    if (event !== 'start' || !Array.isArray(otherEpochs)) return;
-    for (const epoch of otherEpochs) if (Number.isSafeInteger(epoch)) this.#namedEpochs.add(Number(epoch));
+    if (event !== 'start' || !Array.isArray(otherLogs)) return;
+    for (const { epoch, log } of otherLogs.filter(isJsonObject)) this.#named.set(text(log), text(epoch));
   };
 
-  /** A sentence for each log that a KMS has seen in `directory`, and that is not among `logs`. */
-  missingLogs(directory: string, logs: readonly string[]): readonly string[] {
-    return [...this.#namedEpochs]
-      .filter((epoch) => !logs.includes(logDirectory(directory, epoch)))
-      .map((epoch) => `the log of root epoch ${epoch} is missing; if it was moved away, use --partial`);
+  /** A sentence for each log that a KMS has seen, and that is not among `found`. A new log of its epoch does not count. */
+  missingLogs(found: readonly { readonly log: string }[]): readonly string[] {
+    return [...this.#named]
+      .filter(([name]) => !found.some(({ log }) => log === name))
+      .map(([name, epoch]) =>
+        printable(`log ${name} of root epoch ${epoch} is missing; if it was moved away, use --partial`),
+      );
   }
 }
 
+/** The record comes before the change, which may still have failed. */
 export function rollbackLine({ time, appId, from, to, peer }: LogRecord): string {
-  const text = (member: unknown): string => (typeof member === 'string' ? member : JSON.stringify(member));
   const subject = appId === undefined ? 'the root epoch' : `the app epoch of ${text(appId)}`;
-  return printable(`${text(time)}  ${text(peer)} set ${subject} back from ${text(from)} to ${text(to)}`);
+  return printable(`${text(time)}  ${text(peer)} ordered ${subject} back from ${text(from)} to ${text(to)}`);
 }

@@ -6,7 +6,7 @@ import { readTime } from '../../encoding/time.js';
 import { CommandError } from '../../errors/command-error.js';
 import { logDirectories } from '../../outbound/audit/epoch-logs.js';
 import { LogReader } from '../../outbound/audit/log-reader.js';
-import { lastReleases, releasesIn } from '../../outbound/audit/read-log.js';
+import { isRelease, lastOf, lastReleases, releasesIn } from '../../outbound/audit/read-log.js';
 import { segmentNames } from '../../outbound/audit/segment-files.js';
 import { type LogReport, verifyLog, type VerifyLogOptions } from '../../outbound/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
@@ -54,7 +54,7 @@ export async function tailAudit(
 ): Promise<ExitStatus> {
   const print = (releases: readonly Release[]): void => {
     for (const record of releases)
-      if (record['release'] !== undefined) output.out(json ? printableJson(record) : printable(sentence(record)));
+      if (isRelease(record)) output.out(json ? printableJson(record) : printable(sentence(record)));
       // Programs expect releases only.
       else if (!json) output.out(rollbackLine(record));
   };
@@ -68,32 +68,24 @@ export async function tailAudit(
     const seen = new Map<string, Position>();
     let found: readonly Release[] = [];
     await onLog(directory, async (logs) => {
-      for (const log of await newestFirst(logs)) {
-        const [reader, wanted] = [
-          new LogReader(),
-          Number(lines) - found.filter(({ release }) => release !== undefined).length,
-        ];
+      for (const log of logs.toReversed()) {
+        const [reader, isNeeded] = [new LogReader(), found.filter(isRelease).length < Number(lines)];
         const file = (await segmentNames(log)).at(-1) ?? '';
-        found = [...(await lastReleases(log, wanted, reader)), ...found];
+        found = [...(await lastReleases(log, Number(lines), reader)), ...found];
         if (reader.first === null && reader.problems.length === 0) reader.report('there is no record');
         seen.set(log, { file, record: reader.end.count });
-        if (wanted > 0) warn(log, reader, reader.end.count);
+        if (isNeeded || found.some(({ event }) => event === 'rollback')) warn(log, reader, reader.end.count);
       }
-      print(found);
+      print(lastOf(inOrder(found), Number(lines)));
       if (follow) await printNew(directory, seen, print, warn);
     });
   });
 }
 
-/** After a rollback, the log of an earlier root has the newest releases. One from the future says nothing about that. */
-async function newestFirst(logs: readonly string[]): Promise<readonly string[]> {
-  if (logs.length === 1) return logs;
-  const now = new Date().toISOString();
-  const lastTime = async (log: string): Promise<string> =>
-    textOf((await lastReleases(log, 1)).findLast(({ release }) => release !== undefined)?.['time']);
-  const times = (await Promise.all(logs.map(lastTime))).map((time) => (time <= now ? time : ''));
-  const current = times.lastIndexOf(times.toSorted().at(-1) ?? '');
-  return [...logs.toSpliced(current, 1), ...logs.slice(current, current + 1)].toReversed();
+/** By root epoch, which no clock can upset; but after a rollback the logs took turns. */
+function inOrder(records: readonly Release[]): readonly Release[] {
+  if (!records.some(({ event, appId }) => event === 'rollback' && appId === undefined)) return records;
+  return records.toSorted((a, b) => Date.parse(textOf(a['time'])) - Date.parse(textOf(b['time'])));
 }
 
 /** Prints releases as they come, for ever. @param seen by folder of the log */
@@ -136,6 +128,7 @@ export async function exportAudit(
       return (await processReleases(directory, { isPartial: partial, since: from }, warn)).forEach(onRelease);
     await onLog(directory, async (logs) => {
       const events = new LogEvents();
+      const reports: LogReport[] = [];
       for (const log of logs) {
         const report = await verifyLog({
           directory: log,
@@ -147,9 +140,10 @@ export async function exportAudit(
           onEvent: events.add,
         });
         warn(log, report, report.last);
+        reports.push(report);
       }
       if (!partial)
-        warn(directory, { problems: events.missingLogs(directory, logs), incompleteBytes: 0, isCutShort: false }, 0);
+        warn(directory, { problems: events.missingLogs(reports), incompleteBytes: 0, isCutShort: false }, 0);
     });
   });
 }

@@ -114,7 +114,7 @@ function verifyFolder(
     const unfound = hasAll ? [] : roots.filter((key) => !reports.some(({ root }) => root === key));
     const strange = hasAll || roots.length === 0 ? [] : reports.filter(({ root }) => !roots.includes(root));
     return withProblems(reports, [
-      ...(partial ? [] : events.missingLogs(directory, logs)),
+      ...(partial ? [] : events.missingLogs(reports)),
       ...unfound.map((key) => `there is no log of root ${key}`),
       ...strange.map(({ log }) => `log ${log} is of none of the given roots`),
     ]);

@@ -29,8 +29,8 @@ export interface AuditLogOptions {
   readonly root: string;
   /** Recorded at every start; null or missing when backups are off. */
   readonly backup?: BackupPolicy | null;
-  /** Recorded at every start: the other root epochs that have a log here, so that none can vanish unnoticed. */
-  readonly otherEpochs?: readonly number[];
+  /** Recorded at every start: the logs of other root epochs in this directory, so that none can vanish unnoticed. */
+  readonly otherLogs?: readonly { readonly epoch: number; readonly log: string }[];
   readonly random: (length: number) => Uint8Array;
   readonly log: ProcessLog;
 }
@@ -206,7 +206,7 @@ export class AuditLog implements ReleaseLog {
   }
 
   async #open(): Promise<void> {
-    const { store, log, random, otherEpochs = [] } = this.#options;
+    const { store, log, random, otherLogs = [] } = this.#options;
     const { log: name, end, cut, isDamaged } = await store.open();
     let kept = '';
     if (isDamaged) {
@@ -222,7 +222,7 @@ export class AuditLog implements ReleaseLog {
       );
     this.#start = `${timeMember()},"event":"start"${cut === 0 ? '' : `,"cut":${cut}`}${kept === '' ? '' : `,"kept":${JSON.stringify(kept)}`}`;
     if (this.#options.backup) this.#start += `,"backup":${JSON.stringify(this.#options.backup)}`;
-    if (otherEpochs.length > 0) this.#start += `,"otherEpochs":${JSON.stringify(otherEpochs)}`;
+    if (otherLogs.length > 0) this.#start += `,"otherLogs":${JSON.stringify(otherLogs)}`;
     this.#end = end;
     this.#name = name ?? hex(random(16));
   }

@@ -3,9 +3,9 @@ import { join, resolve } from 'node:path';
 import type { KmsConfig } from '../../config/kms-config.js';
 import type { EpochLogs } from '../../kms/epochs/next-activation.js';
 import { lockIfPossible } from '../store/open-key-store.js';
-import { logDirectory } from './epoch-logs.js';
+import { logDirectory, loggedEpochs } from './epoch-logs.js';
 import { lastReleases, readLogFile } from './read-log.js';
-import { headerOf, parseRecord, writtenAfter } from './segment.js';
+import { headerOf, parseRecord, type SegmentHeader, writtenAfter } from './segment.js';
 import { SegmentFiles, segmentNames } from './segment-files.js';
 
 // What a rotation needs of the audit logs that are not being written.
@@ -64,11 +64,17 @@ export async function activatedRoots({ certDir, keyringDir, audit }: KmsConfig):
   const roots = new Map<number, string>();
   for (const folder of await readdir(base).catch(() => [])) {
     const epoch = /^epoch-([1-9]\d{0,2})$/.exec(folder)?.[1];
-    const [first] = epoch === undefined ? [] : await namesIn(join(base, folder));
-    const root = first === undefined ? null : await rootOfFile(join(base, folder, first)).catch(() => null);
-    if (root !== null) roots.set(Number(epoch), root);
+    const header = epoch === undefined ? null : await firstHeader(join(base, folder));
+    if (header !== null) roots.set(Number(epoch), header.root);
   }
   return roots;
+}
+
+/** The name of the log of each root epoch that has one. Never rejects. */
+export async function namedLogs(base: string): Promise<readonly { readonly epoch: number; readonly log: string }[]> {
+  const epochs = await loggedEpochs(base).catch(() => []);
+  const headers = await Promise.all(epochs.map((epoch) => firstHeader(logDirectory(base, epoch))));
+  return epochs.flatMap((epoch, at) => (headers[at] ? [{ epoch, log: headers[at].log }] : []));
 }
 
 /** Frees the blocks that a closed log had allocated ahead. */
@@ -85,11 +91,16 @@ export async function trimLog(directory: string): Promise<void> {
   }
 }
 
-async function rootOfFile(path: string): Promise<string | null> {
+async function firstHeader(directory: string): Promise<SegmentHeader | null> {
+  const [first] = await namesIn(directory);
+  return first === undefined ? null : headerOfFile(join(directory, first)).catch(() => null);
+}
+
+async function headerOfFile(path: string): Promise<SegmentHeader | null> {
   const file = await open(path);
   const { buffer } = await file.read(Buffer.alloc(HEADER_BYTES)).finally(() => file.close());
   const record = parseRecord(buffer.toString('utf8', 0, Math.max(0, buffer.indexOf('\n'))));
-  return record === null ? null : (headerOf(record)?.root ?? null);
+  return record === null ? null : headerOf(record);
 }
 
 function namesIn(directory: string): Promise<readonly string[]> {

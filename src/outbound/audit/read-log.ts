@@ -25,7 +25,7 @@ export async function releasesIn(
   const found: LogRecord[] = [];
   for (const name of names)
     for (const { record } of reader.file(name, await readLogFile(directory, name), name === names.at(-1)))
-      if (record['release'] !== undefined || record['event'] === 'rollback') found.push(record);
+      if (isRelease(record) || record['event'] === 'rollback') found.push(record);
   return found;
 }
 
@@ -43,7 +43,15 @@ export async function lastReleases(
     for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) lines++;
     if (lines >= count) break;
   }
-  const found = await releasesIn(directory, names, reader);
-  const surplus = found.filter(({ release }) => release !== undefined).at(-count - 1);
-  return count <= 0 ? [] : found.slice(surplus === undefined ? 0 : found.indexOf(surplus) + 1);
+  return lastOf(await releasesIn(directory, names, reader), count);
+}
+
+/** The records from the last `count` releases on. */
+export function lastOf(records: readonly LogRecord[], count: number): readonly LogRecord[] {
+  const surplus = records.filter(isRelease).at(-count - 1);
+  return count <= 0 ? [] : records.slice(surplus === undefined ? 0 : records.indexOf(surplus) + 1);
+}
+
+export function isRelease(record: LogRecord): boolean {
+  return record['release'] !== undefined;
 }

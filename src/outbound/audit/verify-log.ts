@@ -91,6 +91,8 @@ export class LogCheck {
   #wrongCutoff: string | null = null;
   /** Number of the last record before the first file, if those records are needed; else 0. */
   #missingThrough = 0;
+  /** True from a rollback of the root to the next start: an earlier log is then the current one. */
+  #wasLeft = false;
   #releases = 0;
   #signatures = 0;
 
@@ -126,7 +128,12 @@ export class LogCheck {
       reader.report('no record is signed');
     else this.#checkInterval(end.count);
     const { checkpoints, isRetired = false } = this.#options;
-    if (!isRetired && checkpoints.length > 0 && !checkpoints.some((checkpoint) => checkpoint.log === log))
+    if (
+      !isRetired &&
+      !this.#wasLeft &&
+      checkpoints.length > 0 &&
+      !checkpoints.some((checkpoint) => checkpoint.log === log)
+    )
       reader.report(`none of the checkpoints is of this log, ${log}`);
     for (const checkpoint of this.#unseen) if (checkpoint.log === log) reader.report(this.#missing(checkpoint));
     return {
@@ -192,6 +199,8 @@ export class LogCheck {
       this.#options.onRelease?.(record);
     }
     if (record['event'] !== undefined) this.#options.onEvent?.(record);
+    if (record['event'] === 'rollback' && record['appId'] === undefined) this.#wasLeft = true;
+    if (record['event'] === 'start') this.#wasLeft = false;
     if (record['event'] === 'start' && this.#hasUnsignedRelease) {
       this.#signedAfterRestart.push({ first: this.#unsignedFrom, last: before.count });
       this.#hasUnsignedRelease = false;
