@@ -41,7 +41,7 @@ export async function restoreKms(address: string, options: RestoreOptions, io: C
   const outcome = restored
     ? ['The KMS has restored its root keys. Let it serve:', `  dstack kms finish ${kms.origin}`]
     : [
-        `Nothing is restored yet: ${threshold - holders.length} more must arrive before the KMS restarts.`,
+        `Nothing is restored yet: ${threshold - holders.length} more must arrive. A restart of the KMS forgets the shares.`,
         ...(others.length === 0 ? [] : [`Not counted, since they used another backup file: ${others.join(', ')}.`]),
       ];
   return {
