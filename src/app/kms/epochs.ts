@@ -75,8 +75,11 @@ export async function openEpochs(
   const directory = await auditDirectory(config, SILENT);
   const logs = directory === null ? NO_EPOCH_LOGS : epochLogs(directory, config.audit.segmentBytes);
   const next = new NextActivation(live, logs, served.store);
-  const guard = new EpochGuard(served, policy.authorizer, log, config.authApi.type === 'chain');
-  const peers = peerEpochs(services, live, guard);
+  const peers = peerEpochs(services, live, () => guard.appIds, served);
+  const guard: EpochGuard = new EpochGuard(served, policy.authorizer, log, {
+    isChain: config.authApi.type === 'chain',
+    witnesses: config.authApi.type === 'webhook' && config.audit.peers.length > 0 ? peers : undefined,
+  });
   const rotation = new RootRotation(live, { ...services, served, guard, next, peers, record: hooks.record });
   const polled = { authorizer: policy.forAnybody ?? policy.authorizer };
   const follower = new RootFollower(live, rotation, { ...services, served, policy: polled });
@@ -130,7 +133,12 @@ function warning(reason: string, details: readonly string[]): Problem | null {
   };
 }
 
-function peerEpochs(services: KmsServices, live: LiveKeyring, guard: EpochGuard): PeerEpochs {
+function peerEpochs(
+  services: KmsServices,
+  live: LiveKeyring,
+  appIds: () => Iterable<string>,
+  served: ServedEpochs,
+): PeerEpochs {
   const { config, policy, evidence, verifier, rules, random, clock, log } = services;
   const session = { trust: { rootPem: null, check: async () => null }, client: null, bind: false };
   // All replicas read the same chain, and each question would cost its providers.
@@ -140,8 +148,9 @@ function peerEpochs(services: KmsServices, live: LiveKeyring, guard: EpochGuard)
     ask: (url, method, body, signal) =>
       createKmsCall({ url, evidence, verifier, appraisal: rules.appraisal, random })(method, body, session, signal),
     keyring: () => live.keyring,
-    appIds: () => (hasOwnCopy ? guard.appIds : []),
-    appEpoch: (appId) => policy.authorizer.appEpoch(appId, 'peers'),
+    appIds: () => (hasOwnCopy ? appIds() : []),
+    appEpoch: async (appId) =>
+      Math.max(await policy.authorizer.appEpoch(appId, 'peers'), served.appEpochs.get(appId) ?? 0),
     clock,
     log,
   });

@@ -8,6 +8,8 @@ import type { ServedEpochs } from './served-epochs.js';
 const MAX_SEEN_APPS = 100_000;
 /** Anybody can ask about any id, and each new entry rewrites the record. */
 const MAX_ASKED_APPS = 10_000;
+/** Applications that a report asks a policy service about, which is what one sender may ask in a second. */
+const REPORTED_APPS = 16;
 
 /** An application whose policy names an earlier epoch than was served. */
 export interface AppSetback {
@@ -30,27 +32,43 @@ export function describeSetback({ appId, served, named }: AppSetback): string {
   return `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\``;
 }
 
+/** The other replicas. Neither method rejects. */
+export interface EpochWitnesses {
+  /** Has them look up the epoch of an application, and so record it. */
+  mention(appId: string): Promise<void>;
+  /** The latest epoch that one of them has for it; 0 without an answer. */
+  highest(appId: string): Promise<number>;
+}
+
+export interface GuardOptions {
+  /** A contract does not go back, and each question costs its providers. */
+  readonly isChain?: boolean;
+  /** For a policy service, which lists nothing: only the replica that an application calls sees its epoch. */
+  readonly witnesses?: EpochWitnesses | undefined;
+}
+
 /** Holds every decision of the policy against the epochs that were served, and records later ones. */
 export class EpochGuard {
   readonly #served: ServedEpochs;
   readonly #policy: AppAuthorizer;
   readonly #log: Log;
-  readonly #isChain: boolean;
+  readonly #options: GuardOptions;
   /** The epoch in the last decision about each application. */
   readonly #named = new Map<string, number>();
   /** The version of a policy file whose epochs are on record. */
   #recorded: ReadonlyMap<string, number> | undefined;
 
-  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, isChain = false) {
-    this.#isChain = isChain;
+  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, options: GuardOptions = {}) {
+    this.#options = options;
     this.#served = served;
     this.#policy = policy;
     this.#log = log;
   }
 
-  /** Those that were allowed since the start, and those on record. */
+  /** Those that were allowed since the start, and those on record, unless a policy file has dropped them. */
   get appIds(): ReadonlySet<string> {
-    return new Set([...this.#named.keys(), ...this.#served.appEpochs.keys()]);
+    const listed = this.#policy.listedAppEpochs?.();
+    return new Set([...this.#named.keys(), ...this.#served.appEpochs.keys()].filter((id) => listed?.has(id) ?? true));
   }
 
   /** A policy file is compared as a whole. Of other policies only the last decisions are known. */
@@ -84,6 +102,16 @@ export class EpochGuard {
       this.#named.set(appId, await this.#policy.appEpoch(appId, 'admin').catch(() => named));
   }
 
+  /** As `refresh`, and asks a policy service about the first applications on record too. */
+  async review(): Promise<void> {
+    await this.refresh();
+    if (this.#policy.listedAppEpochs?.() !== undefined || this.#options.isChain === true) return;
+    for (const appId of [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS)) {
+      const named = await this.#policy.appEpoch(appId, 'report').catch(() => null);
+      if (named !== null) this.#named.set(appId, named);
+    }
+  }
+
   /**
    * The same policy, whose yes comes only when its epochs are on record.
    * @param authorizer one that allows only the current root of `keyring`: see `onlyCurrentKeys`
@@ -99,7 +127,9 @@ export class EpochGuard {
       ...forwardingTo(authorizer),
       authorizeApp: async (info, ...question) => {
         const decision = await recorded(this.#forwards(info.appId, () => authorizer.authorizeApp(info, ...question)));
+        const isLater = appEpochOf(decision) > (served.appEpochs.get(info.appId) ?? 0);
         await served.rememberApp(keyring, info.appId, appEpochOf(decision));
+        if (isLater) void this.#options.witnesses?.mention(info.appId);
         return decision;
       },
       authorizeKms: (...question) => recorded(authorizer.authorizeKms(...question)),
@@ -107,8 +137,8 @@ export class EpochGuard {
       // Nobody seals a secret to a retired key, whether the policy went back or its answer is a second old.
       appEpoch: async (appId, sender) => {
         const named = await authorizer.appEpoch(appId, sender);
-        // A policy service lists nothing, but peers ask about their applications. A contract cannot go back.
-        if (!this.#isChain && served.appEpochs.size < MAX_ASKED_APPS)
+        // Peers ask about the applications that they serve.
+        if (this.#options.isChain !== true && served.appEpochs.size < MAX_ASKED_APPS)
           await served.rememberApp(keyring, appId, named).catch(() => undefined);
         return Math.max(named, served.appEpochs.get(appId) ?? 0);
       },
@@ -119,11 +149,18 @@ export class EpochGuard {
   async #forwards(appId: string, decide: () => Promise<Authorization>): Promise<Authorization> {
     const served = (): number => this.#served.appEpochs.get(appId) ?? 0;
     let decision = await decide();
+    const elsewhere = (decision.epochs && (await this.#options.witnesses?.highest(appId))) ?? 0;
     // While the epoch is raised, a later answer can overtake this one.
-    if (appEpochOf(decision) < served()) decision = await decide();
+    if (appEpochOf(decision) < Math.max(served(), elsewhere)) decision = await decide();
     const [named, before] = [appEpochOf(decision), this.#named.get(appId)];
     if (before !== undefined || this.#named.size < MAX_SEEN_APPS) this.#named.set(appId, named);
-    if (named >= served()) return decision;
+    if (named >= Math.max(served(), elsewhere)) return decision;
+    // This is not recorded, so it ends with the rollback on that replica.
+    if (named >= served())
+      throw new PolicyError(
+        'EPOCH_NOT_HELD',
+        `the policy went back from app epoch ${elsewhere}, which another replica has served, to ${named}: its owner must undo that, or the operator confirm it on that replica`,
+      );
     if (named !== before) this.#log.error({ appId }, describeSetback({ appId, served: served(), named }));
     throw new PolicyError(
       'EPOCH_NOT_HELD',

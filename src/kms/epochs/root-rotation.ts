@@ -49,6 +49,8 @@ export interface RotationServices extends Pick<RollbackServices, 'served' | 'rec
 
 /** Applications that a report names. */
 const NAMED_APPS = 100;
+const NO_EPOCHS =
+  'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
 const FORGETFUL =
   'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
 
@@ -82,7 +84,7 @@ export class RootRotation {
           note(`this KMS is not allowed in root epoch ${rootEpoch}`),
         );
     }
-    await Promise.all([guard.refresh(), guard.recordListed(this.#live.keyring), next.prepare(true), peers.look()]);
+    await Promise.all([guard.review(), guard.recordListed(this.#live.keyring), next.prepare(true), peers.look()]);
     const { keyring } = this.#live;
     const mismatch =
       registry === null
@@ -103,6 +105,9 @@ export class RootRotation {
       ],
       notes: [
         ...(await next.notes(keyring)),
+        ...(registry === undefined && this.#services.rules.authorizer.listedAppEpochs?.() === undefined
+          ? [NO_EPOCHS]
+          : []),
         ...peers.silent.map((url) => `${url} gave no answer, so its epochs were not compared with these.`),
         ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
       ],

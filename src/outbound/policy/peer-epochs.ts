@@ -1,7 +1,9 @@
+import { BoundedMap } from '../../cache/bounded-map.js';
 import { oneAtATime } from '../../cache/one-at-a-time.js';
 import { equalBytes } from '../../encoding/bytes.js';
 import { hex } from '../../encoding/hex.js';
 import type { JsonFields } from '../../encoding/json-fields.js';
+import type { EpochWitnesses } from '../../kms/epochs/epoch-guard.js';
 import type { Keyring } from '../../kms/keyring.js';
 import type { Log } from '../../log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../x509/root-links.js';
@@ -9,6 +11,8 @@ import { verifySealingKey } from '../kms/sealing-key.js';
 
 /** Milliseconds for all questions to one peer. An administrator may be waiting. */
 const PATIENCE_MS = 5_000;
+/** Milliseconds for which a release waits for the peers, and for which their answer is used again. */
+const RELEASE = { patience: 1_000, reuse: 5_000 };
 /** Applications that are compared in one round. */
 const APPS_PER_ROUND = 8;
 const MAX_ROOTS = 1000;
@@ -27,7 +31,7 @@ export interface PeerEpochsOptions {
   readonly keyring: () => Keyring;
   /** The applications to compare, in turn. */
   readonly appIds: () => Iterable<string>;
-  /** By the policy of this KMS. */
+  /** As this KMS would answer. */
   readonly appEpoch: (appId: string) => Promise<number>;
   /** Unix seconds. */
   readonly clock: () => number;
@@ -45,21 +49,22 @@ interface Finding {
 }
 
 const disagreement = (text: string, usesNextEpoch = false): Finding => ({
-  text: `${text}: give every replica the same policy`,
+  text: `${text}: give every replica the same policy, and confirm a rollback on each`,
   isProblem: true,
   usesNextEpoch,
 });
 
 /**
- * Finds replicas that serve other epochs than this one. That is never more than a warning: whoever has a leaked root
- * could otherwise take every replica out of service.
+ * Finds replicas that serve other epochs than this one. Another root is never more than a warning: whoever has a leaked
+ * one could otherwise take every replica out of service.
  */
-export class PeerEpochs {
+export class PeerEpochs implements EpochWitnesses {
   readonly #options: PeerEpochsOptions;
   readonly #stopped = new AbortController();
   readonly #alone = oneAtATime();
   /** The round in which each application was last found in agreement; -1 after a difference. */
   readonly #compared = new Map<string, number>();
+  readonly #highest = new BoundedMap<{ at: number; epoch: Promise<number> }>({ capacity: 4096, maxKeyLength: 40 });
   #round = 0;
   #silent: readonly string[] = [];
   /** With the epoch of this KMS at the time. */
@@ -99,8 +104,42 @@ export class PeerEpochs {
     });
   }
 
+  async mention(appId: string): Promise<void> {
+    await this.#askAbout(appId, this.#options.peers, PATIENCE_MS);
+  }
+
+  highest(appId: string): Promise<number> {
+    const at = performance.now();
+    const kept = this.#highest.get(appId);
+    if (kept !== undefined && at - kept.at < RELEASE.reuse) return kept.epoch;
+    // A peer that is gone must not slow every release.
+    const peers = this.#options.peers.filter((url) => !this.#silent.includes(url));
+    const epoch = this.#askAbout(appId, peers, RELEASE.patience);
+    this.#highest.set(appId, { at, epoch });
+    return epoch;
+  }
+
   close(): void {
     this.#stopped.abort();
+  }
+
+  async #askAbout(appId: string, peers: readonly string[], patienceMs: number): Promise<number> {
+    const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(patienceMs)]);
+    const epochs = peers.map((url) =>
+      this.#appEpochOf(
+        (method, body = {}) => this.#options.ask(url, method, body, signal),
+        this.#options.keyring(),
+        appId,
+      ).catch(() => 0),
+    );
+    return Math.max(0, ...(await Promise.all(epochs)));
+  }
+
+  /** The root signs the epoch with an application's public key. */
+  async #appEpochOf(ask: Ask, { current }: Keyring, appId: string): Promise<number> {
+    const answer = await ask('GetSealedEnvPubKey', { app_id: appId });
+    const request = { appId: Buffer.from(appId, 'hex'), legacy: false, now: this.#options.clock() };
+    return verifySealingKey(answer, current.k256.publicKey, request).epochs?.appEpoch ?? 0;
   }
 
   get #findings(): readonly Finding[] {
@@ -144,20 +183,12 @@ export class PeerEpochs {
     return [disagreement(`${url} serves root epoch ${theirs}, and this KMS epoch ${own}`, theirs > own)];
   }
 
-  /** The root signs the epoch with an application's public key. */
-  async #compareApps(
-    url: string,
-    ask: Ask,
-    { current }: Keyring,
-    apps: readonly string[],
-  ): Promise<readonly Finding[]> {
-    const { appEpoch, clock } = this.#options;
+  async #compareApps(url: string, ask: Ask, keyring: Keyring, apps: readonly string[]): Promise<readonly Finding[]> {
+    const { appEpoch } = this.#options;
     const problems: Finding[] = [];
     for (const appId of apps) {
       try {
-        const answer = await ask('GetSealedEnvPubKey', { app_id: appId });
-        const request = { appId: Buffer.from(appId, 'hex'), legacy: false, now: clock() };
-        const theirs = verifySealingKey(answer, current.k256.publicKey, request).epochs?.appEpoch ?? 0;
+        const theirs = await this.#appEpochOf(ask, keyring, appId);
         const own = await appEpoch(appId);
         if (theirs === own) continue;
         this.#compared.set(appId, -1);

@@ -13,7 +13,7 @@ function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain =
   const appEpoch = async () => (answers.length > 1 ? answers.shift() : answers[0]) as number;
   const authorizeApp = async () => ({ gatewayAppId: '', epochs: registryOf('AB', await appEpoch()) });
   const policy = { ...createDevPolicy(''), authorizeApp, appEpoch, ...more };
-  const guard = new EpochGuard(served, policy, SILENT, isChain);
+  const guard = new EpochGuard(served, policy, SILENT, { isChain });
   const around = guard.around(policy, new Keyring(rootsOf('AB'), 1));
   const ask = async (appId = 'app') =>
     (await around.authorizeApp({ ...MACHINE, appId }, 'app_get_key')).epochs?.appEpoch;
