@@ -11,10 +11,8 @@ import { checkSourceToken, checkSourceUrl } from '../onboard/join-request.js';
 import type { KeySource } from '../onboard/key-source.js';
 import { type ReceiveKeysRequest, receiveRootKeys } from '../onboard/receive-keys.js';
 import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
-import { describeSetback, type EpochGuard } from './epoch-guard.js';
 import {
   type EpochReport,
-  epochRows,
   registeredRival,
   type Registries,
   registryProblem,
@@ -23,19 +21,10 @@ import {
 } from './epoch-report.js';
 import { rollBackApp, rollBackRoot, type RollbackServices } from './epoch-rollback.js';
 import type { LiveKeyring } from './live-keyring.js';
-import type { NextActivation } from './next-activation.js';
 import { nextEpoch } from './next-epoch.js';
+import { appSetbacks, reportOf, type ReportSources } from './rotation-report.js';
 
-export interface RotationServices extends Pick<RollbackServices, 'served' | 'record' | 'log'> {
-  readonly guard: EpochGuard;
-  readonly next: NextActivation;
-  /** The other replicas. `look` asks them, and never rejects. */
-  readonly peers: {
-    look(): Promise<void>;
-    readonly problems: readonly string[];
-    readonly silent: readonly string[];
-    readonly nextEpochInUse: string | null;
-  };
+export interface RotationServices extends ReportSources, Pick<RollbackServices, 'record' | 'log'> {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
   /** With the policy itself: a KMS that lacks the current root must still be able to ask it. */
   readonly rules: AdmissionRules;
@@ -46,13 +35,6 @@ export interface RotationServices extends Pick<RollbackServices, 'served' | 'rec
   /** Unix seconds. */
   readonly clock: () => number;
 }
-
-/** Applications that a report names. */
-const NAMED_APPS = 100;
-const NO_EPOCHS =
-  'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
-const FORGETFUL =
-  'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
 
 export type RootSource = Omit<ReceiveKeysRequest, 'expectedRoots'>;
 
@@ -69,7 +51,7 @@ export class RootRotation {
 
   /** Never rejects: the roots are listed also while the policy is unavailable. */
   async report(): Promise<EpochReport> {
-    const { served, guard, next, peers } = this.#services;
+    const { guard, next, peers } = this.#services;
     const problems: string[] = [];
     const note = (what: string) => (error: unknown) => (problems.push(`${what}: ${messageChain(error)}`), null);
     const registry = await this.#ask('kms_serve').catch(note('the policy does not allow this KMS, or gives no answer'));
@@ -85,33 +67,7 @@ export class RootRotation {
         );
     }
     await Promise.all([guard.review(), guard.recordListed(this.#live.keyring), next.prepare(true), peers.look()]);
-    const { keyring } = this.#live;
-    const mismatch =
-      registry === null
-        ? null
-        : (registryProblem(keyring, registry, served) ??
-          unconfirmedProblem(keyring, head) ??
-          served.rivalry(keyring, keyring.epochs.length - 1));
-    const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
-    return {
-      epochs: epochRows(keyring, { confirmed: registry, head }, served),
-      problems: [
-        ...(mismatch === null ? [] : [mismatch]),
-        ...problems,
-        ...(served.problem === null ? [] : [`a new epoch cannot be recorded: ${served.problem}`]),
-        ...this.appSetbacks(),
-        ...peers.problems,
-        ...next.problems,
-      ],
-      notes: [
-        ...(await next.notes(keyring)),
-        ...(registry === undefined && this.#services.rules.authorizer.listedAppEpochs?.() === undefined
-          ? [NO_EPOCHS]
-          : []),
-        ...peers.silent.map((url) => `${url} gave no answer, so its epochs were not compared with these.`),
-        ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
-      ],
-    };
+    return reportOf(this.#live.keyring, { confirmed: registry, head }, problems, this.#services);
   }
 
   /** The secp256k1 public keys of the roots after the current one that were served before a rollback. */
@@ -122,10 +78,7 @@ export class RootRotation {
 
   /** The applications whose epoch went back, a sentence each. */
   appSetbacks(): readonly string[] {
-    const all = this.#services.guard.setbacks();
-    const more =
-      all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
-    return [...all.slice(0, NAMED_APPS).map(describeSetback), ...more];
+    return appSetbacks(this.#services.guard);
   }
 
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */

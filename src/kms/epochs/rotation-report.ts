@@ -1,0 +1,71 @@
+import type { AdmissionRules } from '../admit.js';
+import type { Keyring } from '../keyring.js';
+import { describeSetback, type EpochGuard } from './epoch-guard.js';
+import { type EpochReport, epochRows, type Registries, registryProblem, unconfirmedProblem } from './epoch-report.js';
+import type { NextActivation } from './next-activation.js';
+import type { ServedEpochs } from './served-epochs.js';
+
+export interface ReportSources {
+  readonly served: ServedEpochs;
+  readonly guard: EpochGuard;
+  readonly next: NextActivation;
+  /** The other replicas. `look` asks them, and never rejects. */
+  readonly peers: {
+    look(): Promise<void>;
+    readonly problems: readonly string[];
+    readonly silent: readonly string[];
+    readonly nextEpochInUse: string | null;
+  };
+  readonly rules: AdmissionRules;
+}
+
+/** Applications that a report names. */
+const NAMED_APPS = 100;
+const NO_EPOCHS =
+  'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
+const FORGETFUL =
+  'This KMS has no disk to write to, so a restart makes it forget which epochs it has served: name one in core.audit.directory.';
+
+/**
+ * The answer of `dstack kms epochs`, from what each part has last found.
+ * @param problems those of asking the policy
+ */
+export async function reportOf(
+  keyring: Keyring,
+  registries: Registries,
+  problems: readonly string[],
+  { served, guard, next, peers, rules }: ReportSources,
+): Promise<EpochReport> {
+  const { confirmed: registry, head } = registries;
+  const mismatch =
+    registry === null
+      ? null
+      : (registryProblem(keyring, registry, served) ??
+        unconfirmedProblem(keyring, head) ??
+        served.rivalry(keyring, keyring.epochs.length - 1));
+  const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
+  return {
+    epochs: epochRows(keyring, registries, served),
+    problems: [
+      ...(mismatch === null ? [] : [mismatch]),
+      ...problems,
+      ...(served.problem === null ? [] : [`a new epoch cannot be recorded: ${served.problem}`]),
+      ...appSetbacks(guard),
+      ...peers.problems,
+      ...next.problems,
+    ],
+    notes: [
+      ...(await next.notes(keyring)),
+      ...(registry === undefined && rules.authorizer.listedAppEpochs?.() === undefined ? [NO_EPOCHS] : []),
+      ...peers.silent.map((url) => `${url} gave no answer, so its epochs were not compared with these.`),
+      ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
+    ],
+  };
+}
+
+/** The applications whose epoch went back, a sentence each. */
+export function appSetbacks(guard: EpochGuard): readonly string[] {
+  const all = guard.setbacks();
+  const more = all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
+  return [...all.slice(0, NAMED_APPS).map(describeSetback), ...more];
+}
