@@ -75,7 +75,13 @@ it('finds a changed bit in any byte of the file', () => {
 });
 
 it('reads a file and a name of the greatest length', () => {
-  expect(readBackup(named('x'.repeat(64)).padStart(2 ** 19).padEnd(2 ** 20)).holders[0]?.name).toHaveLength(64);
+  expect(
+    readBackup(
+      named('x'.repeat(64))
+        .padStart(2 ** 19)
+        .padEnd(2 ** 20),
+    ).holders[0]?.name,
+  ).toHaveLength(64);
 });
 
 it('does not open with a changed header or tag', async () => {
