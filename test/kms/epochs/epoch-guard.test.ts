@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
-import { EpochGuard } from '../../../src/kms/epochs/epoch-guard.js';
+import { EpochGuard, type EpochWitnesses } from '../../../src/kms/epochs/epoch-guard.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { SILENT } from '../../../src/log/log.js';
 import { createDevPolicy } from '../../../src/outbound/policy/dev-policy.js';
@@ -8,12 +8,12 @@ import { MACHINE } from '../../support/chain/machines.js';
 import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 
 /** A KMS that has served epoch 2 of `app`. Its policy names the app epochs of `answers` in turn, and then the last. */
-function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false) {
+function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false, witnesses?: EpochWitnesses) {
   const { served, disk } = servedOf('A', { app: 2 });
   const appEpoch = async () => (answers.length > 1 ? answers.shift() : answers[0]) as number;
   const authorizeApp = async () => ({ gatewayAppId: '', epochs: registryOf('AB', await appEpoch()) });
   const policy = { ...createDevPolicy(''), authorizeApp, appEpoch, ...more };
-  const guard = new EpochGuard(served, policy, SILENT, { isChain });
+  const guard = new EpochGuard(served, policy, SILENT, { isChain, witnesses });
   const around = guard.around(policy, new Keyring(rootsOf('AB'), 1));
   const ask = async (appId = 'app') =>
     (await around.authorizeApp({ ...MACHINE, appId }, 'app_get_key')).epochs?.appEpoch;
@@ -57,7 +57,7 @@ it('keeps a setback while the policy service gives no answer', async () => {
   const { guard, ask } = guarded([1], { appEpoch: () => Promise.reject(new Error('away')) });
   expect([...guard.appIds]).toEqual(['app']);
   await expect(ask()).rejects.toThrow('went back');
-  await guard.refresh();
+  await guard.review();
   expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
 });
 
@@ -104,4 +104,29 @@ it('records no question about a contract, and none once 10,000 applications are 
 it('publishes the key of the later of the served and the named epoch', async () => {
   const { around } = guarded([1, 3]);
   expect([await around.appEpoch('app', ''), await around.appEpoch('app', '')]).toEqual([2, 3]);
+});
+
+it('refuses an epoch that another replica has left, and tells the others of each later one once', async () => {
+  const mentioned: string[] = [];
+  const witnesses = { highest: async () => 3, mention: async (appId: string) => void mentioned.push(appId) };
+  const { ask } = guarded([2, 2, 3], {}, false, witnesses);
+  await expect(ask()).rejects.toThrow('app epoch 3, which another replica has served');
+  expect([await ask(), mentioned.length, await ask(), mentioned.length]).toEqual([3, 1, 3, 1]);
+});
+
+it.each<[string, Partial<AppAuthorizer>, isChain: boolean, setbacks: number]>([
+  ['a policy service', {}, false, 1],
+  ['a contract', {}, true, 0],
+  ['a policy service that is away', { appEpoch: () => Promise.reject(new Error('away')) }, false, 0],
+])(
+  'a review finds the setback of an application that has not called, or does not: %s',
+  async (_, more, isChain, setbacks) => {
+    const { guard } = guarded([1], more, isChain);
+    await guard.review();
+    expect(guard.setbacks()).toHaveLength(setbacks);
+  },
+);
+
+it('compares no application with the peers that a policy file has dropped', () => {
+  expect([...guarded([0], { listedAppEpochs: () => new Map() }).guard.appIds]).toEqual([]);
 });
