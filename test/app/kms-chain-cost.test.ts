@@ -95,11 +95,14 @@ it.each([true, false])(
     const during = async (behaviour: Behaviour): Promise<number[]> => {
       for (const proxy of proxies) Object.assign(proxy, { behaviour, requests: 0 });
       const statuses: number[][] = [];
+      const began = performance.now();
       for (let second = 0; second < SECONDS; second += STEP) {
         await pass(STEP);
         statuses.push(await askEverything());
       }
-      for (const { requests } of proxies) expect(requests).toBeLessThanOrEqual(SECONDS / 2);
+      // Real time passes too.
+      const seconds = (performance.now() - began) / 1000;
+      for (const { requests } of proxies) expect(requests).toBeLessThanOrEqual(seconds / 2);
       // The first minute is for noticing the change.
       return [...new Set(statuses.slice(60 / STEP).flat())];
     };
