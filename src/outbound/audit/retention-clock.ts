@@ -1,4 +1,6 @@
+import { createReadStream } from 'node:fs';
 import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { readFileBounded } from '../bounded-file.js';
 import { DurableFiles } from '../store/durable-files.js';
 import { readLogFile } from './read-log.js';
@@ -11,7 +13,10 @@ const MAX_BYTES = 1024;
 const PACE = 1.1;
 /** Milliseconds for which the machine's clock must stay behind this one before it is believed. */
 const BEHIND_MS = 3_000_000;
-const RECORD_START = /^\{"n":\d+,"time":"([^"]{1,32})",("event":"start"|"segment")?/gm;
+const RECORD_START = /^\{"n":\d+,"time":"([^"]{1,32})"/gm;
+/** A longer step between two records may be a jump of the clock. A log with such steps grows slowly. */
+const MAX_STEP_MS = 86_400_000;
+const HEADER_BYTES = 128;
 
 /**
  * The time by which records expire. It follows the machine's clock only as fast as the KMS has seen time pass, and is
@@ -33,7 +38,7 @@ export class RetentionClock {
   async read(wallMs: number): Promise<number> {
     const at = this.#monotonicMs();
     const last = this.#last ?? {
-      ms: (await this.#stored()) ?? Math.min(wallMs, (await this.#beforeStart()) ?? wallMs),
+      ms: (await this.#stored()) ?? Math.min(wallMs, (await this.#byRecords()) ?? wallMs),
       at,
     };
     const ms = Math.min(wallMs, last.ms + (at - last.at) * PACE);
@@ -53,29 +58,31 @@ export class RetentionClock {
     const bytes = await readFileBounded(join(this.#directory, CLOCK_FILE), MAX_BYTES);
     if (bytes === null) return null;
     const ms = Date.parse(String(parseRecord(bytes.toString('utf8').trim())?.['time']));
-    if (Number.isNaN(ms)) throw new Error(`${CLOCK_FILE} has no time: delete it`);
+    if (Number.isNaN(ms)) throw new Error(`${CLOCK_FILE} has no time: write the present one into it`);
     return ms;
   }
 
-  /** The time of the last record that an earlier run wrote; null for a new log. */
-  async #beforeStart(): Promise<number | null> {
-    let [last, beforeStart]: (number | null)[] = [];
-    for (const name of (await segmentNames(this.#directory)).slice(-2))
-      for (const { ms, kind } of await recordTimes(this.#directory, name)) {
-        if (kind === '"event":"start"') beforeStart = last ?? null;
-        if (kind === '') last = ms;
+  /** The time of the first record, plus the steps from record to record that cannot be jumps. null for a new log. */
+  async #byRecords(): Promise<number | null> {
+    const names = await segmentNames(this.#directory);
+    let [time, last]: (number | undefined)[] = [];
+    for (const [at, name] of names.entries()) {
+      const isRecent = at >= names.length - 2;
+      for (const ms of await recordTimes(this.#directory, name, isRecent ? undefined : HEADER_BYTES)) {
+        const step: number = ms - (last ?? ms);
+        [time, last] = [(time ?? ms) + (Math.abs(step) <= MAX_STEP_MS ? step : 0), ms];
       }
-    return beforeStart ?? null;
+    }
+    return time ?? null;
   }
 }
 
-/** When each record of a file was written. `kind` is "" for all but the header and the start of a KMS. */
-export async function recordTimes(
-  directory: string,
-  name: string,
-): Promise<readonly { readonly ms: number; readonly kind: string }[]> {
-  const text = (await readLogFile(directory, name)).toString('latin1');
-  return Array.from(text.matchAll(RECORD_START), ([, time = '', kind = '']) => ({ ms: Date.parse(time), kind })).filter(
-    ({ ms }) => !Number.isNaN(ms),
+/** When each record of a file was written. @param bytes to read only its start */
+export async function recordTimes(directory: string, name: string, bytes?: number): Promise<readonly number[]> {
+  const content = await (bytes === undefined
+    ? readLogFile(directory, name)
+    : buffer(createReadStream(join(directory, name), { end: bytes - 1 })));
+  return Array.from(content.toString('latin1').matchAll(RECORD_START), ([, time = '']) => Date.parse(time)).filter(
+    (ms) => !Number.isNaN(ms),
   );
 }

@@ -92,7 +92,7 @@ export async function deleteExpired(
     if (start === null && name !== names.at(-1)) log.warn({ file: name }, 'audit retention stops at a damaged file');
     if (start === null || start.time >= before) break;
     // The next file may have been begun under a clock that was behind.
-    if ((await recordTimes(directory, names[files] ?? '')).some(({ ms }) => ms >= cutoffMs && ms <= wallMs)) break;
+    if ((await recordTimes(directory, names[files] ?? '')).some((ms) => ms >= cutoffMs && ms <= wallMs)) break;
     [files, through] = [files + 1, start.n - 1];
   }
   if (files === 0) return;

@@ -139,6 +139,14 @@ it('deletes nothing when it is turned on under a clock that was ahead before', a
   expect(filesOf(directory)[0]).toBe(oldest);
 });
 
+it('takes no jump of the clock from a log of a release that kept no time', async () => {
+  const { directory, audit } = await eightDays();
+  vi.setSystemTime(day(400));
+  for (let call = 0; call < 30; call++) await audit.append(releaseTo('under a wrong clock'));
+  expect(await new RetentionClock(directory, () => 0).read(day(400))).toBeLessThanOrEqual(day(8));
+  expect(await new RetentionClock(directory, () => 0).read(day(400))).toBeGreaterThanOrEqual(day(7));
+});
+
 it('forgets a time that was ahead once the clock has stayed behind it for an hour', async () => {
   let hours = 0;
   const clock = new RetentionClock(newDirectory(onTestFinished), () => hours * 3_600_000);
@@ -193,6 +201,6 @@ it('runs in a KMS only with retention_days', async () => {
   expect(await filesAfter({})).toBeGreaterThan(7);
   // The years in which the KMS did not run count only when the operator says so.
   expect(await filesAfter({ retention_days: 30 })).toBeGreaterThan(7);
-  rmSync(`${directory}/retention.json`);
+  writeFileSync(`${directory}/retention.json`, JSON.stringify({ time: new Date() }));
   expect(await filesAfter({ retention_days: 30 })).toBeLessThan(3);
 }, 180_000);
