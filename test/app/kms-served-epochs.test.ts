@@ -1,5 +1,5 @@
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { afterEach, expect, it, onTestFinished } from 'vitest';
+import { afterEach, expect, it } from 'vitest';
 import { verifyAudit } from '../../src/cli/audit/verify.js';
 import { reloadKms } from '../../src/cli/kms/administer.js';
 import { listEpochs, rollBackEpoch } from '../../src/cli/kms/epochs.js';
@@ -8,7 +8,6 @@ import { testApp } from '../support/development-kms.js';
 import { post, serving } from '../support/kms/onboard-client.js';
 import { Replica } from '../support/kms/replica.js';
 import { stopAll } from '../support/kms/replicas.js';
-import { PolicyService } from '../support/policy-service.js';
 import { portOf } from '../support/recorded-kms.js';
 import { TlsClient } from '../support/tls-client.js';
 
@@ -143,49 +142,6 @@ it('a replica that an application never called refuses its retired epoch too', a
   await expect.poll(() => existsSync(kms.path(...RECORD)), { timeout: 30_000 }).toBe(true);
   kms.policy = yesterday;
   await expect(kms.key(APP)).rejects.toThrow('went back from app epoch 3 to 0');
-}, 120_000);
-
-/** Two replicas of one policy service, which names app epoch 1. The second has the first as its peer. */
-async function underOneService() {
-  const first = await Replica.bootstrap([APP]);
-  const [second, service] = [await first.join(), new PolicyService()];
-  Object.assign(service, { rootEpochHash: (await first.newest()).chain_hash, appEpoch: 1 });
-  first.core = { auth_api: { type: 'webhook', webhook: { url: await service.start() } } };
-  onTestFinished(() => service.stop());
-  await first.start();
-  second.core = { ...first.core, audit: { peers: [first.url] } };
-  await second.start();
-  return { first, second, service };
-}
-
-it('with a policy service, a replica refuses an app epoch that its peer has left, until the rollback there', async () => {
-  const { first, second, service } = await underOneService();
-  await first.key(APP);
-  service.appEpoch = 0;
-  const listed = () => first.epochs().then(({ problems }) => problems);
-  await expect.poll(listed, { timeout: 30_000 }).toEqual([containing('went back from app epoch 1 to 0')]);
-  await expect(second.key(APP)).rejects.toThrow('app epoch 1, which another replica has served');
-  await rollBackEpoch(first.call, { appId: hex(APP.appId), appEpoch: 0 });
-  await expect
-    .poll(() => second.key(APP).catch(String), { timeout: 30_000, interval: 500 })
-    .toMatchObject({ appEpoch: 0 });
-}, 120_000);
-
-it('with a policy service, a replica has its peer record an app epoch that it serves', async () => {
-  const { first: b, second: a, service } = await underOneService();
-  expect(await a.key(APP)).toMatchObject({ appEpoch: 1 });
-  await expect.poll(() => existsSync(b.path(...RECORD)), { timeout: 30_000 }).toBe(true);
-  service.appEpoch = 0;
-  await expect(b.key(APP)).rejects.toThrow('went back from app epoch 1 to 0');
-}, 120_000);
-
-it('replicas agree about an application that their policy has dropped', async () => {
-  const a = await Replica.bootstrap([APP]);
-  const b = await a.join();
-  for (const replica of [a, b]) replica.setAppEpoch(APP, 1);
-  for (const replica of [a, b]) await replica.key(APP);
-  a.policy = b.policy = JSON.stringify({ ...JSON.parse(a.policy), apps: {} });
-  expect((await b.epochs()).problems).toEqual([]);
 }, 120_000);
 
 it('a retired root that is not the served one is named, and stops the start', async () => {

@@ -36,7 +36,7 @@ export function describeSetback({ appId, served, named }: AppSetback): string {
 export interface EpochWitnesses {
   /** Has them look up the epoch of an application, and so record it. */
   mention(appId: string): Promise<void>;
-  /** The latest epoch that one of them has for it; 0 without an answer. */
+  /** The latest epoch that one of them has for it, by its last answer; 0 without any. */
   highest(appId: string): Promise<number>;
 }
 

@@ -118,7 +118,10 @@ export class PeerLogs {
           const checkpoint = await ask(url, signal);
           if (checkpoint === null) return false;
           if (!isSignedBy(root, checkpoint)) {
-            log.warn({ peer: url }, `${url} shows an audit checkpoint that no KMS of this root has signed`);
+            log.warn(
+              { peer: url },
+              `${url} shows an audit checkpoint that no KMS of this root has signed; it may serve another root epoch`,
+            );
             return false;
           }
           const kept = before.get(checkpoint.log);

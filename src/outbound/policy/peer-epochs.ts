@@ -65,6 +65,8 @@ export class PeerEpochs implements EpochWitnesses {
   /** The round in which each application was last found in agreement; -1 after a difference. */
   readonly #compared = new Map<string, number>();
   readonly #highest = new BoundedMap<{ at: number; epoch: Promise<number> }>({ capacity: 4096, maxKeyLength: 40 });
+  /** By application and peer, the last epoch above 0 that was shown. A peer that fails takes nothing back. */
+  readonly #shown = new Map<string, Map<string, number>>();
   #round = 0;
   #silent: readonly string[] = [];
   /** With the epoch of this KMS at the time. */
@@ -125,14 +127,14 @@ export class PeerEpochs implements EpochWitnesses {
 
   async #askAbout(appId: string, peers: readonly string[], patienceMs: number): Promise<number> {
     const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(patienceMs)]);
-    const epochs = peers.map((url) =>
-      this.#appEpochOf(
-        (method, body = {}) => this.#options.ask(url, method, body, signal),
-        this.#options.keyring(),
-        appId,
-      ).catch(() => 0),
-    );
-    return Math.max(0, ...(await Promise.all(epochs)));
+    const askOne = async (url: string): Promise<void> => {
+      const ask: Ask = (method, body = {}) => this.#options.ask(url, method, body, signal);
+      const epoch = await this.#appEpochOf(ask, this.#options.keyring(), appId);
+      const shown = this.#shown.get(appId) ?? new Map<string, number>();
+      if (epoch > 0 || shown.has(url)) this.#shown.set(appId, shown.set(url, epoch));
+    };
+    await Promise.allSettled(peers.map(askOne));
+    return Math.max(0, ...(this.#shown.get(appId)?.values() ?? []));
   }
 
   /** The root signs the epoch with an application's public key. */
@@ -163,12 +165,12 @@ export class PeerEpochs implements EpochWitnesses {
       roots[epoch] === hex(keyring.at(epoch).k256.publicKey);
     let { roots, later } = await rootsOf(ask);
     if (!isOwn(roots, 0)) return [];
-    let links: readonly string[] = [];
+    let links: readonly string[] | null = [];
     if (roots.length - 1 !== own) {
       // This call also makes an idle peer ask its policy, and activate a root that has just become current.
       links = await ask('GetTempCaCert').then(
         (answer) => answer.strings('root_links', MAX_ROOT_LINKS, 'optional'),
-        () => [],
+        () => null,
       );
       ({ roots, later } = await rootsOf(ask));
     }
@@ -177,7 +179,9 @@ export class PeerEpochs implements EpochWitnesses {
     if (!isOwn(roots, common)) return [disagreement(`${url} has another root for epoch ${common} than this KMS`)];
     if (theirs === own)
       return [...afterRollback(url, later[0], keyring), ...(await this.#compareApps(url, ask, keyring, apps))];
-    const isAhead = !equalBytes(followRootLinks(current.rootCaKey.spki, links), current.rootCaKey.spki);
+    // A peer whose policy has gone back refuses that call.
+    const isAhead =
+      links === null || !equalBytes(followRootLinks(current.rootCaKey.spki, links), current.rootCaKey.spki);
     // Link certificates reach only so far back.
     if (theirs > own && !isAhead && theirs - own <= MAX_ROOT_LINKS) return [];
     return [disagreement(`${url} serves root epoch ${theirs}, and this KMS epoch ${own}`, theirs > own)];
