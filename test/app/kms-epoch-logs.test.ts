@@ -34,7 +34,7 @@ it('the audit commands show a rollback, and miss the log of an earlier root', as
   const verify = (roots: string[], partial = false) =>
     printed((io) => verifyAudit(directory, { root: roots, checkpoint: [], partial, json: false }, io));
   const rollback = containing('ordered the root epoch back from 1 to 0');
-  expect(await tail('2', false)).toEqual([containing('GetKey'), rollback, containing('GetKey')]);
+  expect(await tail('2', false)).toEqual([containing('root epoch 1, app epoch 0'), rollback, containing('GetKey')]);
   expect(await tail('2', true)).toEqual([containing('"rootEpoch":1'), expect.not.stringContaining('rootEpoch')]);
   expect(await verify(root)).toMatchObject({ status: 0, out: expect.arrayContaining([rollback]) });
 

@@ -192,12 +192,26 @@ function textOf(member: unknown): string {
   return typeof member === 'string' ? member : '';
 }
 
-function sentence({ time, release, appId, instanceId, peer, certificate, backup }: Release): string {
+function sentence({
+  time,
+  release,
+  appId,
+  instanceId,
+  peer,
+  certificate,
+  backup,
+  rootEpoch,
+  appEpoch,
+}: Release): string {
   if (isJsonObject(backup)) {
     const holders: unknown[] = Array.isArray(backup['holders']) ? backup['holders'] : [];
     const names = holders.filter(isJsonObject).map(({ name }) => textOf(name));
     return `${textOf(time)}  ${textOf(release)}  for any ${JSON.stringify(backup['threshold'])} of ${names.join(', ')}  ${textOf(peer)}`;
   }
   const subject = isJsonObject(certificate) ? `  certificate ${JSON.stringify(certificate['subject'])}` : '';
-  return `${textOf(time)}  ${textOf(release).padEnd(9)}  app ${textOf(appId)}  instance ${textOf(instanceId) || '-'}  ${textOf(peer)}${subject}`;
+  const epochs =
+    typeof rootEpoch === 'number' && typeof appEpoch === 'number'
+      ? `  root epoch ${rootEpoch}, app epoch ${appEpoch}`
+      : '';
+  return `${textOf(time)}  ${textOf(release).padEnd(9)}  app ${textOf(appId)}  instance ${textOf(instanceId) || '-'}  ${textOf(peer)}${epochs}${subject}`;
 }

@@ -42,7 +42,12 @@ export async function rollBackEpoch(
     await call('RollBackEpoch', { root_epoch: rootEpoch, app_id: appId, app_epoch: appEpoch }, CALL_MS),
   );
   const done = isOfRoot ? `root epoch ${rootEpoch}` : `app epoch ${appEpoch} of ${appId}`;
-  const text = [`This KMS serves ${done} again. Do the same on every replica.`, '', ...result.text];
+  const text = [
+    `This KMS serves ${done} again. Do the same on every replica.`,
+    ...(isOfRoot ? ['Applications that pin a later root get no keys.'] : []),
+    '',
+    ...result.text,
+  ];
   // Until the last replica has done it, they disagree.
   return { ...result, text, status: 0 };
 }

@@ -88,7 +88,7 @@ export class PublicAnswers {
     if (now - reading.at >= WINDOW_MS || !this.#quorumHas(({ left }) => left - this.#promised >= had + cost))
       throw new ServiceError(
         'RESOURCE_EXHAUSTED',
-        `the chain was asked about too many applications; try again in ${WINDOW_MS / 1000} s`,
+        `the chain was asked about too many applications, or probes have used its allowance; try again in ${WINDOW_MS / 1000} s`,
       );
     this.#askers.push({ sender, at: now });
   }
