@@ -95,6 +95,8 @@ export interface AppAuthorizer {
   unconfirmedRoot?(): Promise<CurrentRoot | undefined>;
   /** The current epoch of each listed application, by its id. Only a policy file knows them all. Never throws. */
   listedAppEpochs?(): ReadonlyMap<string, number> | undefined;
+  /** True when a policy service says that it does not know the application. `appEpoch` is then 0. */
+  hasDropped?(appId: string): Promise<boolean>;
   /** True when the policy decides by the calls of dstack 0.6.4, which word a denial differently. Never throws. */
   hasEpochs?(): Promise<boolean>;
   /** The minimum firmware of SEV-SNP machines, which the KMS applies itself. Missing where the policy cannot have one. */
@@ -116,6 +118,7 @@ export function forwardingTo(authorizer: AppAuthorizer): Required<AppAuthorizer>
     currentRoot: async () => authorizer.currentRoot?.(),
     unconfirmedRoot: async () => authorizer.unconfirmedRoot?.(),
     listedAppEpochs: () => authorizer.listedAppEpochs?.(),
+    hasDropped: async (appId) => (await authorizer.hasDropped?.(appId)) ?? false,
     hasEpochs: async () => (await authorizer.hasEpochs?.()) ?? false,
     sevSnpTcbRequirements: async () => (await authorizer.sevSnpTcbRequirements?.()) ?? null,
     usesLegacyDeviceIds: async () => (await authorizer.usesLegacyDeviceIds?.()) ?? false,

@@ -69,6 +69,15 @@ it('a replica goes on refusing when the peer that is ahead gives no answer', asy
   await expect(second.key(APP)).rejects.toThrow('another replica has served');
 }, 120_000);
 
+it('an application that a policy service has dropped is no problem, and stays on record', async () => {
+  const { first, service } = await underOneService();
+  await first.key(APP);
+  service.knowsApps = false;
+  expect((await first.epochs()).problems).toEqual([]);
+  Object.assign(service, { knowsApps: true, appEpoch: 0 });
+  await expect(first.key(APP)).rejects.toThrow('went back from app epoch 1 to 0');
+}, 120_000);
+
 it('replicas agree about an application that their policy has dropped', async () => {
   const a = await Replica.bootstrap([APP]);
   const b = await a.join();

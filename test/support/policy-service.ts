@@ -15,6 +15,8 @@ const NO_ROOTS = '00'.repeat(32);
 export class PolicyService {
   /** How a service before dstack 0.6.4 answers the newer calls; null for a newer one. */
   withoutAuthorize: number | null = null;
+  /** False for a service that has dropped all applications, when it is asked about their epochs. */
+  knowsApps = true;
   /** Answered in place of everything else; null for none. */
   status: number | null = null;
   rootEpoch = 0;
@@ -41,7 +43,8 @@ export class PolicyService {
         const body = JSON.parse(Buffer.concat(chunks).toString() || '{}') as PolicyRequest['body'];
         const asked = { path: request.url ?? '', body };
         this.#asked.push(asked);
-        const status = this.status ?? (asked.path.startsWith('/authorize') ? this.withoutAuthorize : null);
+        const unknown = !this.knowsApps && asked.path.startsWith('/app/') ? 404 : null;
+        const status = this.status ?? (asked.path.startsWith('/authorize') ? this.withoutAuthorize : unknown);
         response.writeHead(status ?? 200).end(JSON.stringify(status === null ? this.#answer(asked) : {}));
       });
     });

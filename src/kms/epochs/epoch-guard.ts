@@ -98,18 +98,15 @@ export class EpochGuard {
   /** Asks again about the applications that went back, since they may not call again. Never rejects. */
   async refresh(): Promise<void> {
     if (this.#policy.listedAppEpochs?.() !== undefined) return;
-    for (const { appId, named } of this.setbacks())
-      this.#named.set(appId, await this.#policy.appEpoch(appId, 'admin').catch(() => named));
+    for (const { appId } of this.setbacks()) await this.#askAgain(appId, 'admin');
   }
 
   /** As `refresh`, and asks a policy service about the first applications on record too. */
   async review(): Promise<void> {
     await this.refresh();
     if (this.#policy.listedAppEpochs?.() !== undefined || this.#options.isChain === true) return;
-    for (const appId of [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS)) {
-      const named = await this.#policy.appEpoch(appId, 'report').catch(() => null);
-      if (named !== null) this.#named.set(appId, named);
-    }
+    for (const appId of [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS))
+      await this.#askAgain(appId, 'report');
   }
 
   /**
@@ -143,6 +140,17 @@ export class EpochGuard {
         return Math.max(named, served.appEpochs.get(appId) ?? 0);
       },
     };
+  }
+
+  /** An application that the policy has dropped has not gone back, and stays on record. */
+  async #askAgain(appId: string, sender: string): Promise<void> {
+    try {
+      const named = await this.#policy.appEpoch(appId, sender);
+      if (named === 0 && (await this.#policy.hasDropped?.(appId)) === true) this.#named.delete(appId);
+      else this.#named.set(appId, named);
+    } catch {
+      // Its last answer stands.
+    }
   }
 
   /** @throws PolicyError EPOCH_NOT_HELD when the application's epoch went back; what `decide` throws */

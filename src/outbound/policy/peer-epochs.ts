@@ -12,7 +12,7 @@ import { verifySealingKey } from '../kms/sealing-key.js';
 /** Milliseconds for all questions to one peer. An administrator may be waiting. */
 const PATIENCE_MS = 5_000;
 /** Milliseconds for which a release waits for the peers, and for which their answer is used again. */
-const RELEASE = { patience: 1_000, reuse: 5_000 };
+const RELEASE = { patience: 1_000, reuse: 1_000 };
 /** Applications that are compared in one round. */
 const APPS_PER_ROUND = 8;
 const MAX_ROOTS = 1000;

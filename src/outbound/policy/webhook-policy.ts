@@ -96,9 +96,12 @@ export function createWebhookPolicy({
     refused.set(refusal, { current: epochs, wanted });
     throw refusal;
   };
-  const askAppEpoch = async (appId: string): Promise<number> => {
+  const askAbout = (appId: string): ReturnType<typeof exchange> => {
     const path = `app/0x${appId}`;
-    const answer = await questions.ask(path, () => exchange(path, null));
+    return questions.ask(path, () => exchange(path, null));
+  };
+  const askAppEpoch = async (appId: string): Promise<number> => {
+    const answer = await askAbout(appId);
     // Services with a file know those in it only.
     return answer.status === 404 ? 0 : answer.read(appEpochAnswer).currentAppEpoch;
   };
@@ -108,6 +111,7 @@ export function createWebhookPolicy({
     authorizeApp: (...question) => decide('app', ...question),
     authorizeKms: (...question) => decide('kms', ...question),
     appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
+    hasDropped: async (appId) => (await askAbout(appId)).status === 404,
     currentRoot: async () =>
       (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootAnswer),
     hasEpochs: async () => (calls === 'auto' ? generations.known : calls) === 'authorize',
