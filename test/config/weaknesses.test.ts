@@ -67,6 +67,7 @@ describe('a KMS', () => {
     'open-admin': { admin: { enabled: true, insecure_no_auth: true } },
     'plain-http-admin': { admin: { ...admin, address: '0.0.0.0' } },
     'short-admin-token': { admin: { ...admin, auth_token: 'a' } },
+    'second-admin-token': { admin: { ...admin, auth_token_hash: 'ab'.repeat(32) } },
     'any-proxy': { admin: { ...admin, proxy_protocol: true, trusted_proxies: ['10.0.0.0/8', '0.0.0.0/1'] } },
     'unreserved-names': { reserved_names: [] },
     'unwatched-audit-log': { audit: { peers: [] } },

@@ -142,6 +142,11 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
     says: 'the admin token can be guessed',
     remedy: `use ${MIN_TOKEN} random characters or more, as from \`openssl rand -hex 32\``,
   },
+  'second-admin-token': {
+    applies: ({ admin: { tcp } }) => tcp !== null && tcp.token !== null && tcp.tokenHash !== null,
+    says: 'another token opens the admin port beside that of core.admin.auth_token_hash',
+    remedy: 'remove core.admin.auth_token, and start the KMS without DSTACK_KMS_ADMIN_TOKEN and ADMIN_API_TOKEN',
+  },
   'any-proxy': {
     applies: ({ rpc, onboard, admin }) => [rpc, onboard.enabled ? onboard : null, admin.tcp].some(trustsEverybody),
     says: 'any client chooses its address in the audit log, and its share of the limits',
