@@ -10,6 +10,8 @@ import { segmentNames } from './segment-files.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
+/** Hours between two records of the time. They keep a file whose later records a clock that is behind makes look old. */
+const TIME_RECORD_HOURS = 6;
 /** Bytes: more than the first record of a file has. */
 const HEADER_BYTES = 1024;
 
@@ -44,6 +46,7 @@ export function startRetention(
   const { directory, log } = options;
   const clock = new RetentionClock(directory, monotonicMs);
   let wasBehind = false;
+  let hours = 0;
   const expire = async (): Promise<void> => {
     const wallMs = Date.now();
     const nowMs = await clock.read(wallMs);
@@ -57,6 +60,7 @@ export function startRetention(
     wasBehind = isBehind;
     // Deleting comes first, since it makes room on a full disk.
     await deleteExpired({ ...options, days }, nowMs, wallMs).finally(() => clock.save());
+    if (++hours % TIME_RECORD_HOURS === 0) await options.audit.appendSigned({ event: 'time' });
   };
   let running = Promise.resolve();
   const run = (): void => {

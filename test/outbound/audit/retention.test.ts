@@ -139,6 +139,19 @@ it('deletes nothing when it is turned on under a clock that was ahead before', a
   expect(filesOf(directory)[0]).toBe(oldest);
 });
 
+it('keeps what a quiet KMS has written under a clock that was behind', async () => {
+  const kms = await eightDays();
+  vi.useFakeTimers({ toFake: ['Date', 'setInterval', 'clearInterval'], now: day(20) });
+  const stop = startRetention({ ...kms, days: 400 }, () => 0);
+  vi.advanceTimersByTime(6 * 3_600_000);
+  await stop();
+  vi.setSystemTime(day(8));
+  for (let call = 0; call < 30; call++) await kms.audit.append(releaseTo('behind'));
+  vi.setSystemTime(day(21));
+  await deleteExpired(kms, day(21));
+  expect(linesOf(kms.directory).filter((line) => line.includes('"behind"'))).toHaveLength(30);
+});
+
 it('takes no jump of the clock from a log of a release that kept no time', async () => {
   const { directory, audit } = await eightDays();
   vi.setSystemTime(day(400));
