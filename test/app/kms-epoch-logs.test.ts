@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
 import { exportAudit, tailAudit } from '../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../src/cli/audit/verify.js';
@@ -52,6 +52,21 @@ it('the audit commands show a rollback, and miss the log of an earlier root', as
     status: 1,
     out: expect.arrayContaining([containing('epoch 0 is missing')]),
   });
+}, 120_000);
+
+it('a root that takes the number of a lost one does not continue its log', async () => {
+  const [lost, kms] = [await Replica.bootstrap([APP]), await Replica.bootstrap([APP])];
+  await lost.rotate();
+  await lost.stop();
+  const directory = kms.path('keys', 'audit');
+  cpSync(lost.path('keys', 'audit', 'epoch-1'), `${directory}/epoch-1`, { recursive: true });
+  await kms.rotate();
+  await kms.key(APP);
+  expect(await printed((io) => exportAudit(directory, {}, io))).toMatchObject({
+    status: 0,
+    out: [containing('"rootEpoch":1')],
+  });
+  expect(readdirSync(directory)).toContainEqual(containing('epoch-1.replaced-'));
 }, 120_000);
 
 it("a rotation does not clear the alarm about a peer's audit log", async () => {

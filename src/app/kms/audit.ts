@@ -8,7 +8,7 @@ import { AuditLog } from '../../outbound/audit/audit-log.js';
 import { checkpointFile, NO_CHECKPOINT_FILE } from '../../outbound/audit/checkpoint-file.js';
 import { auditDirectory } from '../../outbound/audit/directory.js';
 import { auditMetrics } from '../../outbound/audit/metrics.js';
-import { namedLogs } from '../../outbound/audit/epoch-log-files.js';
+import { namedLogs, setAsideForeignLog } from '../../outbound/audit/epoch-log-files.js';
 import { logDirectory } from '../../outbound/audit/epoch-logs.js';
 import { PeerLogs, type PeerLogsOptions } from '../../outbound/audit/peer-logs.js';
 import { processLogStore } from '../../outbound/audit/process-log-store.js';
@@ -39,6 +39,9 @@ export async function startAudit(
   const root = hex(k256.publicKey);
   const base = await auditDirectory(config, log);
   const directory = base === null ? null : logDirectory(base, rootEpoch);
+  const aside = directory === null || rootEpoch === 0 ? null : await setAsideForeignLog(directory, root);
+  if (aside !== null)
+    log.error({ aside }, `the audit log of root epoch ${rootEpoch} was of another root, and is now in ${aside}`);
   const putBack = (file: string): void =>
     log.error({ directory, file }, 'the open file of the audit log was removed or replaced, and has been put back');
   const store =

@@ -1,4 +1,5 @@
-import { mkdir, open, readdir, rm, rmdir, truncate } from 'node:fs/promises';
+import { randomBytes } from 'node:crypto';
+import { mkdir, open, readdir, rename, rm, rmdir, truncate } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { KmsConfig } from '../../config/kms-config.js';
 import type { EpochLogs } from '../../kms/epochs/next-activation.js';
@@ -75,6 +76,19 @@ export async function namedLogs(base: string): Promise<readonly { readonly epoch
   const epochs = await loggedEpochs(base).catch(() => []);
   const headers = await Promise.all(epochs.map((epoch) => firstHeader(logDirectory(base, epoch))));
   return epochs.flatMap((epoch, at) => (headers[at] ? [{ epoch, log: headers[at].log }] : []));
+}
+
+/**
+ * Moves a log that another root has signed out of the way: continuing it would spoil both.
+ * @param root secp256k1 public key, hex
+ * @returns its new folder; null if there is no such log
+ */
+export async function setAsideForeignLog(directory: string, root: string): Promise<string | null> {
+  const header = await firstHeader(directory);
+  if (header === null || header.root === root) return null;
+  const aside = `${directory}.replaced-${randomBytes(8).toString('hex')}`;
+  await rename(directory, aside);
+  return aside;
 }
 
 /** Frees the blocks that a closed log had allocated ahead. */
