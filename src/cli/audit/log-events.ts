@@ -5,7 +5,7 @@ import type { LogRecord } from '../../outbound/audit/segment.js';
 /** Log files are untrusted, so a record's members can have any type. */
 const text = (member: unknown): string => (typeof member === 'string' ? member : JSON.stringify(member));
 
-/** What the logs of a folder say beside their releases. */
+/** Collects the rollback records of audit logs, and the other logs that their start records name. */
 export class LogEvents {
   readonly rollbacks: LogRecord[] = [];
   /** The root epoch of each log that a KMS found at a start, by its name. */

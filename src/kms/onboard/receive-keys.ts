@@ -43,7 +43,7 @@ export interface ReceivedKeys {
   readonly earlier: readonly RootEpoch[];
   /** What the policy has registered; undefined where it knows no epochs. */
   readonly registry: Admission['epochs'];
-  /** What the source had served before it went back to the current root; null without a rollback. */
+  /** The source's record of served root epochs after a rollback; null if it had none. */
   readonly served: ServedRecord | null;
 }
 

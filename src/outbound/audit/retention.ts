@@ -10,7 +10,7 @@ import { segmentNames } from './segment-files.js';
 
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
-/** Hours between two records of the time. They keep a file whose later records a clock that is behind makes look old. */
+/** Hours between two time records. A recent one keeps its file from expiring when a clock that is behind dates the rest. */
 const TIME_RECORD_HOURS = 6;
 /** Bytes: more than the first record of a file has. */
 const HEADER_BYTES = 1024;

@@ -94,7 +94,7 @@ it('holds the shares of 256 holders, each of whom can still replace their own', 
     log: SILENT,
   });
   const { recipient } = await restore.attestedKey(new Uint8Array(32));
-  // Whoever has a leaked root can sign files with any holders.
+  // A thief with a leaked root can sign a backup that names any holders.
   const [backup, key] = [await seal('A'), new Uint8Array(33)];
   const message = await encryptShare(recipient, { share: key, domain: '' });
   const send = async (number: number) => {

@@ -35,7 +35,7 @@ export function lettersOf(roots: readonly Pick<RootKeys, 'k256'>[]): string {
   return roots.map(letterOf).join('');
 }
 
-/** What a policy says that has these roots. Those after a `|` are registered and not active. */
+/** The answer of a policy that registers these roots. Roots after a `|` are registered and not active. */
 export function registryOf(letters: string, appEpoch = 0): CurrentEpochs {
   const [active = '', pending = ''] = letters.split('|');
   return {

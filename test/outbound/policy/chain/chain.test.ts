@@ -7,7 +7,7 @@ import { filled } from '../../../support/chain/machines.js';
 import { startProxy } from '../../../support/chain/rpc-proxy.js';
 import { fakeTiming } from '../../../support/fake-timing.js';
 
-/** What an endpoint gives for a tag or a number. The hash is by default that of the number. */
+/** Returns the block of an endpoint for a tag or a number. The hash defaults to one made from the number. */
 type Node = (block: string) => { number: number; hash?: number; age?: number };
 
 const NOW = Math.floor(Date.now() / 1000);
