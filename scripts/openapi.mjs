@@ -6,22 +6,15 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createFileRegistry, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
-import {
-  ADMIN_MOUNTS,
-  GUEST_API_MOUNTS,
-  GUEST_MOUNTS,
-  KMS_MOUNTS,
-  ONBOARD_MOUNTS,
-  TAPPD_MOUNTS,
-  WORKER_MOUNTS,
-} from '../dist/src/handlers/mounts.js';
+import { GUEST_API_MOUNTS, GUEST_MOUNTS, TAPPD_MOUNTS, WORKER_MOUNTS } from '../dist/src/handlers/mounts.js';
 import { openapiUrl } from '../dist/src/handlers/plain/openapi-url.js';
 import { adminService } from '../dist/src/handlers/admin.js';
 import { guestAgentService } from '../dist/src/handlers/guest-agent.js';
 import { guestApiService } from '../dist/src/handlers/guest-api.js';
 import { guestV1Service } from '../dist/src/handlers/guest-v1.js';
 import { kmsService } from '../dist/src/handlers/kms.js';
-import { onboardService } from '../dist/src/handlers/onboard.js';
+import { ADMIN_MOUNTS, KMS_MOUNTS } from '../dist/src/handlers/kms-mounts.js';
+import { ONBOARD_MOUNTS, onboardService } from '../dist/src/handlers/onboard.js';
 import { logsUrl } from '../dist/src/handlers/plain/logs-url.js';
 import { metricsUrl } from '../dist/src/handlers/plain/metrics-url.js';
 import { together, urls } from '../dist/src/handlers/rpcs.js';

@@ -4,9 +4,6 @@ import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { GuestApi } from '../../gen/dstack/guestagent/v1/guest_api_pb.js';
 import { Tappd } from '../../gen/dstack/guestagent/v1/tappd_pb.js';
 import { Worker } from '../../gen/dstack/guestagent/v1/worker_pb.js';
-import { Admin } from '../../gen/dstack/kms/v1/admin_pb.js';
-import { KMS, ReadOnly } from '../../gen/dstack/kms/v1/kms_pb.js';
-import { Onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { hasTdx } from '../guest-agent/quote.js';
 import type { PrpcMount } from '../http/handler-options.js';
@@ -66,14 +63,3 @@ export function mountsOn(machine: Pick<EvidenceSource, 'variant'>, mounts: reado
 
 /** The listener for the host of the machine. */
 export const GUEST_API_MOUNTS: readonly PrpcMount[] = [{ mount: '/api', trimPrefix: null, service: GuestApi }];
-
-export const KMS_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'KMS.', service: KMS }];
-
-export const READ_ONLY_MOUNTS: readonly PrpcMount[] = [
-  { mount: '/prpc', trimPrefix: 'ReadOnly.', service: ReadOnly, statuses: { NOT_FOUND: 404 } },
-];
-
-export const ONBOARD_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Onboard.', service: Onboard }];
-
-/** The listener of administrators. */
-export const ADMIN_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Admin.', service: Admin }];

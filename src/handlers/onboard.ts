@@ -17,6 +17,9 @@ import { readyUrl } from './plain/ready-url.js';
 import type { ReadinessReport } from '../kms/readiness/readiness.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
 import { anonymous, rpcs, type Served } from './rpcs.js';
+import type { PrpcMount } from '../http/handler-options.js';
+
+export const ONBOARD_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Onboard.', service: Onboard }];
 
 export interface OnboardDependencies {
   readonly onboarding: Onboarding;

@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { createMeasuredLog } from '../../src/guest-agent/measured-log.js';
-import { measureProvisioning, type Provisioned, provisionFromKms } from '../../src/guest-agent/provision.js';
+import { type Provisioned, provisionFromKms } from '../../src/guest-agent/provision.js';
+import { measureProvisioning } from '../../src/provisioning/measure-provisioning.js';
 import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
 import { ROOT_KEY, ROOT_PEM } from '../support/test-kms.js';
 import { errorCode, fixtureKeys, hex } from '../support/agent-fixture.js';

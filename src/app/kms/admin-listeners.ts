@@ -15,7 +15,7 @@ import { createRequestHandler } from '../../http/request-handler.js';
 import { htpasswdCheck } from '../../outbound/htpasswd.js';
 import type { Log } from '../../log/log.js';
 import { auditTo } from '../../http/call-log.js';
-import { ADMIN_MOUNTS } from '../../handlers/mounts.js';
+import { ADMIN_MOUNTS } from '../../handlers/kms-mounts.js';
 import { openapiUrl } from '../../handlers/plain/openapi-url.js';
 import { peerCredentials } from '../../process/peer-credentials.js';
 import { auditAndCount } from '../../handlers/release-audit.js';

@@ -27,7 +27,7 @@ import type { Waiting } from '../../outbound/policy/await-root-epoch.js';
 import { weaknessGauge } from '../weaknesses.js';
 import { logIdentity } from './start-log.js';
 import { auditTo } from '../../http/call-log.js';
-import { KMS_MOUNTS } from '../../handlers/mounts.js';
+import { KMS_MOUNTS } from '../../handlers/kms-mounts.js';
 import { openapiUrl } from '../../handlers/plain/openapi-url.js';
 import { pageUrls } from '../../handlers/plain/page-urls.js';
 import { senderTurns } from '../../scheduling/sender-turns.js';

@@ -1,7 +1,7 @@
 import type { KmsConfig } from '../../config/kms-config.js';
 import { hex } from '../../encoding/hex.js';
 import { messageChain } from '../../errors/base.js';
-import { onboardBrowsers, onboardService } from '../../handlers/onboard.js';
+import { ONBOARD_MOUNTS, onboardBrowsers, onboardService } from '../../handlers/onboard.js';
 import { onboardStatusUrl } from '../../handlers/plain/onboard-status-url.js';
 import { together, urls } from '../../handlers/rpcs.js';
 import type { Listener } from '../../http/listen/listener.js';
@@ -17,7 +17,6 @@ import { readServedRecord, servedRecordStore } from '../../outbound/store/served
 import type { KmsServices } from './services.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';
-import { ONBOARD_MOUNTS } from '../../handlers/mounts.js';
 import { openapiUrl } from '../../handlers/plain/openapi-url.js';
 import { pageUrls } from '../../handlers/plain/page-urls.js';
 

@@ -1,6 +1,6 @@
 import { readAdminTls } from '../../config/admin-tls.js';
 import { type KmsDependencies, readOnlyService } from '../../handlers/kms.js';
-import { READ_ONLY_MOUNTS } from '../../handlers/mounts.js';
+import { READ_ONLY_MOUNTS } from '../../handlers/kms-mounts.js';
 import { auditTo } from '../../http/call-log.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';

@@ -11,7 +11,7 @@ import { CollateralFile } from '../../outbound/collateral/collateral-file.js';
 import { htpasswdCheck } from '../../outbound/htpasswd.js';
 import { hostsOverlap, Rehearsal } from './rehearsal.js';
 import { checkSourceToken } from '../../kms/onboard/join-request.js';
-import { joinCredentials } from '../../outbound/kms/join-in-turn.js';
+import { joinCredentials } from '../../outbound/kms/join-credentials.js';
 
 /** What would keep a KMS from starting, apart from the state of its keys and of other services. */
 export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {

@@ -1,17 +1,12 @@
 import type { KmsConfig } from '../../config/kms-config.js';
-import { readConfiguredText } from '../../config/load-file.js';
 import { messageChain } from '../../errors/base.js';
 import type { Onboarding } from '../../kms/onboard/onboarding.js';
 import { backoff, SYSTEM_TIMING, type Timing } from '../timing.js';
+import { type CredentialFiles, joinCredentials } from './join-credentials.js';
 import type { Log } from '../../log/log.js';
 
 /** Milliseconds between two rounds through `core.join`. */
 const PAUSE = { first: 2_000, most: 60_000 };
-
-/** A ticket or token, and some white space around it. */
-const MAX_TICKET_FILE_BYTES = 2048;
-
-type CredentialFiles = Partial<Pick<KmsConfig, 'joinTicketFile' | 'joinTokenFile'>>;
 
 export interface JoinInTurnOptions {
   readonly log: Log;
@@ -44,13 +39,4 @@ export async function joinInTurn(
     log.info({}, `no KMS of core.join gave its keys; next attempt in ${Math.ceil(pause / 1000)} s`);
     await timing.sleep(pause, signal).catch(() => undefined);
   }
-}
-
-/** Read for each attempt, so that a forgotten ticket can be added. */
-export function joinCredentials(files: CredentialFiles): { readonly launchTicket: string; readonly token: string } {
-  return { launchTicket: textOf(files.joinTicketFile), token: textOf(files.joinTokenFile) };
-}
-
-function textOf(file: string | null = null): string {
-  return file === null ? '' : readConfiguredText(file, MAX_TICKET_FILE_BYTES).trim();
 }

@@ -8,7 +8,7 @@ import type { ServedEpochs } from '../../kms/epochs/served-epochs.js';
 import type { Problem, Readiness } from '../../kms/readiness/readiness.js';
 import type { Log } from '../../log/log.js';
 import { gauge, type Metric } from '../../metrics/metric.js';
-import { joinCredentials } from '../kms/join-in-turn.js';
+import { joinCredentials } from '../kms/join-credentials.js';
 import { backoff, SYSTEM_TIMING } from '../timing.js';
 
 /** Milliseconds between questions to the policy during a rotation. At other times none are added. */
