@@ -2,9 +2,9 @@
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import autocannon from 'autocannon';
-import { bringUp } from '../src/dev/bring-up.js';
-import type { Workspace } from '../src/dev/workspace.js';
-import { verifyLog } from '../src/outbound/audit/verify-log.js';
+import { bringUp } from '../src/cli/dev/bring-up.js';
+import type { Workspace } from '../src/cli/dev/workspace.js';
+import { verifyLog } from '../src/kms/audit/verify-log.js';
 import { kmsTargets } from './targets.js';
 
 const CALLERS = 64;

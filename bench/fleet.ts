@@ -2,10 +2,10 @@ import { randomBytes } from 'node:crypto';
 import { encodeAttestation, wireFor } from '../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../src/attestation/wire/strip.js';
 import { osImageHashOf } from '../src/attestation/evidence/vm-config.js';
-import type { Application, Workspace } from '../src/dev/workspace.js';
-import { randomP256Key } from '../src/crypto/p256.js';
-import { p256KeyFromPem, p256KeyToPem } from '../src/crypto/p256-pem.js';
-import { certificateReportData } from '../src/crypto/report-data.js';
+import type { Application, Workspace } from '../src/cli/dev/workspace.js';
+import { randomP256Key } from '../src/lib/crypto/p256.js';
+import { p256KeyFromPem, p256KeyToPem } from '../src/lib/crypto/p256-pem.js';
+import { certificateReportData } from '../src/lib/crypto/report-data.js';
 import { developmentCertificate } from '../src/simulator/development-certificate.js';
 import { pckExtension } from '../src/simulator/pck-extension.js';
 import { seededKey } from '../src/simulator/seeded-keys.js';
@@ -13,12 +13,12 @@ import { createDevelopmentTdxPki, type DevelopmentTdxPki } from '../src/simulato
 import { firstEvents } from '../src/simulator/tdx-platform.js';
 import { createDevelopmentQuoter } from '../src/simulator/tdx-quote.js';
 import { DevelopmentTrustDomain } from '../src/simulator/trust-domain.js';
-import { loadCertificateAuthority } from '../src/x509/certificate-authority.js';
-import { NO_DSTACK_EXTENSIONS } from '../src/x509/dstack-extensions.js';
-import { issueCertificate } from '../src/x509/issue.js';
-import { certificatePem } from '../src/x509/pem.js';
-import { issueRaClient } from '../src/x509/profiles.js';
-import { defaultValidity } from '../src/x509/validity.js';
+import { loadCertificateAuthority } from '../src/lib/x509/certificate-authority.js';
+import { NO_DSTACK_EXTENSIONS } from '../src/lib/x509/dstack-extensions.js';
+import { issueCertificate } from '../src/lib/x509/issue.js';
+import { certificatePem } from '../src/lib/x509/pem.js';
+import { issueRaClient } from '../src/lib/x509/profiles.js';
+import { defaultValidity } from '../src/lib/x509/validity.js';
 
 /** PEM. */
 export interface Pair {

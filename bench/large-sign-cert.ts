@@ -1,11 +1,11 @@
 import { randomBytes } from 'node:crypto';
 import { encodeAttestation, wireFor } from '../src/attestation/wire/decode.js';
 import { osImageHashOf } from '../src/attestation/evidence/vm-config.js';
-import type { Workspace } from '../src/dev/workspace.js';
-import { randomP256Key } from '../src/crypto/p256.js';
-import { certificateReportData } from '../src/crypto/report-data.js';
+import type { Workspace } from '../src/cli/dev/workspace.js';
+import { randomP256Key } from '../src/lib/crypto/p256.js';
+import { certificateReportData } from '../src/lib/crypto/report-data.js';
 import { createDevelopmentTdxPki } from '../src/simulator/tdx-pki.js';
-import { signCsr } from '../src/x509/csr.js';
+import { signCsr } from '../src/lib/x509/csr.js';
 import { machine } from './fleet.js';
 
 /** Together just below the limits for evidence: 1,024 events and 512 KiB. */

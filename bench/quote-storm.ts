@@ -4,8 +4,8 @@ import { Agent as HttpAgent, request as httpRequest, type RequestOptions } from 
 import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parse, stringify, type TomlTable } from 'smol-toml';
-import { bringUp } from '../src/dev/bring-up.js';
-import type { Workspace } from '../src/dev/workspace.js';
+import { bringUp } from '../src/cli/dev/bring-up.js';
+import type { Workspace } from '../src/cli/dev/workspace.js';
 import { percentile } from './median.js';
 
 /** Concurrent callers; at a second each, all are served within the 30 s limit of a call. */

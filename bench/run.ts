@@ -6,9 +6,9 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { bringUp, type RunningSystem } from '../src/dev/bring-up.js';
-import { freePort } from '../src/dev/free-port.js';
-import { createWorkspace, type Workspace } from '../src/dev/workspace.js';
+import { bringUp, type RunningSystem } from '../src/cli/dev/bring-up.js';
+import { freePort } from '../src/cli/dev/free-port.js';
+import { createWorkspace, type Workspace } from '../src/cli/dev/workspace.js';
 import { recordedAgent } from './recorded-agent.js';
 import { compare } from './rpc/comparisons.js';
 import { agentTargets, bareTarget, kmsTargets } from './targets.js';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect as connectTls } from 'node:tls';
 import { fileURLToPath } from 'node:url';
-import { mergeDocuments } from '../src/config/merge.js';
+import { mergeDocuments } from '../src/lib/config/merge.js';
 import { firstAnswer, FIXTURE, IDLE_MS, recordedConfig } from './recorded-agent.js';
 import { residentMiB } from './resident-memory.js';
 

@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { constants, setPriority } from 'node:os';
 import { connect as connectTls } from 'node:tls';
-import { bringUp, type System } from '../src/dev/bring-up.js';
-import type { Workspace } from '../src/dev/workspace.js';
+import { bringUp, type System } from '../src/cli/dev/bring-up.js';
+import type { Workspace } from '../src/cli/dev/workspace.js';
 import { largeSignCert } from './large-sign-cert.js';
 import { percentile } from './median.js';
 

@@ -3,8 +3,8 @@ import { parseGpuBundle } from '../src/attestation/gpu/evidence.js';
 import { parseReport } from '../src/attestation/gpu/report.js';
 import { judgeGpus, verifyGpus } from '../src/attestation/gpu/verify.js';
 import { createDevelopmentGpus } from '../src/simulator/gpus.js';
-import { parseCertificate } from '../src/x509/certificate.js';
-import { publicKeyOf } from '../src/x509/path.js';
+import { parseCertificate } from '../src/lib/x509/certificate.js';
+import { publicKeyOf } from '../src/lib/x509/path.js';
 import { medians } from './median.js';
 
 /** A verdict on a machine with 8 GPUs, of which everything that their maker publishes is at hand. */

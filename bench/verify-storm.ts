@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { setImmediate as nextTurn, setTimeout as delay } from 'node:timers/promises';
-import { createThreadedVerifier, DEFAULT_THREAD_LIMITS } from '../src/verifier-pool/threaded-verifier.js';
+import { createThreadedVerifier, DEFAULT_THREAD_LIMITS } from '../src/verifier/pool/threaded-verifier.js';
 import {
   type AttestationVerifier,
   type AttestationVerifierOptions,

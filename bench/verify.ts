@@ -13,9 +13,9 @@ import { sigStructure, splitCoseSign1 } from '../src/attestation/nitro/cose-sign
 import { parseNsmDocument } from '../src/attestation/nitro/document.js';
 import { verifyNsmDocument } from '../src/attestation/nitro/verify.js';
 import { parseQuote } from '../src/attestation/tdx/quote.js';
-import { useNativeP256 } from '../src/verifier-pool/native-p256.js';
-import { p256Jwk, P256PublicKey } from '../src/crypto/p256-public-key.js';
-import { publicKeyOf } from '../src/x509/path.js';
+import { useNativeP256 } from '../src/verifier/pool/native-p256.js';
+import { p256Jwk, P256PublicKey } from '../src/lib/crypto/p256-public-key.js';
+import { publicKeyOf } from '../src/lib/x509/path.js';
 import { medians } from './median.js';
 import { nsmSample, ORIGIN, type Sample, tdxSample } from './verify-evidence.js';
 import { gpus } from './verify-gpus.js';

@@ -9,7 +9,7 @@ const ENTRY = 'src/attestation/index';
 
 /**
  * Bundles a module and everything it imports into one file for browsers. `node:crypto` and `Buffer` are replaced by the
- * files in src/crypto/browser/; nothing else differs from the services. Beside it goes a file with the licences of the
+ * files in src/lib/crypto/browser/; nothing else differs from the services. Beside it goes a file with the licences of the
  * packages in it.
  */
 export async function bundleForBrowsers(input, file) {
@@ -18,8 +18,8 @@ export async function bundleForBrowsers(input, file) {
     platform: 'browser',
     resolve: {
       alias: {
-        'node:crypto': join(root, 'src/crypto/browser/node-crypto.ts'),
-        'node:buffer': join(root, 'src/crypto/browser/node-buffer.ts'),
+        'node:crypto': join(root, 'src/lib/crypto/browser/node-crypto.ts'),
+        'node:buffer': join(root, 'src/lib/crypto/browser/node-buffer.ts'),
       },
     },
     transform: { inject: { Buffer: ['node:buffer', 'Buffer'] }, target: 'es2022' },

@@ -1,14 +1,15 @@
 // `npm run lint:imports [folder]`: src/ follows the table of ARCHITECTURE.md and has no import cycle. oxlint can do
-// neither: it matches specifiers as text, so `outbound/http` would be `http`, and it does not follow `import()`.
+// neither: it matches specifiers as text, so `lib/config` would be `config`, and it does not follow `import()`.
 import { globSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, matchesGlob } from 'node:path';
 
 type Graph = ReadonlyMap<string, readonly string[]>;
 
 const root = process.argv[2] ?? dirname(import.meta.dirname);
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 const quoted = (cell: string): string[] => [...cell.matchAll(/`(.+?)`/g)].map(([, name = '']) => name);
-const layerOf = (path: string): string => path.replace(/^src\//, '').split('/')[0] ?? '';
+const isIn = (path: string, patterns: readonly string[]): boolean =>
+  patterns.some((pattern) => matchesGlob(path.replace(/^src\//, ''), `${pattern}{,/**}`));
 
 /** Packages by their names, files by their paths from the root. */
 function importsOf(file: string): string[] {
@@ -19,22 +20,24 @@ function importsOf(file: string): string[] {
 }
 
 function* forbiddenImports(graph: Graph): Generator<string> {
-  const table = read('ARCHITECTURE.md').split('| folder | may import |')[1]?.split('\n\n')[0] ?? '';
-  const rows = [...table.matchAll(/^\| (`.+?) \| (.+) \|$/gm)];
-  const rules = new Map(rows.flatMap(([, from = '', to = '']) => quoted(from).map((name) => [name, to] as const)));
-  const named = new Set(quoted(table));
+  const table = read('ARCHITECTURE.md').split('| files | may import | never |')[1]?.split('\n\n')[0] ?? '';
+  const rows = [...table.matchAll(/^\|( `.+?)\|(.*?)\|(.*?)\|$/gm)].map(([, files = '', may = '', never = '']) => ({
+    files: quoted(files),
+    may: quoted(may),
+    never: quoted(never),
+  }));
+  const named = rows.flatMap(({ may }) => may).filter((name) => name !== '*');
   for (const [file, targets] of graph) {
-    const from = layerOf(file);
-    const rule = rules.get(from);
-    if (rule === undefined) {
-      yield `${file}: ARCHITECTURE.md has no row for ${from}`;
+    const own = rows.filter(({ files }) => isIn(file, files));
+    const folder = file.split('/')[1] ?? '';
+    if (!own.some(({ files }) => files.includes(folder))) {
+      yield `${file}: ARCHITECTURE.md has no row for ${folder}`;
       continue;
     }
-    for (const target of targets) {
-      const to = layerOf(target);
-      if (to === from || to === 'log' || !(named.has(to) || target.endsWith('.ts'))) continue;
-      if (quoted(rule).includes(to) === rule.startsWith('everything but'))
-        yield `${file}: ${from} may not import ${target} (ARCHITECTURE.md)`;
+    const allowed = [folder, 'lib', ...own.flatMap(({ may }) => may)];
+    const forbidden = own.flatMap(({ never }) => never);
+    for (const target of targets.filter((name) => name.endsWith('.ts') || isIn(name, named))) {
+      if (!isIn(target, allowed) || isIn(target, forbidden)) yield `${file} may not import ${target} (ARCHITECTURE.md)`;
     }
   }
 }

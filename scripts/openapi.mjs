@@ -1,26 +1,31 @@
 #!/usr/bin/env node
 // Writes openapi/: what each listener speaks on its prpc paths and plain URLs, from the proto files and the rows in
-// src/handlers/. Run it after a build. With --check it writes nothing and fails when a committed document differs.
+// the handlers. Run it after a build. With --check it writes nothing and fails when a committed document differs.
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createFileRegistry, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
-import { GUEST_API_MOUNTS, GUEST_MOUNTS, TAPPD_MOUNTS, WORKER_MOUNTS } from '../dist/src/handlers/mounts.js';
-import { openapiUrl } from '../dist/src/handlers/plain/openapi-url.js';
-import { adminService } from '../dist/src/handlers/admin.js';
-import { guestAgentService } from '../dist/src/handlers/guest-agent.js';
-import { guestApiService } from '../dist/src/handlers/guest-api.js';
-import { guestV1Service } from '../dist/src/handlers/guest-v1.js';
-import { kmsService } from '../dist/src/handlers/kms.js';
-import { ADMIN_MOUNTS, KMS_MOUNTS } from '../dist/src/handlers/kms-mounts.js';
-import { ONBOARD_MOUNTS, onboardService } from '../dist/src/handlers/onboard.js';
-import { logsUrl } from '../dist/src/handlers/plain/logs-url.js';
-import { metricsUrl } from '../dist/src/handlers/plain/metrics-url.js';
-import { together, urls } from '../dist/src/handlers/rpcs.js';
-import { tappdService } from '../dist/src/handlers/tappd.js';
-import { workerService } from '../dist/src/handlers/worker.js';
-import { workerV1Service } from '../dist/src/handlers/worker-v1.js';
+import {
+  GUEST_API_MOUNTS,
+  GUEST_MOUNTS,
+  TAPPD_MOUNTS,
+  WORKER_MOUNTS,
+} from '../dist/src/guest-agent/handlers/mounts.js';
+import { openapiUrl } from '../dist/src/http/rest/openapi-url.js';
+import { adminService } from '../dist/src/kms/handlers/admin.js';
+import { guestAgentService } from '../dist/src/guest-agent/handlers/guest-agent.js';
+import { guestApiService } from '../dist/src/guest-agent/handlers/guest-api.js';
+import { guestV1Service } from '../dist/src/guest-agent/handlers/guest-v1.js';
+import { kmsService } from '../dist/src/kms/handlers/kms.js';
+import { ADMIN_MOUNTS, KMS_MOUNTS } from '../dist/src/kms/handlers/mounts.js';
+import { ONBOARD_MOUNTS, onboardService } from '../dist/src/onboard/handlers/onboard.js';
+import { logsUrl } from '../dist/src/guest-agent/handlers/logs-url.js';
+import { metricsUrl } from '../dist/src/http/rest/metrics-url.js';
+import { together, urls } from '../dist/src/http/rpcs.js';
+import { tappdService } from '../dist/src/guest-agent/handlers/tappd.js';
+import { workerService } from '../dist/src/guest-agent/handlers/worker.js';
+import { workerV1Service } from '../dist/src/guest-agent/handlers/worker-v1.js';
 import { openapiDocument } from './openapi/document.mjs';
 import { root } from './setup.mjs';
 

@@ -2,9 +2,9 @@
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { createSecureContext } from 'node:tls';
-import { bringUp, type RunningSystem } from '../../src/dev/bring-up.js';
-import { freePort } from '../../src/dev/free-port.js';
-import type { Workspace } from '../../src/dev/workspace.js';
+import { bringUp, type RunningSystem } from '../../src/cli/dev/bring-up.js';
+import { freePort } from '../../src/cli/dev/free-port.js';
+import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { residentMiB } from '../resident-memory.js';
 import { handshakeLoad, http2Load, PRPC, prpcLoad } from './loads.js';
 import { alternate, type Contender, type Result } from './rounds.js';

@@ -1,5 +1,5 @@
-import { DerError, readTlv } from '../../src/encoding/der.js';
-import { tlv } from '../../src/encoding/der-write.js';
+import { DerError, readTlv } from '../../src/lib/encoding/der.js';
+import { tlv } from '../../src/lib/encoding/der-write.js';
 import type { RandomSource, StructuredMutator } from './target.js';
 
 /** A DER value: its content, or its children if it is constructed. */

@@ -1,4 +1,4 @@
-import { DstackError } from '../../src/errors/base.js';
+import { DstackError } from '../../src/lib/errors/base.js';
 import type { Target } from './target.js';
 
 /** Outcome of running one input. */

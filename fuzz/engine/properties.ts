@@ -1,4 +1,4 @@
-import { DstackError } from '../../src/errors/base.js';
+import { DstackError } from '../../src/lib/errors/base.js';
 import { check } from './target.js';
 
 export function sameBytes(a: Uint8Array, b: Uint8Array): boolean {

@@ -1,4 +1,4 @@
-import { ed25519Key } from '../../src/crypto/ed25519.js';
+import { ed25519Key } from '../../src/lib/crypto/ed25519.js';
 import { scopesOfToken } from '../../src/guest-agent/access-token.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf, textOf } from '../engine/properties.js';

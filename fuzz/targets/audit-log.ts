@@ -1,6 +1,6 @@
-import { follow, NO_RECORDS, recordLine } from '../../src/outbound/audit/chain.js';
-import { readSegment } from '../../src/outbound/audit/segment.js';
-import { LogCheck } from '../../src/outbound/audit/verify-log.js';
+import { follow, NO_RECORDS, recordLine } from '../../src/kms/audit/chain.js';
+import { readSegment } from '../../src/kms/audit/segment.js';
+import { LogCheck } from '../../src/kms/audit/verify-log.js';
 import { check, type StructuredMutator, type Target } from '../engine/target.js';
 
 /** Changes a character, and links all records anew: whoever owns the disk can do that. */

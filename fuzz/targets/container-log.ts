@@ -1,4 +1,4 @@
-import { ContainerLogDecoder } from '../../src/outbound/container-log.js';
+import { ContainerLogDecoder } from '../../src/guest-agent/machine/container-log.js';
 import { check, type Target } from '../engine/target.js';
 
 /** The log of a container. However it is cut, the same bytes arrive, and the decoder keeps little of them. */

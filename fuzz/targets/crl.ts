@@ -1,4 +1,4 @@
-import { parseCrl } from '../../src/x509/crl.js';
+import { parseCrl } from '../../src/lib/x509/crl.js';
 import { mutateDer } from '../engine/der-mutator.js';
 import { check, type Target } from '../engine/target.js';
 

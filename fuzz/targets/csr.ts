@@ -1,4 +1,4 @@
-import { CSR_CONFIRM, type Csr, decodeCsr, encodeCsrV2 } from '../../src/x509/csr.js';
+import { CSR_CONFIRM, type Csr, decodeCsr, encodeCsrV2 } from '../../src/lib/x509/csr.js';
 import { throughCodec } from '../engine/codec-mutator.js';
 import { anyOf, sameBytes } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';

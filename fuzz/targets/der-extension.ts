@@ -1,8 +1,8 @@
 import { parsePckExtension, PCK_EXTENSION_OID } from '../../src/attestation/tdx/pck-extension.js';
-import { decodeAppInfo, encodeAppInfo } from '../../src/x509/app-info-extension.js';
-import { parseCertificate } from '../../src/x509/certificate.js';
-import { readAppId, readAppInfo, readEvidence, readSpecialUsage } from '../../src/x509/dstack-extensions.js';
-import { certificateDistributionPoints } from '../../src/x509/issuing-distribution-point.js';
+import { decodeAppInfo, encodeAppInfo } from '../../src/lib/x509/app-info-extension.js';
+import { parseCertificate } from '../../src/lib/x509/certificate.js';
+import { readAppId, readAppInfo, readEvidence, readSpecialUsage } from '../../src/lib/x509/dstack-extensions.js';
+import { certificateDistributionPoints } from '../../src/lib/x509/issuing-distribution-point.js';
 import { mutateDer } from '../engine/der-mutator.js';
 import { anyOf, sameBytes } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';

@@ -1,5 +1,5 @@
 import { readDockerCompose } from '../../src/cli/init/docker-compose.js';
-import { isVariableName } from '../../src/crypto/sealed-env/variables.js';
+import { isVariableName } from '../../src/lib/crypto/sealed-env/variables.js';
 import { check, type Target } from '../engine/target.js';
 
 const WORDS = [

@@ -1,6 +1,6 @@
 import { certifiedFirmware } from '../../src/attestation/gpu/fwid.js';
 import { modelOf } from '../../src/attestation/gpu/model.js';
-import { parseCertificate } from '../../src/x509/certificate.js';
+import { parseCertificate } from '../../src/lib/x509/certificate.js';
 import { mutateDer } from '../engine/der-mutator.js';
 import { anyOf } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';

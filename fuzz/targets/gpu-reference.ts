@@ -1,6 +1,6 @@
 import { CertificateMemory } from '../../src/attestation/certificate-memory.js';
 import { verifyReference } from '../../src/attestation/gpu/reference.js';
-import { VerificationError } from '../../src/errors/verification-error.js';
+import { VerificationError } from '../../src/lib/errors/verification-error.js';
 import { developmentGpuRoots } from '../../src/simulator/gpu-pki.js';
 import { check, type Target } from '../engine/target.js';
 

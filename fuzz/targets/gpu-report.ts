@@ -3,7 +3,7 @@ import { parseGpuBundle } from '../../src/attestation/gpu/evidence.js';
 import { readOpaqueData } from '../../src/attestation/gpu/opaque-data.js';
 import { referencesOf } from '../../src/attestation/gpu/report-fields.js';
 import { parseReport, readMeasurements } from '../../src/attestation/gpu/report.js';
-import { VerifyInputError } from '../../src/errors/verify-input-error.js';
+import { VerifyInputError } from '../../src/lib/errors/verify-input-error.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf, checkBounded } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';

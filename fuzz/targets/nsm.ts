@@ -1,8 +1,8 @@
 import { decode, encode, Tagged } from 'cborg';
 import { splitCoseSign1 } from '../../src/attestation/nitro/cose-sign1.js';
 import { parseNsmDocument } from '../../src/attestation/nitro/document.js';
-import { decodeCbor, isCborMap } from '../../src/encoding/cbor.js';
-import { cborArray, cborBytes, cborMap } from '../../src/encoding/cbor-write.js';
+import { decodeCbor, isCborMap } from '../../src/lib/encoding/cbor.js';
+import { cborArray, cborBytes, cborMap } from '../../src/lib/encoding/cbor-write.js';
 import { throughCodec } from '../engine/codec-mutator.js';
 import { checkBounded, sameBytes } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';

@@ -1,4 +1,4 @@
-import { parseOcspAnswer } from '../../src/x509/ocsp.js';
+import { parseOcspAnswer } from '../../src/lib/x509/ocsp.js';
 import { mutateDer } from '../engine/der-mutator.js';
 import { checkBounded } from '../engine/properties.js';
 import type { Target } from '../engine/target.js';

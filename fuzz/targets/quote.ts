@@ -1,7 +1,7 @@
 import { parsePckExtension, PCK_EXTENSION_OID } from '../../src/attestation/tdx/pck-extension.js';
 import { parseQuote } from '../../src/attestation/tdx/quote.js';
-import { parseCertificate } from '../../src/x509/certificate.js';
-import { parsePemChain } from '../../src/x509/pem.js';
+import { parseCertificate } from '../../src/lib/x509/certificate.js';
+import { parsePemChain } from '../../src/lib/x509/pem.js';
 import { sameBytes } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';
 

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util';
-import { decodeEnvelope } from '../../src/crypto/sealed-env/envelope.js';
-import { decodeVariables, encodeVariables } from '../../src/crypto/sealed-env/variables.js';
-import { parseDotenv } from '../../src/encoding/dotenv.js';
+import { decodeEnvelope } from '../../src/lib/crypto/sealed-env/envelope.js';
+import { decodeVariables, encodeVariables } from '../../src/lib/crypto/sealed-env/variables.js';
+import { parseDotenv } from '../../src/lib/encoding/dotenv.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';

@@ -3,8 +3,8 @@ import { parseCertificateTable } from '../../src/attestation/sev-snp/certificate
 import { keyProviderInfoOf, parseMrConfig } from '../../src/attestation/sev-snp/mr-config.js';
 import { parseSnpReport } from '../../src/attestation/sev-snp/report.js';
 import { readSnpTcbRequirements } from '../../src/attestation/sev-snp/tcb-requirements.js';
-import { readJson } from '../../src/encoding/json.js';
-import { readCertificateFile } from '../../src/x509/certificate-file.js';
+import { readJson } from '../../src/lib/encoding/json.js';
+import { readCertificateFile } from '../../src/lib/x509/certificate-file.js';
 import { anyOf, textOf } from '../engine/properties.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { check, type Target } from '../engine/target.js';

@@ -1,4 +1,4 @@
-import { TarReader } from '../../src/encoding/tar.js';
+import { TarReader } from '../../src/lib/encoding/tar.js';
 import { check, type StructuredMutator, type Target } from '../engine/target.js';
 
 const BLOCK = 512;

@@ -1,9 +1,9 @@
-import { readToml } from '../../src/config/toml.js';
-import { readHex } from '../../src/encoding/hex.js';
-import { readHost } from '../../src/encoding/host.js';
-import { readJson, reportRepeats } from '../../src/encoding/json.js';
-import { unwrapResponse } from '../../src/encoding/saved-response.js';
-import { readTime } from '../../src/encoding/time.js';
+import { readToml } from '../../src/lib/config/toml.js';
+import { readHex } from '../../src/lib/encoding/hex.js';
+import { readHost } from '../../src/lib/encoding/host.js';
+import { readJson, reportRepeats } from '../../src/lib/encoding/json.js';
+import { unwrapResponse } from '../../src/lib/encoding/saved-response.js';
+import { readTime } from '../../src/lib/encoding/time.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf, textOf } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';

@@ -1,6 +1,6 @@
 import { parseReferenceXml, readReference } from '../../src/attestation/gpu/reference.js';
-import { parseXml, type XmlElement } from '../../src/encoding/xml.js';
-import { canonicalXml } from '../../src/encoding/xml-canonical.js';
+import { parseXml, type XmlElement } from '../../src/lib/encoding/xml.js';
+import { canonicalXml } from '../../src/lib/encoding/xml-canonical.js';
 import { check, type Target } from '../engine/target.js';
 
 /** Reference measurements of GPUs: XML, its canonical form, and what is read from it. */

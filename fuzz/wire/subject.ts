@@ -2,17 +2,17 @@
 // <kind> <folder>`. It tells its parent where it listens, and answers requests for its condition.
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { createWorkspace, writeApplication } from '../../src/dev/workspace.js';
+import { createWorkspace, writeApplication } from '../../src/cli/dev/workspace.js';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
-import { useNativeP256 } from '../../src/verifier-pool/native-p256.js';
-import { LogDestination, openStandardError } from '../../src/process/log-destination.js';
-import { createLogger } from '../../src/process/logger.js';
-import { parseAgentConfig } from '../../src/config/agent-config.js';
-import { parseKmsConfig } from '../../src/config/kms-config.js';
-import { loadConfigFile } from '../../src/config/load-file.js';
-import { mergeDocuments } from '../../src/config/merge.js';
-import { keyProviderId, parseAppKeys } from '../../src/guest-agent/app-keys.js';
+import { useNativeP256 } from '../../src/verifier/pool/native-p256.js';
+import { LogDestination, openStandardError } from '../../src/daemon/log-destination.js';
+import { createLogger } from '../../src/daemon/logger.js';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { loadConfigFile } from '../../src/lib/config/load-file.js';
+import { mergeDocuments } from '../../src/lib/config/merge.js';
+import { keyProviderId, parseAppKeys } from '../../src/client/app-keys.js';
 import type { ListenAddress } from '../../src/http/listen/listener.js';
 import { answerHow } from './condition.js';
 import type { Door, ListenerKind } from './kinds.js';

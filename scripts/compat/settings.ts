@@ -39,7 +39,8 @@ export async function recordSettings(release: Checkout): Promise<string[]> {
   });
   const candidates: string[] = [];
   for (const service of Object.keys(PARSERS)) {
-    const { schema, z } = await import(join(release.root, `dist/src/config/${service}-config.js?schema`));
+    const [module = ''] = release.glob(`dist/src/**/config/${service}-config.js`);
+    const { schema, z } = await import(join(release.root, `${module}?schema`));
     const described = z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any' });
     candidates.push(...candidatesOf([], described).map((fact) => `${service} ${fact}`));
   }

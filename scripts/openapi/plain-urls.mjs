@@ -1,5 +1,5 @@
 // The plain URLs (spec/api.md section 1), by the name of their route. Their answers are written by hand in
-// src/handlers/plain/.
+// the handlers/ of each service.
 const text = (description) => ({ type: 'string', description });
 const hex = (description) => ({ type: 'string', pattern: '^([0-9a-f]{2})*$', description });
 const base64 = (description) => ({ type: 'string', contentEncoding: 'base64', description });

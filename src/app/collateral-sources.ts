@@ -2,24 +2,24 @@ import { type CertificateFetcher, NO_CERTIFICATES } from '../attestation/certifi
 import type { CollateralGetter } from '../attestation/collateral.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.js';
-import type { AgentCore } from '../config/agent-config.js';
-import type { CollateralCacheConfig } from '../config/collateral-config.js';
-import { messageChain } from '../errors/base.js';
-import type { Metric } from '../metrics/metric.js';
-import { type CacheState, CollateralCache } from '../outbound/collateral/collateral-cache.js';
-import { createCollateralDirectory } from '../outbound/collateral/collateral-directory.js';
-import { CollateralMetrics } from '../outbound/collateral/collateral-metrics.js';
-import { acceptanceOf, checkedSource } from '../outbound/collateral/collateral-source.js';
-import { earlyCollateral } from '../outbound/collateral/early-collateral.js';
-import { createPccs } from '../outbound/collateral/pccs.js';
-import { CertificateCache } from '../outbound/collateral/certificate-cache.js';
-import { CertificateMetrics } from '../outbound/collateral/certificate-metrics.js';
-import { createCertificateStore, IMPORTED_FILE, PUBLISHED_FILE } from '../outbound/collateral/certificate-store.js';
-import { CollateralFile, followingFile } from '../outbound/collateral/collateral-file.js';
-import { HttpClient } from '../outbound/http/client.js';
-import type { OpenTransport } from '../outbound/proxy/transport.js';
-import type { Log } from '../log/log.js';
-import type { SiteServices } from '../provisioning/site-services.js';
+import type { AgentCore } from '../guest-agent/config/agent-config.js';
+import type { CollateralCacheConfig } from '../verifier/config/collateral-config.js';
+import { messageChain } from '../lib/errors/base.js';
+import type { Metric } from '../lib/metrics/metric.js';
+import { type CacheState, CollateralCache } from '../verifier/collateral/collateral-cache.js';
+import { createCollateralDirectory } from '../verifier/collateral/collateral-directory.js';
+import { CollateralMetrics } from '../verifier/collateral/collateral-metrics.js';
+import { acceptanceOf, checkedSource } from '../verifier/collateral/collateral-source.js';
+import { earlyCollateral } from '../verifier/collateral/early-collateral.js';
+import { createPccs } from '../verifier/collateral/pccs.js';
+import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
+import { CertificateMetrics } from '../verifier/collateral/certificate-metrics.js';
+import { createCertificateStore, IMPORTED_FILE, PUBLISHED_FILE } from '../verifier/collateral/certificate-store.js';
+import { CollateralFile, followingFile } from '../verifier/collateral/collateral-file.js';
+import { HttpClient } from '../http/client/client.js';
+import type { OpenTransport } from '../http/client/transport.js';
+import type { Log } from '../lib/log/log.js';
+import type { SiteServices } from '../guest-agent/provisioning/site-services.js';
 
 /** Sources of the collateral and certificates that verification needs besides the evidence. */
 export interface CollateralSources {

@@ -1,6 +1,6 @@
-import { type Weakness, weaknessLine } from '../config/weaknesses/weakness.js';
-import type { Log } from '../log/log.js';
-import type { Metric } from '../metrics/metric.js';
+import { type Weakness, weaknessLine } from '../daemon/config/weakness.js';
+import type { Log } from '../lib/log/log.js';
+import type { Metric } from '../lib/metrics/metric.js';
 
 export function logWeaknesses(weaknesses: readonly Weakness[], log: Log): void {
   for (const weakness of weaknesses)

@@ -1,4 +1,4 @@
-import { CollateralError } from '../errors/collateral-error.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
 
 /**
  * Kinds of answers. `certificate` and `crl` are DER, at URLs found inside certificates. The others are at URLs under

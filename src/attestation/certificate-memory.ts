@@ -1,8 +1,8 @@
-import { BoundedMap } from '../cache/bounded-map.js';
-import { equalBytes } from '../encoding/bytes.js';
-import { type Certificate, parseCertificate } from '../x509/certificate.js';
-import type { SignatureMemory } from '../x509/path.js';
-import { isSameKey, type VerifyingKey } from '../x509/verifying-key.js';
+import { BoundedMap } from '../lib/async/bounded-map.js';
+import { equalBytes } from '../lib/encoding/bytes.js';
+import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
+import type { SignatureMemory } from '../lib/x509/path.js';
+import { isSameKey, type VerifyingKey } from '../lib/x509/verifying-key.js';
 
 /** Length of the lookup key. */
 const KEY_LENGTH = 48;

@@ -1,9 +1,9 @@
-import { equalBytes } from '../encoding/bytes.js';
-import { VerificationError } from '../errors/verification-error.js';
-import type { Certificate } from '../x509/certificate.js';
-import type { RevocationList } from '../x509/crl.js';
-import { publicKeyOf } from '../x509/path.js';
-import { isSignedBy } from '../x509/signature.js';
+import { equalBytes } from '../lib/encoding/bytes.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
+import type { Certificate } from '../lib/x509/certificate.js';
+import type { RevocationList } from '../lib/x509/crl.js';
+import { publicKeyOf } from '../lib/x509/path.js';
+import { isSignedBy } from '../lib/x509/signature.js';
 
 /**
  * The anchor, and all `candidates` that a chain of signatures connects to it. Used to decide which answers are worth

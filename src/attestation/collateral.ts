@@ -1,5 +1,5 @@
-import { equalBytes } from '../encoding/bytes.js';
-import { hex } from '../encoding/hex.js';
+import { equalBytes } from '../lib/encoding/bytes.js';
+import { hex } from '../lib/encoding/hex.js';
 
 /** DCAP collateral in its wire and storage form (spec/attestation.md section 6.5). */
 export interface QuoteCollateral {

@@ -1,5 +1,5 @@
-import { retryAfterMs } from '../encoding/retry-after.js';
-import { CollateralError } from '../errors/collateral-error.js';
+import { retryAfterMs } from '../lib/encoding/retry-after.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
 import {
   DEFAULT_AMD_KDS_URL,
   DEFAULT_CERTIFICATE_HOSTS,

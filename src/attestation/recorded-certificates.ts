@@ -1,4 +1,4 @@
-import { CollateralError } from '../errors/collateral-error.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
 import { type CertificateFetcher, isOfKeyService, MAX_PUBLISHED_BYTES } from './certificate-fetcher.js';
 import { parseRecording, targetOf } from './recording.js';
 

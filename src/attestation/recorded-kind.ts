@@ -1,7 +1,7 @@
-import { VerificationError } from '../errors/verification-error.js';
-import { parseCertificate } from '../x509/certificate.js';
-import { parseCrl } from '../x509/crl.js';
-import { parseOcspAnswer } from '../x509/ocsp.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
+import { parseCertificate } from '../lib/x509/certificate.js';
+import { parseCrl } from '../lib/x509/crl.js';
+import { parseOcspAnswer } from '../lib/x509/ocsp.js';
 import type { CertificateSourceKind } from './certificate-fetcher.js';
 import type { RecordedAnswer } from './recording.js';
 

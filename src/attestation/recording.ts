@@ -1,6 +1,6 @@
-import { isJsonObject } from '../encoding/json-fields.js';
-import { parseBoundedJson } from '../encoding/json-limits.js';
-import { CollateralError } from '../errors/collateral-error.js';
+import { isJsonObject } from '../lib/encoding/json-fields.js';
+import { parseBoundedJson } from '../lib/encoding/json-limits.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
 
 /** One recorded HTTP answer. */
 export interface RecordedAnswer {

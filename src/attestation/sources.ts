@@ -1,6 +1,6 @@
-import { readJson, reportRepeats } from '../encoding/json.js';
-import { CollateralError } from '../errors/collateral-error.js';
-import { readOrThrow } from '../errors/format-error.js';
+import { readJson, reportRepeats } from '../lib/encoding/json.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
+import { readOrThrow } from '../lib/errors/format-error.js';
 import { type CertificateFetcher, NO_CERTIFICATES } from './certificate-fetcher.js';
 import type { CollateralGetter } from './collateral.js';
 import { parseCollateralJson } from './dcap/collateral-format.js';

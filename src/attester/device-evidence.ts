@@ -5,7 +5,7 @@ import { createNitroTpmEvidenceSource, nitroTpmDefaults } from './nitro-tpm-devi
 import { createNsmEvidenceSource, NSM_DEFAULTS } from './nsm-device.js';
 import { createSnpEvidenceSource, SNP_PATHS, SNP_TIMES } from './snp-device.js';
 import { createTdxEvidenceSource, TDX_PATHS, TDX_TIMES, type TdxDeviceOptions } from './tdx-device.js';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { loadNative } from '../native/loader.js';
 
 export interface DeviceEvidenceOptions {

@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
-import { FileError, readWholeFile } from '../files/read-file.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { FileError, readWholeFile } from '../lib/files/read-file.js';
 
 /** The `code` of a system error (ENOENT, …), or null. */
 export function systemCode(error: unknown): string | null {

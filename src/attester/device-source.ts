@@ -1,7 +1,7 @@
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
 import type { TeeVariant } from '../attestation/tee-variant.js';
-import { REPORT_DATA_LENGTH } from '../crypto/report-data.js';
+import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.js';
 import { checkNsmRequest } from './nsm-client.js';
 import { createSerialQueue } from './serial-queue.js';
 

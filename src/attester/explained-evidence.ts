@@ -6,7 +6,7 @@ import type { EvidenceSource } from '../attestation/evidence/evidence-source.js'
 import { parseNsmDocument } from '../attestation/nitro/document.js';
 import { pcr14Agrees } from './gcp-tdx-device.js';
 import { eventPcrAgrees } from './nitro-tpm-device.js';
-import type { Log } from '../log/log.js';
+import type { Log } from '../lib/log/log.js';
 
 /**
  * Wraps `source` and calls `onUnexplained` for evidence that a verifier will refuse, because its event log does not

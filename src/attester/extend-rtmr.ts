@@ -1,5 +1,5 @@
 import { join } from 'node:path';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { NativeBinding } from '../native/binding.js';
 import { exists } from './device-file.js';
 import { checkOverride } from './tsm-entry.js';

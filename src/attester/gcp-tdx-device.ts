@@ -1,6 +1,6 @@
-import { sha256 } from '../crypto/sha256.js';
-import { equalBytes } from '../encoding/bytes.js';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { equalBytes } from '../lib/encoding/bytes.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import { eventDigest } from '../attestation/event-log/runtime-event.js';
 import { parseTpmLog } from '../attestation/event-log/tpm-log.js';

@@ -1,5 +1,5 @@
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
-import { type CborMap, type CborValue, decodeCbor, decodeLeadingCbor, isCborMap } from '../encoding/cbor.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { type CborMap, type CborValue, decodeCbor, decodeLeadingCbor, isCborMap } from '../lib/encoding/cbor.js';
 
 /** The module's description of itself. */
 export interface NsmDescription {

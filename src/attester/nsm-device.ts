@@ -1,5 +1,5 @@
-import { hex } from '../encoding/hex.js';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { hex } from '../lib/encoding/hex.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { Attestation, RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { nitroImageHash } from '../attestation/evidence/measurements.js';

@@ -1,5 +1,5 @@
 import type { NsmRequest } from '../attestation/evidence/evidence-source.js';
-import { cborBytes, cborMap, cborNull, cborText, cborUint } from '../encoding/cbor-write.js';
+import { cborBytes, cborMap, cborNull, cborText, cborUint } from '../lib/encoding/cbor-write.js';
 
 /** The requests of the NSM device (aws-nitro-enclaves-nsm-api; spec/attestation.md section 1.6). */
 export type NsmCommand =

@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 
 const HEADER_BYTES = 16;
 const REPORT_BYTES = 1024;

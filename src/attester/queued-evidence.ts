@@ -1,5 +1,5 @@
 import type { EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 import type { QuoteService } from './quote-service.js';
 
 /**

@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { RefusalReason } from './quote-metrics.js';
 
 /** Limits of the queue for a device. */

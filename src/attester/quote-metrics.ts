@@ -1,6 +1,6 @@
-import { Counter } from '../metrics/counter.js';
-import { DurationSummary } from '../metrics/duration-summary.js';
-import { gauge, type Metric } from '../metrics/metric.js';
+import { Counter } from '../lib/metrics/counter.js';
+import { DurationSummary } from '../lib/metrics/duration-summary.js';
+import { gauge, type Metric } from '../lib/metrics/metric.js';
 
 /**
  * Reasons to refuse a request for evidence: the queue is full, the peer's share of it is full, or the request cannot be

@@ -1,6 +1,6 @@
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { EvidenceOptions, Requester } from '../attestation/evidence/evidence-source.js';
-import { FairLanes } from '../scheduling/fair-lanes.js';
+import { FairLanes } from '../lib/async/fair-lanes.js';
 import { type Ahead, busy, QuoteAdmission, type QuoteLimits } from './quote-admission.js';
 import type { QuoteMetrics } from './quote-metrics.js';
 import { type Awaiting, outcomeOf, settle } from './quote-outcome.js';

@@ -1,6 +1,6 @@
 import { open, type FileHandle } from 'node:fs/promises';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
-import { ServiceError, invalidArgument } from '../errors/service-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { ServiceError, invalidArgument } from '../lib/errors/service-error.js';
 import type { NativeBinding } from '../native/binding.js';
 import { eventDigest } from '../attestation/event-log/runtime-event.js';
 import { formatRuntimeLogLine, parseRuntimeLog } from '../attestation/event-log/runtime-log.js';

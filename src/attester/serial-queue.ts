@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 
 export interface QueueOptions {
   /** Milliseconds a caller waits. */

@@ -1,6 +1,6 @@
 import { constants, mkdir, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { exists, isDirectory, readAttribute, readDeviceFile, systemCode } from './device-file.js';
 
 /**

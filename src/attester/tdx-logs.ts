@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { parseCcel } from '../attestation/event-log/ccel.js';
 import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import { RUNTIME_IMR, asTdxEvent } from '../attestation/event-log/runtime-event.js';

@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { NativeBinding } from '../native/binding.js';
 import { type TdReport, tdReportOf } from '../attestation/tdx/quote.js';
 import { readDeviceFile } from './device-file.js';

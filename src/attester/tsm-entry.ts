@@ -1,6 +1,6 @@
 import { mkdir } from 'node:fs/promises';
 import { isAbsolute, join } from 'node:path';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { isDirectory, readAttribute, systemCode } from './device-file.js';
 
 /** Overrides given by environment variables are shorter than this (spec/attestation.md sections 1.1 and 1.4). */

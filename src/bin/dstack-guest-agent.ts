@@ -1,5 +1,5 @@
 // `dstack agent` under the name, and with the options, that the units of existing images start.
-import { buildVersion } from '../files/build-version.js';
+import { buildVersion } from '../lib/files/build-version.js';
 import { agentCommand } from '../cli/agent/definition.js';
 import { applyHabits } from '../cli/command-habits.js';
 import { runProgram } from '../cli/run-program.js';

@@ -1,11 +1,6 @@
-import { messageChain } from '../errors/base.js';
-import { CommandError } from '../errors/command-error.js';
-import {
-  requestUnverified,
-  requestVerified,
-  type ServerAuthority,
-  ServerNotTrusted,
-} from '../outbound/http/unpooled.js';
+import { messageChain } from '../lib/errors/base.js';
+import { CommandError } from '../lib/errors/command-error.js';
+import { requestUnverified, requestVerified, type ServerAuthority, ServerNotTrusted } from '../http/client/unpooled.js';
 
 export interface UrlAnswer {
   readonly status: number;

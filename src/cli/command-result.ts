@@ -1,6 +1,6 @@
 import { DstackError as ClientError } from '../../sdk/typescript/src/index.js';
-import { printable, printableJson } from '../encoding/printable.js';
-import { CommandError } from '../errors/command-error.js';
+import { printable, printableJson } from '../lib/encoding/printable.js';
+import { CommandError } from '../lib/errors/command-error.js';
 
 /** 0 done, 1 refused, 2 used wrongly, 3 no service answers. */
 export type ExitStatus = 0 | 1 | 2 | 3;

@@ -4,12 +4,12 @@ import { DEFAULT_PCCS_URL } from '../attestation/dcap/ask-pccs.js';
 import type { GpuAnswers } from '../attestation/gpu/options.js';
 import { type GpuServices, NVIDIA_SERVICES } from '../attestation/gpu/published.js';
 import { publicServices } from '../attestation/public-services.js';
-import { CollateralError } from '../errors/collateral-error.js';
-import { type AcceptCollateral, acceptanceOf } from '../outbound/collateral/collateral-source.js';
-import { createPccs } from '../outbound/collateral/pccs.js';
-import { CertificateCache } from '../outbound/collateral/certificate-cache.js';
-import { asFetch } from '../outbound/http/as-fetch.js';
-import { HttpClient } from '../outbound/http/client.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
+import { type AcceptCollateral, acceptanceOf } from '../verifier/collateral/collateral-source.js';
+import { createPccs } from '../verifier/collateral/pccs.js';
+import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
+import { asFetch } from '../client/as-fetch.js';
+import { HttpClient } from '../http/client/client.js';
 
 /** Services and hosts used by a command that may use the network. */
 export interface OnlinePlaces {

@@ -1,5 +1,5 @@
 import { Command } from 'commander';
-import { buildVersion } from '../files/build-version.js';
+import { buildVersion } from '../lib/files/build-version.js';
 import { agentCommand } from './agent/definition.js';
 import { imageCommand } from './image/definition.js';
 import { auditCommand } from './audit/definition.js';

@@ -1,7 +1,7 @@
-import { DstackError, messageChain } from '../errors/base.js';
-import { CommandError } from '../errors/command-error.js';
-import { readOrThrow } from '../errors/format-error.js';
-import { KmsClientError } from '../errors/kms-client-error.js';
+import { DstackError, messageChain } from '../lib/errors/base.js';
+import { CommandError } from '../lib/errors/command-error.js';
+import { readOrThrow } from '../lib/errors/format-error.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import type { CommandIo } from './command-io.js';
 import { type CommandResult, printResult } from './command-result.js';
 import { terminalIo } from './terminal-io.js';

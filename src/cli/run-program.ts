@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import { messageChain } from '../errors/base.js';
-import { ConfigError } from '../errors/config-error.js';
-import { LogDestination, openStandardError } from '../process/log-destination.js';
+import { messageChain } from '../lib/errors/base.js';
+import { ConfigError } from '../lib/errors/config-error.js';
+import { LogDestination, openStandardError } from '../daemon/log-destination.js';
 
 /** Runs the command line of this process. Failures are one line on standard error. */
 export async function runProgram(program: Command): Promise<void> {

@@ -1,5 +1,5 @@
 import { createReadStream } from 'node:fs';
-import { BodyTooLarge, boundedBytes } from '../outbound/bounded-body.js';
+import { BodyTooLarge, boundedBytes } from '../http/client/bounded-body.js';
 
 /** Bytes. Enough for a recording of collateral. What can hold a compose file has a limit of its own. */
 const MAX_FILE_BYTES = 24 * 1024 * 1024;

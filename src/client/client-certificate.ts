@@ -1,9 +1,9 @@
 import { webcrypto } from 'node:crypto';
-import { octetString } from '../encoding/der-write.js';
-import { decodePem } from '../encoding/pem.js';
-import type { TempCa } from '../outbound/kms/client-certificate.js';
-import { DSTACK_OID } from '../x509/oids.js';
-import type { RaClientCertificate } from '../x509/profiles.js';
+import { octetString } from '../lib/encoding/der-write.js';
+import { decodePem } from '../lib/encoding/pem.js';
+import type { TempCa } from './temp-ca-certificate.js';
+import { DSTACK_OID } from '../lib/x509/oids.js';
+import type { RaClientCertificate } from '../lib/x509/profiles.js';
 
 const P256 = { name: 'ECDSA', namedCurve: 'P-256' };
 

@@ -1,9 +1,9 @@
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { decodeAttestation } from '../attestation/wire/decode.js';
 import { deviceEvidence } from '../attester/device-evidence.js';
-import { Recent } from '../cache/recent.js';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
-import { type LaunchConfig, launchConfigOf, readLaunchConfig } from '../outbound/machine/launch-config.js';
+import { Recent } from '../lib/async/recent.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { type LaunchConfig, launchConfigOf, readLaunchConfig } from './launch-config.js';
 import type { DstackKmsOptions } from './options.js';
 
 /** Evidence of this machine: made by the given function, else by the TEE device. */

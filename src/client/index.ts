@@ -2,8 +2,8 @@
 export { DstackKms } from './dstack-kms.js';
 export type { DstackKmsOptions } from './options.js';
 export { sealEnv, type SealEnvOptions } from './seal-env.js';
-export { parseDotenv } from '../encoding/dotenv.js';
-export type { EpochOptions, KeyWithEpochs } from '../outbound/kms/key-epochs.js';
-export { ConfigError } from '../errors/config-error.js';
-export { EvidenceSourceError } from '../errors/evidence-source-error.js';
-export { KmsClientError } from '../errors/kms-client-error.js';
+export { parseDotenv } from '../lib/encoding/dotenv.js';
+export type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
+export { ConfigError } from '../lib/errors/config-error.js';
+export { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+export { KmsClientError } from '../lib/errors/kms-client-error.js';

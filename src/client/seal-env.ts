@@ -1,11 +1,11 @@
-import { seal } from '../crypto/sealed-env/cipher.js';
-import { encodeEnvelope } from '../crypto/sealed-env/envelope.js';
-import { encodeVariables } from '../crypto/sealed-env/variables.js';
-import { readHex } from '../encoding/hex.js';
-import { ConfigError } from '../errors/config-error.js';
-import { readOrThrow } from '../errors/format-error.js';
-import { readRootPin } from '../outbound/kms/root-pin.js';
-import { fetchSealingKey } from '../outbound/kms/sealing-key.js';
+import { seal } from '../lib/crypto/sealed-env/cipher.js';
+import { encodeEnvelope } from '../lib/crypto/sealed-env/envelope.js';
+import { encodeVariables } from '../lib/crypto/sealed-env/variables.js';
+import { readHex } from '../lib/encoding/hex.js';
+import { ConfigError } from '../lib/errors/config-error.js';
+import { readOrThrow } from '../lib/errors/format-error.js';
+import { readRootPin } from './root-pin.js';
+import { fetchSealingKey } from './sealing-key.js';
 
 export interface SealEnvOptions {
   /** The KMS, `https://host:port`. */

@@ -1,6 +1,6 @@
-import { verifyEd25519 } from '../crypto/ed25519.js';
-import { JsonFields } from '../encoding/json-fields.js';
-import { ServiceError } from '../errors/service-error.js';
+import { verifyEd25519 } from '../lib/crypto/ed25519.js';
+import { JsonFields } from '../lib/encoding/json-fields.js';
+import { ServiceError } from '../lib/errors/service-error.js';
 
 /** Whose tokens count. */
 export interface TokenIssuers {

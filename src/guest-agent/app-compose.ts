@@ -1,10 +1,10 @@
-import { sha256 } from '../crypto/sha256.js';
-import { MAX_COMPOSE_BYTES } from '../encoding/compose-limits.js';
-import type { JsonFields } from '../encoding/json-fields.js';
-import { decodeExactText } from '../encoding/text.js';
-import { ConfigError } from '../errors/config-error.js';
-import { readOrThrow } from '../errors/format-error.js';
-import { parseJsonDocument } from './json-document.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { MAX_COMPOSE_BYTES } from '../lib/encoding/compose-limits.js';
+import type { JsonFields } from '../lib/encoding/json-fields.js';
+import { decodeExactText } from '../lib/encoding/text.js';
+import { ConfigError } from '../lib/errors/config-error.js';
+import { readOrThrow } from '../lib/errors/format-error.js';
+import { parseJsonDocument } from '../client/json-document.js';
 
 export { MAX_COMPOSE_BYTES };
 

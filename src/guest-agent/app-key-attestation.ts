@@ -1,4 +1,4 @@
-import { Recent } from '../cache/recent.js';
+import { Recent } from '../lib/async/recent.js';
 import { ownRequester } from './requester.js';
 import { type KeyAlgorithm, parseKeyAlgorithm } from './key-algorithm.js';
 import type { QuoteAnswer, Quoter } from './quote.js';

@@ -1,6 +1,6 @@
 import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
 import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.js';
 import type { Quoter } from './quote.js';
 

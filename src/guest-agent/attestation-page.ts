@@ -3,10 +3,10 @@ import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import type { TeeVariant } from '../attestation/tee-variant.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
-import { Recent } from '../cache/recent.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../crypto/report-data.js';
-import { invalidArgument, RateLimitedError } from '../errors/service-error.js';
-import type { AppInfo } from '../x509/app-info-extension.js';
+import { Recent } from '../lib/async/recent.js';
+import { REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/report-data.js';
+import { invalidArgument, RateLimitedError } from '../lib/errors/service-error.js';
+import type { AppInfo } from '../lib/x509/app-info-extension.js';
 import { ownRequester } from './requester.js';
 import { ownAppInfo } from './own-app-info.js';
 

@@ -1,4 +1,4 @@
-import { certificateEnd } from '../x509/certificate-end.js';
+import { certificateEnd } from '../lib/x509/certificate-end.js';
 import type { TlsKeys } from './tls-key.js';
 
 /** The certificate that Info returns as `app_cert` (spec/guest-agent.md section 6.5). */

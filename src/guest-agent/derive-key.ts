@@ -1,10 +1,10 @@
-import { BoundedMap } from '../cache/bounded-map.js';
-import { ed25519Key } from '../crypto/ed25519.js';
-import { hkdfSha256 } from '../crypto/hkdf.js';
-import { secp256k1PublicKey } from '../crypto/secp256k1.js';
-import { signPurpose } from '../crypto/sign-message.js';
-import { invalidArgument } from '../errors/service-error.js';
-import type { AppKeys } from './app-keys.js';
+import { BoundedMap } from '../lib/async/bounded-map.js';
+import { ed25519Key } from '../lib/crypto/ed25519.js';
+import { hkdfSha256 } from '../lib/crypto/hkdf.js';
+import { secp256k1PublicKey } from '../lib/crypto/secp256k1.js';
+import { signPurpose } from '../lib/crypto/sign-message.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
+import type { AppKeys } from '../client/app-keys.js';
 import { type KeyAlgorithm, parseKeyAlgorithm } from './key-algorithm.js';
 
 export interface KeyRequest {

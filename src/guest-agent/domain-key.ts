@@ -1,10 +1,10 @@
-import { BoundedMap } from '../cache/bounded-map.js';
-import { ed25519Key } from '../crypto/ed25519.js';
-import { HKDF_SALT, hkdfSha256 } from '../crypto/hkdf.js';
+import { BoundedMap } from '../lib/async/bounded-map.js';
+import { ed25519Key } from '../lib/crypto/ed25519.js';
+import { HKDF_SALT, hkdfSha256 } from '../lib/crypto/hkdf.js';
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { isSecp256k1Scalar, secp256k1PublicKey, signSecp256k1Recoverable } from '../crypto/secp256k1.js';
-import { invalidArgument } from '../errors/service-error.js';
-import type { AppKeys } from './app-keys.js';
+import { isSecp256k1Scalar, secp256k1PublicKey, signSecp256k1Recoverable } from '../lib/crypto/secp256k1.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
+import type { AppKeys } from '../client/app-keys.js';
 import type { KeyAlgorithm } from './key-algorithm.js';
 
 export interface DomainKeyRequest {

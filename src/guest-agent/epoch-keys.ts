@@ -1,8 +1,8 @@
-import { BoundedMap } from '../cache/bounded-map.js';
-import { perObject } from '../cache/per-object.js';
-import { Recent } from '../cache/recent.js';
-import { invalidArgument } from '../errors/service-error.js';
-import type { AppKeys } from './app-keys.js';
+import { BoundedMap } from '../lib/async/bounded-map.js';
+import { perObject } from '../lib/async/per-object.js';
+import { Recent } from '../lib/async/recent.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
+import type { AppKeys } from '../client/app-keys.js';
 import { type AppKey, createKeyDeriver, type KeyRequest } from './derive-key.js';
 import { createDomainKeyDeriver, type DomainKey, type DomainKeyRequest } from './domain-key.js';
 

@@ -1,7 +1,7 @@
 import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
 import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.js';
 import { gpuBindingReportData, gpuNonce } from '../attestation/gpu/binding.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 
 /** Length of a nonce, of a verifier's challenge, and of the hash of a session key. */
 const LENGTH = 32;

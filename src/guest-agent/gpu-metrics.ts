@@ -1,5 +1,5 @@
 import type { GpuReading } from '../attestation/evidence/gpu-source.js';
-import { gauge, type Metric } from '../metrics/metric.js';
+import { gauge, type Metric } from '../lib/metrics/metric.js';
 import type { GpuSample } from './gpu-sampler.js';
 
 /** The GPUs' figures under upstream's names (spec/guest-agent.md section 9.2). A missing figure has no sample. */

@@ -1,6 +1,6 @@
 import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
 import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.js';
-import { ServiceError } from '../errors/service-error.js';
+import { ServiceError } from '../lib/errors/service-error.js';
 import { type AttestationPage, page, type PageFacts, tooMuchAsked } from './attestation-page.js';
 import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.js';
 

@@ -1,5 +1,5 @@
 import type { GpuFigures, GpuSource } from '../attestation/evidence/gpu-source.js';
-import { messageChain } from '../errors/base.js';
+import { messageChain } from '../lib/errors/base.js';
 
 /** The last reading of the GPUs (spec/guest-agent.md section 10). */
 export interface GpuSample extends GpuFigures {

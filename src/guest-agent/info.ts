@@ -1,12 +1,12 @@
 import { tdxEventJson } from '../attestation/event-log/tdx-event-json.js';
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { Recent } from '../cache/recent.js';
+import { Recent } from '../lib/async/recent.js';
 import { tdReportOf } from '../attestation/tdx/quote.js';
-import { REPORT_DATA_LENGTH } from '../crypto/report-data.js';
-import { hex } from '../encoding/hex.js';
-import { utf8 } from '../encoding/utf8.js';
-import type { AppInfo } from '../x509/app-info-extension.js';
+import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.js';
+import { hex } from '../lib/encoding/hex.js';
+import { utf8 } from '../lib/encoding/utf8.js';
+import type { AppInfo } from '../lib/x509/app-info-extension.js';
 import type { AppCompose } from './app-compose.js';
 import { ownRequester } from './requester.js';
 import { ownAppInfo } from './own-app-info.js';

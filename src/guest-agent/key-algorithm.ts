@@ -1,4 +1,4 @@
-import { invalidArgument } from '../errors/service-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 
 export type KeyAlgorithm = 'secp256k1' | 'ed25519';
 

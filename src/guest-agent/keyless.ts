@@ -1,6 +1,6 @@
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { invalidArgument } from '../errors/service-error.js';
-import type { WantedCertificate } from './cert-signer.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
+import type { WantedCertificate } from '../client/cert-signer.js';
 import type { Quoter } from './quote.js';
 import type { TlsKeys } from './tls-key.js';
 

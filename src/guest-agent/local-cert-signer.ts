@@ -1,11 +1,11 @@
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
-import { p256KeyFromPem } from '../crypto/p256-pem.js';
-import { loadCertificateAuthority, uncheckedSigner } from '../x509/certificate-authority.js';
-import { certificatePem } from '../x509/pem.js';
-import { issueAppLeaf } from '../x509/profiles.js';
-import { defaultValidity, type Validity } from '../x509/validity.js';
-import type { CertSigner, WantedCertificate } from './cert-signer.js';
+import { p256KeyFromPem } from '../lib/crypto/p256-pem.js';
+import { loadCertificateAuthority, uncheckedSigner } from '../lib/x509/certificate-authority.js';
+import { certificatePem } from '../lib/x509/pem.js';
+import { issueAppLeaf } from '../lib/x509/profiles.js';
+import { defaultValidity, type Validity } from '../lib/x509/validity.js';
+import type { CertSigner, WantedCertificate } from '../client/cert-signer.js';
 import { ownAppInfo } from './own-app-info.js';
 
 export interface LocalCertSignerOptions {

@@ -1,7 +1,7 @@
 import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { AdmitEvent, EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { bytesInCertificate } from '../attestation/wire/events-in-certificate.js';
-import { invalidArgument, ServiceError } from '../errors/service-error.js';
+import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
 /** Longest event name in bytes of UTF-8. */

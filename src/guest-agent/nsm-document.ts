@@ -1,5 +1,5 @@
 import type { EvidenceOptions, EvidenceSource, NsmRequest } from '../attestation/evidence/evidence-source.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import { hasTdx } from './quote.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 

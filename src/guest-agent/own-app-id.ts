@@ -1,6 +1,6 @@
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { Recent } from '../cache/recent.js';
-import { REPORT_DATA_LENGTH } from '../crypto/report-data.js';
+import { Recent } from '../lib/async/recent.js';
+import { REPORT_DATA_LENGTH } from '../lib/crypto/report-data.js';
 import { ownAppInfo } from './own-app-info.js';
 import { ownRequester } from './requester.js';
 

@@ -1,4 +1,4 @@
-import type { AppInfo } from '../x509/app-info-extension.js';
+import type { AppInfo } from '../lib/x509/app-info-extension.js';
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
 

@@ -1,5 +1,5 @@
 import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
-import { certificateEnd } from '../x509/certificate-end.js';
+import { certificateEnd } from '../lib/x509/certificate-end.js';
 import type { AppCompose } from './app-compose.js';
 import type { GetAttestationPage } from './attestation-page.js';
 import type { ContainerSummary } from './containers.js';

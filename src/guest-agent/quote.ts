@@ -3,7 +3,7 @@ import type { Attestation, TdxEvent } from '../attestation/evidence/attestation.
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
-import { paddedReportData } from '../crypto/report-data.js';
+import { paddedReportData } from '../lib/crypto/report-data.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
 /** The answer of GetQuote (spec/guest-agent.md section 6.3). */

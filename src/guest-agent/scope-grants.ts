@@ -1,6 +1,6 @@
-import type { Scope } from '../caller/scope.js';
-import { hex } from '../encoding/hex.js';
-import { ServiceError } from '../errors/service-error.js';
+import type { Scope } from '../http/caller/scope.js';
+import { hex } from '../lib/encoding/hex.js';
+import { ServiceError } from '../lib/errors/service-error.js';
 import { ownIssuer, scopesOfToken } from './access-token.js';
 import type { DomainKeyDeriver } from './domain-key.js';
 

@@ -1,7 +1,7 @@
-import { decodeEnvelope, type Envelope } from '../crypto/sealed-env/envelope.js';
-import { checkAllowed, decodeVariables, type Variables } from '../crypto/sealed-env/variables.js';
-import { FormatError } from '../errors/format-error.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { decodeEnvelope, type Envelope } from '../lib/crypto/sealed-env/envelope.js';
+import { checkAllowed, decodeVariables, type Variables } from '../lib/crypto/sealed-env/variables.js';
+import { FormatError } from '../lib/errors/format-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppCompose } from './app-compose.js';
 import type { EpochKeys, KeysOfEpochs } from './epoch-keys.js';
 
@@ -30,7 +30,7 @@ export async function openSealedEnv(file: Uint8Array, inputs: SealedEnvInputs): 
 }
 
 async function decrypt(envelope: Envelope, inputs: SealedEnvInputs): Promise<Uint8Array> {
-  const { open } = await import('../crypto/sealed-env/cipher.js');
+  const { open } = await import('../lib/crypto/sealed-env/cipher.js');
   for await (const secret of candidateKeys(envelope, inputs)) {
     if (secret?.length !== 32)
       throw new FormatError(

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { type Ed25519Key, ed25519Key } from '../crypto/ed25519.js';
-import { secp256k1PublicKey, signSecp256k1 } from '../crypto/secp256k1.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { type Ed25519Key, ed25519Key } from '../lib/crypto/ed25519.js';
+import { secp256k1PublicKey, signSecp256k1 } from '../lib/crypto/secp256k1.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppKey, KeyDeriver } from './derive-key.js';
 import { type KeyAlgorithm, parseSignAlgorithm, type SignAlgorithm } from './key-algorithm.js';
 

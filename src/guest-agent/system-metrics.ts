@@ -1,4 +1,4 @@
-import { gauge, type Labels, type Metric } from '../metrics/metric.js';
+import { gauge, type Labels, type Metric } from '../lib/metrics/metric.js';
 import type { Disk, SystemFigures } from './machine.js';
 
 /** The machine's figures under the names that existing dashboards read (spec/guest-agent.md section 9.2). */

@@ -1,7 +1,7 @@
 import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
-import { rawReportData, REPORT_DATA_TAG, taggedReportData } from '../crypto/report-data.js';
-import { isReportDataHash } from '../crypto/report-data-hash.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { rawReportData, REPORT_DATA_TAG, taggedReportData } from '../lib/crypto/report-data.js';
+import { isReportDataHash } from '../lib/crypto/report-data-hash.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import type { Quoter } from './quote.js';
 
 /** Content and hashing for a Tappd quote (spec/guest-agent.md section 7). */

@@ -1,11 +1,11 @@
 import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { type P256Key, p256ChildKey, randomP256Key } from '../crypto/p256.js';
-import { p256KeyToPem } from '../crypto/p256-pem.js';
-import { certificateReportData } from '../crypto/report-data.js';
-import { invalidArgument } from '../errors/service-error.js';
-import { withContext } from '../errors/with-context.js';
-import { LAST_SECOND } from '../x509/validity.js';
-import type { CertSigner, WantedCertificate } from './cert-signer.js';
+import { type P256Key, p256ChildKey, randomP256Key } from '../lib/crypto/p256.js';
+import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
+import { certificateReportData } from '../lib/crypto/report-data.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
+import { withContext } from '../lib/errors/with-context.js';
+import { LAST_SECOND } from '../lib/x509/validity.js';
+import type { CertSigner, WantedCertificate } from '../client/cert-signer.js';
 
 /** A key with its certificate chain, as returned by GetTlsKey and Tappd.DeriveKey. */
 export interface TlsKey {

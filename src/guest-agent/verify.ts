@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
-import { verifyEd25519 } from '../crypto/ed25519.js';
-import { KeyMaterialError } from '../crypto/key-error.js';
-import { verifySecp256k1 } from '../crypto/secp256k1.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { verifyEd25519 } from '../lib/crypto/ed25519.js';
+import { KeyMaterialError } from '../lib/crypto/key-error.js';
+import { verifySecp256k1 } from '../lib/crypto/secp256k1.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import { parseSignAlgorithm } from './key-algorithm.js';
 
 export interface VerifyRequest {

@@ -1,5 +1,5 @@
-import type { Shares } from '../caller/shares.js';
-import { PayloadTooLargeError, ServiceError } from '../errors/service-error.js';
+import type { Shares } from './caller/shares.js';
+import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.js';
 import { BodyClaim } from './body-claim.js';
 import type { Call } from './call.js';
 import type { HttpRequest } from './connection.js';

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import { isIP } from 'node:net';
-import { ServiceError } from '../errors/service-error.js';
+import { ServiceError } from '../lib/errors/service-error.js';
 import type { Exchange } from './exchange.js';
 import type { Pipeline } from './pipeline.js';
 import { encodePrpcErrorJson } from './prpc/encode-error.js';

@@ -1,5 +1,5 @@
-import { messageChain } from '../errors/base.js';
-import { type Log, reasonOf } from '../log/log.js';
+import { messageChain } from '../lib/errors/base.js';
+import { type Log, reasonOf } from '../lib/log/log.js';
 import type { Audit } from './audit-record.js';
 
 /** What balancers, kubelets and Prometheus call every few seconds. */

@@ -1,8 +1,8 @@
-import { unattested } from '../caller/caller.js';
-import type { Caller, CallerEvidence } from '../caller/caller.js';
-import type { TlsSession } from '../caller/tls-session.js';
-import { ServiceError } from '../errors/service-error.js';
-import { Trace } from '../log/trace.js';
+import { unattested } from './caller/caller.js';
+import type { Caller, CallerEvidence } from './caller/caller.js';
+import type { TlsSession } from './caller/tls-session.js';
+import { ServiceError } from '../lib/errors/service-error.js';
+import { Trace } from '../lib/log/trace.js';
 import type { BodyClaim } from './body-claim.js';
 import type { Connection, HttpResponse } from './connection.js';
 import type { CallContext, Door } from './method.js';

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Http2ServerResponse } from 'node:http2';
-import type { Caller, Peer } from '../caller/caller.js';
-import type { TlsSession } from '../caller/tls-session.js';
+import type { Caller, Peer } from './caller/caller.js';
+import type { TlsSession } from './caller/tls-session.js';
 import { type Http2Request, Http2Response } from './http2-messages.js';
 
 export type HttpRequest = IncomingMessage | Http2Request;
@@ -16,7 +16,7 @@ export function nodeResponse(response: HttpResponse): NodeResponse {
 /** One accepted connection, as request handlers see it. */
 export interface Connection {
   readonly peer: Peer;
-  /** Key under which limits for one peer count this connection (src/caller/peer-key.ts). */
+  /** Key under which limits for one peer count this connection (src/http/caller/peer-key.ts). */
   readonly peerKey: string;
   /** True once the caller's evidence was verified. */
   readonly attested: boolean;

@@ -1,12 +1,12 @@
-import { AppraisalError } from '../errors/appraisal-error.js';
-import { DstackError, joinMessages } from '../errors/base.js';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
-import type { EvidenceSourceCode } from '../errors/evidence-source-error.js';
-import { isOutage } from '../errors/outage.js';
-import { ImageUnavailable, type PolicyCode, PolicyError } from '../errors/policy-error.js';
-import { PayloadTooLargeError, ServiceError } from '../errors/service-error.js';
-import type { ServiceCode } from '../errors/service-error.js';
-import { VerificationError } from '../errors/verification-error.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { DstackError, joinMessages } from '../lib/errors/base.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import type { EvidenceSourceCode } from '../lib/errors/evidence-source-error.js';
+import { isOutage } from '../lib/errors/outage.js';
+import { ImageUnavailable, type PolicyCode, PolicyError } from '../lib/errors/policy-error.js';
+import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.js';
+import type { ServiceCode } from '../lib/errors/service-error.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
 
 /** An error code of the Connect protocol, as written in answers (https://connectrpc.com/docs/protocol#error-codes). */
 export type ConnectCode =

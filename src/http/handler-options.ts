@@ -1,12 +1,12 @@
 import type { DescService } from '@bufbuild/protobuf';
-import type { Caller } from '../caller/caller.js';
-import type { WatchShares } from '../caller/shares.js';
-import type { ServiceCode } from '../errors/service-error.js';
+import type { Caller } from './caller/caller.js';
+import type { WatchShares } from './caller/shares.js';
+import type { ServiceCode } from '../lib/errors/service-error.js';
 import type { AccessTable } from './access.js';
 import type { Audit } from './audit-record.js';
 import type { BrowserRules } from './browser-door.js';
 import type { MethodBinding } from './method.js';
-import type { PlainRoute } from './plain-route.js';
+import type { PlainRoute } from './rest/plain-route.js';
 import type { ScopeRules } from './scope-gate.js';
 import type { StreamBinding } from './server-stream.js';
 

@@ -1,6 +1,6 @@
 import type { DescMessage, DescMethod, DescMethodUnary, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
-import type { Caller, CallerEvidence } from '../caller/caller.js';
-import type { TlsSession } from '../caller/tls-session.js';
+import type { Caller, CallerEvidence } from './caller/caller.js';
+import type { TlsSession } from './caller/tls-session.js';
 
 /** The protocol of a call; for audit and metrics only, never for decisions. */
 export type Door = 'connect' | 'grpc' | 'grpc-web' | 'prpc' | 'plain';

@@ -1,10 +1,10 @@
 import { randomUUID } from 'node:crypto';
-import { peerText } from '../caller/caller.js';
-import type { Caller } from '../caller/caller.js';
-import type { Shares } from '../caller/shares.js';
-import { ServiceError } from '../errors/service-error.js';
-import { withContext } from '../errors/with-context.js';
-import { REQUEST_ID, withTrace } from '../log/trace.js';
+import { peerText } from './caller/caller.js';
+import type { Caller } from './caller/caller.js';
+import type { Shares } from './caller/shares.js';
+import { ServiceError } from '../lib/errors/service-error.js';
+import { withContext } from '../lib/errors/with-context.js';
+import { REQUEST_ID, withTrace } from '../lib/log/trace.js';
 import type { AccessTable } from './access.js';
 import { Call } from './call.js';
 import type { Connection, HttpResponse } from './connection.js';

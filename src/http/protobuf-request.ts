@@ -1,7 +1,7 @@
 import type { DescField, DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { fromBinary, ScalarType } from '@bufbuild/protobuf';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
-import { invalidArgument } from '../errors/service-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import type { UnreadData } from './unread-data.js';
 
 /**

@@ -1,4 +1,4 @@
-import { Shares } from '../caller/shares.js';
+import { Shares } from './caller/shares.js';
 import { ANONYMOUS } from './access.js';
 import type { Access, AccessTable } from './access.js';
 import type { BodyLimits } from './body.js';
@@ -13,8 +13,8 @@ import { DEFAULT_HANDLER_LIMITS } from './handler-options.js';
 import type { HandlerLimits, HandlerOptions } from './handler-options.js';
 import { sendNotFound } from './not-found.js';
 import { Pipeline } from './pipeline.js';
-import { PlainDoor } from './plain-door.js';
-import { PrpcDoor } from './prpc-door.js';
+import { PlainDoor } from './rest/handler.js';
+import { PrpcDoor } from './prpc/handler.js';
 import { parseTarget } from './request-target.js';
 import { Responder } from './respond.js';
 import { ScopeGate } from './scope-gate.js';

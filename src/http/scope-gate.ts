@@ -1,4 +1,4 @@
-import { ServiceError } from '../errors/service-error.js';
+import { ServiceError } from '../lib/errors/service-error.js';
 import { headerValue } from './exchange.js';
 import type { Exchange } from './exchange.js';
 import type { Pipeline } from './pipeline.js';

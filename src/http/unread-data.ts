@@ -1,7 +1,7 @@
 import type { DescField, DescMethodUnary, Message } from '@bufbuild/protobuf';
 import { isFieldSet } from '@bufbuild/protobuf';
-import { hex } from '../encoding/hex.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { hex } from '../lib/encoding/hex.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 
 /** Longest part of an unknown name that an error repeats, in characters. */
 const MAX_ECHO = 64;

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Writable } from 'node:stream';
-import type { Shares } from '../caller/shares.js';
+import type { Shares } from './caller/shares.js';
 import { BodyClaim } from './body-claim.js';
 import type { Connection, HttpResponse } from './connection.js';
 import { Http2Response } from './http2-messages.js';

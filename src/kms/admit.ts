@@ -3,9 +3,9 @@ import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { MeasurementView } from '../attestation/evidence/measurements.js';
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { AppraisalError } from '../errors/appraisal-error.js';
-import type { PolicyError } from '../errors/policy-error.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import type { PolicyError } from '../lib/errors/policy-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import type {
   AppAuthorizer,
   AppOperation,
@@ -14,7 +14,7 @@ import type {
   KmsOperation,
   WantedEpochs,
 } from './app-authorizer.js';
-import { CollateralError } from '../errors/collateral-error.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
 import { callerBootInfo } from './caller-boot-info.js';
 import { denialInContext, isDenial } from './denial.js';
 import type { ImageRules } from '../attestation/appraisal/known-images.js';

@@ -1,9 +1,9 @@
 import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
 import { decodeAttestation } from '../attestation/wire/decode.js';
-import { sha256 } from '../crypto/sha256.js';
-import { hex, parseHex } from '../encoding/hex.js';
-import { isJsonObject } from '../encoding/json-fields.js';
-import { DstackError } from '../errors/base.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { hex, parseHex } from '../lib/encoding/hex.js';
+import { isJsonObject } from '../lib/encoding/json-fields.js';
+import { DstackError } from '../lib/errors/base.js';
 
 /** The answer of Bootstrap, with the values to register with the policy. */
 export interface BootstrapInfo {

@@ -1,10 +1,10 @@
 import type { MeasurementView } from '../attestation/evidence/measurements.js';
 import { type BootInfo, bootInfo } from '../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { perObject } from '../cache/per-object.js';
-import { invalidArgument } from '../errors/service-error.js';
-import { VerificationError } from '../errors/verification-error.js';
-import { withContext } from '../errors/with-context.js';
+import { perObject } from '../lib/async/per-object.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
+import { withContext } from '../lib/errors/with-context.js';
 
 /** By the evidence of a connection, for callers that send no VM configuration. */
 const embedded: Readonly<Record<MeasurementView, (verified: VerifiedAttestation) => BootInfo>> = {

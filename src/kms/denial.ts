@@ -1,7 +1,7 @@
-import { AppraisalError } from '../errors/appraisal-error.js';
-import { PolicyError } from '../errors/policy-error.js';
-import { ServiceError } from '../errors/service-error.js';
-import { withContext } from '../errors/with-context.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { PolicyError } from '../lib/errors/policy-error.js';
+import { ServiceError } from '../lib/errors/service-error.js';
+import { withContext } from '../lib/errors/with-context.js';
 
 /** True when the policy clearly refused, as opposed to not answering. */
 export function isDenial(error: unknown): error is AppraisalError | PolicyError {

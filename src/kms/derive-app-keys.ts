@@ -1,9 +1,9 @@
-import { BoundedMap } from '../cache/bounded-map.js';
-import { HKDF_SALT, hkdfSha256 } from '../crypto/hkdf.js';
-import { dhSecret, type P256Key, p256ChildKey } from '../crypto/p256.js';
-import { uint32 } from '../encoding/bytes.js';
-import { K256Key, SIGNED_MESSAGE_PREFIX, signMessage } from '../crypto/sign-message.js';
-import { x25519PublicKey } from '../crypto/x25519.js';
+import { BoundedMap } from '../lib/async/bounded-map.js';
+import { HKDF_SALT, hkdfSha256 } from '../lib/crypto/hkdf.js';
+import { dhSecret, type P256Key, p256ChildKey } from '../lib/crypto/p256.js';
+import { uint32 } from '../lib/encoding/bytes.js';
+import { K256Key, SIGNED_MESSAGE_PREFIX, signMessage } from '../lib/crypto/sign-message.js';
+import { x25519PublicKey } from '../lib/crypto/x25519.js';
 import type { RootEpoch } from './root-keys.js';
 
 const APP_KEY = Buffer.from('app-key');

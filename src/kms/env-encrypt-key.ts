@@ -1,8 +1,8 @@
-import { BoundedMap } from '../cache/bounded-map.js';
-import { SIGNED_MESSAGE_PREFIX, signMessage, signTimestampedMessage } from '../crypto/sign-message.js';
-import { uint32 } from '../encoding/bytes.js';
-import { hex } from '../encoding/hex.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { BoundedMap } from '../lib/async/bounded-map.js';
+import { SIGNED_MESSAGE_PREFIX, signMessage, signTimestampedMessage } from '../lib/crypto/sign-message.js';
+import { uint32 } from '../lib/encoding/bytes.js';
+import { hex } from '../lib/encoding/hex.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppAuthorizer, KeyEpochs } from './app-authorizer.js';
 import { explainOutage } from './denial.js';
 import type { Keyring } from './keyring.js';

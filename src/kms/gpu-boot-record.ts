@@ -3,9 +3,9 @@ import { measuredEvents } from '../attestation/evidence/measured-events.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { gpuBootEvent } from '../attestation/gpu/boot-event.js';
 import { MAX_SENT_BOOT_RECORD, readBootRecord } from '../attestation/gpu/boot-record.js';
-import { AppraisalError } from '../errors/appraisal-error.js';
-import { invalidArgument } from '../errors/service-error.js';
-import { VerificationError } from '../errors/verification-error.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
 
 /**
  * `info` with the versions of the caller's GPUs, if the machine measured the hash of `record`. Any other record counts as

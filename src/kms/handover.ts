@@ -1,5 +1,5 @@
-import { AppraisalError } from '../errors/appraisal-error.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 
 /**
  * When root keys may leave for another KMS that the policy lists. `window`: only while an administrator has opened the

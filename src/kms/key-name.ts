@@ -1,4 +1,4 @@
-import { invalidArgument } from '../errors/service-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 
 const MAX_BYTES = 256;
 

@@ -1,6 +1,6 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
-import { hex } from '../encoding/hex.js';
-import { PolicyError } from '../errors/policy-error.js';
+import { hex } from '../lib/encoding/hex.js';
+import { PolicyError } from '../lib/errors/policy-error.js';
 import {
   type AppAuthorizer,
   type Authorization,

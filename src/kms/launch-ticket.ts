@@ -1,8 +1,8 @@
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
-import { sha256 } from '../crypto/sha256.js';
-import { hex } from '../encoding/hex.js';
-import { PolicyError } from '../errors/policy-error.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { hex } from '../lib/encoding/hex.js';
+import { PolicyError } from '../lib/errors/policy-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 
 /** Bytes. Policies list hashes for everybody to see, so a short ticket could be guessed. */
 const SHORTEST = 32;

@@ -1,15 +1,15 @@
 import { createHmac } from 'node:crypto';
-import { hkdfSha256 } from '../crypto/hkdf.js';
-import { recoverSecp256k1 } from '../crypto/secp256k1.js';
+import { hkdfSha256 } from '../lib/crypto/hkdf.js';
+import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
 import {
   K256Key,
   messageDigest,
   signMessage,
   signTimestampedMessage,
   timestampedMessageDigest,
-} from '../crypto/sign-message.js';
-import { hex, parseHex } from '../encoding/hex.js';
-import { DstackError } from '../errors/base.js';
+} from '../lib/crypto/sign-message.js';
+import { hex, parseHex } from '../lib/encoding/hex.js';
+import { DstackError } from '../lib/errors/base.js';
 
 /** Where an audit log stood at a time. Byte fields are lower-case hex. */
 export interface LogPosition {

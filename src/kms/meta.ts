@@ -1,4 +1,4 @@
-import { Recent } from '../cache/recent.js';
+import { Recent } from '../lib/async/recent.js';
 import type { AppAuthorizer, AuthorizerInfo } from './app-authorizer.js';
 import type { BackupPolicy } from './backup/holders.js';
 import { type BootstrapInfo, parseBootstrapInfo } from './bootstrap-info.js';

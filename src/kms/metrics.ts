@@ -1,6 +1,6 @@
 import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
-import { Counter } from '../metrics/counter.js';
-import type { Metric } from '../metrics/metric.js';
+import { Counter } from '../lib/metrics/counter.js';
+import type { Metric } from '../lib/metrics/metric.js';
 
 const PLATFORMS = Object.keys(PLATFORM_NAMES);
 

@@ -1,9 +1,9 @@
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
 import { decodeSentEvidence, evidenceInCertificate } from '../attestation/ra-tls/sent-evidence.js';
-import { hex } from '../encoding/hex.js';
-import { DstackError } from '../errors/base.js';
-import { parsePemChain } from '../x509/pem.js';
+import { hex } from '../lib/encoding/hex.js';
+import { DstackError } from '../lib/errors/base.js';
+import { parsePemChain } from '../lib/x509/pem.js';
 import { type AppAuthorizer, forwardingTo } from './app-authorizer.js';
 import { OWN_VIEW } from './own-evidence.js';
 

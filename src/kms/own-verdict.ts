@@ -4,9 +4,9 @@ import type { AttestationVerifier } from '../attestation/evidence/attestation-ve
 import type { Attestation } from '../attestation/evidence/attestation.js';
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { AppraisalError } from '../errors/appraisal-error.js';
-import { CollateralError } from '../errors/collateral-error.js';
-import { ServiceError } from '../errors/service-error.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
+import { ServiceError } from '../lib/errors/service-error.js';
 import type { AppAuthorizer } from './app-authorizer.js';
 import { NO_REPORT_DATA, type OwnEvidence, ownBootInfo } from './own-evidence.js';
 

@@ -1,5 +1,5 @@
-import { hex } from '../encoding/hex.js';
-import { KeyStoreError } from '../errors/key-store-error.js';
+import { hex } from '../lib/encoding/hex.js';
+import { KeyStoreError } from '../lib/errors/key-store-error.js';
 import { withoutRoot } from './epochs/stored-roots.js';
 import type { KeyStore, StoredKeySet } from './key-store.js';
 import { loadEarlierRoots, loadRootKeys } from './load-root-keys.js';

@@ -1,10 +1,10 @@
-import { KeyStoreError } from '../errors/key-store-error.js';
-import { loadCertificateAuthority } from '../x509/certificate-authority.js';
-import type { CertificateAuthority } from '../x509/certificate-authority.js';
-import { certificateEnd } from '../x509/certificate-end.js';
-import { certificatePem } from '../x509/pem.js';
-import { issueRootCa, issueTempCa } from '../x509/profiles.js';
-import { defaultValidity } from '../x509/validity.js';
+import { KeyStoreError } from '../lib/errors/key-store-error.js';
+import { loadCertificateAuthority } from '../lib/x509/certificate-authority.js';
+import type { CertificateAuthority } from '../lib/x509/certificate-authority.js';
+import { certificateEnd } from '../lib/x509/certificate-end.js';
+import { certificatePem } from '../lib/x509/pem.js';
+import { issueRootCa, issueTempCa } from '../lib/x509/profiles.js';
+import { defaultValidity } from '../lib/x509/validity.js';
 import type { CertificateFile, KeyStore } from './key-store.js';
 import type { OwnEvidence } from './own-evidence.js';
 import type { RootKeys } from './root-keys.js';

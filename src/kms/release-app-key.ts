@@ -1,7 +1,7 @@
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { AppraisalError } from '../errors/appraisal-error.js';
-import { withContext } from '../errors/with-context.js';
-import { invalidArgument } from '../errors/service-error.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { withContext } from '../lib/errors/with-context.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import { admit, type AdmissionRules } from './admit.js';
 import type { KeyEpochs, WantedEpochs } from './app-authorizer.js';
 import type { Keyring } from './keyring.js';

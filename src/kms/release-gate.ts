@@ -1,5 +1,5 @@
 import type { TeeVariant } from '../attestation/tee-variant.js';
-import { AppraisalError } from '../errors/appraisal-error.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
 
 /** Platforms that an operator can exclude from key release, whatever the policy says (spec/kms.md section 2). */
 export interface ReleaseGates {

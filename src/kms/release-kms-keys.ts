@@ -1,8 +1,8 @@
-import type { P256Key } from '../crypto/p256.js';
-import { p256KeyToPem } from '../crypto/p256-pem.js';
-import { AppraisalError } from '../errors/appraisal-error.js';
-import { PolicyError } from '../errors/policy-error.js';
-import { invalidArgument } from '../errors/service-error.js';
+import type { P256Key } from '../lib/crypto/p256.js';
+import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { PolicyError } from '../lib/errors/policy-error.js';
+import { invalidArgument } from '../lib/errors/service-error.js';
 import { admit, type Admission, type AdmissionRules } from './admit.js';
 import type { Handover } from './handover.js';
 import type { Keyring } from './keyring.js';

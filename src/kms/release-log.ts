@@ -1,5 +1,5 @@
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import type { Validity } from '../x509/validity.js';
+import type { Validity } from '../lib/x509/validity.js';
 import type { Admission } from './admit.js';
 
 /** Record of an issued certificate: its holder can authenticate as `names` until `notAfter`. */

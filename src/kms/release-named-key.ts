@@ -1,6 +1,6 @@
-import { hkdfSha256 } from '../crypto/hkdf.js';
-import { ServiceError } from '../errors/service-error.js';
-import { withContext } from '../errors/with-context.js';
+import { hkdfSha256 } from '../lib/crypto/hkdf.js';
+import { ServiceError } from '../lib/errors/service-error.js';
+import { withContext } from '../lib/errors/with-context.js';
 import { admit } from './admit.js';
 import type { KeyEpochs, KeyNames } from './app-authorizer.js';
 import { keyNameBytes } from './key-name.js';

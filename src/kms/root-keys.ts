@@ -1,6 +1,6 @@
-import type { P256Key } from '../crypto/p256.js';
-import type { K256Key } from '../crypto/sign-message.js';
-import type { CertificateAuthority } from '../x509/certificate-authority.js';
+import type { P256Key } from '../lib/crypto/p256.js';
+import type { K256Key } from '../lib/crypto/sign-message.js';
+import type { CertificateAuthority } from '../lib/x509/certificate-authority.js';
 
 /** The root keys of one epoch (spec/epochs.md section 1). */
 export interface RootEpoch {

@@ -1,14 +1,14 @@
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForCertificate } from '../attestation/wire/strip.js';
-import type { P256Key } from '../crypto/p256.js';
-import { certificateReportData } from '../crypto/report-data.js';
-import { DstackError } from '../errors/base.js';
-import { parseCertificate } from '../x509/certificate.js';
-import { readEvidence } from '../x509/dstack-extensions.js';
-import type { CertificateIssuer } from '../x509/issue.js';
-import { certificatePem, parsePemChain } from '../x509/pem.js';
-import { issueKmsRpc } from '../x509/profiles.js';
-import { defaultValidity } from '../x509/validity.js';
+import type { P256Key } from '../lib/crypto/p256.js';
+import { certificateReportData } from '../lib/crypto/report-data.js';
+import { DstackError } from '../lib/errors/base.js';
+import { parseCertificate } from '../lib/x509/certificate.js';
+import { readEvidence } from '../lib/x509/dstack-extensions.js';
+import type { CertificateIssuer } from '../lib/x509/issue.js';
+import { certificatePem, parsePemChain } from '../lib/x509/pem.js';
+import { issueKmsRpc } from '../lib/x509/profiles.js';
+import { defaultValidity } from '../lib/x509/validity.js';
 import type { OwnEvidence } from './own-evidence.js';
 
 export interface RpcCertificateRequest {

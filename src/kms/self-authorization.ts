@@ -1,6 +1,6 @@
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
-import { Recent } from '../cache/recent.js';
-import { ServiceError } from '../errors/service-error.js';
+import { Recent } from '../lib/async/recent.js';
+import { ServiceError } from '../lib/errors/service-error.js';
 import type { AppAuthorizer, KmsOperation } from './app-authorizer.js';
 import { isDenial } from './denial.js';
 import type { OwnVerdict } from './own-verdict.js';

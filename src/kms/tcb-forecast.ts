@@ -7,11 +7,11 @@ import { collateralRequestOf } from '../attestation/dcap/pck-chain.js';
 import { isEarly } from '../attestation/dcap/tcb-recovery.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { parseQuote } from '../attestation/tdx/quote.js';
-import { sha256 } from '../crypto/sha256.js';
-import { hex } from '../encoding/hex.js';
-import { messageChain } from '../errors/base.js';
-import type { Log } from '../log/log.js';
-import { gauge, type Metric } from '../metrics/metric.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { hex } from '../lib/encoding/hex.js';
+import { messageChain } from '../lib/errors/base.js';
+import type { Log } from '../lib/log/log.js';
+import { gauge, type Metric } from '../lib/metrics/metric.js';
 
 const HOUR = 3_600;
 const DAY = 24 * HOUR;

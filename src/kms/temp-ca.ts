@@ -1,4 +1,4 @@
-import { p256KeyToPem } from '../crypto/p256-pem.js';
+import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
 import type { RootKeys } from './root-keys.js';
 import type { SelfAuthorization } from './self-authorization.js';
 

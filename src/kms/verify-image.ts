@@ -2,7 +2,7 @@ import { checkImage, type NamedImage } from '../attestation/appraisal/image.js';
 import type { ImageRules } from '../attestation/appraisal/known-images.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import type { Unchecked } from '../attestation/launch/tdx-launch.js';
-import { withContext } from '../errors/with-context.js';
+import { withContext } from '../lib/errors/with-context.js';
 
 /**
  * Checks that this machine was launched from the OS image it names (spec/kms.md section 14). The name itself is only a

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { NativeModuleError } from '../errors/native-module-error.js';
+import { NativeModuleError } from '../lib/errors/native-module-error.js';
 
 export const BUILD_HELP = 'run `npm run build:native` in the package directory (needs Linux and a C++ compiler)';
 

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { EvidenceSourceError, type EvidenceSourceCode } from '../errors/evidence-source-error.js';
-import { NativeModuleError } from '../errors/native-module-error.js';
+import { EvidenceSourceError, type EvidenceSourceCode } from '../lib/errors/evidence-source-error.js';
+import { NativeModuleError } from '../lib/errors/native-module-error.js';
 import { BUILD_HELP, defaultAddonPath } from './addon-path.js';
 import type { NativeBinding, OpenTpmRequest, TpmDevice, VsockListener, VsockListenRequest } from './binding.js';
 

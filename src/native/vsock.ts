@@ -1,7 +1,7 @@
 import { constants } from 'node:os';
 import { Socket } from 'node:net';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
-import { ListenError } from '../errors/listen-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { ListenError } from '../lib/errors/listen-error.js';
 import type { NativeBinding, VsockConnectRequest, VsockListener, VsockListenRequest } from './binding.js';
 
 /** Milliseconds until accept() is tried again after a failure, e.g. when out of file descriptors. */

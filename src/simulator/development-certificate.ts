@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
-import { buildCertificate, buildCrl } from '../x509/build.js';
-import { subjectNameDer } from '../x509/name.js';
-import { SIGNATURE_OID } from '../x509/oids.js';
-import type { CertificateSigner } from '../x509/signer.js';
+import { buildCertificate, buildCrl } from '../lib/x509/build.js';
+import { subjectNameDer } from '../lib/x509/name.js';
+import { SIGNATURE_OID } from '../lib/x509/oids.js';
+import type { CertificateSigner } from '../lib/x509/signer.js';
 import {
   authorityKeyIdentifier,
   basicConstraints,
@@ -10,8 +10,8 @@ import {
   KEY_USAGE,
   keyUsage,
   subjectKeyIdentifier,
-} from '../x509/standard-extensions.js';
-import type { ExtensionToWrite } from '../x509/standard-extensions.js';
+} from '../lib/x509/standard-extensions.js';
+import type { ExtensionToWrite } from '../lib/x509/standard-extensions.js';
 import type { SeededKey } from './seeded-keys.js';
 
 // Fixed, so that every process with the same seed has the same certificates byte for byte.

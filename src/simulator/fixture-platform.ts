@@ -3,7 +3,7 @@ import type { Attestation, PlatformEvidence } from '../attestation/evidence/atte
 import { teeVariantOf } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { decodeAttestation } from '../attestation/wire/decode.js';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { createFixtureSigner } from './fixture-signer.js';
 
 export interface FixtureOptions {

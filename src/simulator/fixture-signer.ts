@@ -6,7 +6,7 @@ import { parseNsmDocument } from '../attestation/nitro/document.js';
 import { productOf } from '../attestation/sev-snp/product.js';
 import { parseSnpReport } from '../attestation/sev-snp/report.js';
 import { parseQuote, type TdReport } from '../attestation/tdx/quote.js';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { createDevelopmentNsm } from './development-nsm.js';
 import { snpCertificateChain } from './snp-certificates.js';
 import { createDevelopmentSnpPki, DEFAULT_PRODUCT } from './snp-pki.js';

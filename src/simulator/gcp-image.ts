@@ -1,6 +1,6 @@
-import { sha256 } from '../crypto/sha256.js';
-import { cborBytes, cborMap, cborText, cborUint } from '../encoding/cbor-write.js';
-import { hex } from '../encoding/hex.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { cborBytes, cborMap, cborText, cborUint } from '../lib/encoding/cbor-write.js';
+import { hex } from '../lib/encoding/hex.js';
 
 /** An OS image for GCP, as its publisher describes it. */
 export interface DevelopmentGcpImage {

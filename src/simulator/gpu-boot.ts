@@ -1,6 +1,6 @@
-import { sha256 } from '../crypto/sha256.js';
-import { hex } from '../encoding/hex.js';
-import { parseCertificate } from '../x509/certificate.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { hex } from '../lib/encoding/hex.js';
+import { parseCertificate } from '../lib/x509/certificate.js';
 import type { DevelopmentChain } from './gpu-pki.js';
 import { DEVELOPMENT_DRIVER, DEVELOPMENT_VBIOS } from './gpu-report.js';
 

@@ -1,7 +1,7 @@
 import type { GpuRoots } from '../attestation/roots/nvidia-roots.js';
-import { integer, octetString, oid, sequence } from '../encoding/der-write.js';
-import { parseCertificate } from '../x509/certificate.js';
-import type { StatusQuestion } from '../x509/ocsp-request.js';
+import { integer, octetString, oid, sequence } from '../lib/encoding/der-write.js';
+import { parseCertificate } from '../lib/x509/certificate.js';
+import type { StatusQuestion } from '../lib/x509/ocsp-request.js';
 import { developmentCertificate } from './development-certificate.js';
 import { seededBytes, type SeededKey, seededKey } from './seeded-keys.js';
 

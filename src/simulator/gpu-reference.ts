@@ -1,7 +1,7 @@
 import { createHash, sign } from 'node:crypto';
-import { hex } from '../encoding/hex.js';
-import { parseXml, type XmlElement } from '../encoding/xml.js';
-import { canonicalXml } from '../encoding/xml-canonical.js';
+import { hex } from '../lib/encoding/hex.js';
+import { parseXml, type XmlElement } from '../lib/encoding/xml.js';
+import { canonicalXml } from '../lib/encoding/xml-canonical.js';
 import type { DevelopmentChain } from './gpu-pki.js';
 import { developmentMeasurement } from './gpu-report.js';
 

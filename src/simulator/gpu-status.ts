@@ -7,10 +7,10 @@ import {
   sequence,
   bitString,
   tlv,
-} from '../encoding/der-write.js';
-import { TAG } from '../encoding/der.js';
-import { certificateId } from '../x509/ocsp-request.js';
-import { PKIX_OID, SIGNATURE_OID } from '../x509/oids.js';
+} from '../lib/encoding/der-write.js';
+import { TAG } from '../lib/encoding/der.js';
+import { certificateId } from '../lib/x509/ocsp-request.js';
+import { PKIX_OID, SIGNATURE_OID } from '../lib/x509/oids.js';
 import type { IssuedCertificate } from './gpu-pki.js';
 
 export type DevelopmentStatus = 'good' | 'on-hold' | 'revoked' | 'unknown';

@@ -1,7 +1,7 @@
 import type { SnpReportVersion } from '../attestation/sev-snp/report.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { gcpUkiDigest } from '../attestation/launch/gcp-kernel.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 import type { DevelopmentApp } from './boot-events.js';
 import { createDevelopmentGcpTdx } from './gcp-tdx-platform.js';
 import { createDevelopmentNitro, developmentPcrs } from './nitro-platform.js';

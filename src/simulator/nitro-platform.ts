@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 import { createDevelopmentNsm } from './development-nsm.js';
 import { seededBytes } from './seeded-keys.js';
 

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { bootPcrDigest } from '../attestation/nitro/tpm-pcrs.js';
-import { sha256 } from '../crypto/sha256.js';
-import { cborBytes, cborMap, cborText, cborUint } from '../encoding/cbor-write.js';
-import { hex } from '../encoding/hex.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { cborBytes, cborMap, cborText, cborUint } from '../lib/encoding/cbor-write.js';
+import { hex } from '../lib/encoding/hex.js';
 
 /** The members of a VM configuration that name an OS image for EC2 (spec/attestation.md section 5.4). */
 export type AwsImageConfig = {

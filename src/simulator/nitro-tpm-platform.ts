@@ -2,7 +2,7 @@ import { replayRuntimeEvents } from '../attestation/event-log/replay.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { EVENT_PCR } from '../attestation/nitro/tpm-pcrs.js';
 import { wireFor } from '../attestation/wire/decode.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 import { createDevelopmentNsm } from './development-nsm.js';
 import { bootedNitroTpmPcrs } from './nitro-tpm-image.js';
 import { seededBytes } from './seeded-keys.js';

@@ -1,6 +1,14 @@
 import type { KeyObject } from 'node:crypto';
 import { type NsmDocument, PCR_MAP_NAMES } from '../attestation/nitro/document.js';
-import { cborArray, cborBytes, cborMap, cborNegative, cborNull, cborText, cborUint } from '../encoding/cbor-write.js';
+import {
+  cborArray,
+  cborBytes,
+  cborMap,
+  cborNegative,
+  cborNull,
+  cborText,
+  cborUint,
+} from '../lib/encoding/cbor-write.js';
 import { es384 } from './es384.js';
 
 /** Content of one document; the digest of PCRs is always SHA-384. */

@@ -1,8 +1,8 @@
 import { commandLineDigest } from '../attestation/launch/command-line.js';
 import { sha384 } from '../attestation/launch/sha384.js';
-import { sha256 } from '../crypto/sha256.js';
-import { cborArray, cborBytes, type CborItem, cborMap, cborText, cborUint } from '../encoding/cbor-write.js';
-import { hex } from '../encoding/hex.js';
+import { sha256 } from '../lib/crypto/sha256.js';
+import { cborArray, cborBytes, type CborItem, cborMap, cborText, cborUint } from '../lib/encoding/cbor-write.js';
+import { hex } from '../lib/encoding/hex.js';
 
 /** Version of `measurement.tdx.cbor`: 3 is that of the release candidates of dstack 0.6, 4 that of its releases. */
 export type TdxDocumentVersion = 3 | 4;

@@ -1,5 +1,5 @@
 import type { QuoteCollateral } from '../attestation/collateral.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
 
 export interface PccsAnswer {

@@ -1,7 +1,7 @@
-import { TAG } from '../encoding/der.js';
-import { integer, octetString, oid, sequence, tlv } from '../encoding/der-write.js';
+import { TAG } from '../lib/encoding/der.js';
+import { integer, octetString, oid, sequence, tlv } from '../lib/encoding/der-write.js';
 import { PCK_EXTENSION_OID } from '../attestation/tdx/pck-extension.js';
-import type { ExtensionToWrite } from '../x509/standard-extensions.js';
+import type { ExtensionToWrite } from '../lib/x509/standard-extensions.js';
 import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
 
 /**

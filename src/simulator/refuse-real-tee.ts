@@ -1,5 +1,5 @@
 import { lstatSync } from 'node:fs';
-import { EvidenceSourceError } from '../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 
 /** Linux files that show a real TEE on this machine (spec/attestation.md section 1). */
 export const TEE_DEVICE_PATHS: readonly string[] = [

@@ -2,7 +2,7 @@ import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SnpProduct } from '../attestation/sev-snp/product.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
-import { certificatePem } from '../x509/pem.js';
+import { certificatePem } from '../lib/x509/pem.js';
 import { createDevelopmentNitroPki } from './nitro-pki.js';
 import { developmentSnpRoot } from './snp-pki.js';
 import { createDevelopmentTdxPki } from './tdx-pki.js';

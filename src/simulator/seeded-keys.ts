@@ -1,7 +1,7 @@
 import { createECDH, createPrivateKey, createPublicKey, hkdfSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
 import { p256, p384 } from '@noble/curves/nist.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 
 /** Length of every development seed, in bytes. */
 const SEED_LENGTH = 32;

@@ -1,7 +1,7 @@
 import { vmConfigFields } from '../attestation/evidence/vm-config.js';
 import { snpLaunchDigest } from '../attestation/launch/snp-digest.js';
 import { parseSnpMeasurement } from '../attestation/launch/snp-document.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 import { snpLaunchDigest as undescribedDigest } from './snp-machine.js';
 
 export interface SnpBoot {

@@ -1,7 +1,7 @@
 import { TABLE_GUID } from '../attestation/sev-snp/certificate-table.js';
 import { hardwareId } from '../attestation/sev-snp/product.js';
-import { hex } from '../encoding/hex.js';
-import { certificatePem } from '../x509/pem.js';
+import { hex } from '../lib/encoding/hex.js';
+import { certificatePem } from '../lib/x509/pem.js';
 import { SNP_LEVELS } from './snp-machine.js';
 import type { DevelopmentSnpPki } from './snp-pki.js';
 

@@ -1,7 +1,7 @@
 import { hardwareId, type SnpProduct } from '../attestation/sev-snp/product.js';
 import type { Endorsement } from '../attestation/sev-snp/certificates.js';
-import { integer, tlv } from '../encoding/der-write.js';
-import type { ExtensionToWrite } from '../x509/standard-extensions.js';
+import { integer, tlv } from '../lib/encoding/der-write.js';
+import type { ExtensionToWrite } from '../lib/x509/standard-extensions.js';
 import { developmentCertificate, type DevelopmentAuthority } from './development-certificate.js';
 import { seededKey, type SeededKey } from './seeded-keys.js';
 import { developmentChipId, SNP_LEVELS } from './snp-machine.js';

@@ -6,7 +6,7 @@ import { machineShapeOf } from '../attestation/launch/acpi/shape.js';
 import { acpiDigests } from '../attestation/launch/acpi/tables.js';
 import { tdxImageOf } from '../attestation/launch/tdx-document.js';
 import { bootDigests, tdxMachineOf } from '../attestation/launch/tdx-registers.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 
 const sha384 = (bytes: Uint8Array | string): Uint8Array => new Uint8Array(createHash('sha384').update(bytes).digest());
 

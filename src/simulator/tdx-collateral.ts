@@ -1,7 +1,7 @@
 import type { CollateralGetter, QuoteCollateral } from '../attestation/collateral.js';
 import type { TcbStatus } from '../attestation/dcap/tcb-status.js';
-import { hex } from '../encoding/hex.js';
-import { CollateralError } from '../errors/collateral-error.js';
+import { hex } from '../lib/encoding/hex.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
 import { DEVELOPMENT_MACHINE } from './tdx-machine.js';
 import { pckCrl, rootCaCrl } from './tdx-pki.js';
 import type { DevelopmentTdxPki, RevocableCertificate } from './tdx-pki.js';

@@ -1,4 +1,4 @@
-import { certificatePem } from '../x509/pem.js';
+import { certificatePem } from '../lib/x509/pem.js';
 import { developmentCertificate, developmentCrl } from './development-certificate.js';
 import type { DevelopmentAuthority } from './development-certificate.js';
 import { pckExtension } from './pck-extension.js';

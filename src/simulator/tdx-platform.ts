@@ -3,7 +3,7 @@ import type { CollateralGetter } from '../attestation/collateral.js';
 import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { wireFor } from '../attestation/wire/decode.js';
-import { hex } from '../encoding/hex.js';
+import { hex } from '../lib/encoding/hex.js';
 import { bootEvents } from './boot-events.js';
 import type { DevelopmentApp } from './boot-events.js';
 import { createDevelopmentCollateralGetter } from './tdx-collateral.js';

@@ -1,6 +1,6 @@
 import { createPublicKey } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { caIssuers, crlDistributionPoint, extendedKeyUsage } from '../x509/standard-extensions.js';
+import { caIssuers, crlDistributionPoint, extendedKeyUsage } from '../lib/x509/standard-extensions.js';
 import { developmentCertificate, developmentCrl } from './development-certificate.js';
 import type { CrlWindow, DevelopmentAuthority } from './development-certificate.js';
 import { seededKey } from './seeded-keys.js';

@@ -1,6 +1,6 @@
 import type { TpmEvent, TpmQuote } from '../attestation/evidence/attestation.js';
 import { replayPcr } from '../attestation/tpm/pcrs.js';
-import { sha256 } from '../crypto/sha256.js';
+import { sha256 } from '../lib/crypto/sha256.js';
 import type { DevelopmentTpmPki } from './tpm-pki.js';
 import { tpmAttest, tpmSignature } from './tpm-quote.js';
 

@@ -1,8 +1,8 @@
 import { expect, it, vi } from 'vitest';
 import { createCollateralSources } from '../../src/app/collateral-sources.js';
-import { SILENT } from '../../src/log/log.js';
+import { SILENT } from '../../src/lib/log/log.js';
 import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
-import * as proxied from '../../src/outbound/http/connection-pool.js';
+import * as proxied from '../../src/http/client/connection-pool.js';
 
 it('the way through a proxy that could not be loaded for one request is loaded for the next', async () => {
   // As when no more files can be opened.

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { CertificateMemory } from '../../src/attestation/certificate-memory.js';
-import { PKIX_OID } from '../../src/x509/oids.js';
-import { verifyPath } from '../../src/x509/path.js';
+import { PKIX_OID } from '../../src/lib/x509/oids.js';
+import { verifyPath } from '../../src/lib/x509/path.js';
 import { certificate, extension, testKey } from '../support/mini-ca.js';
 
 const root = certificate({ subject: 'root', key: testKey('root'), extensions: [extension.ca()] });

@@ -8,7 +8,7 @@ import {
   decodeGetRandomAnswer,
   decodeLockAnswer,
 } from '../../src/attester/nsm-answer.js';
-import { EvidenceSourceError } from '../../src/errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
 
 const hex = (text: string): Uint8Array => Uint8Array.from(Buffer.from(text, 'hex'));
 const FAILED = expect.objectContaining({ name: EvidenceSourceError.name, code: 'DEVICE_FAILED' });

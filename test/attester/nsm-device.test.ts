@@ -2,10 +2,10 @@ import { createHash } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
 import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../src/attester/nsm-device.js';
 import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { decodeCbor, isCborMap } from '../../src/encoding/cbor.js';
+import { decodeCbor, isCborMap } from '../../src/lib/encoding/cbor.js';
 import type { NsmDeviceRequest } from '../../src/native/binding.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
-import { cborBytes, cborMap, cborText } from '../../src/encoding/cbor-write.js';
+import { cborBytes, cborMap, cborText } from '../../src/lib/encoding/cbor-write.js';
 import { loadNative } from '../../src/native/loader.js';
 
 const reportData = Uint8Array.from({ length: 64 }, (_, i) => i);

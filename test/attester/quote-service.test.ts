@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { QuoteMetrics } from '../../src/attester/quote-metrics.js';
-import { metricsText } from '../../src/metrics/metric.js';
+import { metricsText } from '../../src/lib/metrics/metric.js';
 import { QuoteService, type QuoteServiceOptions } from '../../src/attester/quote-service.js';
 
 const DEVICE_MS = 1_000;

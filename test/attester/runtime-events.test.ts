@@ -9,7 +9,7 @@ import {
 } from '../../src/attester/runtime-events.js';
 import type { RuntimeEvent } from '../../src/attestation/evidence/attestation.js';
 import { replayRuntimeEvents } from '../../src/attestation/event-log/replay.js';
-import { EvidenceSourceError } from '../../src/errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
 import { loadNative } from '../../src/native/loader.js';
 import { scratch } from '../support/native/addon.js';
 import { holdLock } from '../support/native/hold-lock.js';

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import type { SnpDeviceOptions } from '../../src/attester/snp-device.js';
-import { EvidenceSourceError } from '../../src/errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
 import { loadNative } from '../../src/native/loader.js';
 import { expectFailure, scratch } from '../support/native/addon.js';
 import { app } from '../support/native/fuse/machine.js';

@@ -16,10 +16,10 @@ function run(...args: string[]): { readonly modules: readonly string[]; readonly
 
 /** What declaring commands takes. The services have more than 600 modules, and each costs time. */
 const LIGHT =
-  /^(commander\/|src\/(bin|errors)\/|src\/(cli\/([a-z/-]+\/(admin-)?definition|program|run-program|command-habits|online-options|terminal-io)|process\/(nursery|log-destination)|files\/build-version|attestation\/certificate-fetcher|outbound\/bounded-body|config\/proxy-address)\.js)/;
+  /^(commander\/|src\/(bin|lib\/errors)\/|src\/(cli\/([a-z/-]+\/(admin-)?definition|program|run-program|command-habits|online-options|terminal-io)|daemon\/(nursery|log-destination)|lib\/files\/build-version|attestation\/certificate-fetcher|http\/client\/bounded-body|lib\/config\/proxy-address)\.js)/;
 /** Readers of option values. */
 const READERS =
-  /^src\/(cli\/option-values|encoding\/(hex|enum)|files\/path|config\/log-level|attestation\/dcap\/tcb-status)\.js/;
+  /^src\/(cli\/option-values|lib\/encoding\/(hex|enum)|lib\/files\/path|daemon\/config\/log-level|attestation\/dcap\/tcb-status)\.js/;
 
 it.each([
   '--version',

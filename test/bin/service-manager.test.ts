@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { SILENT } from '../../src/log/log.js';
-import { rustLogLevel } from '../../src/process/rust-log.js';
-import { findServiceManager } from '../../src/process/service-manager.js';
+import { SILENT } from '../../src/lib/log/log.js';
+import { rustLogLevel } from '../../src/daemon/rust-log.js';
+import { findServiceManager } from '../../src/daemon/service-manager.js';
 
 function find(environment: Record<string, string | undefined>) {
   const sent: [string, string][] = [];

@@ -5,7 +5,7 @@ import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { getAppKeys } from '../../src/cli/kms-client/app-keys.js';
 import { getKeyFromKms } from '../../src/cli/kms-client/key.js';
 import type { KmsOptions } from '../../src/cli/kms-client/kms-options.js';
-import { P256Key } from '../../src/crypto/p256.js';
+import { P256Key } from '../../src/lib/crypto/p256.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { bytes, hex } from '../support/agent-fixture.js';

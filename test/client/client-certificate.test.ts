@@ -1,15 +1,15 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { issueClientCertificate } from '../../src/client/client-certificate.js';
-import { P256Key } from '../../src/crypto/p256.js';
-import { p256KeyToPem } from '../../src/crypto/p256-pem.js';
-import { parseCertificate } from '../../src/x509/certificate.js';
-import { loadCertificateAuthority } from '../../src/x509/certificate-authority.js';
-import { DSTACK_OID } from '../../src/x509/oids.js';
-import { certificatePem } from '../../src/x509/pem.js';
-import { issueRaClient } from '../../src/x509/profiles.js';
-import { issueTempCa } from '../../src/x509/profiles.js';
-import { defaultValidity } from '../../src/x509/validity.js';
+import { P256Key } from '../../src/lib/crypto/p256.js';
+import { p256KeyToPem } from '../../src/lib/crypto/p256-pem.js';
+import { parseCertificate } from '../../src/lib/x509/certificate.js';
+import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.js';
+import { DSTACK_OID } from '../../src/lib/x509/oids.js';
+import { certificatePem } from '../../src/lib/x509/pem.js';
+import { issueRaClient } from '../../src/lib/x509/profiles.js';
+import { issueTempCa } from '../../src/lib/x509/profiles.js';
+import { defaultValidity } from '../../src/lib/x509/validity.js';
 
 it('issues what the guest agent issues: the same issuer, key, validity, evidence and usage', async () => {
   const [caKey, key] = [1, 2].map((fill) => new P256Key(new Uint8Array(32).fill(fill))) as [P256Key, P256Key];

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { parse as parseToml } from 'smol-toml';
 import { beforeEach, expect, test } from 'vitest';
-import { parseKmsConfig } from '../../src/config/kms-config.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { type EngineState, simulateDockerEngine } from '../support/deploy/docker-engine.js';
 import { scratch } from '../support/native/addon.js';
 

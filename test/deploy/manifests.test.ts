@@ -3,8 +3,8 @@ import { fileURLToPath } from 'node:url';
 import { parse as parseToml } from 'smol-toml';
 import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
-import { parseKmsConfig } from '../../src/config/kms-config.js';
-import { assertKmsProfile, kmsWeaknesses } from '../../src/config/weaknesses/kms.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { assertKmsProfile, kmsWeaknesses } from '../../src/kms/config/weaknesses.js';
 
 // What deploy/kms/ has for container engines and clusters.
 

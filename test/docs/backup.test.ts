@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import { it, onTestFinished } from 'vitest';
-import { parseKmsConfig } from '../../src/config/kms-config.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { documentedFleet } from '../support/documented-fleet.js';
 import { requireAge } from '../support/kms/age-program.js';
 import { follow } from '../support/page.js';

@@ -1,7 +1,7 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import type { System } from '../../src/dev/bring-up.js';
+import type { System } from '../../src/cli/dev/bring-up.js';
 import { scratch } from '../support/native/addon.js';
 import { blocksOf, follow } from '../support/page.js';
 import { call } from '../support/running-agent.js';

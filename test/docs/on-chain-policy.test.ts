@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { OWNER } from '../../src/dev/chain/development-chain.js';
+import { OWNER } from '../../src/cli/dev/chain/development-chain.js';
 import { startService } from '../support/bin/service.js';
 import { startTestChain } from '../support/chain/test-chain.js';
 import { createMachine } from '../support/development-machine.js';

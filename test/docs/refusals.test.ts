@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const UNIONS =
-  'src/errors/{codes/*,{appraisal,audit-log,collateral,evidence-source,key-store,kms-client,policy}-error}.ts';
+  'src/lib/errors/{codes/*,{appraisal,audit-log,collateral,evidence-source,key-store,kms-client,policy}-error}.ts';
 
 test('docs/reference/refusals.md explains every code of a refusal once, and no other', () => {
   const known = globSync(UNIONS, { cwd: root }).flatMap((path) => codesIn(readFileSync(root + path, 'utf8')));

@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
-import { parseAgentConfig } from '../../src/config/agent-config.js';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
 import { configOf } from '../support/development-kms.js';
 import { IdentityFleet, TRUST_DOMAIN } from '../support/identity-fleet.js';
 import { blocksOf, follow } from '../support/page.js';

@@ -11,9 +11,9 @@ import { mutate } from '../../fuzz/engine/mutate.js';
 import { createRandom } from '../../fuzz/engine/random.js';
 import { openSlot, slotMemory } from '../../fuzz/engine/slot.js';
 import { PropertyError, type Target } from '../../fuzz/engine/target.js';
-import { readDer } from '../../src/encoding/der.js';
-import { sequence, tlv } from '../../src/encoding/der-write.js';
-import { VerificationError } from '../../src/errors/verification-error.js';
+import { readDer } from '../../src/lib/encoding/der.js';
+import { sequence, tlv } from '../../src/lib/encoding/der-write.js';
+import { VerificationError } from '../../src/lib/errors/verification-error.js';
 
 const targetOf = (run: Target['run']): Target => ({
   maxLength: 64,

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
 import { createDemoCertificate } from '../../src/guest-agent/demo-cert.js';
-import { certificateEnd } from '../../src/x509/certificate-end.js';
-import { certificatePem } from '../../src/x509/pem.js';
-import { issueRootCa } from '../../src/x509/profiles.js';
-import { defaultValidity } from '../../src/x509/validity.js';
+import { certificateEnd } from '../../src/lib/x509/certificate-end.js';
+import { certificatePem } from '../../src/lib/x509/pem.js';
+import { issueRootCa } from '../../src/lib/x509/profiles.js';
+import { defaultValidity } from '../../src/lib/x509/validity.js';
 import { keys } from '../support/kms/root-keys.js';
 
 it('replaces the certificate of Info once it has ended, and not before', async () => {

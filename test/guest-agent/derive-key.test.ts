@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
-import { recoverSecp256k1, secp256k1PublicKey } from '../../src/crypto/secp256k1.js';
-import { messageDigest, purposeDigest, SIGNED_MESSAGE_PREFIX } from '../../src/crypto/sign-message.js';
+import { recoverSecp256k1, secp256k1PublicKey } from '../../src/lib/crypto/secp256k1.js';
+import { messageDigest, purposeDigest, SIGNED_MESSAGE_PREFIX } from '../../src/lib/crypto/sign-message.js';
 import { createKeyDeriver, keyPath } from '../../src/guest-agent/derive-key.js';
 import { bytes, errorCode, fixtureKeys, hex } from '../support/agent-fixture.js';
 

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { parseAppCompose } from '../../src/guest-agent/app-compose.js';
-import { type AppKeys, formatAppKeys, keyProviderId, parseAppKeys } from '../../src/guest-agent/app-keys.js';
-import { parseSysConfig } from '../../src/guest-agent/sys-config.js';
+import { type AppKeys, formatAppKeys, keyProviderId, parseAppKeys } from '../../src/client/app-keys.js';
+import { parseSysConfig } from '../../src/client/sys-config.js';
 import { errorCode, fixtureFile, fixtureKeys, hex } from '../support/agent-fixture.js';
 
 const invalid = errorCode('ConfigError', 'CONFIG_INVALID') as Error;

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { tdReportOf } from '../../src/attestation/tdx/quote.js';
 import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { sha256 } from '../../src/crypto/sha256.js';
+import { sha256 } from '../../src/lib/crypto/sha256.js';
 import { appKeyReportData, createAppKeyAttester } from '../../src/guest-agent/app-key-attestation.js';
 import { createAttestationPage } from '../../src/guest-agent/attestation-page.js';
 import { createKeyDeriver } from '../../src/guest-agent/derive-key.js';

@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
-import { seal } from '../../src/crypto/sealed-env/cipher.js';
-import { encodeEnvelope, type SealedEpochs } from '../../src/crypto/sealed-env/envelope.js';
-import { x25519PublicKey } from '../../src/crypto/x25519.js';
+import { seal } from '../../src/lib/crypto/sealed-env/cipher.js';
+import { encodeEnvelope, type SealedEpochs } from '../../src/lib/crypto/sealed-env/envelope.js';
+import { x25519PublicKey } from '../../src/lib/crypto/x25519.js';
 import { createKeysOfEpochs, type EpochKeys } from '../../src/guest-agent/epoch-keys.js';
 import { openSealedEnv } from '../../src/guest-agent/sealed-env.js';
 

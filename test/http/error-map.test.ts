@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
-import { AppraisalError } from '../../src/errors/appraisal-error.js';
-import { CollateralError } from '../../src/errors/collateral-error.js';
-import { EvidenceSourceError } from '../../src/errors/evidence-source-error.js';
-import { PolicyError } from '../../src/errors/policy-error.js';
-import { ServiceError } from '../../src/errors/service-error.js';
-import type { ServiceCode } from '../../src/errors/service-error.js';
-import { VerificationError } from '../../src/errors/verification-error.js';
-import { withContext } from '../../src/errors/with-context.js';
+import { AppraisalError } from '../../src/lib/errors/appraisal-error.js';
+import { CollateralError } from '../../src/lib/errors/collateral-error.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
+import { PolicyError } from '../../src/lib/errors/policy-error.js';
+import { ServiceError } from '../../src/lib/errors/service-error.js';
+import type { ServiceCode } from '../../src/lib/errors/service-error.js';
+import { VerificationError } from '../../src/lib/errors/verification-error.js';
+import { withContext } from '../../src/lib/errors/with-context.js';
 import { type ConnectCode, INTERNAL_ERROR_TEXT, toWireError } from '../../src/http/error-map.js';
 
 const CODES: readonly (readonly [ServiceCode, ConnectCode, number])[] = [

@@ -5,8 +5,8 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { listenTcp } from '../../src/http/listen/tcp.js';
 import { createRequestHandler } from '../../src/http/request-handler.js';
-import { Trace, traceHeaders, withTrace } from '../../src/log/trace.js';
-import { CallScheduler } from '../../src/scheduling/call-scheduler.js';
+import { Trace, traceHeaders, withTrace } from '../../src/lib/log/trace.js';
+import { CallScheduler } from '../../src/lib/async/call-scheduler.js';
 import { baseUrlOf, type Behaviour, fixture, get, KEY, raw } from '../support/http/fixture.js';
 
 const traceId = '0af7651916cd43dd8448eb211c80319c';

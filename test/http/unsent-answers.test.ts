@@ -4,7 +4,7 @@ import { createClient } from '@connectrpc/connect';
 import { createConnectTransport, createGrpcTransport, createGrpcWebTransport } from '@connectrpc/connect-node';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { KMS } from '../../gen/dstack/kms/v1/kms_pb.js';
-import type { Shares } from '../../src/caller/shares.js';
+import type { Shares } from '../../src/http/caller/shares.js';
 import { listenTcp } from '../../src/http/listen/tcp.js';
 import { bindMethod } from '../../src/http/method.js';
 import { baseUrlOf, get, handlerOf, post, raw, RawClient } from '../support/http/fixture.js';

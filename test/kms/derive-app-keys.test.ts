@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { P256Key } from '../../src/crypto/p256.js';
-import { K256Key } from '../../src/crypto/sign-message.js';
+import { P256Key } from '../../src/lib/crypto/p256.js';
+import { K256Key } from '../../src/lib/crypto/sign-message.js';
 import { AppKeyDeriver } from '../../src/kms/derive-app-keys.js';
 import { EnvEncryptKeys } from '../../src/kms/env-encrypt-key.js';
 import { Keyring } from '../../src/kms/keyring.js';

@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
-import { CollateralError } from '../../src/errors/collateral-error.js';
-import { PolicyError } from '../../src/errors/policy-error.js';
+import { CollateralError } from '../../src/lib/errors/collateral-error.js';
+import { PolicyError } from '../../src/lib/errors/policy-error.js';
 import { OwnVerdict } from '../../src/kms/own-verdict.js';
-import { createDevPolicy } from '../../src/outbound/policy/dev-policy.js';
+import { createDevPolicy } from '../../src/kms/policy/dev-policy.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { machineOf, NOW, SEED } from '../support/development-kms.js';
 import { app, outcomeOf, snp, tcb, verified, verifierOf } from '../support/kms/callers.js';

@@ -5,7 +5,7 @@ import { describe, expect, it } from 'vitest';
 import { loadRootKeys } from '../../src/kms/load-root-keys.js';
 import { refreshCertificates } from '../../src/kms/refresh-certificates.js';
 import { keyDirectory } from '../support/key-directory.js';
-import { generateRootKeys, storedKeySet } from '../../src/kms/onboard/generate-keys.js';
+import { generateRootKeys, storedKeySet } from '../../src/kms/roots/generate-keys.js';
 import { randomBytes } from 'node:crypto';
 
 const MADE_AT = 1_700_000_000;

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { messageChain } from '../../src/errors/base.js';
+import { messageChain } from '../../src/lib/errors/base.js';
 import { Keyring } from '../../src/kms/keyring.js';
 import { releaseAppKey, type ReleasedAppKeys } from '../../src/kms/release-app-key.js';
 import type { Release } from '../../src/kms/release-log.js';

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { K256Key } from '../../src/crypto/sign-message.js';
+import { K256Key } from '../../src/lib/crypto/sign-message.js';
 import type { WantedEpochs } from '../../src/kms/app-authorizer.js';
 import { Handover } from '../../src/kms/handover.js';
 import { Keyring } from '../../src/kms/keyring.js';

@@ -1,14 +1,14 @@
 import { describe, expect, it, vi } from 'vitest';
 import { STRICT_POLICY } from '../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../src/attestation/evidence/attestation-verifier.js';
-import { messageChain } from '../../src/errors/base.js';
-import { EvidenceSourceError } from '../../src/errors/evidence-source-error.js';
-import { PolicyError } from '../../src/errors/policy-error.js';
+import { messageChain } from '../../src/lib/errors/base.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
+import { PolicyError } from '../../src/lib/errors/policy-error.js';
 import type { AppAuthorizer } from '../../src/kms/app-authorizer.js';
 import type { OwnEvidence } from '../../src/kms/own-evidence.js';
 import { OwnVerdict } from '../../src/kms/own-verdict.js';
 import { backupsOnly, createSelfAuthorization } from '../../src/kms/self-authorization.js';
-import { createDevPolicy } from '../../src/outbound/policy/dev-policy.js';
+import { createDevPolicy } from '../../src/kms/policy/dev-policy.js';
 import { createDevelopmentSnp } from '../../src/simulator/snp-platform.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
 import { clock, machineOf, testApp } from '../support/development-kms.js';

@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
-import { asDelivered, environmentFileText } from '../../src/dev/containers/environment-file.js';
+import { asDelivered, environmentFileText } from '../../src/cli/dev/containers/environment-file.js';
 import { startLaptop } from '../support/machine/laptop.js';
 import type { Machine } from '../support/machine/machine.js';
 import { blocksOf, examplesOf, patternOf } from '../support/page.js';

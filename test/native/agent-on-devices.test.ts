@@ -7,7 +7,7 @@ import { NO_SOURCES } from '../../src/attestation/sources.js';
 import { detectPlatform, PLATFORM_PATHS } from '../../src/attester/detect-platform.js';
 import { decodeAttestation } from '../../src/attestation/wire/decode.js';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { SILENT } from '../../src/log/log.js';
+import { SILENT } from '../../src/lib/log/log.js';
 import { DstackKms } from '../../src/client/index.js';
 import { loadNative } from '../../src/native/loader.js';
 import { developmentRoots } from '../../src/simulator/roots.js';

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
-import { parseKmsConfig } from '../../src/config/kms-config.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { DEVELOPMENT_ROOT_FILES, developmentRoots, writeDevelopmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentCollateralGetter } from '../../src/simulator/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';

@@ -33,15 +33,21 @@ it('finds a cycle through a dynamic import, a type import and a re-export', () =
 
 it('enforces the table of ARCHITECTURE.md by resolved path', () => {
   const { problems } = check({
-    'app/a.ts': `import '../dev/run.js'; import '../kms/admit.js';`,
-    'kms/a.ts': `import '../http/call.js'; import '@connectrpc/connect'; import 'node:crypto';`,
-    'outbound/a.ts': `import './http/client.js';`,
-    'unlisted/a.ts': '',
+    'app/a.ts': `import '../cli/dev/system.js'; import '../kms/admit.js';`,
+    'attestation/a.ts': `import '../lib/files/path.js'; import '../lib/encoding/hex.js';`,
+    'guest-agent/a.ts': `import '../kms/admit.js'; import '../http/client/client.js';`,
+    'kms/a.ts': `import '../http/call.js'; import '@connectrpc/connect'; import 'node:crypto'; import './policy/b.js';`,
+    'kms/handlers/a.ts': `import '../../http/call.js'; import '../policy/b.js'; import '../../onboard/join.js';`,
+    'unlisted/handlers/a.ts': '',
   });
   expect(problems).toEqual([
-    'src/app/a.ts: app may not import src/dev/run.ts (ARCHITECTURE.md)',
-    'src/kms/a.ts: kms may not import src/http/call.ts (ARCHITECTURE.md)',
-    'src/kms/a.ts: kms may not import @connectrpc/connect (ARCHITECTURE.md)',
-    'src/unlisted/a.ts: ARCHITECTURE.md has no row for unlisted',
+    'src/app/a.ts may not import src/cli/dev/system.ts (ARCHITECTURE.md)',
+    'src/attestation/a.ts may not import src/lib/files/path.ts (ARCHITECTURE.md)',
+    'src/guest-agent/a.ts may not import src/kms/admit.ts (ARCHITECTURE.md)',
+    'src/kms/a.ts may not import src/http/call.ts (ARCHITECTURE.md)',
+    'src/kms/a.ts may not import @connectrpc/connect (ARCHITECTURE.md)',
+    'src/kms/a.ts may not import src/kms/policy/b.ts (ARCHITECTURE.md)',
+    'src/kms/handlers/a.ts may not import src/onboard/join.ts (ARCHITECTURE.md)',
+    'src/unlisted/handlers/a.ts: ARCHITECTURE.md has no row for unlisted',
   ]);
 });

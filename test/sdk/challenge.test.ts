@@ -7,7 +7,7 @@ import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js'
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import { judgeEvidence, recordedSources } from '../../src/attestation/index.js';
 import { decodeAttestation } from '../../src/attestation/wire/decode.js';
-import { hex } from '../../src/encoding/hex.js';
+import { hex } from '../../src/lib/encoding/hex.js';
 import { PLATFORMS, startMachine } from '../support/cli/machines.js';
 import * as development from '../support/development-kms.js';
 import { portOf } from '../support/recorded-kms.js';

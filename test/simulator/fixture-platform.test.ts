@@ -12,7 +12,7 @@ import type { TdReport } from '../../src/attestation/tdx/quote.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { nitroTpm, verified as verifiedCaller } from '../support/kms/callers.js';
 import { clock as kmsClock, SEED } from '../support/development-kms.js';
-import { VerificationError } from '../../src/errors/verification-error.js';
+import { VerificationError } from '../../src/lib/errors/verification-error.js';
 import { createFixtureEvidence } from '../../src/simulator/fixture-platform.js';
 import type { FixtureOptions } from '../../src/simulator/fixture-platform.js';
 import { ownAppInfo } from '../../src/guest-agent/own-app-info.js';

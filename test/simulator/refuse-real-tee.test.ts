@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, it } from 'vitest';
-import { EvidenceSourceError } from '../../src/errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.js';
 import { assertNoTeeDevice, TEE_DEVICE_PATHS } from '../../src/simulator/refuse-real-tee.js';
 import { thrownBy } from '../support/bytes.js';
 

@@ -10,7 +10,7 @@ import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
 import type { Endorsement } from '../../src/attestation/sev-snp/certificates.js';
 import type { SnpProduct } from '../../src/attestation/sev-snp/product.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
-import { sha256 } from '../../src/crypto/sha256.js';
+import { sha256 } from '../../src/lib/crypto/sha256.js';
 import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { kdsAnswers, snpCertificateChain } from '../../src/simulator/snp-certificates.js';

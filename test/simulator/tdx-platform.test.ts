@@ -7,7 +7,7 @@ import type { Attestation, TdxEvent } from '../../src/attestation/evidence/attes
 import { parseQuote } from '../../src/attestation/tdx/quote.js';
 import type { TdReport } from '../../src/attestation/tdx/quote.js';
 import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { CollateralError } from '../../src/errors/collateral-error.js';
+import { CollateralError } from '../../src/lib/errors/collateral-error.js';
 import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
 import type { DevelopmentTdxOptions } from '../../src/simulator/tdx-platform.js';
 import { app, clock, imageHash, NOW, reportData, seed } from '../support/simulator/development.js';

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { createCollateralSources, type CollateralSources } from '../../src/app/collateral-sources.js';
-import { SILENT } from '../../src/log/log.js';
+import { SILENT } from '../../src/lib/log/log.js';
 import type { Attestation } from '../../src/attestation/evidence/attestation.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import type { VerifiedAttestation } from '../../src/attestation/evidence/verified.js';

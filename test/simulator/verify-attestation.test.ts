@@ -10,7 +10,7 @@ import type { VerifiedAttestation } from '../../src/attestation/evidence/verifie
 import { NO_SNP_ROOTS, type TrustRoots } from '../../src/attestation/trust-roots.js';
 import { decodeAttestation, encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../../src/attestation/wire/strip.js';
-import { parsePemChain } from '../../src/x509/pem.js';
+import { parsePemChain } from '../../src/lib/x509/pem.js';
 import { createFixtureEvidence } from '../../src/simulator/fixture-platform.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
 import { developmentRoots } from '../../src/simulator/roots.js';

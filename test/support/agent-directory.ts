@@ -1,8 +1,8 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type AgentConfig, parseAgentConfig } from '../../src/config/agent-config.js';
-import { mergeDocuments } from '../../src/config/merge.js';
+import { type AgentConfig, parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
+import { mergeDocuments } from '../../src/lib/config/merge.js';
 import { fixtureFile } from './agent-fixture.js';
 
 /** A directory with all files an agent on the development platform reads, and its sockets. */

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { expect } from 'vitest';
-import { parseAppKeys, type AppKeys } from '../../src/guest-agent/app-keys.js';
+import { parseAppKeys, type AppKeys } from '../../src/client/app-keys.js';
 import { createFixtureEvidence, type FixtureEvidence } from '../../src/simulator/fixture-platform.js';
 
 /** The input files of `dstack simulator`. */

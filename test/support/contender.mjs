@@ -1,8 +1,8 @@
 // Child of key-directory-races.test.ts: starts and stops a KMS when told to, and reports the root it serves.
 import { once } from 'node:events';
 import { createKmsApp } from '../../dist/src/app/kms/kms.js';
-import { parseKmsConfig } from '../../dist/src/config/kms-config.js';
-import { messageChain } from '../../dist/src/errors/base.js';
+import { parseKmsConfig } from '../../dist/src/kms/config/kms-config.js';
+import { messageChain } from '../../dist/src/lib/errors/base.js';
 
 let app = null;
 

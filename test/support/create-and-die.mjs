@@ -1,6 +1,6 @@
 // Child of disk-key-store.test.ts: creates a key set and kills itself with SIGKILL at step `dieAt`.
 import { loadNative } from '../../dist/src/native/loader.js';
-import { createDiskKeyStore } from '../../dist/src/outbound/store/disk-key-store.js';
+import { createDiskKeyStore } from '../../dist/src/kms/store/disk-key-store.js';
 
 const [directory, dieAt, keysJson] = process.argv.slice(2);
 const keys = JSON.parse(keysJson, (name, value) => (name === 'rootK256Key' ? Buffer.from(value, 'hex') : value));

@@ -5,10 +5,10 @@ import { join } from 'node:path';
 import type { createKmsApp } from '../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { stripForCertificate } from '../../src/attestation/wire/strip.js';
-import { parseKmsConfig } from '../../src/config/kms-config.js';
-import { randomP256Key } from '../../src/crypto/p256.js';
-import { p256KeyFromPem, p256KeyToPem } from '../../src/crypto/p256-pem.js';
-import { certificateReportData } from '../../src/crypto/report-data.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { randomP256Key } from '../../src/lib/crypto/p256.js';
+import { p256KeyFromPem, p256KeyToPem } from '../../src/lib/crypto/p256-pem.js';
+import { certificateReportData } from '../../src/lib/crypto/report-data.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nitro-platform.js';
 import { DEVELOPMENT_ROOT_FILES, developmentRootFiles } from '../../src/simulator/roots.js';
@@ -20,10 +20,10 @@ import {
 } from '../../src/simulator/tdx-platform.js';
 import { recordingJson } from '../../src/attestation/recording.js';
 import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
-import { loadCertificateAuthority } from '../../src/x509/certificate-authority.js';
-import { certificatePem } from '../../src/x509/pem.js';
-import { issueRaClient } from '../../src/x509/profiles.js';
-import { defaultValidity } from '../../src/x509/validity.js';
+import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.js';
+import { certificatePem } from '../../src/lib/x509/pem.js';
+import { issueRaClient } from '../../src/lib/x509/profiles.js';
+import { defaultValidity } from '../../src/lib/x509/validity.js';
 import { type ClientIdentity, TlsClient } from './tls-client.js';
 
 /** Unix seconds. TLS checks certificates at the machine's time; evidence is checked at this one. */

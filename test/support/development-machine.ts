@@ -1,8 +1,8 @@
 import { readFileSync } from 'node:fs';
 import { parse, stringify } from 'smol-toml';
-import { computeKmsMeasurement } from '../../src/dev/kms-measurement.js';
-import { MACHINE_KINDS } from '../../src/dev/platforms.js';
-import { createWorkspace, type Workspace } from '../../src/dev/workspace.js';
+import { computeKmsMeasurement } from '../../src/cli/dev/kms-measurement.js';
+import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
+import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.js';
 import { sparePort } from './spare-port.js';
 
 /** A machine of the development platform for a KMS that a test configures itself. */

@@ -1,10 +1,10 @@
 import type { ServerResponse } from 'node:http';
 import { verifyAkChain } from '../../src/attestation/tpm/ak-chain.js';
-import { CollateralError } from '../../src/errors/collateral-error.js';
-import { CertificateCache, type CertificateCacheOptions } from '../../src/outbound/collateral/certificate-cache.js';
-import { CertificateMetrics } from '../../src/outbound/collateral/certificate-metrics.js';
-import { parseCertificate } from '../../src/x509/certificate.js';
-import { caIssuers, crlDistributionPoint } from '../../src/x509/standard-extensions.js';
+import { CollateralError } from '../../src/lib/errors/collateral-error.js';
+import { CertificateCache, type CertificateCacheOptions } from '../../src/verifier/collateral/certificate-cache.js';
+import { CertificateMetrics } from '../../src/verifier/collateral/certificate-metrics.js';
+import { parseCertificate } from '../../src/lib/x509/certificate.js';
+import { caIssuers, crlDistributionPoint } from '../../src/lib/x509/standard-extensions.js';
 import { certificate, crl, extension, testKey } from './mini-ca.js';
 import { fakeTiming } from './fake-timing.js';
 import { type FakeServer, startFakeServer } from './http-fake.js';

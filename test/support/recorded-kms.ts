@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import type { KmsOverrides } from '../../src/app/kms/services.js';
-import { parseKmsConfig } from '../../src/config/kms-config.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import type { ClientIdentity } from './tls-client.js';
 
 const VECTORS = fileURLToPath(new URL('../vectors/', import.meta.url));

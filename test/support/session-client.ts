@@ -4,8 +4,8 @@ import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2';
 import { connect, type TLSSocket } from 'node:tls';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
-import { SESSION_EXPORTER, sessionReportData } from '../../src/crypto/session-report-data.js';
-import { borrow } from '../../src/outbound/prpc-call.js';
+import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/session-report-data.js';
+import { borrow } from '../../src/client/prpc-call.js';
 import type { ClientIdentity } from './tls-client.js';
 
 export interface SessionAnswer {

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import type { CollateralRequest, QuoteCollateral } from '../../src/attestation/collateral.js';
 import { createDevelopmentCollateral, UP_TO_DATE } from '../../src/simulator/tdx-collateral.js';
 import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx-machine.js';
-import { certificatePem } from '../../src/x509/pem.js';
+import { certificatePem } from '../../src/lib/x509/pem.js';
 import { developmentCertificate } from '../../src/simulator/development-certificate.js';
 import { seededKey } from '../../src/simulator/seeded-keys.js';
 import { createDevelopmentTdxPki, type RevocableCertificate } from '../../src/simulator/tdx-pki.js';

@@ -1,4 +1,4 @@
-import { freePort } from '../../src/dev/free-port.js';
+import { freePort } from '../../src/cli/dev/free-port.js';
 
 const [LOWEST, RANGES, RANGE] = [14_000, 180, 100];
 let next = 0;

@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
-import { hex } from '../../src/encoding/hex.js';
+import { hex } from '../../src/lib/encoding/hex.js';
 import { createDevelopmentNitroPki } from '../../src/simulator/nitro-pki.js';
 import { evidenceIndex } from '../support/attestation/evidence-index.js';
 import { APP_ID, CHALLENGE, testGpus, writeMachineWithGpus } from '../support/attestation/gpu-machine.js';

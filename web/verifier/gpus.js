@@ -3,8 +3,8 @@ import { gpusInAnswer, judgeGpus, nvidiaRoots, parseGpuBundle } from '../../src/
 import { parseReport } from '../../src/attestation/gpu/report.ts';
 import { readRoot } from '../../src/attestation/roots/given-roots.ts';
 import { expectedGpus } from '../../src/cli/verify/gpus.ts';
-import { messageChain } from '../../src/errors/base.ts';
-import { VerificationError } from '../../src/errors/verification-error.ts';
+import { messageChain } from '../../src/lib/errors/base.ts';
+import { VerificationError } from '../../src/lib/errors/verification-error.ts';
 
 /**
  * Adds the GPUs of a machine to what is demanded of it.

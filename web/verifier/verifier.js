@@ -16,10 +16,10 @@ import { isUndecided } from '../../src/cli/verify/headline.ts';
 import { judgeFile } from '../../src/cli/verify/judge-file.ts';
 import { withPublished } from '../../src/cli/verify/published.ts';
 import { hardwareOf, rowsOf } from '../../src/cli/verify/rows.ts';
-import { readJson } from '../../src/encoding/json.ts';
-import { decodeText } from '../../src/encoding/text.ts';
-import { messageChain } from '../../src/errors/base.ts';
-import { readOrThrow } from '../../src/errors/format-error.ts';
+import { readJson } from '../../src/lib/encoding/json.ts';
+import { decodeText } from '../../src/lib/encoding/text.ts';
+import { messageChain } from '../../src/lib/errors/base.ts';
+import { readOrThrow } from '../../src/lib/errors/format-error.ts';
 import { judgeGpuFile, withGpus } from './gpus.js';
 
 const element = (id) => document.getElementById(id);

@@ -1,5 +1,5 @@
 import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.js';
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { type AgentPlatform, appIdOf, type PlatformInputs } from './platform.js';
 import { deviceEvidence } from '../../attester/device-evidence.js';
 import { deviceGpus } from '../../attester/gpu/device-gpus.js';

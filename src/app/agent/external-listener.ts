@@ -1,11 +1,11 @@
-import type { WatchShares } from '../../caller/shares.js';
-import type { AgentConfig, ExternalListener } from '../../config/agent-config.js';
-import { ConfigError } from '../../errors/config-error.js';
-import { agentStatusUrl } from '../../handlers/plain/agent-status-url.js';
-import { together, urls } from '../../handlers/rpcs.js';
-import { workerService } from '../../handlers/worker.js';
-import { scopesNeeded } from '../../handlers/worker-scopes.js';
-import { workerV1Service } from '../../handlers/worker-v1.js';
+import type { WatchShares } from '../../http/caller/shares.js';
+import type { AgentConfig, ExternalListener } from '../../guest-agent/config/agent-config.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { agentStatusUrl } from '../../guest-agent/handlers/agent-status-url.js';
+import { together, urls } from '../../http/rpcs.js';
+import { workerService } from '../../guest-agent/handlers/worker.js';
+import { scopesNeeded } from '../../guest-agent/handlers/worker-scopes.js';
+import { workerV1Service } from '../../guest-agent/handlers/worker-v1.js';
 import type { Audit } from '../../http/audit-record.js';
 import type { HandlerOptions } from '../../http/handler-options.js';
 import type { Listener, ListenOptions } from '../../http/listen/listener.js';
@@ -13,12 +13,12 @@ import type { TcpPlace } from '../../http/listen/tcp.js';
 import { listenTls, type TlsIdentity } from '../../http/listen/tls.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import type { AgentServices } from './services.js';
-import { appVersionHeader } from '../../files/build-version.js';
-import { CertificateRenewal, type CertificateRenewalOptions } from '../../ra-tls/certificate-renewal.js';
+import { appVersionHeader } from '../../lib/files/build-version.js';
+import { CertificateRenewal, type CertificateRenewalOptions } from '../../http/listen/certificate-renewal.js';
 import { listenCleartext, needed, type Transports } from './listen-cleartext.js';
-import { mountsOn, WORKER_MOUNTS } from '../../handlers/mounts.js';
-import { openapiUrl } from '../../handlers/plain/openapi-url.js';
-import { pageUrls } from '../../handlers/plain/page-urls.js';
+import { mountsOn, WORKER_MOUNTS } from '../../guest-agent/handlers/mounts.js';
+import { openapiUrl } from '../../http/rest/openapi-url.js';
+import { pageUrls } from '../../http/rest/page-urls.js';
 
 export interface ListenerInputs extends Transports {
   readonly config: AgentConfig;

@@ -1,18 +1,18 @@
 import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
-import type { AgentConfig } from '../../config/agent-config.js';
-import type { ListenerConfig } from '../../config/listener-config.js';
-import type { LimitedSocket } from '../../config/sockets-config.js';
-import { messageChain } from '../../errors/base.js';
-import { ServiceError } from '../../errors/service-error.js';
+import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
+import type { ListenerConfig } from '../../daemon/config/listener-config.js';
+import type { LimitedSocket } from '../../guest-agent/config/sockets-config.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
 import { type EvidenceMakers, keyless } from '../../guest-agent/keyless.js';
-import { guestAgentService } from '../../handlers/guest-agent.js';
-import { guestV1Service } from '../../handlers/guest-v1.js';
-import type { BuildVersion } from '../../files/build-version.js';
-import { only, type Served, together, urls } from '../../handlers/rpcs.js';
-import { tappdService } from '../../handlers/tappd.js';
-import { withoutKeys } from '../../handlers/without-keys.js';
+import { guestAgentService } from '../../guest-agent/handlers/guest-agent.js';
+import { guestV1Service } from '../../guest-agent/handlers/guest-v1.js';
+import type { BuildVersion } from '../../lib/files/build-version.js';
+import { only, type Served, together, urls } from '../../http/rpcs.js';
+import { tappdService } from '../../guest-agent/handlers/tappd.js';
+import { withoutKeys } from '../../guest-agent/handlers/without-keys.js';
 import type { Audit } from '../../http/audit-record.js';
 import type { RequestHandler } from '../../http/connection.js';
 import type { PrpcMount } from '../../http/handler-options.js';
@@ -22,10 +22,10 @@ import { listenUnix, type PassedSocket } from '../../http/listen/unix.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import type { AgentServices } from './services.js';
 import { listenCleartext, type Transports } from './listen-cleartext.js';
-import { GUEST_MOUNTS, mountsOn, TAPPD_MOUNTS } from '../../handlers/mounts.js';
-import { openapiUrl } from '../../handlers/plain/openapi-url.js';
+import { GUEST_MOUNTS, mountsOn, TAPPD_MOUNTS } from '../../guest-agent/handlers/mounts.js';
+import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { type IdentitySource, noIdentity } from '../../guest-agent/identity/workload-identity.js';
-import { workloadApiService } from '../../handlers/workload-api.js';
+import { workloadApiService } from '../../guest-agent/handlers/workload-api.js';
 
 /**
  * Largest request in bytes on the sockets of applications (spec/sdk-contract.md section 2): they sign and measure data

@@ -1,15 +1,15 @@
-import type { AgentConfig } from '../../config/agent-config.js';
-import { messageChain } from '../../errors/base.js';
-import { guestApiService } from '../../handlers/guest-api.js';
-import { together, urls } from '../../handlers/rpcs.js';
+import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { guestApiService } from '../../guest-agent/handlers/guest-api.js';
+import { together, urls } from '../../http/rpcs.js';
 import type { Audit } from '../../http/audit-record.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import type { AgentServices } from './services.js';
 import { listenCleartext, type Transports } from './listen-cleartext.js';
-import type { Log } from '../../log/log.js';
-import { GUEST_API_MOUNTS } from '../../handlers/mounts.js';
-import { openapiUrl } from '../../handlers/plain/openapi-url.js';
+import type { Log } from '../../lib/log/log.js';
+import { GUEST_API_MOUNTS } from '../../guest-agent/handlers/mounts.js';
+import { openapiUrl } from '../../http/rest/openapi-url.js';
 
 export interface HostListenerInputs extends Transports {
   readonly config: AgentConfig;

@@ -1,5 +1,5 @@
-import type { ListenerConfig } from '../../config/listener-config.js';
-import { ConfigError } from '../../errors/config-error.js';
+import type { ListenerConfig } from '../../daemon/config/listener-config.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
 import type { Listener, ListenOptions, PeerCredentials } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { listenUnix } from '../../http/listen/unix.js';

@@ -1,7 +1,7 @@
 import type { CollateralGetter } from '../../attestation/collateral.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import type { AgentCore } from '../../config/agent-config.js';
+import type { AgentCore } from '../../guest-agent/config/agent-config.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 
 /** The source of the agent's evidence, with settings that only simulated platforms have. */

@@ -4,10 +4,10 @@ import { gpuMetrics } from '../../guest-agent/gpu-metrics.js';
 import type { GpuSample } from '../../guest-agent/gpu-sampler.js';
 import type { Machine } from '../../guest-agent/machine.js';
 import { systemMetrics } from '../../guest-agent/system-metrics.js';
-import { logsUrl } from '../../handlers/plain/logs-url.js';
-import { metricsUrl } from '../../handlers/plain/metrics-url.js';
-import type { PlainRoute } from '../../http/plain-route.js';
-import { metricsText } from '../../metrics/metric.js';
+import { logsUrl } from '../../guest-agent/handlers/logs-url.js';
+import { metricsUrl } from '../../http/rest/metrics-url.js';
+import type { PlainRoute } from '../../http/rest/plain-route.js';
+import { metricsText } from '../../lib/metrics/metric.js';
 
 export interface PublicUrlsOptions extends Pick<Machine, 'readSystem'>, Pick<Containers, 'logs'> {
   readonly compose: Pick<AppCompose, 'publicLogs' | 'publicSysinfo'>;

@@ -1,14 +1,14 @@
 import { readFile } from 'node:fs/promises';
-import type { ExternalAccess } from '../../config/external-access-config.js';
-import type { BuildVersion } from '../../files/build-version.js';
+import type { ExternalAccess } from '../../guest-agent/config/external-access-config.js';
+import type { BuildVersion } from '../../lib/files/build-version.js';
 import type { AgentPlatform } from './platform.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { createAppKeyAttester } from '../../guest-agent/app-key-attestation.js';
-import type { AppKeys } from '../../guest-agent/app-keys.js';
+import type { AppKeys } from '../../client/app-keys.js';
 import { createGpuPage } from '../../guest-agent/gpu-page.js';
 import { createGpuSampler } from '../../guest-agent/gpu-sampler.js';
 import { createAttestationPage } from '../../guest-agent/attestation-page.js';
-import type { CertSigner } from '../../guest-agent/cert-signer.js';
+import type { CertSigner } from '../../client/cert-signer.js';
 import { createDemoCertificate, type DemoCertificate } from '../../guest-agent/demo-cert.js';
 import type { Containers } from '../../guest-agent/containers.js';
 import { createKeyDeriver } from '../../guest-agent/derive-key.js';
@@ -25,15 +25,15 @@ import { createScopeGrants, type ScopeGrants } from '../../guest-agent/scope-gra
 import { createAppSigner } from '../../guest-agent/sign.js';
 import { createTaggedQuoter } from '../../guest-agent/tagged-quote.js';
 import { createTlsKeys, type TlsKeys } from '../../guest-agent/tls-key.js';
-import { Recent } from '../../cache/recent.js';
-import type { GuestAgentDependencies } from '../../handlers/guest-agent.js';
-import type { GuestApiDependencies } from '../../handlers/guest-api.js';
-import type { GuestV1Dependencies } from '../../handlers/guest-v1.js';
-import type { TappdDependencies } from '../../handlers/tappd.js';
-import type { WorkerDependencies } from '../../handlers/worker.js';
-import type { WorkerV1Dependencies } from '../../handlers/worker-v1.js';
-import type { PlainRoute } from '../../http/plain-route.js';
-import { CallScheduler } from '../../scheduling/call-scheduler.js';
+import { Recent } from '../../lib/async/recent.js';
+import type { GuestAgentDependencies } from '../../guest-agent/handlers/guest-agent.js';
+import type { GuestApiDependencies } from '../../guest-agent/handlers/guest-api.js';
+import type { GuestV1Dependencies } from '../../guest-agent/handlers/guest-v1.js';
+import type { TappdDependencies } from '../../guest-agent/handlers/tappd.js';
+import type { WorkerDependencies } from '../../guest-agent/handlers/worker.js';
+import type { WorkerV1Dependencies } from '../../guest-agent/handlers/worker-v1.js';
+import type { PlainRoute } from '../../http/rest/plain-route.js';
+import { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { publicUrls } from './public-urls.js';
 
 /** vsock(7): the host as its virtual machines see it, and the parent instance as its enclaves do. */

@@ -1,9 +1,9 @@
-import { messageChain } from '../../errors/base.js';
+import { messageChain } from '../../lib/errors/base.js';
 import type { Machine } from '../../guest-agent/machine.js';
 import { createShutdown } from '../../guest-agent/shutdown.js';
 import { vsockConnector } from '../../native/vsock-connector.js';
-import type { NotifyHost } from '../../outbound/host-api.js';
-import type { Log } from '../../log/log.js';
+import type { NotifyHost } from '../../guest-agent/machine/host-api.js';
+import type { Log } from '../../lib/log/log.js';
 
 export interface MachineControlOptions extends Pick<Machine, 'powerOff'> {
   /** `host_api_url` of the system configuration; "" for none. */
@@ -28,7 +28,7 @@ function notifierOf(hostApiUrl: string, log: Log): NotifyHost {
   return async (event, payload) => {
     try {
       // Loaded now: this happens once in the life of a machine, and its HTTP client takes much memory.
-      const { hostApi } = await import('../../outbound/host-api.js');
+      const { hostApi } = await import('../../guest-agent/machine/host-api.js');
       const notify = hostApi(hostApiUrl, vsockConnector);
       await notify(event, payload);
     } catch (error) {

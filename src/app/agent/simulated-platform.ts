@@ -4,10 +4,10 @@ import type { EvidenceSource } from '../../attestation/evidence/evidence-source.
 import { osImageHashOf } from '../../attestation/evidence/vm-config.js';
 import { MAX_ATTESTATION_BYTES } from '../../attestation/wire/limits.js';
 import { noGpus } from '../../attester/gpu/no-gpus.js';
-import { readConfiguredFile } from '../../config/load-file.js';
-import { hex } from '../../encoding/hex.js';
+import { readConfiguredFile } from '../../lib/config/load-file.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
-import { parseJsonDocument } from '../../guest-agent/json-document.js';
+import { parseJsonDocument } from '../../client/json-document.js';
 import { developmentBanner } from '../../simulator/banner.js';
 import type { DevelopmentApp } from '../../simulator/boot-events.js';
 import { createFixtureEvidence } from '../../simulator/fixture-platform.js';

@@ -1,10 +1,10 @@
-import { isAdministrator } from '../../caller/admin-credentials.js';
-import { peerText } from '../../caller/caller.js';
-import { type AdminConfig, type AdminTcpConfig, hasTokenHandover, isOpenToAll } from '../../config/admin-config.js';
-import { readAdminTls } from '../../config/admin-tls.js';
-import { messageChain } from '../../errors/base.js';
-import { type AdminDependencies, adminService } from '../../handlers/admin.js';
-import { together, urls } from '../../handlers/rpcs.js';
+import { isAdministrator } from '../../http/caller/admin-credentials.js';
+import { peerText } from '../../http/caller/caller.js';
+import { type AdminConfig, type AdminTcpConfig, hasTokenHandover, isOpenToAll } from '../../kms/config/admin-config.js';
+import { readAdminTls } from '../../kms/config/admin-tls.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { type AdminDependencies, adminService } from '../../kms/handlers/admin.js';
+import { together, urls } from '../../http/rpcs.js';
 import { administratorsOnly } from '../../http/administrators-only.js';
 import type { RequestHandler } from '../../http/connection.js';
 import type { Listener, ListenOptions } from '../../http/listen/listener.js';
@@ -12,13 +12,13 @@ import { listenTcp } from '../../http/listen/tcp.js';
 import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
 import { listenUnix } from '../../http/listen/unix.js';
 import { createRequestHandler } from '../../http/request-handler.js';
-import { htpasswdCheck } from '../../outbound/htpasswd.js';
-import type { Log } from '../../log/log.js';
+import { htpasswdCheck } from '../../kms/handlers/htpasswd.js';
+import type { Log } from '../../lib/log/log.js';
 import { auditTo } from '../../http/call-log.js';
-import { ADMIN_MOUNTS } from '../../handlers/kms-mounts.js';
-import { openapiUrl } from '../../handlers/plain/openapi-url.js';
-import { peerCredentials } from '../../process/peer-credentials.js';
-import { auditAndCount } from '../../handlers/release-audit.js';
+import { ADMIN_MOUNTS } from '../../kms/handlers/mounts.js';
+import { openapiUrl } from '../../http/rest/openapi-url.js';
+import { peerCredentials } from '../../daemon/peer-credentials.js';
+import { auditAndCount } from '../../kms/handlers/release-audit.js';
 import type { KmsServices } from './services.js';
 
 /** Every client that can connect is an administrator. */

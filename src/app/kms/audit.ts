@@ -1,23 +1,23 @@
 import type { RootKeys } from '../../kms/root-keys.js';
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { AuditKeys } from '../../kms/log-checkpoint.js';
 import type { AuditPositions } from '../../kms/meta.js';
 import type { ReleaseLog } from '../../kms/release-log.js';
-import type { Metric } from '../../metrics/metric.js';
-import { AuditLog } from '../../outbound/audit/audit-log.js';
-import { checkpointFile, NO_CHECKPOINT_FILE } from '../../outbound/audit/checkpoint-file.js';
-import { auditDirectory } from '../../outbound/audit/directory.js';
-import { auditMetrics } from '../../outbound/audit/metrics.js';
-import { namedLogs, setAsideForeignLog } from '../../outbound/audit/epoch-log-files.js';
-import { logDirectory } from '../../outbound/audit/epoch-logs.js';
-import { PeerLogs, type PeerLogsOptions } from '../../outbound/audit/peer-logs.js';
-import { processLogStore } from '../../outbound/audit/process-log-store.js';
-import { readCheckpoint } from '../../outbound/audit/read-checkpoint.js';
-import { startRetention } from '../../outbound/audit/retention.js';
-import { SegmentFiles } from '../../outbound/audit/segment-files.js';
-import { createKmsCall } from '../../outbound/kms/kms-call.js';
+import type { Metric } from '../../lib/metrics/metric.js';
+import { AuditLog } from '../../kms/audit/audit-log.js';
+import { checkpointFile, NO_CHECKPOINT_FILE } from '../../kms/audit/checkpoint-file.js';
+import { auditDirectory } from '../../kms/audit/directory.js';
+import { auditMetrics } from '../../kms/audit/metrics.js';
+import { namedLogs, setAsideForeignLog } from '../../kms/audit/epoch-log-files.js';
+import { logDirectory } from '../../kms/audit/epoch-logs.js';
+import { PeerLogs, type PeerLogsOptions } from '../../kms/audit/peer-logs.js';
+import { processLogStore } from '../../kms/audit/process-log-store.js';
+import { readCheckpoint } from '../../kms/audit/read-checkpoint.js';
+import { startRetention } from '../../kms/audit/retention.js';
+import { SegmentFiles } from '../../kms/audit/segment-files.js';
+import { createKmsCall } from '../../client/kms-call.js';
 import { withCertificateLog } from '../../kms/certificate-log.js';
-import { lockIfPossible } from '../../outbound/store/open-key-store.js';
+import { lockIfPossible } from '../../kms/store/open-key-store.js';
 import type { KmsServices } from './services.js';
 
 /** The audit log of a KMS that serves, and what it knows of others. */

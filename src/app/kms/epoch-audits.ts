@@ -1,8 +1,8 @@
-import { oneAtATime } from '../../cache/one-at-a-time.js';
-import { messageChain } from '../../errors/base.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.js';
+import { messageChain } from '../../lib/errors/base.js';
 import type { ServedRoots } from '../../kms/epochs/served-roots.js';
-import { trimLog } from '../../outbound/audit/epoch-log-files.js';
-import { logDirectory } from '../../outbound/audit/epoch-logs.js';
+import { trimLog } from '../../kms/audit/epoch-log-files.js';
+import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import { type KmsAudit, startAudit } from './audit.js';
 import type { KmsServices } from './services.js';
 

@@ -1,4 +1,4 @@
-import { messageChain } from '../../errors/base.js';
+import { messageChain } from '../../lib/errors/base.js';
 import type { AppAuthorizer } from '../../kms/app-authorizer.js';
 import { EpochGuard } from '../../kms/epochs/epoch-guard.js';
 import type { RollbackRecord } from '../../kms/epochs/epoch-rollback.js';
@@ -10,14 +10,14 @@ import { loadRoots, type ServedRoots, serveRoots } from '../../kms/epochs/served
 import type { StoredKeySet } from '../../kms/key-store.js';
 import { type Keyring, onlyCurrentKeys } from '../../kms/keyring.js';
 import type { Problem } from '../../kms/readiness/readiness.js';
-import { SILENT } from '../../log/log.js';
-import { auditDirectory } from '../../outbound/audit/directory.js';
-import { epochLogs, NO_EPOCH_LOGS } from '../../outbound/audit/epoch-log-files.js';
-import { createKmsCall } from '../../outbound/kms/kms-call.js';
-import { awaitRootEpoch, type Waiting } from '../../outbound/policy/await-root-epoch.js';
-import { PeerEpochs } from '../../outbound/policy/peer-epochs.js';
-import { RootFollower } from '../../outbound/policy/root-follower.js';
-import { servedBefore } from '../../outbound/store/served-before.js';
+import { SILENT } from '../../lib/log/log.js';
+import { auditDirectory } from '../../kms/audit/directory.js';
+import { epochLogs, NO_EPOCH_LOGS } from '../../kms/audit/epoch-log-files.js';
+import { createKmsCall } from '../../client/kms-call.js';
+import { awaitRootEpoch, type Waiting } from '../../kms/policy/await-root-epoch.js';
+import { PeerEpochs } from '../../kms/policy/peer-epochs.js';
+import { RootFollower } from '../../kms/policy/root-follower.js';
+import { servedBefore } from '../../kms/store/served-before.js';
 import { EpochAudits } from './epoch-audits.js';
 import type { KmsServices } from './services.js';
 

@@ -1,15 +1,15 @@
 import { explainedEvidence } from '../../attester/explained-evidence.js';
 import type { QuoteService } from '../../attester/quote-service.js';
-import type { KmsEvidenceConfig } from '../../config/kms-evidence-config.js';
-import { hex } from '../../encoding/hex.js';
-import { messageChain } from '../../errors/base.js';
+import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
 import type { OwnEvidence } from '../../kms/own-evidence.js';
-import { createAgentEvidence } from '../../outbound/agent-evidence.js';
-import { createAgentCall, defaultAgentAddress } from '../../outbound/agent-http.js';
-import { NO_LAUNCH_CONFIG, readLaunchConfig } from '../../outbound/machine/launch-config.js';
+import { createAgentEvidence } from '../../kms/agent-evidence.js';
+import { createAgentCall, defaultAgentAddress } from '../../kms/agent-http.js';
+import { NO_LAUNCH_CONFIG, readLaunchConfig } from '../../client/launch-config.js';
 import { vsockConnector } from '../../native/vsock-connector.js';
 import { deviceEvidence } from '../../attester/device-evidence.js';
-import type { Log } from '../../log/log.js';
+import type { Log } from '../../lib/log/log.js';
 import { unexplainedWarning } from '../../attester/explained-evidence.js';
 
 export interface KmsEvidenceInputs {
@@ -38,7 +38,7 @@ export async function chooseKmsEvidence(config: KmsEvidenceConfig, inputs: KmsEv
     }
     case 'development':
       // Loaded only here, so that production never has the simulator in memory.
-      return (await import('../../simulator/kms-evidence.js')).developmentEvidence(config, inputs);
+      return (await import('./simulated-evidence.js')).developmentEvidence(config, inputs);
   }
 }
 

@@ -1,24 +1,24 @@
-import type { KmsConfig } from '../../config/kms-config.js';
-import { hex } from '../../encoding/hex.js';
-import { messageChain } from '../../errors/base.js';
-import { ONBOARD_MOUNTS, onboardBrowsers, onboardService } from '../../handlers/onboard.js';
-import { onboardStatusUrl } from '../../handlers/plain/onboard-status-url.js';
-import { together, urls } from '../../handlers/rpcs.js';
+import type { KmsConfig } from '../../kms/config/kms-config.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { ONBOARD_MOUNTS, onboardBrowsers, onboardService } from '../../onboard/handlers/onboard.js';
+import { onboardStatusUrl } from '../../onboard/handlers/onboard-status-url.js';
+import { together, urls } from '../../http/rpcs.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { Restore } from '../../kms/backup/restore.js';
 import type { ServedRecord } from '../../kms/epochs/served-epochs.js';
-import { type KeyOrigin, Onboarding } from '../../kms/onboard/onboarding.js';
-import { createProgress } from '../../kms/onboard/progress.js';
-import { appVersionHeader } from '../../files/build-version.js';
-import { placeOfKeys } from '../../outbound/store/open-key-store.js';
-import { readServedRecord, servedRecordStore } from '../../outbound/store/served-epochs-file.js';
+import { type KeyOrigin, Onboarding } from '../../onboard/onboarding.js';
+import { createProgress } from '../../onboard/progress.js';
+import { appVersionHeader } from '../../lib/files/build-version.js';
+import { placeOfKeys } from '../../kms/store/open-key-store.js';
+import { readServedRecord, servedRecordStore } from '../../kms/store/served-epochs-file.js';
 import type { KmsServices } from './services.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';
-import { openapiUrl } from '../../handlers/plain/openapi-url.js';
-import { pageUrls } from '../../handlers/plain/page-urls.js';
+import { openapiUrl } from '../../http/rest/openapi-url.js';
+import { pageUrls } from '../../http/rest/page-urls.js';
 
 /** Longest call in milliseconds: Bootstrap waits for hardware three times. */
 const CALL_MS = 180_000;

@@ -1,11 +1,11 @@
-import { readAdminTls } from '../../config/admin-tls.js';
-import { type KmsDependencies, readOnlyService } from '../../handlers/kms.js';
-import { READ_ONLY_MOUNTS } from '../../handlers/kms-mounts.js';
+import { readAdminTls } from '../../kms/config/admin-tls.js';
+import { type KmsDependencies, readOnlyService } from '../../kms/handlers/kms.js';
+import { READ_ONLY_MOUNTS } from '../../kms/handlers/mounts.js';
 import { auditTo } from '../../http/call-log.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
 import { createRequestHandler } from '../../http/request-handler.js';
-import { senderTurns } from '../../scheduling/sender-turns.js';
+import { senderTurns } from '../../lib/async/sender-turns.js';
 import type { KmsServices } from './services.js';
 
 /** Opens the read-only listener, if there is one. Returns it if it shares the certificate of the main listener. */

@@ -1,13 +1,13 @@
-import type { AuthApiConfig } from '../../config/auth-api-config.js';
-import type { KmsConfig } from '../../config/kms-config.js';
-import { describeChain } from '../../config/chain-config.js';
-import { kmsWeaknesses } from '../../config/weaknesses/kms.js';
-import { hex } from '../../encoding/hex.js';
+import type { AuthApiConfig } from '../../kms/config/auth-api-config.js';
+import type { KmsConfig } from '../../kms/config/kms-config.js';
+import { describeChain } from '../../kms/config/chain-config.js';
+import { kmsWeaknesses } from '../../kms/config/weaknesses.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { RootKeys } from '../../kms/root-keys.js';
-import { webhookAddress } from '../../outbound/policy/webhook-address.js';
-import { certificateEnd } from '../../x509/certificate-end.js';
-import { placeOfKeys } from '../../outbound/store/open-key-store.js';
-import type { Log } from '../../log/log.js';
+import { webhookAddress } from '../../kms/policy/webhook/webhook-address.js';
+import { certificateEnd } from '../../lib/x509/certificate-end.js';
+import { placeOfKeys } from '../../kms/store/open-key-store.js';
+import type { Log } from '../../lib/log/log.js';
 import { logWeaknesses } from '../weaknesses.js';
 
 /** Logs the kind of policy, the weaknesses, and settings that have no effect. */

@@ -1,4 +1,4 @@
-import type { AppraisalError } from '../../errors/appraisal-error.js';
+import type { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import type { TcbFacts } from '../dcap/verify-quote.js';
 import { legacyDeviceIdOf } from '../evidence/legacy-device-id.js';
 import { appInfo } from '../evidence/measurements.js';

@@ -1,5 +1,5 @@
-import { hex } from '../../encoding/hex.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { nitroImageHash } from '../evidence/measurements.js';
 import { osImageHashOf } from '../evidence/vm-config.js';
 import type { NsmDocument } from '../nitro/document.js';

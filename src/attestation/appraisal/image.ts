@@ -1,4 +1,4 @@
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { ukiEvent } from '../event-log/uki-event.js';
 import type { TdxEvent } from '../evidence/attestation.js';
 import { nitroImageHash } from '../evidence/measurements.js';

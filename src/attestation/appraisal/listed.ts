@@ -1,6 +1,6 @@
-import { hex } from '../../encoding/hex.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import type { AppInfo } from '../../x509/app-info-extension.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import { type Claim, claimOf, contraindicated } from './claim.js';
 import type { MeasurementLists } from './policy.js';
 

@@ -1,4 +1,4 @@
-import { AppraisalError } from '../../errors/appraisal-error.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import type { SnpFirmware } from '../sev-snp/firmware.js';
 import { isDebugGuest } from '../sev-snp/guest-policy.js';
 import type { SnpReport } from '../sev-snp/report.js';

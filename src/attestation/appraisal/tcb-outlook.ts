@@ -1,4 +1,4 @@
-import { VerificationError } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { CheckedCollateral } from '../dcap/checked-collateral.js';
 import { isEarly, STANDARD_UPDATE_DELAY } from '../dcap/tcb-recovery.js';
 import { acceptsStatus } from '../dcap/tcb-status.js';

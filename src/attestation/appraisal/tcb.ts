@@ -1,4 +1,4 @@
-import { AppraisalError } from '../../errors/appraisal-error.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { acceptsStatus, needsConfiguration } from '../dcap/tcb-status.js';
 import type { TcbFacts } from '../dcap/verify-quote.js';
 import { type Claim, claimOf, contraindicated } from './claim.js';

@@ -1,4 +1,4 @@
-import { AppraisalError } from '../../errors/appraisal-error.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import type { TdReport } from '../tdx/quote.js';
 import { type Claim, claimOf, contraindicated } from './claim.js';
 

@@ -1,9 +1,9 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { parseCrl, type RevocationList } from '../../x509/crl.js';
-import { publicKeyOf } from '../../x509/path.js';
-import { pathConstraintsOf } from '../../x509/path-constraints.js';
-import { verifySignature } from '../../x509/signature.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
+import { verifySignature } from '../../lib/x509/signature.js';
 import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
 import { pckCaOf } from '../tdx/pck-extension.js';
 import { checkCollateral } from './checked-collateral.js';

@@ -1,4 +1,4 @@
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
 import type { RecordedAnswer } from '../recording.js';
 import { pccsTargets } from './pccs-answers.js';

@@ -1,7 +1,7 @@
-import { P256PublicKey } from '../../crypto/p256-public-key.js';
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { assertAllWithin } from '../../x509/time-window.js';
+import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { assertAllWithin } from '../../lib/x509/time-window.js';
 import type { QuoteAuth } from '../tdx/quote-auth.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 import { type CheckedPck, checkPck } from './pck-chain.js';

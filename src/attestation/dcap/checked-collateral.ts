@@ -1,6 +1,6 @@
-import type { VerifiedPath } from '../../x509/path.js';
-import { earliestEnd } from '../../x509/time-window.js';
-import type { TimeWindow } from '../../x509/time-window.js';
+import type { VerifiedPath } from '../../lib/x509/path.js';
+import { earliestEnd } from '../../lib/x509/time-window.js';
+import type { TimeWindow } from '../../lib/x509/time-window.js';
 import type { CertificateMemory } from '../certificate-memory.js';
 import type { QuoteCollateral } from '../collateral.js';
 import { parseQeIdentity } from './qe-identity.js';

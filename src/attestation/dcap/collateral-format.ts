@@ -1,6 +1,6 @@
-import { hex } from '../../encoding/hex.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { CollateralError } from '../../errors/collateral-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { QuoteCollateral } from '../collateral.js';
 
 /** Longest accepted text; has room for a few PCK revocation lists with thousands of entries. */

@@ -1,8 +1,8 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { Certificate } from '../../x509/certificate.js';
-import { publicKeyOf } from '../../x509/path.js';
-import { isSignedBy } from '../../x509/signature.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { isSignedBy } from '../../lib/x509/signature.js';
 
 /**
  * PEM blocks with only white space between them, and NULs at the end (trap T4). No two parts of the pattern can match

@@ -1,11 +1,11 @@
-import { hex, parseHex } from '../../encoding/hex.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { revocationListUrl } from '../../x509/aia-urls.js';
-import { parseCertificate } from '../../x509/certificate.js';
-import { parsePemChain } from '../../x509/pem.js';
+import { hex, parseHex } from '../../lib/encoding/hex.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { revocationListUrl } from '../../lib/x509/aia-urls.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
 import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
-import { jsonMemberText } from '../../encoding/json-member.js';
+import { jsonMemberText } from '../../lib/encoding/json-member.js';
 
 /** An HTTP answer. Header names in any case, values as received (issuer chains are percent-encoded PEM). */
 export interface PccsAnswer {

@@ -1,9 +1,9 @@
-import { perObject } from '../../cache/per-object.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import { assertAllWithin } from '../../x509/time-window.js';
-import type { TimeWindow } from '../../x509/time-window.js';
-import type { VerifyingKey } from '../../x509/verifying-key.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { assertAllWithin } from '../../lib/x509/time-window.js';
+import type { TimeWindow } from '../../lib/x509/time-window.js';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
 import type { CollateralRequest } from '../collateral.js';
 import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../tdx/pck-extension.js';
 import type { PckExtension } from '../tdx/pck-extension.js';

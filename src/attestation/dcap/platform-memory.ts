@@ -1,5 +1,5 @@
-import { BoundedMap } from '../../cache/bounded-map.js';
-import { perObject } from '../../cache/per-object.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { perObject } from '../../lib/async/per-object.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 
 /** Number of platforms to remember per collateral; each takes about 12 KiB. */

@@ -1,5 +1,5 @@
-import { JsonFields } from '../../encoding/json-fields.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { MAX_DOCUMENT_LENGTH, parseIsvLevels } from './tcb-info.js';
 import type { IsvTcbLevel } from './tcb-info.js';
 

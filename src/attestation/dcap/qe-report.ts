@@ -1,7 +1,7 @@
-import { sha256 } from '../../crypto/sha256.js';
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { VerifyingKey } from '../../x509/verifying-key.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
 import type { QuoteAuth } from '../tdx/quote-auth.js';
 import { isDebugEnclave } from '../tdx/sgx-report.js';
 import type { SgxReport } from '../tdx/sgx-report.js';

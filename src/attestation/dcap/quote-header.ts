@@ -1,5 +1,5 @@
-import { hex } from '../../encoding/hex.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { TEE_TYPE_SGX, TEE_TYPE_TDX } from '../tdx/quote.js';
 import type { Quote } from '../tdx/quote.js';
 

@@ -1,9 +1,9 @@
-import { P256PublicKey } from '../../crypto/p256-public-key.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { parseCertificate } from '../../x509/certificate.js';
-import { PKIX_OID } from '../../x509/oids.js';
-import { verifyPath } from '../../x509/path.js';
-import { parsePemChain } from '../../x509/pem.js';
+import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import { PKIX_OID } from '../../lib/x509/oids.js';
+import { verifyPath } from '../../lib/x509/path.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
 import { pemOf } from './pck-chain.js';
 import { checkQeReport } from './qe-report.js';
 import { checkHeader } from './quote-header.js';

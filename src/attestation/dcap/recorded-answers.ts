@@ -1,4 +1,4 @@
-import { CollateralError } from '../../errors/collateral-error.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../collateral.js';
 import { assembleCollateral, isSuccess, pccsTargets, rootCrlLocation } from './pccs-answers.js';
 import type { PccsAnswer } from './pccs-answers.js';

@@ -1,14 +1,14 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import type { DcapCode } from '../../errors/codes/dcap.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { parseCertificate } from '../../x509/certificate.js';
-import type { Certificate } from '../../x509/certificate.js';
-import { PKIX_OID } from '../../x509/oids.js';
-import { verifyPath } from '../../x509/path.js';
-import type { VerifiedPath } from '../../x509/path.js';
-import { parsePemChain } from '../../x509/pem.js';
-import { assertWithin } from '../../x509/time-window.js';
-import type { TimeWindow } from '../../x509/time-window.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import type { DcapCode } from '../../lib/errors/codes/dcap.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import { PKIX_OID } from '../../lib/x509/oids.js';
+import { verifyPath } from '../../lib/x509/path.js';
+import type { VerifiedPath } from '../../lib/x509/path.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
+import { assertWithin } from '../../lib/x509/time-window.js';
+import type { TimeWindow } from '../../lib/x509/time-window.js';
 import { verifyRawP256 } from './raw-p256.js';
 import type { CheckedAnchor } from './trust-anchor.js';
 

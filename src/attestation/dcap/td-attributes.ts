@@ -1,7 +1,7 @@
-import { isAllZero } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { isAllZero } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { TdReport } from '../tdx/quote.js';
 import { isDebugEnclave } from '../tdx/sgx-report.js';
 import type { SgxReport } from '../tdx/sgx-report.js';

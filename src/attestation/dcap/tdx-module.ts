@@ -1,5 +1,5 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { TdReport } from '../tdx/quote.js';
 import { maskedEqual } from './masked-equal.js';
 import type { TcbInfo, TdxModule, TdxModuleIdentity } from './tcb-info.js';

@@ -1,11 +1,11 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { Certificate } from '../../x509/certificate.js';
-import { parseCrl } from '../../x509/crl.js';
-import { publicKeyOf } from '../../x509/path.js';
-import { pathConstraintsOf } from '../../x509/path-constraints.js';
-import { RevocationChecker } from '../../x509/revocation.js';
-import type { TimeWindow } from '../../x509/time-window.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import { parseCrl } from '../../lib/x509/crl.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
+import { RevocationChecker } from '../../lib/x509/revocation.js';
+import type { TimeWindow } from '../../lib/x509/time-window.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import type { QuoteCollateral } from '../collateral.js';
 

@@ -1,5 +1,5 @@
-import { VerificationError } from '../../errors/verification-error.js';
-import { assertAllWithin, earliestEnd } from '../../x509/time-window.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { assertAllWithin, earliestEnd } from '../../lib/x509/time-window.js';
 import type { QuoteCollateral } from '../collateral.js';
 import { parseQuote } from '../tdx/quote.js';
 import type { Quote, TdReport } from '../tdx/quote.js';

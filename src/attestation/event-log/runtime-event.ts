@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
 
 /** Event type of all run-time events, V1 and V2 alike (spec/attestation.md section 2.3). */

@@ -1,4 +1,4 @@
-import { parseBase64 } from '../../encoding/base64.js';
+import { parseBase64 } from '../../lib/encoding/base64.js';
 import type { RuntimeEvent } from '../evidence/attestation.js';
 import { MAX_OWN_EVENTS, MAX_LOG_CHARS } from './limits.js';
 import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.js';

@@ -1,7 +1,7 @@
-import { perObject } from '../../cache/per-object.js';
-import { hex } from '../../encoding/hex.js';
-import type { JsonFields } from '../../encoding/json-fields.js';
-import { parseBoundedJson } from '../../encoding/json-limits.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { hex } from '../../lib/encoding/hex.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
 import type { TdxEvent } from '../evidence/attestation.js';
 import { MAX_ATTESTATION_BYTES, MAX_EVENTS } from '../wire/limits.js';
 import { eventFields, eventVersion, hashedText, malformedLog } from './log-error.js';

@@ -1,5 +1,5 @@
-import { hex } from '../../encoding/hex.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { TdxEvent } from '../evidence/attestation.js';
 import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE } from './runtime-event.js';
 

@@ -1,5 +1,5 @@
-import { hex } from '../../encoding/hex.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { TeeVariant } from '../tee-variant.js';
 import { legacyDeviceIdOf } from './legacy-device-id.js';
 import { type GpusAtBoot, gpusAtBoot, measuredEvents } from './measured-events.js';

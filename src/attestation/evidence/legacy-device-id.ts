@@ -1,5 +1,5 @@
-import { sha256 } from '../../crypto/sha256.js';
-import { hex } from '../../encoding/hex.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { PlatformClaims } from './verified.js';
 
 /**

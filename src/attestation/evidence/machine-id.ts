@@ -1,4 +1,4 @@
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { rawDeviceId } from './measurements.js';
 import type { PlatformClaims } from './verified.js';
 

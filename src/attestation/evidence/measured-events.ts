@@ -1,4 +1,4 @@
-import { VerificationError } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { gpuBootEvent } from '../gpu/boot-event.js';
 import type { GpuAtBoot } from '../gpu/boot-record.js';
 import type { RuntimeEvent } from './attestation.js';

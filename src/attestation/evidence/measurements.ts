@@ -1,6 +1,6 @@
-import { sha256 } from '../../crypto/sha256.js';
-import { isAllZero } from '../../encoding/bytes.js';
-import type { AppInfo } from '../../x509/app-info-extension.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { isAllZero } from '../../lib/encoding/bytes.js';
+import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import { BOOT_MR_DONE, claim, claims } from '../event-log/boundary.js';
 import { malformedLog } from '../event-log/log-error.js';
 import { replayRuntimeEvents } from '../event-log/replay.js';

@@ -1,6 +1,6 @@
-import { BoundedMap } from '../../cache/bounded-map.js';
-import { equalBytes } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import { checkCollateral, type CheckedCollateral } from '../dcap/checked-collateral.js';
 import { type CollateralRequest, type QuoteCollateral, sameCollateral } from '../collateral.js';

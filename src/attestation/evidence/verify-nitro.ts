@@ -1,6 +1,6 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { withContext } from '../../errors/with-context.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { withContext } from '../../lib/errors/with-context.js';
 import type { NitroPlatform } from '../nitro/document.js';
 import { nitroRoot } from '../nitro/root.js';
 import { bootPcrs } from '../nitro/tpm-pcrs.js';

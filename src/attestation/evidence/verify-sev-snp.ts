@@ -1,5 +1,5 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { mrConfigHostData, parseMrConfig } from '../sev-snp/mr-config.js';
 import { parseSnpReport, type SnpReport } from '../sev-snp/report.js';
 import { type SnpOptions, verifySnpReport } from '../sev-snp/verify.js';

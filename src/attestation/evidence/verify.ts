@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto';
-import { REPORT_DATA_TAG, taggedReportData } from '../../crypto/report-data.js';
-import { equalBytes, isAllZero } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { withContext } from '../../errors/with-context.js';
+import { REPORT_DATA_TAG, taggedReportData } from '../../lib/crypto/report-data.js';
+import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { withContext } from '../../lib/errors/with-context.js';
 import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../certificate-fetcher.js';
 import type { CollateralGetter } from '../collateral.js';
 import { collateralRequestOf } from '../dcap/pck-chain.js';

@@ -1,5 +1,5 @@
-import { JsonFields } from '../../encoding/json-fields.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 
 const HASH_BYTES = 32;
 

@@ -1,6 +1,6 @@
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { MAX_EVIDENCE_BYTES, readAnswerJson } from './answer-json.js';
 import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.js';
 

@@ -1,5 +1,5 @@
-import { readJson } from '../../encoding/json.js';
-import { FormatError } from '../../errors/format-error.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { FormatError } from '../../lib/errors/format-error.js';
 
 /** Bytes. The longest form is a JSON answer with the largest attestation in hex, its event log and configuration. */
 export const MAX_EVIDENCE_BYTES = 8 * 1024 * 1024;

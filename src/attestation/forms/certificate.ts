@@ -1,7 +1,7 @@
-import { DstackError } from '../../errors/base.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
-import { parseCertificate } from '../../x509/certificate.js';
-import { parsePemChain } from '../../x509/pem.js';
+import { DstackError } from '../../lib/errors/base.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
 import { evidenceInCertificate } from '../ra-tls/sent-evidence.js';
 import type { Evidence } from './evidence.js';
 

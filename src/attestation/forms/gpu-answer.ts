@@ -1,5 +1,5 @@
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { devicesInBundle, MAX_DEVICES } from '../gpu/evidence.js';
 import { badField, bytesIn, listIn, objectIn } from './answer-fields.js';
 import { bytesOfText } from './byte-text.js';

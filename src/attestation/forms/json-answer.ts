@@ -1,7 +1,7 @@
-import { bootstrapReportData } from '../../crypto/report-data.js';
-import { hex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { bootstrapReportData } from '../../lib/crypto/report-data.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.js';
 import { evidenceInPem, publicKeyInPem } from './certificate.js';
 import { type Binding, type Evidence, evidenceKind } from './evidence.js';

@@ -1,4 +1,4 @@
-import { isJsonObject } from '../../encoding/json-fields.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { camelCase } from './answer-fields.js';
 import { MAX_EVIDENCE_BYTES } from './answer-json.js';
 import { bytesOfNumbers, bytesOfText } from './byte-text.js';

@@ -1,7 +1,7 @@
-import { MAX_AGENT_ANSWER_BYTES } from '../../encoding/compose-limits.js';
-import { unwrapResponse } from '../../encoding/saved-response.js';
-import { FormatError, readOrThrow } from '../../errors/format-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { MAX_AGENT_ANSWER_BYTES } from '../../lib/encoding/compose-limits.js';
+import { unwrapResponse } from '../../lib/encoding/saved-response.js';
+import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { MAX_EVIDENCE_BYTES, readAnswerJson } from './answer-json.js';
 import { evidenceKind } from './evidence.js';
 

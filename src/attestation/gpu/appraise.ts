@@ -1,5 +1,5 @@
-import { VerificationError } from '../../errors/verification-error.js';
-import type { Certificate } from '../../x509/certificate.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
 import type { DeviceClaims, MeasurementClaims } from './claims.js';
 import { compareMeasurements } from './compare.js';
 import type { GenuineDevice } from './device.js';

@@ -1,6 +1,6 @@
-import { JsonFields } from '../../encoding/json-fields.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { RuntimeEvent } from '../evidence/attestation.js';
 import { claims } from '../event-log/boundary.js';
 import { MAX_DEVICES } from './evidence.js';

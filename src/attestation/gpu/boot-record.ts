@@ -1,7 +1,7 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { assertProtected, type GpuBootEvent, weakStates } from './boot-event.js';
 import { MAX_DEVICES } from './evidence.js';
 

@@ -1,11 +1,11 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { DerError, readDer, TAG } from '../../encoding/der.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { Certificate } from '../../x509/certificate.js';
-import { EXTENSION_OID } from '../../x509/oids.js';
-import { verifyPath } from '../../x509/path.js';
-import type { TimeWindow } from '../../x509/time-window.js';
-import type { VerifyingKey } from '../../x509/verifying-key.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { DerError, readDer, TAG } from '../../lib/encoding/der.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import { EXTENSION_OID } from '../../lib/x509/oids.js';
+import { verifyPath } from '../../lib/x509/path.js';
+import type { TimeWindow } from '../../lib/x509/time-window.js';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
 import type { CertificateMemory } from '../certificate-memory.js';
 
 /** Bits of the first octet of a key usage (RFC 5280 section 4.2.1.3). */

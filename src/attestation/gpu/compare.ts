@@ -1,6 +1,6 @@
-import { isAllZero } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { isAllZero } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { OpaqueData } from './opaque-data.js';
 import type { ReferenceContent } from './reference.js';
 import { FIELD, fieldValue, isOn, smallInteger } from './report-fields.js';

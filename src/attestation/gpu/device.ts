@@ -1,9 +1,9 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { Certificate } from '../../x509/certificate.js';
-import { isP384Signature } from '../../x509/p384-signature.js';
-import type { TimeWindow } from '../../x509/time-window.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import { isP384Signature } from '../../lib/x509/p384-signature.js';
+import type { TimeWindow } from '../../lib/x509/time-window.js';
 import { type ChainOptions, verifyChain } from './chain.js';
 import type { DeviceClaims } from './claims.js';
 import type { Measured } from './compare.js';

@@ -1,9 +1,9 @@
-import { parseBase64 } from '../../encoding/base64.js';
-import { JsonFields, isJsonObject } from '../../encoding/json-fields.js';
-import { parseBoundedJson } from '../../encoding/json-limits.js';
-import { decodePem, encodePem, PemError } from '../../encoding/pem.js';
-import { utf8 } from '../../encoding/utf8.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { parseBase64 } from '../../lib/encoding/base64.js';
+import { JsonFields, isJsonObject } from '../../lib/encoding/json-fields.js';
+import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
+import { decodePem, encodePem, PemError } from '../../lib/encoding/pem.js';
+import { utf8 } from '../../lib/encoding/utf8.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { MAX_REPORT_LENGTH } from './report.js';
 
 /** What one GPU or switch hands out about itself. */

@@ -1,6 +1,6 @@
-import { type Renewable, RenewingCache } from '../../cache/renewing-cache.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { AnswerValidity, GpuAnswers, GpuQuestion } from './options.js';
 
 /** Answers kept: two files for each kind of firmware, and an answer about the key of each GPU. */

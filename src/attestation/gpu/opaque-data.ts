@@ -1,4 +1,4 @@
-import { equalBytes } from '../../encoding/bytes.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
 import { ReportReader } from './reader.js';
 
 export interface OpaqueField {

@@ -1,4 +1,4 @@
-import type { CollateralError } from '../../errors/collateral-error.js';
+import type { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { GpuRoots } from '../roots/nvidia-roots.js';
 import type { DeviceClaims } from './claims.js';
 

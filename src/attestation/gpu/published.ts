@@ -1,7 +1,7 @@
-import { parseBase64 } from '../../encoding/base64.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { MAX_OCSP_LENGTH } from '../../x509/ocsp.js';
+import { parseBase64 } from '../../lib/encoding/base64.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { MAX_OCSP_LENGTH } from '../../lib/x509/ocsp.js';
 import type { GpuQuestion } from './options.js';
 import { MAX_REFERENCE_LENGTH } from './reference.js';
 

@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
-import { perObject } from '../../cache/per-object.js';
-import { hex } from '../../encoding/hex.js';
-import type { Certificate } from '../../x509/certificate.js';
-import { ocspRequest, type StatusQuestion } from '../../x509/ocsp-request.js';
-import { type CertificateStatus, verifyCertificateStatus } from '../../x509/ocsp.js';
-import { earliestEnd } from '../../x509/time-window.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { hex } from '../../lib/encoding/hex.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import { ocspRequest, type StatusQuestion } from '../../lib/x509/ocsp-request.js';
+import { type CertificateStatus, verifyCertificateStatus } from '../../lib/x509/ocsp.js';
+import { earliestEnd } from '../../lib/x509/time-window.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import type { AnswerValidity, GpuQuestion } from './options.js';
 import { type VerifiedReference, verifyReference } from './reference.js';

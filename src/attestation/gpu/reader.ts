@@ -1,4 +1,4 @@
-import { VerificationError } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 
 /** A bounds-checked cursor over the bytes of a report, little-endian. All results are views, not copies. */
 export class ReportReader {

@@ -1,10 +1,10 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import { publicKeyOf } from '../../x509/path.js';
-import { certificatePem, parsePemChain } from '../../x509/pem.js';
-import { isSignedBy } from '../../x509/signature.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { certificatePem, parsePemChain } from '../../lib/x509/pem.js';
+import { isSignedBy } from '../../lib/x509/signature.js';
 import { parseRecording, type RecordedAnswer, targetOf } from '../recording.js';
 import { nvidiaRoots } from '../roots/nvidia-roots.js';
 import type { GpuAnswers, GpuQuestion } from './options.js';

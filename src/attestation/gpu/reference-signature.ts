@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto';
-import { parseBase64 } from '../../encoding/base64.js';
-import { equalBytes } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
-import type { XmlElement } from '../../encoding/xml.js';
-import { canonicalXml } from '../../encoding/xml-canonical.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { isP384Signature } from '../../x509/p384-signature.js';
+import { parseBase64 } from '../../lib/encoding/base64.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import type { XmlElement } from '../../lib/encoding/xml.js';
+import { canonicalXml } from '../../lib/encoding/xml-canonical.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { isP384Signature } from '../../lib/x509/p384-signature.js';
 import { type ChainOptions, type VerifiedChain, verifyChain } from './chain.js';
 import { attribute, elementsOf, malformedReference } from './reference-xml.js';
 

@@ -1,6 +1,6 @@
-import { parseXml, type XmlElement, XmlError } from '../../encoding/xml.js';
-import type { Certificate } from '../../x509/certificate.js';
-import type { TimeWindow } from '../../x509/time-window.js';
+import { parseXml, type XmlElement, XmlError } from '../../lib/encoding/xml.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import type { TimeWindow } from '../../lib/x509/time-window.js';
 import type { ChainOptions } from './chain.js';
 import { verifyReferenceSignature } from './reference-signature.js';
 import { attribute, elementsOf, integerAttribute, malformedReference, optionalAttribute } from './reference-xml.js';

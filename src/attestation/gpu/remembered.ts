@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { BoundedMap } from '../../cache/bounded-map.js';
-import { hex } from '../../encoding/hex.js';
-import { assertAllWithin, type TimeWindow } from '../../x509/time-window.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { assertAllWithin, type TimeWindow } from '../../lib/x509/time-window.js';
 
 /**
  * Results of verifying signed documents, by everything they were verified from. A valid signature stays valid for ever;

@@ -1,4 +1,4 @@
-import { VerificationError } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { GpuModel } from './model.js';
 import type { OpaqueData } from './opaque-data.js';
 import { DRIVER_VERSION, VBIOS_VERSION } from './versions.js';

@@ -1,5 +1,5 @@
-import { isAllZero } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { isAllZero } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { ReportReader } from './reader.js';
 
 export const MAX_REPORT_LENGTH = 64 * 1024;

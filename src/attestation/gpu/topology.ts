@@ -1,6 +1,6 @@
-import { equalBytes, isAllZero } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { GenuineDevice } from './device.js';
 import { FIELD, fieldValue } from './report-fields.js';
 

@@ -1,6 +1,6 @@
-import { CollateralError } from '../../errors/collateral-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { withContext } from '../../errors/with-context.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { withContext } from '../../lib/errors/with-context.js';
 import { appraiseDevice } from './appraise.js';
 import type { DeviceClaims } from './claims.js';
 import { verifyDevice } from './device.js';

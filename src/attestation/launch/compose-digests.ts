@@ -1,5 +1,5 @@
-import { sha256 } from '../../crypto/sha256.js';
-import type { JsonFields } from '../../encoding/json-fields.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
 
 // Parts of `app-compose.json` that a machine measures one by one (spec/guest-agent.md section 3.2).
 

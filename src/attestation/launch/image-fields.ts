@@ -1,4 +1,4 @@
-import { CborError, type CborValue, decodeCbor, isCborMap } from '../../encoding/cbor.js';
+import { CborError, type CborValue, decodeCbor, isCborMap } from '../../lib/encoding/cbor.js';
 import { notVerifiable, UnknownDocumentVersion } from './refusals.js';
 
 /** Strict access to the fields of a measurement document in CBOR; unknown keys are ignored. */

@@ -1,8 +1,8 @@
-import { sha256 } from '../../crypto/sha256.js';
-import { parseBase64 } from '../../encoding/base64.js';
-import { hex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { utf8 } from '../../encoding/utf8.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { parseBase64 } from '../../lib/encoding/base64.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { utf8 } from '../../lib/encoding/utf8.js';
 import { notVerifiable, otherImage } from './refusals.js';
 
 const MAX_CHECKSUM_BYTES = 64 * 1024;

@@ -1,4 +1,4 @@
-import { sha256 } from '../../crypto/sha256.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
 import { littleEndian } from './little-endian.js';
 import { notVerifiable } from './refusals.js';
 import { sha384 } from './sha384.js';

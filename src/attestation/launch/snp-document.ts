@@ -1,5 +1,5 @@
-import { JsonFields } from '../../encoding/json-fields.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { assertRootfsPinned } from './command-line.js';
 import { ImageFields } from './image-fields.js';
 import { publishedDocument } from './published-document.js';

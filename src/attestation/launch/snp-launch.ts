@@ -1,7 +1,7 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import type { JsonFields } from '../../encoding/json-fields.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { vmConfigFields } from '../evidence/vm-config.js';
 import { mrConfigHostData } from '../sev-snp/mr-config.js';
 import type { SnpReport } from '../sev-snp/report.js';

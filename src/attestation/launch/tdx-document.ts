@@ -1,4 +1,4 @@
-import type { JsonFields } from '../../encoding/json-fields.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import { assertRootfsPinned, commandLineDigest } from './command-line.js';
 import { ImageFields } from './image-fields.js';
 import { publishedDocument } from './published-document.js';

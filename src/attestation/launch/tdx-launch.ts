@@ -1,7 +1,7 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import type { JsonFields } from '../../encoding/json-fields.js';
-import { DstackError } from '../../errors/base.js';
-import { withContext } from '../../errors/with-context.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import { DstackError } from '../../lib/errors/base.js';
+import { withContext } from '../../lib/errors/with-context.js';
 import { isAcpiData } from '../event-log/ccel.js';
 import type { TdxEvent } from '../evidence/attestation.js';
 import { vmConfigFields } from '../evidence/vm-config.js';

@@ -1,4 +1,4 @@
-import type { JsonFields } from '../../encoding/json-fields.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import { qemuVersionOf } from './qemu-version.js';
 import { registerOf, sha384 } from './sha384.js';
 import { tdHob } from './td-hob.js';

@@ -1,5 +1,5 @@
-import { cborArray, cborBytes, cborText } from '../../encoding/cbor-write.js';
-import { type CborMap, type CborValue, isCborMap } from '../../encoding/cbor.js';
+import { cborArray, cborBytes, cborText } from '../../lib/encoding/cbor-write.js';
+import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor.js';
 import { documentCbor, malformedDocument } from './document-cbor.js';
 
 /**

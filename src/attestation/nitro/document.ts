@@ -1,4 +1,4 @@
-import { type CborMap, type CborValue, isCborMap } from '../../encoding/cbor.js';
+import { type CborMap, type CborValue, isCborMap } from '../../lib/encoding/cbor.js';
 import { splitCoseSign1 } from './cose-sign1.js';
 import { documentCbor, malformedDocument } from './document-cbor.js';
 

@@ -1,4 +1,4 @@
-import { sha256 } from '../../crypto/sha256.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
 import { quotedPcr } from '../tpm/pcrs.js';
 import type { NsmDocument } from './document.js';
 

@@ -1,8 +1,8 @@
-import { certificateReportData } from '../../crypto/report-data.js';
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { parseCertificate } from '../../x509/certificate.js';
-import { type CertificateEvidence, readEvidence } from '../../x509/dstack-extensions.js';
+import { certificateReportData } from '../../lib/crypto/report-data.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import { type CertificateEvidence, readEvidence } from '../../lib/x509/dstack-extensions.js';
 import type { Attestation } from '../evidence/attestation.js';
 import { decodeAttestation } from '../wire/decode.js';
 import { legacyAttestation } from './legacy-evidence.js';

@@ -1,5 +1,5 @@
-import { type SessionBinding, sessionReportData } from '../../crypto/session-report-data.js';
-import { equalBytes } from '../../encoding/bytes.js';
+import { type SessionBinding, sessionReportData } from '../../lib/crypto/session-report-data.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
 import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
 import { appInfo } from '../evidence/measurements.js';
 import type { VerifiedAttestation } from '../evidence/verified.js';

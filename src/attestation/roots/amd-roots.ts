@@ -1,5 +1,5 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { SNP_PRODUCTS, type SnpProduct } from '../sev-snp/product.js';
 
 /** AMD's root certificate (ARK) of a product line, DER. */

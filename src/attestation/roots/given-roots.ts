@@ -1,13 +1,13 @@
 import { createHash } from 'node:crypto';
-import { equalBytes } from '../../encoding/bytes.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
 import { amdProductOfRoot } from './amd-roots.js';
 import { vendorRoots } from './vendor-roots.js';
 import { NO_SNP_ROOTS, type TrustRoots } from '../trust-roots.js';
-import { DstackError } from '../../errors/base.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import { publicKeyOf } from '../../x509/path.js';
-import { readCertificateFile } from '../../x509/certificate-file.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { DstackError } from '../../lib/errors/base.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { readCertificateFile } from '../../lib/x509/certificate-file.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 
 /** Technologies with roots of their own. GPUs are evidence beside that of a machine. */
 type Technology = keyof TrustRoots | 'gpu';

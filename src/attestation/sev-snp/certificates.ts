@@ -1,5 +1,5 @@
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import { parsePemChain } from '../../x509/pem.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
 import { malformedCertificates, parseCertificateTable, TABLE_GUID } from './certificate-table.js';
 
 /**

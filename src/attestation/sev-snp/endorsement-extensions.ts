@@ -1,6 +1,6 @@
-import { DerError, readDer, TAG } from '../../encoding/der.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { Certificate } from '../../x509/certificate.js';
+import { DerError, readDer, TAG } from '../../lib/encoding/der.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
 import { SNP_PRODUCTS, type SnpProduct, type SnpTcb } from './product.js';
 
 /** AMD's OID arc for extensions of VCEK and VLEK certificates (AMD 57230, table "VCEK Certificate Extensions"). */

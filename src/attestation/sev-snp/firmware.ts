@@ -1,4 +1,4 @@
-import { equalBytes } from '../../encoding/bytes.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
 import { type CpuId, productOf, tcbOf } from './product.js';
 import type { SnpReport } from './report.js';
 import type { SnpTcbRequirement, SnpTcbRequirements } from './tcb-requirements.js';

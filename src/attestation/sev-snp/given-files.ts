@@ -1,6 +1,6 @@
-import { VerificationError } from '../../errors/verification-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
-import { type CertificateFile, readCertificateFile } from '../../x509/certificate-file.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { type CertificateFile, readCertificateFile } from '../../lib/x509/certificate-file.js';
 
 export const NO_AMD_FILES: CertificateFile = { certificates: [], lists: [] };
 

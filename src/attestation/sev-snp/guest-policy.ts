@@ -1,5 +1,5 @@
-import type { SevSnpCode } from '../../errors/codes/sev-snp.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import type { SevSnpCode } from '../../lib/errors/codes/sev-snp.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { SnpReport } from './report.js';
 
 /** Bits of the guest policy (AMD 56860, table "Guest Policy"). */

@@ -1,10 +1,10 @@
-import { isAllZero } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import { parseCrl, type RevocationList } from '../../x509/crl.js';
-import { parsePemChain } from '../../x509/pem.js';
+import { isAllZero } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
 import type { CertificateFetcher, CertificateSourceKind } from '../certificate-fetcher.js';
 import { isListOfAny, vouchedFor } from '../chained-certificates.js';
 import { type Endorsement, readCertificate } from './certificates.js';

@@ -1,7 +1,7 @@
-import { sha256 } from '../../crypto/sha256.js';
-import { hex, parseHex } from '../../encoding/hex.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex, parseHex } from '../../lib/encoding/hex.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 
 /** Key providers: name in the document → name in the guest's measurements. */
 const PROVIDERS: Readonly<Record<string, string>> = { none: 'none', kms: 'kms', local: 'local-sgx', tpm: 'tpm' };

@@ -1,5 +1,5 @@
-import { isAllZero } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { isAllZero } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { CpuId } from './product.js';
 
 /** Length of every attestation report (AMD 56860, table "ATTESTATION_REPORT structure"). */

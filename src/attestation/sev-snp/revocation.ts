@@ -1,8 +1,8 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { Certificate } from '../../x509/certificate.js';
-import { type RevocationList, serialKey } from '../../x509/crl.js';
-import { pathConstraintsOf } from '../../x509/path-constraints.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { Certificate } from '../../lib/x509/certificate.js';
+import { type RevocationList, serialKey } from '../../lib/x509/crl.js';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { isListOfAny } from '../chained-certificates.js';
 
 export interface RevocationSources {

@@ -1,10 +1,10 @@
-import { perObject } from '../../cache/per-object.js';
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import { publicKeyOf } from '../../x509/path.js';
-import { pathConstraintsOf } from '../../x509/path-constraints.js';
-import { isSignedBy } from '../../x509/signature.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
+import { isSignedBy } from '../../lib/x509/signature.js';
 
 /**
  * Parses an AMD root (ARK): a self-signed CA certificate (spec/attestation.md section 5.6). Its validity in time is not

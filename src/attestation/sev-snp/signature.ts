@@ -1,7 +1,7 @@
 import { verify } from 'node:crypto';
-import { P256PublicKey } from '../../crypto/p256-public-key.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { VerifyingKey } from '../../x509/verifying-key.js';
+import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
 import type { SnpReport } from './report.js';
 
 /** @throws VerificationError PUBLIC_KEY_UNSUPPORTED, SNP_SIGNATURE_INVALID */

@@ -1,7 +1,7 @@
-import { readEnum } from '../../encoding/enum.js';
-import { hex, readHex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { FormatError, readOrThrow } from '../../errors/format-error.js';
+import { readEnum } from '../../lib/encoding/enum.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
 
 /** The lowest acceptable security patch levels of one kind of CPU (spec/attestation.md section 5.3). */
 export interface SnpTcbRequirement {

@@ -1,6 +1,6 @@
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import type { CertificateFile } from '../../x509/certificate-file.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { CertificateFile } from '../../lib/x509/certificate-file.js';
 import type { CertificateFetcher } from '../certificate-fetcher.js';
 import type { SnpRoots } from '../trust-roots.js';
 import { carriedCertificates, type Endorsement } from './certificates.js';

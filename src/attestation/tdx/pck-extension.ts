@@ -1,7 +1,7 @@
-import { children, expectTag, readDer, TAG } from '../../encoding/der.js';
-import type { DerNode } from '../../encoding/der.js';
-import { oid } from '../../encoding/der-write.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { children, expectTag, readDer, TAG } from '../../lib/encoding/der.js';
+import type { DerNode } from '../../lib/encoding/der.js';
+import { oid } from '../../lib/encoding/der-write.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 
 /** Intel's SGX extension of a PCK certificate (Intel SGX PCK Certificate and CRL Profile Specification). */
 export const PCK_EXTENSION_OID = '1.2.840.113741.1.13.1';

@@ -1,4 +1,4 @@
-import { VerificationError } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { QuoteReader } from './quote-reader.js';
 import { parseSgxReport, SGX_REPORT_LENGTH } from './sgx-report.js';
 import type { SgxReport } from './sgx-report.js';

@@ -1,4 +1,4 @@
-import { VerificationError } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 
 /** Longest accepted quote; also bounds every variable length inside (real ones take about 5 KiB). */
 export const MAX_QUOTE_LENGTH = 1 << 20;

@@ -1,4 +1,4 @@
-import { VerificationError } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { parseQuoteAuth } from './quote-auth.js';
 import type { QuoteAuth } from './quote-auth.js';
 import { MAX_QUOTE_LENGTH, QuoteReader } from './quote-reader.js';

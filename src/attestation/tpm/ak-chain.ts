@@ -1,12 +1,12 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import type { RevocationList } from '../../x509/crl.js';
-import { pathConstraintsOf } from '../../x509/path-constraints.js';
-import { publicKeyOf, verifyPath } from '../../x509/path.js';
-import { issuerCertificateUrl, revocationListUrl } from '../../x509/aia-urls.js';
-import { RevocationChecker } from '../../x509/revocation.js';
-import type { TimeWindow } from '../../x509/time-window.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import type { RevocationList } from '../../lib/x509/crl.js';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
+import { publicKeyOf, verifyPath } from '../../lib/x509/path.js';
+import { issuerCertificateUrl, revocationListUrl } from '../../lib/x509/aia-urls.js';
+import { RevocationChecker } from '../../lib/x509/revocation.js';
+import type { TimeWindow } from '../../lib/x509/time-window.js';
 import type { CertificateFetcher } from '../certificate-fetcher.js';
 import { Published } from './published.js';
 

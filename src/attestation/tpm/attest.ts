@@ -1,4 +1,4 @@
-import { VerificationError } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { TpmReader } from './reader.js';
 
 /** PCRs selected from one bank. */

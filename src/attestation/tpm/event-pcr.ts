@@ -1,6 +1,6 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { BOOT_MR_DONE } from '../event-log/boundary.js';
 import { replayWithMark } from '../event-log/replay.js';
 import type { RuntimeEvent } from '../evidence/attestation.js';

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
-import { equalBytes } from '../../encoding/bytes.js';
-import { hex } from '../../encoding/hex.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { PcrValue, TpmEvent } from '../evidence/attestation.js';
 import type { TpmAttest } from './attest.js';
 

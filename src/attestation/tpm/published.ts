@@ -1,6 +1,6 @@
-import { VerificationError } from '../../errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import { parseCrl, type RevocationList } from '../../x509/crl.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
 import type { CertificateFetcher } from '../certificate-fetcher.js';
 import { isListOfAny, vouchedFor } from '../chained-certificates.js';
 

@@ -1,5 +1,5 @@
-import { VerificationError } from '../../errors/verification-error.js';
-import type { VerificationCode } from '../../errors/verification-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { VerificationCode } from '../../lib/errors/verification-error.js';
 
 /** Bounded big-endian reads, as TPM structures are marshalled (TPM 2.0 Library Part 2, section 4.10). */
 export class TpmReader {

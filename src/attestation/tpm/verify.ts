@@ -1,7 +1,7 @@
-import { VerificationError } from '../../errors/verification-error.js';
-import { parseCertificate } from '../../x509/certificate.js';
-import { publicKeyOf } from '../../x509/path.js';
-import { earliestEnd } from '../../x509/time-window.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { earliestEnd } from '../../lib/x509/time-window.js';
 import type { TpmEvent, TpmQuote } from '../evidence/attestation.js';
 import { type AkChainOptions, verifyAkChain } from './ak-chain.js';
 import { parseTpmAttest } from './attest.js';

@@ -1,10 +1,10 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { type Certificate, parseCertificate } from '../../x509/certificate.js';
-import { pathConstraintsOf } from '../../x509/path-constraints.js';
-import { publicKeyOf } from '../../x509/path.js';
-import { isSignedBy } from '../../x509/signature.js';
-import { assertWithin } from '../../x509/time-window.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
+import { isSignedBy } from '../../lib/x509/signature.js';
+import { assertWithin } from '../../lib/x509/time-window.js';
 import type { Check } from './verdict.js';
 
 /**

@@ -1,6 +1,6 @@
-import { reportDataDigest } from '../../crypto/report-data-hash.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../crypto/report-data.js';
-import { hex } from '../../encoding/hex.js';
+import { reportDataDigest } from '../../lib/crypto/report-data-hash.js';
+import { REPORT_DATA_TAG, taggedReportData } from '../../lib/crypto/report-data.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { gpusInAnswer } from '../forms/gpu-answer.js';
 import { gpuBindingReportData } from '../gpu/binding.js';
 

@@ -1,8 +1,8 @@
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { QuoteVerdict } from '../dcap/verify-quote.js';
 import { measuresEvents } from '../evidence/measured-events.js';
 import { appInfo, type MeasurementView, nitroImageHash } from '../evidence/measurements.js';
-import type { AppInfo } from '../../x509/app-info-extension.js';
+import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import type { VerifiedAttestation } from '../evidence/verified.js';
 import type { NsmDocument } from '../nitro/document.js';
 import { BOOT_PCRS, bootPcrDigest } from '../nitro/tpm-pcrs.js';

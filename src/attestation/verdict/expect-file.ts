@@ -1,7 +1,7 @@
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { readExpected } from './expected-values.js';
 
 /** The file that an application's owner publishes for verifiers. The fields are those of `Expected`, in hex. */

@@ -1,4 +1,4 @@
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { bytesOfHex } from '../forms/byte-text.js';
 import type { Expected } from './options.js';
 

@@ -1,5 +1,5 @@
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import { assertProtected, type GpuBootEvent, gpuBootEvent } from '../gpu/boot-event.js';
 import { type GpuAtBoot, readBootRecord } from '../gpu/boot-record.js';
 import type { DeviceClaims } from '../gpu/claims.js';

@@ -1,7 +1,7 @@
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { gpusAtBoot } from '../evidence/measured-events.js';
 import { gpuBindingReportData, gpuNonce } from '../gpu/binding.js';
 import { parseGpuBundle } from '../gpu/evidence.js';

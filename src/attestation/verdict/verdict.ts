@@ -1,7 +1,7 @@
 import type { Claim, ClaimName } from '../appraisal/claim.js';
-import type { AppraisalError } from '../../errors/appraisal-error.js';
-import type { CollateralError } from '../../errors/collateral-error.js';
-import type { VerificationError } from '../../errors/verification-error.js';
+import type { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import type { CollateralError } from '../../lib/errors/collateral-error.js';
+import type { VerificationError } from '../../lib/errors/verification-error.js';
 import type { GpuStatement } from './gpu-statement.js';
 
 /** The application that a hardware signature names; all values in hex. */

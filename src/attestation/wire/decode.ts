@@ -1,5 +1,5 @@
-import { isMapMarker } from '../../encoding/msgpack.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { isMapMarker } from '../../lib/encoding/msgpack.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Attestation, RuntimeEvent } from '../evidence/attestation.js';
 import { MAX_ATTESTATION_BYTES } from './limits.js';
 import { malformed } from './malformed.js';

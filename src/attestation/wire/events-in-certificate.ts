@@ -1,4 +1,4 @@
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { eventPreimage, RUNTIME_EVENT_TYPE, RUNTIME_IMR } from '../event-log/runtime-event.js';
 import type { Attestation, RuntimeEvent, TdxEvent } from '../evidence/attestation.js';
 import { encodeAttestation, wireFor } from './decode.js';

@@ -1,4 +1,4 @@
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { isAcpiData } from '../event-log/ccel.js';
 import { eventDigest, eventPreimage, RUNTIME_EVENT_TYPE, RUNTIME_IMR } from '../event-log/runtime-event.js';
 import type { Attestation, TdxEvent } from '../evidence/attestation.js';

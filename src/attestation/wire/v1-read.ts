@@ -1,5 +1,5 @@
-import { REPORT_DATA_LENGTH } from '../../crypto/report-data.js';
-import { MsgpackError, MsgpackReader } from '../../encoding/msgpack.js';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
+import { MsgpackError, MsgpackReader } from '../../lib/encoding/msgpack.js';
 import {
   bytes,
   type FieldSpec,
@@ -12,7 +12,7 @@ import {
   structOf,
   text,
   u32,
-} from '../../encoding/msgpack-struct.js';
+} from '../../lib/encoding/msgpack-struct.js';
 import type { Attestation, PlatformEvidence, StackEvidence, TpmQuote } from '../evidence/attestation.js';
 import { MAX_CERTIFICATES, MAX_EVENTS, MAX_PCR_VALUES } from './limits.js';
 import { malformed } from './malformed.js';

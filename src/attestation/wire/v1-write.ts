@@ -1,5 +1,5 @@
-import { perObject } from '../../cache/per-object.js';
-import { MsgpackWriter } from '../../encoding/msgpack-write.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { MsgpackWriter } from '../../lib/encoding/msgpack-write.js';
 import type {
   Attestation,
   PlatformEvidence,

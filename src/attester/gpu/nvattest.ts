@@ -3,11 +3,11 @@ import { MAX_BUNDLE_LENGTH, parseGpuBundle } from '../../attestation/gpu/evidenc
 import { readOpaqueData } from '../../attestation/gpu/opaque-data.js';
 import { FIELD, isOn } from '../../attestation/gpu/report-fields.js';
 import { parseReport } from '../../attestation/gpu/report.js';
-import { hex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { printable } from '../../encoding/printable.js';
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 
 /** Characters of the tool's own words in an error. */
 const MAX_COMPLAINT = 300;

@@ -1,5 +1,5 @@
 import type { GpuEvidence } from '../../attestation/evidence/gpu-source.js';
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 
 /** One GPU's answer to a nonce. */
 export interface GpuAnswer {

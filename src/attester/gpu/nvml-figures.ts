@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import type { GpuFigures } from '../../attestation/evidence/gpu-source.js';
-import { printable } from '../../encoding/printable.js';
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { defaultAddonPath } from '../../native/addon-path.js';
 
 /** Takes the paths of the addon and of the library. The answer has a line of its own: the library may print too. */

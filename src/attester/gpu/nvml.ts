@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { loadNative } from '../../native/loader.js';
 import { noGpuEvidence } from './no-gpus.js';
 import { encodeBundle } from './nvidia-bundle.js';

@@ -1,5 +1,5 @@
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { QuoteService } from '../quote-service.js';
 
 /**

@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { TpmClient } from './client.js';
 import { createEndorsementPrimary, flushContext } from './context.js';
 import { readNv } from './nv.js';

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { NativeBinding, TpmDevice } from '../../native/binding.js';
 import { TpmReader } from '../../attestation/tpm/reader.js';
 import { exists } from '../device-file.js';

@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { PcrValue } from '../../attestation/evidence/attestation.js';
 import type { TpmClient } from './client.js';
 import { TPM_ALG } from './constants.js';

@@ -1,4 +1,4 @@
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { TpmQuote } from '../../attestation/evidence/attestation.js';
 import { withAttestationKey } from './attestation-key.js';
 import type { TpmClient } from './client.js';

@@ -1,5 +1,5 @@
 import { createHash, createHmac, createPublicKey, publicEncrypt, randomBytes } from 'node:crypto';
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import type { TpmClient } from './client.js';
 import { TPM_ALG, TPM_CC, TPM_RH } from './constants.js';
 import { createEndorsementPrimary, flushContext } from './context.js';

@@ -1,5 +1,5 @@
 import { randomBytes } from 'node:crypto';
-import { EvidenceSourceError } from '../../errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { type TpmClient, TpmRefusal } from './client.js';
 import { TPM_ALG, TPM_RC, TPM_RH } from './constants.js';
 import { type TpmCommand, tpmSized, tpmU16, tpmU32 } from './marshal.js';

@@ -1,5 +1,5 @@
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
-import { CommandError } from '../../errors/command-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import type { EpochPair } from '../../guest-agent/epoch-keys.js';
 
 export interface KeySource extends Partial<EpochPair> {

@@ -1,6 +1,6 @@
-import { CommandError } from '../../errors/command-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { askKey, epochOptionsText, type KeySource } from './ask-key.js';
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { CommandOutput, CommandResult } from '../command-result.js';
 
 export interface KeyOptions extends KeySource {

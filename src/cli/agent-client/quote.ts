@@ -1,7 +1,7 @@
-import { readHex } from '../../encoding/hex.js';
-import { readOrThrow } from '../../errors/format-error.js';
+import { readHex } from '../../lib/encoding/hex.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
 import type { Agent } from './ask-agent.js';
-import { CommandError } from '../../errors/command-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 
 const MAX_REPORT_DATA = 64;

@@ -1,14 +1,14 @@
 import { createGuestAgentApp } from '../../app/agent/guest-agent.js';
-import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../config/agent-config.js';
-import { type ConfigDocument, readConfigFiles, sourceOf } from '../../config/config-files.js';
-import { agentMistakes } from '../../config/mistakes.js';
-import { useNativeP256 } from '../../verifier-pool/native-p256.js';
-import { configReload } from '../../process/config-reload.js';
-import { rustLogLevel } from '../../process/rust-log.js';
-import { serve } from '../../process/serve.js';
-import { becomeService } from '../../process/service-process.js';
-import { feedWatchdog } from '../../process/watchdog.js';
-import { startTracing } from '../../telemetry/tracing.js';
+import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
+import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
+import { agentMistakes } from '../../app/mistakes.js';
+import { useNativeP256 } from '../../verifier/pool/native-p256.js';
+import { configReload } from '../../daemon/config-reload.js';
+import { rustLogLevel } from '../../daemon/rust-log.js';
+import { serve } from '../../daemon/serve.js';
+import { becomeService } from '../../daemon/service-process.js';
+import { feedWatchdog } from '../../daemon/watchdog.js';
+import { startTracing } from '../../daemon/telemetry/tracing.js';
 
 export interface AgentOptions {
   /** Configuration beside the default files, or null. */

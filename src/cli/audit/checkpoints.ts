@@ -1,9 +1,9 @@
-import { readJson } from '../../encoding/json.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { unwrapResponse } from '../../encoding/saved-response.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readWholeFile, FileError } from '../../files/read-file.js';
-import { MAX_PEER_CHECKPOINTS, readCheckpoint } from '../../outbound/audit/read-checkpoint.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { unwrapResponse } from '../../lib/encoding/saved-response.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readWholeFile, FileError } from '../../lib/files/read-file.js';
+import { MAX_PEER_CHECKPOINTS, readCheckpoint } from '../../kms/audit/read-checkpoint.js';
 import { callUrl } from '../call-url.js';
 import { option } from './option.js';
 

@@ -1,6 +1,6 @@
-import { CommandError } from '../../errors/command-error.js';
-import { FileError } from '../../files/read-file.js';
-import { logDirectories } from '../../outbound/audit/epoch-logs.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { FileError } from '../../lib/files/read-file.js';
+import { logDirectories } from '../../kms/audit/epoch-logs.js';
 
 /**
  * Runs `read` on the folders of the audit logs in `directory`, oldest first.

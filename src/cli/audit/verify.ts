@@ -1,7 +1,7 @@
-import { hex, readHex } from '../../encoding/hex.js';
-import { CommandError } from '../../errors/command-error.js';
-import { recordRange } from '../../outbound/audit/log-reader.js';
-import { type LogReport, verifyLog } from '../../outbound/audit/verify-log.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { recordRange } from '../../kms/audit/log-reader.js';
+import { type LogReport, verifyLog } from '../../kms/audit/verify-log.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { table } from '../table.js';
 import { type Checkpoint, checkpointsFrom } from './checkpoints.js';

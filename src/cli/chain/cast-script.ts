@@ -1,4 +1,4 @@
-import type { AbiValue, Call } from '../../outbound/policy/chain/abi.js';
+import type { AbiValue, Call } from '../../kms/policy/chain/abi.js';
 import type { Transaction } from './transactions.js';
 
 /** Lines of a shell script that passes its arguments to `cast`, and stops at the first failure. */

@@ -1,10 +1,10 @@
-import { CommandError } from '../../errors/command-error.js';
-import { PolicyError } from '../../errors/policy-error.js';
-import { ZERO_ADDRESS } from '../../outbound/policy/chain/abi.js';
-import { Chain } from '../../outbound/policy/chain/chain.js';
-import { KMS } from '../../outbound/policy/chain/functions.js';
-import type { Quorum } from '../../outbound/policy/chain/quorum.js';
-import { reviewChain } from '../../outbound/policy/chain/review.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import { ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
+import { Chain } from '../../kms/policy/chain/chain.js';
+import { KMS } from '../../kms/policy/chain/functions.js';
+import type { Quorum } from '../../kms/policy/chain/quorum.js';
+import { reviewChain } from '../../kms/policy/chain/review.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { NO_IMPLEMENTATION, registerApp, revokeApp } from './application.js';

@@ -1,5 +1,5 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { hex, readHex } from '../../encoding/hex.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
 import { optionValue } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
 import type { ChainAction, ChainOptions } from './options.js';

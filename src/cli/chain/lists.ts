@@ -1,7 +1,7 @@
-import { CommandError } from '../../errors/command-error.js';
-import { type Call, contractFunction, type Hex, keccak } from '../../outbound/policy/chain/abi.js';
-import { APP } from '../../outbound/policy/chain/functions.js';
-import { currentRoot, verifyContract } from '../../outbound/policy/chain/kms-contract.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { type Call, contractFunction, type Hex, keccak } from '../../kms/policy/chain/abi.js';
+import { APP } from '../../kms/policy/chain/functions.js';
+import { currentRoot, verifyContract } from '../../kms/policy/chain/kms-contract.js';
 import type { ChainOptions } from './options.js';
 import { ownRules, type Plan } from './plan.js';
 

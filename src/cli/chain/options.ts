@@ -1,4 +1,4 @@
-import type { Hex } from '../../outbound/policy/chain/abi.js';
+import type { Hex } from '../../kms/policy/chain/abi.js';
 
 export type ChainAction = 'check' | 'register' | 'revoke';
 

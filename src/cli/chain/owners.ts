@@ -1,4 +1,4 @@
-import { contractFunction, type Hex, ZERO_ADDRESS } from '../../outbound/policy/chain/abi.js';
+import { contractFunction, type Hex, ZERO_ADDRESS } from '../../kms/policy/chain/abi.js';
 import type { Plan } from './plan.js';
 
 const MIN_DELAY = contractFunction<[], bigint>('getMinDelay()', 'uint256')();

@@ -1,5 +1,5 @@
-import { type AbiValue, type Call, contractFunction, type Hex } from '../../outbound/policy/chain/abi.js';
-import type { View } from '../../outbound/policy/chain/chain.js';
+import { type AbiValue, type Call, contractFunction, type Hex } from '../../kms/policy/chain/abi.js';
+import type { View } from '../../kms/policy/chain/chain.js';
 
 export interface Finding {
   /** `missing` and `listed` come with a transaction; `pending` waits for confirmation. */

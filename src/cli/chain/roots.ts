@@ -1,7 +1,7 @@
-import { CommandError } from '../../errors/command-error.js';
-import type { Hex } from '../../outbound/policy/chain/abi.js';
-import { KMS } from '../../outbound/policy/chain/functions.js';
-import { generationAt } from '../../outbound/policy/chain/kms-contract.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import type { Hex } from '../../kms/policy/chain/abi.js';
+import { KMS } from '../../kms/policy/chain/functions.js';
+import { generationAt } from '../../kms/policy/chain/kms-contract.js';
 import type { Rows } from './lists.js';
 import type { ChainOptions } from './options.js';
 import type { Plan } from './plan.js';

@@ -1,7 +1,7 @@
 import { existsSync, writeFileSync } from 'node:fs';
-import { messageChain } from '../../errors/base.js';
-import { CommandError } from '../../errors/command-error.js';
-import { keccak } from '../../outbound/policy/chain/abi.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { keccak } from '../../kms/policy/chain/abi.js';
 import type { Transaction } from './transactions.js';
 
 /** Writes files for Safe's Transaction Builder, one for each sender. @throws CommandError USAGE */

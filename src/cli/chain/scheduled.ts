@@ -1,9 +1,9 @@
 import * as AbiParameters from 'ox/AbiParameters';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { PolicyError } from '../../errors/policy-error.js';
-import { contractFunction, type Hex, keccak } from '../../outbound/policy/chain/abi.js';
-import type { Quorum } from '../../outbound/policy/chain/quorum.js';
-import { NoVote, readBytes, resultOf } from '../../outbound/policy/chain/votes.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import { contractFunction, type Hex, keccak } from '../../kms/policy/chain/abi.js';
+import type { Quorum } from '../../kms/policy/chain/quorum.js';
+import { NoVote, readBytes, resultOf } from '../../kms/policy/chain/votes.js';
 import { REMOVALS } from './lists.js';
 import type { ChainOptions } from './options.js';
 import { accountOf, delayOf } from './owners.js';

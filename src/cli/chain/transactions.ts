@@ -1,5 +1,5 @@
-import { type AbiValue, type Call, contractFunction, type Hex, ZERO_HASH } from '../../outbound/policy/chain/abi.js';
-import { CommandError } from '../../errors/command-error.js';
+import { type AbiValue, type Call, contractFunction, type Hex, ZERO_HASH } from '../../kms/policy/chain/abi.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { accountOf, delayOf } from './owners.js';
 import type { Plan, Step } from './plan.js';
 

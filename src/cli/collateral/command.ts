@@ -1,7 +1,7 @@
-import { DstackError, messageChain } from '../../errors/base.js';
-import type { AcceptCollateral } from '../../outbound/collateral/collateral-source.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import type { AcceptCollateral } from '../../verifier/collateral/collateral-source.js';
 import { acceptUnderAny } from '../online-sources.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { assignRoots, type ExplicitRoot, readRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
 
 /** Input and output of the command, besides the network and the files it writes. */

@@ -5,9 +5,9 @@ import {
   type CollateralRequest,
   type QuoteCollateral,
 } from '../../attestation/collateral.js';
-import { messageChain } from '../../errors/base.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { createCollateralDirectory } from '../../outbound/collateral/collateral-directory.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
 import { recordedKindOf } from '../../attestation/recorded-kind.js';
 import { isRecordingText, parseRecording, type RecordedAnswer } from '../../attestation/recording.js';
 import { recordedSources } from '../../attestation/sources.js';
@@ -16,9 +16,9 @@ import {
   IMPORTED_FILE,
   PUBLISHED_FILE,
   type StoredAnswer,
-} from '../../outbound/collateral/certificate-store.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
-import { GPUS_FILE, loadGpuAnswers } from '../../outbound/collateral/gpu-store.js';
+} from '../../verifier/collateral/certificate-store.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { GPUS_FILE, loadGpuAnswers } from '../../verifier/collateral/gpu-store.js';
 import { readInputText } from '../command-io.js';
 import type { CollateralCommandIo } from './command.js';
 import { publishedInRecording } from './published.js';

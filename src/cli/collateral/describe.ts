@@ -3,12 +3,12 @@ import { type CertificateSourceKind, isRevocationList } from '../../attestation/
 import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
 import { parseQeIdentity } from '../../attestation/dcap/qe-identity.js';
 import { parseTcbInfo } from '../../attestation/dcap/tcb-info.js';
-import { hex } from '../../encoding/hex.js';
-import type { StoredAnswer } from '../../outbound/collateral/certificate-store.js';
-import { certificateIn } from '../../outbound/collateral/certificate-validity.js';
-import { parseCrl, type RevocationList } from '../../x509/crl.js';
-import { parsePemChain } from '../../x509/pem.js';
-import { printable } from '../../encoding/printable.js';
+import { hex } from '../../lib/encoding/hex.js';
+import type { StoredAnswer } from '../../verifier/collateral/certificate-store.js';
+import { certificateIn } from '../../verifier/collateral/certificate-validity.js';
+import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
+import { printable } from '../../lib/encoding/printable.js';
 
 const DAY = 86_400;
 const MAX_CHAIN = 8;

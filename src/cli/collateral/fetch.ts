@@ -6,14 +6,14 @@ import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
 import { gpusInAnswer, unboundGpusIn } from '../../attestation/forms/gpu-answer.js';
 import { recordingJson } from '../../attestation/recording.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
-import { messageChain } from '../../errors/base.js';
-import type { CollateralError } from '../../errors/collateral-error.js';
-import { DurableFiles } from '../../outbound/store/durable-files.js';
-import { createPccs } from '../../outbound/collateral/pccs.js';
+import { messageChain } from '../../lib/errors/base.js';
+import type { CollateralError } from '../../lib/errors/collateral-error.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
+import { createPccs } from '../../verifier/collateral/pccs.js';
 import { readInputText } from '../command-io.js';
 import type { OnlinePlaces } from '../online-sources.js';
-import { printable } from '../../encoding/printable.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import {
   acceptanceUnder,
   type CollateralCommandIo,

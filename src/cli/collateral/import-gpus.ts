@@ -1,7 +1,7 @@
 import type { RecordedAnswer } from '../../attestation/recording.js';
-import { DstackError, messageChain } from '../../errors/base.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { GPUS_FILE, loadGpuAnswers, saveGpuAnswers } from '../../outbound/collateral/gpu-store.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { GPUS_FILE, loadGpuAnswers, saveGpuAnswers } from '../../verifier/collateral/gpu-store.js';
 import type { CollateralCommandIo } from './command.js';
 import { gpuAnswerName, type VerifiedGpuAnswer, verifyGpuAnswer } from './gpus.js';
 

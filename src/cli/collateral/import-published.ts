@@ -1,8 +1,8 @@
 import { isOfKeyService, isRevocationList } from '../../attestation/certificate-fetcher.js';
-import { messageChain } from '../../errors/base.js';
-import { CollateralError } from '../../errors/collateral-error.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { isListed } from '../../attestation/host-list.js';
-import { placeOf } from '../../outbound/http/failures.js';
+import { placeOf } from '../../http/client/failures.js';
 import {
   createCertificateStore,
   IMPORTED_FILE,
@@ -10,9 +10,9 @@ import {
   PUBLISHED_FILE,
   questionOf,
   type StoredAnswer,
-} from '../../outbound/collateral/certificate-store.js';
-import { validityOf } from '../../outbound/collateral/certificate-validity.js';
-import { printable } from '../../encoding/printable.js';
+} from '../../verifier/collateral/certificate-store.js';
+import { validityOf } from '../../verifier/collateral/certificate-validity.js';
+import { printable } from '../../lib/encoding/printable.js';
 import type { ExplicitRoot } from '../../attestation/roots/given-roots.js';
 import type { CollateralCommandIo } from './command.js';
 import { judgePublished, publishedAnchors, type PublishedVerdict } from './published.js';

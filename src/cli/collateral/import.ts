@@ -1,8 +1,8 @@
 import { collateralKey, type CollateralRequest, type QuoteCollateral } from '../../attestation/collateral.js';
 import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { createCollateralDirectory } from '../../outbound/collateral/collateral-directory.js';
-import type { AcceptCollateral } from '../../outbound/collateral/collateral-source.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
+import type { AcceptCollateral } from '../../verifier/collateral/collateral-source.js';
 import {
   acceptanceUnder,
   type CollateralCommandIo,

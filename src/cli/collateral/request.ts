@@ -6,11 +6,11 @@ import { SNP_PRODUCTS, type SnpProduct } from '../../attestation/sev-snp/product
 import { pckCaOf } from '../../attestation/tdx/pck-extension.js';
 import { parseQuote } from '../../attestation/tdx/quote.js';
 import { decodeAttestation } from '../../attestation/wire/decode.js';
-import { readEnum } from '../../encoding/enum.js';
-import { readHex } from '../../encoding/hex.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { parseCrl } from '../../x509/crl.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { readEnum } from '../../lib/encoding/enum.js';
+import { readHex } from '../../lib/encoding/hex.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { parseCrl } from '../../lib/x509/crl.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
 
 /**

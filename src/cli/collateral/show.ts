@@ -1,8 +1,8 @@
 import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
-import { DstackError, messageChain } from '../../errors/base.js';
-import type { CollateralError } from '../../errors/collateral-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import type { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import {
   acceptanceUnder,
   type CollateralCommandIo,

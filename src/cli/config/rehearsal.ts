@@ -1,5 +1,5 @@
-import type { Weakness } from '../../config/weaknesses/weakness.js';
-import { messageChain } from '../../errors/base.js';
+import type { Weakness } from '../../daemon/config/weakness.js';
+import { messageChain } from '../../lib/errors/base.js';
 
 /** Runs steps of a service's start that open no listener, device or connection, and collects all that goes wrong. */
 export class Rehearsal {

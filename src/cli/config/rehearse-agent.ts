@@ -1,19 +1,19 @@
 import { existsSync, statSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { choosePlatform } from '../../app/agent/choose-platform.js';
-import { externalAccess } from '../../provisioning/external-access.js';
-import { trustRoots } from '../../config/trust.js';
+import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
+import { trustRoots } from '../../verifier/config/trust.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
-import type { AgentConfig } from '../../config/agent-config.js';
-import type { ListenerConfig } from '../../config/listener-config.js';
-import { agentWeaknesses, assertAgentProfile } from '../../config/weaknesses/agent.js';
-import { NO_SYS_CONFIG } from '../../guest-agent/sys-config.js';
+import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
+import type { ListenerConfig } from '../../daemon/config/listener-config.js';
+import { agentWeaknesses, assertAgentProfile } from '../../guest-agent/config/weaknesses.js';
+import { NO_SYS_CONFIG } from '../../client/sys-config.js';
 import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.js';
-import { SILENT } from '../../log/log.js';
-import { CollateralFile } from '../../outbound/collateral/collateral-file.js';
-import { IDENTITY_NEEDS_KMS } from '../../provisioning/agent-identity.js';
-import { kmsUrlsOf, localKeys } from '../../provisioning/agent-keys.js';
-import { isEnclave, readCompose, readSysConfig } from '../../provisioning/machine-files.js';
+import { SILENT } from '../../lib/log/log.js';
+import { CollateralFile } from '../../verifier/collateral/collateral-file.js';
+import { IDENTITY_NEEDS_KMS } from '../../guest-agent/provisioning/agent-identity.js';
+import { kmsUrlsOf, localKeys } from '../../guest-agent/provisioning/agent-keys.js';
+import { isEnclave, readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
 import { hostsOverlap, Rehearsal } from './rehearsal.js';
 
 /** The host fills this directory when the guest boots, so it is missing where images are built. */

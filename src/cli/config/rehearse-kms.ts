@@ -1,17 +1,17 @@
 import { chooseKmsEvidence } from '../../app/kms/evidence.js';
 import { assertDevelopmentApart } from '../../app/kms/services.js';
-import { trustRoots } from '../../config/trust.js';
-import { readAdminTls } from '../../config/admin-tls.js';
-import type { KmsConfig } from '../../config/kms-config.js';
-import { assertKmsProfile, kmsWeaknesses } from '../../config/weaknesses/kms.js';
+import { trustRoots } from '../../verifier/config/trust.js';
+import { readAdminTls } from '../../kms/config/admin-tls.js';
+import type { KmsConfig } from '../../kms/config/kms-config.js';
+import { assertKmsProfile, kmsWeaknesses } from '../../kms/config/weaknesses.js';
 import { checkHolders } from '../../kms/backup/holders.js';
-import { checkDomain } from '../../kms/onboard/domain.js';
-import { SILENT } from '../../log/log.js';
-import { CollateralFile } from '../../outbound/collateral/collateral-file.js';
-import { htpasswdCheck } from '../../outbound/htpasswd.js';
+import { checkDomain } from '../../kms/roots/domain.js';
+import { SILENT } from '../../lib/log/log.js';
+import { CollateralFile } from '../../verifier/collateral/collateral-file.js';
+import { htpasswdCheck } from '../../kms/handlers/htpasswd.js';
 import { hostsOverlap, Rehearsal } from './rehearsal.js';
-import { checkSourceToken } from '../../kms/onboard/join-request.js';
-import { joinCredentials } from '../../outbound/kms/join-credentials.js';
+import { checkSourceToken } from '../../kms/roots/join-request.js';
+import { joinCredentials } from '../../kms/roots/join-credentials.js';
 
 /** What would keep a KMS from starting, apart from the state of its keys and of other services. */
 export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {

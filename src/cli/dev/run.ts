@@ -1,11 +1,11 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { developmentPlatform } from '../../dev/platforms.js';
-import { exerciseSystem, runSystem } from '../../dev/run.js';
-import { environmentFile, typed } from '../../dev/shell.js';
-import { statusOfSignal, UserCommand } from '../../dev/user-command.js';
-import { messageChain } from '../../errors/base.js';
+import { developmentPlatform } from './platforms.js';
+import { exerciseSystem, runSystem } from './system.js';
+import { environmentFile, typed } from './shell.js';
+import { statusOfSignal, UserCommand } from './user-command.js';
+import { messageChain } from '../../lib/errors/base.js';
 
 export interface DevOptions {
   readonly once: boolean;

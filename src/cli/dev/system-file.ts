@@ -2,8 +2,8 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { loadConfigFile } from '../../config/load-file.js';
-import { CommandError } from '../../errors/command-error.js';
+import { loadConfigFile } from '../../lib/config/load-file.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 
 /** What other commands use of the `system.json` of `dstack dev`. */
 const systemFile = z.object({

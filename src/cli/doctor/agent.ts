@@ -1,11 +1,11 @@
 import { statSync } from 'node:fs';
 import { agentAddress } from '../../../sdk/typescript/src/agent-address.js';
 import { DstackClient, type InfoResponse } from '../../../sdk/typescript/src/index.js';
-import { parseHex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
-import { messageChain } from '../../errors/base.js';
-import { tryRead } from '../../errors/format-error.js';
+import { parseHex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { tryRead } from '../../lib/errors/format-error.js';
 import { keySource } from '../agent-client/describe.js';
 import { codeOf, failure, type Finding } from './finding.js';
 import type { Settings } from './settings.js';

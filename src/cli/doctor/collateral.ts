@@ -1,5 +1,5 @@
-import { messageChain } from '../../errors/base.js';
-import { CollateralError } from '../../errors/collateral-error.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
 import type { Judged, JudgingContext } from './verifier.js';
 

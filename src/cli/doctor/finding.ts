@@ -1,6 +1,6 @@
 import { DstackError as ClientError } from '../../../sdk/typescript/src/index.js';
-import { DstackError, messageChain } from '../../errors/base.js';
-import { CommandError } from '../../errors/command-error.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import type { TrialStatus } from '../kms/check/trial.js';
 
 export type Subject = 'configuration' | 'devices' | 'agent' | 'evidence' | 'collateral' | 'clock' | 'KMS';

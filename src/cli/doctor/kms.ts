@@ -1,22 +1,22 @@
-import { hex } from '../../encoding/hex.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
-import { messageChain } from '../../errors/base.js';
-import { tryRead } from '../../errors/format-error.js';
-import { KmsClientError } from '../../errors/kms-client-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { tryRead } from '../../lib/errors/format-error.js';
+import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import { evidenceInCertificate } from '../../attestation/ra-tls/sent-evidence.js';
-import { prpcUrl } from '../../guest-agent/provision.js';
-import { requestOver } from '../../outbound/http/unpooled.js';
+import { prpcUrl } from '../../client/provision.js';
+import { requestOver } from '../../http/client/unpooled.js';
 import {
   checkKmsUsage,
   checkRootPin,
   onlyRoot,
   refuseTemporaryCa,
   successorOfPin,
-} from '../../outbound/kms/kms-server-trust.js';
-import { raTlsConnect } from '../../outbound/kms/ra-tls-connect.js';
-import { borrow } from '../../outbound/prpc-call.js';
-import { destinationOf } from '../../outbound/proxy/transport.js';
+} from '../../client/kms-server-trust.js';
+import { raTlsConnect } from '../../client/ra-tls-connect.js';
+import { borrow } from '../../client/prpc-call.js';
+import { destinationOf } from '../../http/client/transport.js';
 import { PATIENCE_MS } from '../kms/check/trial.js';
 import { isOfCollateral } from './collateral.js';
 import { failure, type Finding, notChecked } from './finding.js';

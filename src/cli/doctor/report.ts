@@ -2,12 +2,12 @@ import { release } from 'node:os';
 import type { Attestation, PlatformEvidence } from '../../attestation/evidence/attestation.js';
 import { recordingJson } from '../../attestation/recording.js';
 import { decodeAttestation, encodeAttestation } from '../../attestation/wire/decode.js';
-import { hex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
-import { tryRead } from '../../errors/format-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
-import { buildVersion } from '../../files/build-version.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { tryRead } from '../../lib/errors/format-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { buildVersion } from '../../lib/files/build-version.js';
 import type { Answer } from '../collateral/record.js';
 import { type Finding, timeText } from './finding.js';
 

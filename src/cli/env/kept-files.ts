@@ -1,4 +1,4 @@
-import type { Variables } from '../../crypto/sealed-env/variables.js';
+import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { variablesIn } from '../init/compose/template.js';
 import { assignmentsOf, listOf, shortened, shortOr, tableOf } from '../init/compose/tree.js';

@@ -1,4 +1,4 @@
-import type { DotenvEntry } from '../../encoding/dotenv.js';
+import type { DotenvEntry } from '../../lib/encoding/dotenv.js';
 import { Groups, listed } from '../init/warnings/application.js';
 
 // Nobody can look at a sealed value, so `env seal` says beforehand where one may not be what was meant. A warning names

@@ -1,5 +1,5 @@
 import type { TdxRegisters } from '../../attestation/launch/tdx-registers.js';
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { BootVariant } from './boot-variants.js';
 import { type Launch, launchEvents, type PredictedEvent, RANDOM_INSTANCE } from './launch-events.js';
 import { snpSystem, type SystemMeasurements, tdxSystem } from './system-measurements.js';

@@ -1,10 +1,10 @@
 import { gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { readJson, reportRepeats } from '../../encoding/json.js';
-import { decodeExactText } from '../../encoding/text.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readOrThrow } from '../../errors/format-error.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { readJson, reportRepeats } from '../../lib/encoding/json.js';
+import { decodeExactText } from '../../lib/encoding/text.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
 
 /** Names of key providers in compose files → in measurements. */
 const PROVIDERS: Readonly<Record<string, string>> = { none: 'none', kms: 'kms', local: 'local-sgx', tpm: 'tpm' };

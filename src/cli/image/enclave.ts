@@ -1,9 +1,9 @@
 import { createReadStream } from 'node:fs';
 import { EnclaveImageReader, type EnclaveRegisters } from '../../attestation/launch/enclave-image.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { hex } from '../../encoding/hex.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import { CommandError } from '../../errors/command-error.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 
 /** `dstack get-keys --show-mrs`: what to register for the image of a Nitro Enclave (spec/image-measurement.md section 6). */

@@ -1,6 +1,6 @@
 import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
-import { hex } from '../../encoding/hex.js';
-import { CommandError } from '../../errors/command-error.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import type { MeasuredCompose } from './compose-file.js';
 
 /** An application on an OS image, as its machine measures it. */

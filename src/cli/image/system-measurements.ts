@@ -7,7 +7,7 @@ import {
 import { configDigestV2 } from '../../attestation/launch/config-id.js';
 import type { TdxRegisters } from '../../attestation/launch/tdx-registers.js';
 import { mrConfigHostData, mrConfigText } from '../../attestation/sev-snp/mr-config.js';
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { ConfigIdVersion } from './boot-variants.js';
 import type { Launch, PredictedEvent } from './launch-events.js';
 

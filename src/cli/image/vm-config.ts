@@ -1,11 +1,11 @@
 import { vmConfigFields } from '../../attestation/evidence/vm-config.js';
-import { parseBoundedJson } from '../../encoding/json-limits.js';
-import { isJsonObject, JsonFields } from '../../encoding/json-fields.js';
-import { readEnum } from '../../encoding/enum.js';
-import { readJson } from '../../encoding/json.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { readWholeFile } from '../../files/read-file.js';
+import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
+import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
+import { readEnum } from '../../lib/encoding/enum.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { readWholeFile } from '../../lib/files/read-file.js';
 
 /** The options that describe the machine. Each overrides its field in the file `vmConfig`. */
 export interface MachineOptions {

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import { isJsonObject } from '../../encoding/json-fields.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import type { ComposeSource } from './docker-compose.js';
 import type { Members, Previous } from './manifest.js';
 

@@ -1,11 +1,11 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { hex } from '../../encoding/hex.js';
-import { printable } from '../../encoding/printable.js';
-import { messageChain } from '../../errors/base.js';
-import { CommandError } from '../../errors/command-error.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
 import { replaceUserFile } from '../replace-file.js';

@@ -1,7 +1,7 @@
-import { isVariableName } from '../../crypto/sealed-env/variables.js';
-import { readJson } from '../../encoding/json.js';
-import { decodeText } from '../../encoding/text.js';
-import { FormatError, tryRead } from '../../errors/format-error.js';
+import { isVariableName } from '../../lib/crypto/sealed-env/variables.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { decodeText } from '../../lib/encoding/text.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 import { type Services, servicesOf } from './compose/extends.js';
 import { variablesIn } from './compose/template.js';
 import { assignmentsOf, eachText, type Table, tableOf } from './compose/tree.js';

@@ -1,6 +1,6 @@
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { hex } from '../../encoding/hex.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { gpuCount } from '../verify/gpus.js';
 import type { Previous } from './manifest.js';
 import { EXPECT, firstAppId, plainHex } from './project.js';

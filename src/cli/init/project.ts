@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type ExpectFile, parseExpectFile } from '../../attestation/verdict/expect-file.js';
-import { hex, readHex } from '../../encoding/hex.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readWholeFileSync } from '../../files/read-file.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest-agent/app-compose.js';
 
 // The two files that describe an application. The id cannot be in the measured one: it outlives upgrades.

@@ -1,6 +1,6 @@
 import { dirname } from 'node:path';
-import { readOrThrow } from '../../errors/format-error.js';
-import { readWholeFileSync } from '../../files/read-file.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
 import { type AppCompose, MAX_COMPOSE_BYTES, parseAppCompose } from '../../guest-agent/app-compose.js';
 import { readDockerCompose } from './docker-compose.js';
 import { makeManifest, readPrevious } from './manifest.js';

@@ -1,12 +1,12 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { loadConfigFile, parseConfig, readConfiguredText } from '../../config/load-file.js';
-import { enumValue, hexText, pathValue, textValue } from '../../config/values.js';
-import { isVariableName } from '../../crypto/sealed-env/variables.js';
-import { hex, readHex } from '../../encoding/hex.js';
-import { ConfigError } from '../../errors/config-error.js';
-import { FormatError } from '../../errors/format-error.js';
+import { loadConfigFile, parseConfig, readConfiguredText } from '../../lib/config/load-file.js';
+import { enumValue, hexText, pathValue, textValue } from '../../lib/config/values.js';
+import { isVariableName } from '../../lib/crypto/sealed-env/variables.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { FormatError } from '../../lib/errors/format-error.js';
 
 export const SETTINGS = 'dstack-app.toml';
 

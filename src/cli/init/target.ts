@@ -1,10 +1,10 @@
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { hex } from '../../encoding/hex.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readRootPin } from '../../outbound/kms/root-pin.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readRootPin } from '../../client/root-pin.js';
 import { type CommandIo, readInputText } from '../command-io.js';
 import { type DevelopmentSystem, developmentSystem } from '../dev/system-file.js';
 import { readNamed } from '../run-command.js';

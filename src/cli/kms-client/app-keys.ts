@@ -1,6 +1,6 @@
 import type { DstackKmsOptions } from '../../client/index.js';
-import { CommandError } from '../../errors/command-error.js';
-import { DurableFiles } from '../../outbound/store/durable-files.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
 import type { CommandIo } from '../command-io.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { askKms, type KmsOptions } from './kms-options.js';

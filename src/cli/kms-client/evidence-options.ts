@@ -1,9 +1,9 @@
 import { assignRoots, readRoot } from '../../attestation/roots/given-roots.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import type { DstackKmsOptions } from '../../client/index.js';
-import { CommandError } from '../../errors/command-error.js';
-import { createAgentEvidence } from '../../outbound/agent-evidence.js';
-import { createAgentCall } from '../../outbound/agent-http.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { createAgentEvidence } from '../../kms/agent-evidence.js';
+import { createAgentCall } from '../../kms/agent-http.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { sourcesOf } from '../verify/sources.js';
 

@@ -1,5 +1,5 @@
 import type { DstackKmsOptions } from '../../client/index.js';
-import { hex } from '../../encoding/hex.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { CommandIo } from '../command-io.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { askKms, type KmsOptions } from './kms-options.js';

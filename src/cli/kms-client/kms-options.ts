@@ -1,8 +1,8 @@
 import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../client/index.js';
-import { hex, readHex } from '../../encoding/hex.js';
-import { DstackError, messageChain } from '../../errors/base.js';
-import { CommandError, type CommandErrorCode } from '../../errors/command-error.js';
-import { readOrThrow, tryRead } from '../../errors/format-error.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { CommandError, type CommandErrorCode } from '../../lib/errors/command-error.js';
+import { readOrThrow, tryRead } from '../../lib/errors/format-error.js';
 import { type CommandIo, readInputText } from '../command-io.js';
 import { type EvidenceOptions, evidenceOptions } from './evidence-options.js';
 

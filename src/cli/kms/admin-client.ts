@@ -1,10 +1,10 @@
-import { adminSocketOf } from '../../config/admin-config.js';
-import { sourceOf } from '../../config/config-files.js';
-import { readKmsConfig } from '../../config/kms-config.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { CommandError } from '../../errors/command-error.js';
-import { ConfigError } from '../../errors/config-error.js';
-import { ServerNotTrusted } from '../../outbound/http/unpooled.js';
+import { adminSocketOf } from '../../kms/config/admin-config.js';
+import { sourceOf } from '../../lib/config/config-files.js';
+import { readKmsConfig } from '../../kms/config/kms-config.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { ServerNotTrusted } from '../../http/client/unpooled.js';
 import { callUrl } from '../call-url.js';
 import { adminAuthority } from './admin-trust.js';
 

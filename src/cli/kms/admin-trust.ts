@@ -1,12 +1,12 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { checkServerIdentity, getCACertificates, type PeerCertificate } from 'node:tls';
-import { messageChain } from '../../errors/base.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readPath } from '../../files/path.js';
-import type { ServerAuthority } from '../../outbound/http/unpooled.js';
-import { parseCertificate } from '../../x509/certificate.js';
-import { readSpecialUsage, SPECIAL_USAGE } from '../../x509/dstack-extensions.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readPath } from '../../lib/files/path.js';
+import type { ServerAuthority } from '../../http/client/unpooled.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import { readSpecialUsage, SPECIAL_USAGE } from '../../lib/x509/dstack-extensions.js';
 
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
 

@@ -1,4 +1,4 @@
-import { type Weakness, weaknessLine } from '../../config/weaknesses/weakness.js';
+import { type Weakness, weaknessLine } from '../../daemon/config/weakness.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import type { AdminCall } from './admin-client.js';

@@ -1,8 +1,8 @@
-import { JsonFields } from '../../encoding/json-fields.js';
-import { messageChain } from '../../errors/base.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readPath } from '../../files/path.js';
-import { joinCredentials } from '../../outbound/kms/join-credentials.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readPath } from '../../lib/files/path.js';
+import { joinCredentials } from '../../kms/roots/join-credentials.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import type { AdminCall } from './admin-client.js';

@@ -1,5 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
-import { CommandError } from '../../errors/command-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
 import { callFinish, isServing, kmsUrl, secureUrl } from './onboard-client.js';
 

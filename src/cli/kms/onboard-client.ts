@@ -1,6 +1,6 @@
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { parseBoundedJson } from '../../encoding/json-limits.js';
-import { CommandError } from '../../errors/command-error.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 
 /** Milliseconds. Bootstrap takes evidence from the hardware, and asks the policy. */

@@ -1,8 +1,8 @@
-import { readHex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { printable } from '../../encoding/printable.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readOrThrow } from '../../errors/format-error.js';
+import { readHex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import type { AdminCall } from './admin-client.js';

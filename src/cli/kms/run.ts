@@ -1,12 +1,12 @@
 import { createKmsApp } from '../../app/kms/kms.js';
-import { type ConfigDocument, sourceOf } from '../../config/config-files.js';
-import { parseKmsConfig, readKmsConfig } from '../../config/kms-config.js';
-import { kmsMistakes } from '../../config/mistakes.js';
-import { useNativeP256 } from '../../verifier-pool/native-p256.js';
-import { configReload } from '../../process/config-reload.js';
-import { serve } from '../../process/serve.js';
-import { becomeService } from '../../process/service-process.js';
-import { startTracing } from '../../telemetry/tracing.js';
+import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
+import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
+import { kmsMistakes } from '../../app/mistakes.js';
+import { useNativeP256 } from '../../verifier/pool/native-p256.js';
+import { configReload } from '../../daemon/config-reload.js';
+import { serve } from '../../daemon/serve.js';
+import { becomeService } from '../../daemon/service-process.js';
+import { startTracing } from '../../daemon/telemetry/tracing.js';
 
 /**
  * Runs the KMS until it is stopped.

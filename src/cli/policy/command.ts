@@ -1,7 +1,7 @@
-import { hex } from '../../encoding/hex.js';
-import { decodeText } from '../../encoding/text.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readWholeFileSync } from '../../files/read-file.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { decodeText } from '../../lib/encoding/text.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { CommandResult } from '../command-result.js';
 import { selectedSystem } from '../dev/system-file.js';
 import { appIdOf, readAppCompose } from '../init/project.js';

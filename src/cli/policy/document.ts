@@ -1,8 +1,8 @@
 import { applyEdits, modify } from 'jsonc-parser';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
-import { FormatError } from '../../errors/format-error.js';
-import { POLICY_FORMAT } from '../../outbound/policy/policy-format.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { FormatError } from '../../lib/errors/format-error.js';
+import { POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
 
 type Path = readonly string[];
 

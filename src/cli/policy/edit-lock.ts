@@ -1,6 +1,6 @@
 import { realpathSync, rmSync, writeFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { CommandError } from '../../errors/command-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 
 const WAIT_MS = 10_000;
 

@@ -1,5 +1,5 @@
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { parseProxyAddress, type ProxyAddress } from '../../config/proxy-address.js';
+import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
 import { logLevelOption } from '../option-values.js';
 import type { RelayCommandOptions } from './run.js';
 

@@ -1,9 +1,9 @@
-import { type Relay, startRelay } from '../../relay/relay.js';
-import type { ProxyAddress } from '../../config/proxy-address.js';
+import { type Relay, startRelay } from './relay.js';
+import type { ProxyAddress } from '../../lib/config/proxy-address.js';
 import { loadNative } from '../../native/loader.js';
 import { listenOnVsock } from '../../native/vsock.js';
-import { serve } from '../../process/serve.js';
-import { becomeService } from '../../process/service-process.js';
+import { serve } from '../../daemon/serve.js';
+import { becomeService } from '../../daemon/service-process.js';
 
 export interface RelayCommandOptions {
   readonly allow: readonly string[];

@@ -1,5 +1,5 @@
-import { printable } from '../../encoding/printable.js';
-import { ExecError, findProgram, protectMemory, replaceProcess } from '../../process/exec.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { ExecError, findProgram, protectMemory, replaceProcess } from '../../daemon/exec.js';
 import { runCommand } from '../run-command.js';
 import { fetchVariables, type RunOptions } from './environment.js';
 

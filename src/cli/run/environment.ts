@@ -1,11 +1,11 @@
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { DstackClient } from '../../../sdk/typescript/src/index.js';
-import { MAX_ENVELOPE_BYTES } from '../../crypto/sealed-env/envelope.js';
-import { isVariableName, type Variables } from '../../crypto/sealed-env/variables.js';
-import { hex } from '../../encoding/hex.js';
-import { messageChain } from '../../errors/base.js';
-import { CommandError } from '../../errors/command-error.js';
-import { readWholeFile } from '../../files/read-file.js';
+import { MAX_ENVELOPE_BYTES } from '../../lib/crypto/sealed-env/envelope.js';
+import { isVariableName, type Variables } from '../../lib/crypto/sealed-env/variables.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readWholeFile } from '../../lib/files/read-file.js';
 import { askKey, epochOptionsText, type KeySource } from '../agent-client/ask-key.js';
 import { checkEntrySize } from './entry-size.js';
 

@@ -1,6 +1,6 @@
-import type { Variables } from '../../crypto/sealed-env/variables.js';
-import { CommandError } from '../../errors/command-error.js';
-import { FormatError, tryRead } from '../../errors/format-error.js';
+import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 import type { Services } from '../init/compose/extends.js';
 import { hasVariable, interpolate, variablesIn } from '../init/compose/template.js';
 import { assignmentsOf, type Table } from '../init/compose/tree.js';

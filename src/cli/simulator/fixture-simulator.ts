@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { type AgentConfig, parseAgentConfig } from '../../config/agent-config.js';
-import { readConfigFiles, sourceOf } from '../../config/config-files.js';
-import { mergeDocuments } from '../../config/merge.js';
+import { type AgentConfig, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
+import { readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
+import { mergeDocuments } from '../../lib/config/merge.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { type AgentOverrides, createGuestAgentApp } from '../../app/agent/guest-agent.js';
 

@@ -1,9 +1,9 @@
 import type { Server } from 'node:net';
 import { basename } from 'node:path';
 import { type FixtureSimulator, type FixtureSimulatorOptions, startFixtureSimulator } from './fixture-simulator.js';
-import { useNativeP256 } from '../../verifier-pool/native-p256.js';
-import { serve } from '../../process/serve.js';
-import { becomeService } from '../../process/service-process.js';
+import { useNativeP256 } from '../../verifier/pool/native-p256.js';
+import { serve } from '../../daemon/serve.js';
+import { becomeService } from '../../daemon/service-process.js';
 import { relayToUnix } from './tcp-relay.js';
 
 export interface TcpAddress {

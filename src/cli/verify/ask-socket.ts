@@ -1,7 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { stat } from 'node:fs/promises';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
-import { CommandError } from '../../errors/command-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
 import { callUrl } from '../call-url.js';
 import { ANSWER_MS, CHALLENGE_BYTES, NO_GPUS, refusalOf, type ServerEvidence } from './ask-url.js';
 

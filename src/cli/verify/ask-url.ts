@@ -2,8 +2,8 @@ import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
 import type { Expected } from '../../attestation/verdict/options.js';
-import { CommandError } from '../../errors/command-error.js';
-import { pauseAfter } from '../../outbound/http/rate-limit.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { pauseAfter } from '../../http/client/rate-limit.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 
 /** Milliseconds to wait for evidence. A guest agent answers within 30 seconds, if only with the reason why it has none. */

@@ -4,11 +4,11 @@ import { assignRoots, readRoot, replacementWarnings } from '../../attestation/ro
 import { parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
 import type { Expected, JudgeOptions } from '../../attestation/verdict/options.js';
-import { MAX_AGENT_ANSWER_BYTES, MAX_COMPOSE_BYTES } from '../../encoding/compose-limits.js';
-import { printable, printableJson } from '../../encoding/printable.js';
-import { messageChain } from '../../errors/base.js';
-import { CommandError } from '../../errors/command-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { MAX_AGENT_ANSWER_BYTES, MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
+import { printable, printableJson } from '../../lib/encoding/printable.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { developmentSystem } from '../dev/system-file.js';
 import { askSocket, isSocket } from './ask-socket.js';

@@ -1,10 +1,10 @@
 import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { hex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
-import { decodeText } from '../../encoding/text.js';
-import { FormatError, tryRead } from '../../errors/format-error.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { decodeText } from '../../lib/encoding/text.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 
 type Change = readonly [description: string, apply: (text: string) => string];
 

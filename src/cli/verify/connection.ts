@@ -1,9 +1,9 @@
 import { judgeEvidence } from '../../attestation/verdict/judge-evidence.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
 import type { Claims, EvidenceVerdict } from '../../attestation/verdict/verdict.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
-import { messageChain } from '../../errors/base.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import type { Row } from './rows.js';
 
 /**

@@ -4,9 +4,9 @@ import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.js';
 import { recordedCertificates } from '../../attestation/recorded-certificates.js';
 import { recordingJson } from '../../attestation/recording.js';
 import type { Sources } from '../../attestation/sources.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import type { StoredAnswer } from '../../outbound/collateral/certificate-store.js';
-import { validityOf } from '../../outbound/collateral/certificate-validity.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import type { StoredAnswer } from '../../verifier/collateral/certificate-store.js';
+import { validityOf } from '../../verifier/collateral/certificate-validity.js';
 import { contentsOfDirectory } from '../collateral/contents.js';
 import type { CommandIo } from '../command-io.js';
 

@@ -1,7 +1,7 @@
 import { gpusInAnswer } from '../../attestation/forms/gpu-answer.js';
 import type { GpuStatement } from '../../attestation/verdict/gpu-statement.js';
 import type { ExpectedGpus } from '../../attestation/verdict/options.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 
 /** GPUs of one machine are at most 16; the limit only catches typing errors. */
 const MAX_COUNT = 64;

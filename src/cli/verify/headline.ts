@@ -1,6 +1,6 @@
 import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
-import { messageChain } from '../../errors/base.js';
-import { CollateralError } from '../../errors/collateral-error.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { Row, RowName } from './rows.js';
 
 /** Something needed for the verdict is not to be had now. Says nothing about the evidence. */

@@ -1,6 +1,6 @@
 import type { DetailedVerdict } from '../../attestation/verdict/detailed-verdict.js';
-import { hex } from '../../encoding/hex.js';
-import { isJsonObject } from '../../encoding/json-fields.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
 
 /**
  * `claims` of `verify --json`: those of the library, and further fields that scripts read. The host chooses some of these,

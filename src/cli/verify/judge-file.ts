@@ -3,7 +3,7 @@ import { nestedEvidence } from '../../attestation/forms/nested-evidence.js';
 import { jsonIn } from '../../attestation/forms/unwrap.js';
 import { type DetailedVerdict, judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { expectedGpus, type WantedGpus } from './gpus.js';
 import { type Row, rowsOf } from './rows.js';
 import { judgeUnboundGpus } from './unbound-gpus.js';

@@ -1,12 +1,12 @@
 import { type ImageRules, NO_KNOWN_IMAGES } from '../../attestation/appraisal/known-images.js';
 import type { Expected } from '../../attestation/verdict/options.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { readHex } from '../../encoding/hex.js';
-import { readJson } from '../../encoding/json.js';
-import { readTime } from '../../encoding/time.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
-import { IMAGES_FORMAT } from '../../outbound/policy/known-images-file.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { readHex } from '../../lib/encoding/hex.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { readTime } from '../../lib/encoding/time.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { IMAGES_FORMAT } from '../../kms/policy/file/known-images-file.js';
 import { type CommandIo, readInput } from '../command-io.js';
 
 /** Options that say what the evidence should be of; null or absent for one that was not given. */

@@ -2,12 +2,12 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
-import { AppraisalError } from '../../errors/appraisal-error.js';
-import { CommandError } from '../../errors/command-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
-import { measureImage } from '../../outbound/images/fetch-image.js';
-import { HASH_PLACEHOLDER } from '../../outbound/images/image-cache.js';
-import { ImageFolder } from '../../outbound/images/image-folder.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { measureImage } from '../../kms/images/fetch-image.js';
+import { HASH_PLACEHOLDER } from '../../kms/images/image-cache.js';
+import { ImageFolder } from '../../kms/images/image-folder.js';
 
 /** The OS image that evidence is expected to be of. */
 export interface OsImage {

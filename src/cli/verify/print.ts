@@ -1,6 +1,6 @@
 import type { Check, EvidenceVerdict } from '../../attestation/verdict/verdict.js';
-import { printable, printableJson } from '../../encoding/printable.js';
-import { messageChain } from '../../errors/base.js';
+import { printable, printableJson } from '../../lib/encoding/printable.js';
+import { messageChain } from '../../lib/errors/base.js';
 import { table } from '../table.js';
 import { gpuFacts } from './gpus.js';
 import { headlineOf } from './headline.js';

@@ -1,7 +1,7 @@
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import type { Expected } from '../../attestation/verdict/options.js';
-import { hex, readHex } from '../../encoding/hex.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 
 const SAME_QUESTION = [
   ['appId', 'appId', 'application id'],

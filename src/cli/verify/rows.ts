@@ -1,5 +1,5 @@
 import type { Check, CheckName, EvidenceVerdict } from '../../attestation/verdict/verdict.js';
-import { messageChain } from '../../errors/base.js';
+import { messageChain } from '../../lib/errors/base.js';
 
 /** One question about the evidence, for people. */
 export interface Row {

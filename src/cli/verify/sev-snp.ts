@@ -1,9 +1,9 @@
 import { readAmdFile } from '../../attestation/sev-snp/given-files.js';
 import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
-import { readJson } from '../../encoding/json.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 
 export interface SnpCommandOptions {

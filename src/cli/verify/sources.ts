@@ -1,10 +1,10 @@
 import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
 import { NO_SOURCES, recordedSources, type Sources } from '../../attestation/sources.js';
-import { readJson } from '../../encoding/json.js';
-import { decodeText } from '../../encoding/text.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { VerifyInputError } from '../../errors/verify-input-error.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { decodeText } from '../../lib/encoding/text.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { directorySources, isDirectory } from './directory-sources.js';

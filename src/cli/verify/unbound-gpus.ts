@@ -10,9 +10,9 @@ import { notAttested } from '../../attestation/verdict/gpus-at-boot.js';
 import { NO_ANSWERS } from '../../attestation/verdict/gpus.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
 import type { Check, EvidenceVerdict, Refusal } from '../../attestation/verdict/verdict.js';
-import { messageChain } from '../../errors/base.js';
-import { CollateralError } from '../../errors/collateral-error.js';
-import { VerificationError } from '../../errors/verification-error.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { WantedGpus } from './gpus.js';
 import type { Row } from './rows.js';
 

@@ -1,4 +1,4 @@
-import { ServiceError } from '../../errors/service-error.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
 import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.js';
 import { type TrustBundle, TrustedAuthorities } from './trusted-authorities.js';
 

@@ -1,6 +1,6 @@
-import { messageChain } from '../../errors/base.js';
-import { ServiceError } from '../../errors/service-error.js';
-import type { Log } from '../../log/log.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import type { Log } from '../../lib/log/log.js';
 import type { Svid, SvidIssuer } from './svid-issuer.js';
 import { SvidRenewal } from './svid-renewal.js';
 import type { TrustBundle } from './trusted-authorities.js';

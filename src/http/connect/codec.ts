@@ -1,8 +1,8 @@
 import type { DescFile, DescMessage, MessageInitShape, MessageShape, Registry } from '@bufbuild/protobuf';
 import { create, createRegistry, fromJsonString, toBinary, toJsonString } from '@bufbuild/protobuf';
-import { checkJsonLimits } from '../../encoding/json-limits.js';
-import { invalidArgument } from '../../errors/service-error.js';
-import { jsonFieldNames, jsonText } from '../json-request.js';
+import { checkJsonLimits } from '../../lib/encoding/json-limits.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+import { jsonFieldNames, jsonText } from '../rest/json-request.js';
 import type { UnreadData } from '../unread-data.js';
 
 const registries = new WeakMap<DescFile, Registry>();

@@ -1,4 +1,4 @@
-import { invalidArgument, ServiceError } from '../../errors/service-error.js';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 
 /** A flag byte and a 32-bit length stand before each message of gRPC and gRPC-Web. */
 export const ENVELOPE_BYTES = 5;

@@ -2,9 +2,9 @@ import type { ContextKey, ConnectRouter, HandlerContext } from '@connectrpc/conn
 import { createConnectRouter, createContextKey, createContextValues } from '@connectrpc/connect';
 import { universalRequestFromNodeRequest, universalResponseToNodeResponse } from '@connectrpc/connect-node';
 import type { UniversalHandler } from '@connectrpc/connect/protocol';
-import { ServiceError } from '../../errors/service-error.js';
-import type { Caller } from '../../caller/caller.js';
-import type { Shares } from '../../caller/shares.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import type { Caller } from '../caller/caller.js';
+import type { Shares } from '../caller/shares.js';
 import { BodyClaim, LEAST_CLAIM } from '../body-claim.js';
 import { noRoom } from '../body.js';
 import type { BodyLimits } from '../body.js';

@@ -4,7 +4,7 @@ import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
 import { Code, ConnectError } from '@connectrpc/connect';
 import { compressionBrotli, compressionGzip } from '@connectrpc/connect-node';
 import type { Compression } from '@connectrpc/connect/protocol';
-import { invalidArgument, PayloadTooLargeError } from '../../errors/service-error.js';
+import { invalidArgument, PayloadTooLargeError } from '../../lib/errors/service-error.js';
 import { type Exchange, headerValue } from '../exchange.js';
 import { encodeOnce, isLarge } from '../large-answers.js';
 import type { Door } from '../method.js';

@@ -1,6 +1,6 @@
 import type { DescService } from '@bufbuild/protobuf';
 import { Health } from '../../../gen/grpc/health/v1/health_pb.js';
-import type { Shares } from '../../caller/shares.js';
+import type { Shares } from '../caller/shares.js';
 import type { AccessTable } from '../access.js';
 import type { BodyLimits } from '../body.js';
 import { procedureName } from '../method.js';

@@ -1,7 +1,7 @@
 import type { HandlerContext } from '@connectrpc/connect';
 import { Code, ConnectError } from '@connectrpc/connect';
-import type { Shares } from '../../caller/shares.js';
-import { ServiceError } from '../../errors/service-error.js';
+import type { Shares } from '../caller/shares.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Call } from '../call.js';
 import type { Exchange } from '../exchange.js';
 import { procedureName } from '../method.js';

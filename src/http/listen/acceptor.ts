@@ -1,8 +1,8 @@
 import type { Server, Socket } from 'node:net';
-import { unattested } from '../../caller/caller.js';
-import type { Peer } from '../../caller/caller.js';
-import { fairnessKey } from '../../caller/peer-key.js';
-import type { PeerInfo } from '../../caller/peer-info.js';
+import { unattested } from '../caller/caller.js';
+import type { Peer } from '../caller/caller.js';
+import { fairnessKey } from '../caller/peer-key.js';
+import type { PeerInfo } from '../caller/peer-info.js';
 import { cleartextHttp2Refusal } from './cleartext-http2.js';
 import type { ListenLimits, ListenOptions } from './listener.js';
 import { DEFAULT_LISTEN_LIMITS } from './listener.js';

@@ -1,4 +1,4 @@
-import type { Log } from '../../log/log.js';
+import type { Log } from '../../lib/log/log.js';
 
 /** First nghttp2 version in which malformed frames cannot end the process (CVE-2026-27135). */
 const FIRST_SAFE = [1, 68, 1] as const;

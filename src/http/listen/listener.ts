@@ -1,7 +1,7 @@
-import type { CallerIdentification } from '../../caller/peer-info.js';
-import type { Subnet } from '../../encoding/subnet.js';
-import type { Log } from '../../log/log.js';
-import type { WatchShares } from '../../caller/shares.js';
+import type { CallerIdentification } from '../caller/peer-info.js';
+import type { Subnet } from '../../lib/encoding/subnet.js';
+import type { Log } from '../../lib/log/log.js';
+import type { WatchShares } from '../caller/shares.js';
 import type { RequestHandler } from '../connection.js';
 
 export type ListenAddress =

@@ -1,8 +1,8 @@
-import { unattested } from '../../caller/caller.js';
-import type { Caller, Peer } from '../../caller/caller.js';
-import type { CallerIdentification, PeerInfo } from '../../caller/peer-info.js';
-import type { TlsSession } from '../../caller/tls-session.js';
-import { ServiceError } from '../../errors/service-error.js';
+import { unattested } from '../caller/caller.js';
+import type { Caller, Peer } from '../caller/caller.js';
+import type { CallerIdentification, PeerInfo } from '../caller/peer-info.js';
+import type { TlsSession } from '../caller/tls-session.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Connection } from '../connection.js';
 import type { Place } from './places.js';
 import { tlsSession } from './tls-session.js';

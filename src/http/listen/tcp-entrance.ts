@@ -1,7 +1,7 @@
 import { BlockList } from 'node:net';
 import type { Socket } from 'node:net';
-import type { Peer } from '../../caller/caller.js';
-import type { Log } from '../../log/log.js';
+import type { Peer } from '../caller/caller.js';
+import type { Log } from '../../lib/log/log.js';
 import type { Acceptor } from './acceptor.js';
 import type { ListenOptions } from './listener.js';
 import type { Place } from './places.js';

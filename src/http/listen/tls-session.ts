@@ -1,5 +1,5 @@
 import type { TLSSocket } from 'node:tls';
-import type { TlsSession } from '../../caller/tls-session.js';
+import type { TlsSession } from '../caller/tls-session.js';
 
 /** @param peerCertificate DER, or null */
 export function tlsSession(socket: TLSSocket, peerCertificate: Uint8Array | null): TlsSession {

@@ -3,7 +3,7 @@ import { createServer as createTcpServer } from 'node:net';
 import type { Socket } from 'node:net';
 import { createServer } from 'node:tls';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
-import type { Peer } from '../../caller/caller.js';
+import type { Peer } from '../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
 import { Batch } from './batch.js';
 import type { Listener, ListenOptions } from './listener.js';

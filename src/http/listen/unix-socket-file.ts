@@ -2,7 +2,7 @@ import type { Stats } from 'node:fs';
 import { chmod, lstat, mkdir, mkdtemp, rename, rm, rmdir, unlink } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { dirname, join } from 'node:path';
-import { ListenError } from '../../errors/listen-error.js';
+import { ListenError } from '../../lib/errors/listen-error.js';
 
 /** Longest socket path on Linux in bytes, without the final zero (unix(7)). */
 export const MAX_SOCKET_PATH = 107;

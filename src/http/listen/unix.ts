@@ -1,6 +1,6 @@
 import { createServer } from 'node:net';
 import type { Socket } from 'node:net';
-import type { Peer } from '../../caller/caller.js';
+import type { Peer } from '../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
 import type { Listener, ListenOptions, PeerCredentials } from './listener.js';
 import { placeSocketFile } from './unix-socket-file.js';

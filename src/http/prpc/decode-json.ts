@@ -1,7 +1,7 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
-import { perObject } from '../../cache/per-object.js';
-import { invalidArgument } from '../../errors/service-error.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import { prpcFields } from './field-shape.js';
 import type { PrpcField } from './field-shape.js';
 import { JsonReader, OPEN_LIST, OPEN_OBJECT, utf8Text } from './json-parse.js';

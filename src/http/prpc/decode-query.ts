@@ -1,6 +1,6 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
-import { invalidArgument } from '../../errors/service-error.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import { prpcFields } from './field-shape.js';
 import type { PrpcField, PrpcValue, ScalarKind } from './field-shape.js';
 import { decodeHex } from './hex.js';

@@ -1,7 +1,7 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
-import { invalidArgument } from '../../errors/service-error.js';
-import { hasByteOrderMark, jsonFieldNames, jsonText } from '../json-request.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+import { hasByteOrderMark, jsonFieldNames, jsonText } from '../rest/json-request.js';
 import { decodePrpcBinary } from './decode-binary.js';
 import { decodePrpcJson } from './decode-json.js';
 import { decodePrpcQuery } from './decode-query.js';

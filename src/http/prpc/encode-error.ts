@@ -1,5 +1,5 @@
 import { BinaryWriter } from '@bufbuild/protobuf/wire';
-import type { ServiceCode } from '../../errors/service-error.js';
+import type { ServiceCode } from '../../lib/errors/service-error.js';
 import { asciiJsonString } from './encode-json.js';
 
 const TAG_MESSAGE = (1 << 3) | 2;

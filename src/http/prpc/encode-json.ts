@@ -1,6 +1,6 @@
 import type { DescMessage, MessageInitShape } from '@bufbuild/protobuf';
-import { perObject } from '../../cache/per-object.js';
-import { hex } from '../../encoding/hex.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { prpcFields } from './field-shape.js';
 import type { IntegerKind, PrpcField, ScalarKind } from './field-shape.js';
 import { INTEGER_RANGES } from './json-scalar.js';

@@ -1,7 +1,7 @@
 import type { DescField, DescMessage } from '@bufbuild/protobuf';
 import { getOption, ScalarType } from '@bufbuild/protobuf';
 import { omit_empty, prpc_name } from '../../../gen/dstack/options/v1/options_pb.js';
-import { perObject } from '../../cache/per-object.js';
+import { perObject } from '../../lib/async/per-object.js';
 
 export type IntegerKind = 'int32' | 'uint32' | 'int64' | 'uint64';
 

@@ -1,6 +1,6 @@
 import { isUtf8 } from 'node:buffer';
-import { invalidArgument } from '../../errors/service-error.js';
-import type { ServiceError } from '../../errors/service-error.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+import type { ServiceError } from '../../lib/errors/service-error.js';
 import { readEscape } from './json-escape.js';
 
 /** Deepest nesting of objects and lists, the outermost one included. */

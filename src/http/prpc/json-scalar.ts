@@ -1,6 +1,6 @@
 import { decodeHex } from './hex.js';
 import type { IntegerKind, ScalarKind } from './field-shape.js';
-import type { ServiceError } from '../../errors/service-error.js';
+import type { ServiceError } from '../../lib/errors/service-error.js';
 import { isNumberStart, OPEN_LIST, OPEN_OBJECT, QUOTE } from './json-parse.js';
 import type { JsonReader } from './json-parse.js';
 

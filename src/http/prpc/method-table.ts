@@ -1,5 +1,5 @@
 import type { DescMethodUnary } from '@bufbuild/protobuf';
-import { invalidArgument } from '../../errors/service-error.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { PrpcMount } from '../handler-options.js';
 import type { MethodBinding } from '../method.js';
 import { procedureName } from '../method.js';

@@ -1,4 +1,4 @@
-import { hasByteOrderMark, jsonFieldNames, jsonText } from '../json-request.js';
+import { hasByteOrderMark, jsonFieldNames, jsonText } from '../rest/json-request.js';
 import { percentDecode } from './percent-decode.js';
 
 export type PrpcEncoding = 'json' | 'protobuf';

@@ -1,4 +1,4 @@
-import { invalidArgument } from '../../errors/service-error.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import { percentDecode } from './percent-decode.js';
 
 /** Bracketed levels a key may have; further brackets are part of the last name. */

@@ -1,8 +1,8 @@
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { readHex } from '../../encoding/hex.js';
-import { messageChain } from '../../errors/base.js';
-import { invalidArgument, ServiceError } from '../../errors/service-error.js';
-import { withContext } from '../../errors/with-context.js';
+import { readHex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
+import { withContext } from '../../lib/errors/with-context.js';
 import type { AdmissionRules } from '../admit.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 import { isDenial } from '../denial.js';

@@ -1,9 +1,9 @@
 // The stored format of a backup (spec/backup.md section 1).
-import { sha256 } from '../../crypto/sha256.js';
-import { hex } from '../../encoding/hex.js';
-import { JsonFields } from '../../encoding/json-fields.js';
-import { readJson } from '../../encoding/json.js';
-import { FormatError } from '../../errors/format-error.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { FormatError } from '../../lib/errors/format-error.js';
 import type { BackupPolicy, Holder } from './holders.js';
 
 const FORMAT = 'dstack-kms-backup';

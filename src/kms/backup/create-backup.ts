@@ -1,4 +1,4 @@
-import { invalidArgument } from '../../errors/service-error.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { RootRotation } from '../epochs/root-rotation.js';
 import type { KmsKeyDependencies } from '../release-kms-keys.js';
 import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.js';

@@ -1,4 +1,4 @@
-import { ConfigError } from '../../errors/config-error.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
 import { ageEncrypt } from './age.js';
 
 export interface Holder {

@@ -1,9 +1,9 @@
 import type { EvidenceOptions } from '../../attestation/evidence/evidence-source.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { readOrThrow } from '../../errors/format-error.js';
-import { invalidArgument, ServiceError } from '../../errors/service-error.js';
-import type { Log } from '../../log/log.js';
-import { checkDomain } from '../onboard/domain.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
+import type { Log } from '../../lib/log/log.js';
+import { checkDomain } from '../roots/domain.js';
 import { type AgeKey, generateAgeKey } from './age.js';
 import { authorizeRestore, type RestoreRules } from './authorize-restore.js';
 import { readBackup } from './backup-file.js';

@@ -1,12 +1,12 @@
 // Shamir's scheme turns wrong or missing shares into a wrong secret without an error. So it splits a key for an AEAD, and
 // not the roots themselves (spec/backup.md section 1).
 import { createCipheriv, createDecipheriv } from 'node:crypto';
-import { P256Key } from '../../crypto/p256.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { K256Key } from '../../crypto/sign-message.js';
-import { equalBytes } from '../../encoding/bytes.js';
-import { hex, readHex } from '../../encoding/hex.js';
-import { invalidArgument } from '../../errors/service-error.js';
+import { P256Key } from '../../lib/crypto/p256.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { K256Key } from '../../lib/crypto/sign-message.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import { ageEncrypt } from './age.js';
 import {
   type Backup,

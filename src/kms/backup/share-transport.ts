@@ -1,6 +1,6 @@
 // How a share travels from its holder to an attested KMS (spec/backup.md section 3).
-import { taggedReportData } from '../../crypto/report-data.js';
-import { invalidArgument } from '../../errors/service-error.js';
+import { taggedReportData } from '../../lib/crypto/report-data.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import { ageDecrypt, ageEncrypt, type AgeKey } from './age.js';
 import { type BackupHeader, MAX_ENCRYPTED_SHARE } from './backup-file.js';
 import { shareLength } from './seal.js';

@@ -1,9 +1,9 @@
-import { KeyMaterialError } from '../../crypto/key-error.js';
-import { recoverSecp256k1 } from '../../crypto/secp256k1.js';
-import { sha256 } from '../../crypto/sha256.js';
-import { type K256Key, messageDigest, signMessage } from '../../crypto/sign-message.js';
-import { hex, readHex } from '../../encoding/hex.js';
-import { FormatError } from '../../errors/format-error.js';
+import { KeyMaterialError } from '../../lib/crypto/key-error.js';
+import { recoverSecp256k1 } from '../../lib/crypto/secp256k1.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { type K256Key, messageDigest, signMessage } from '../../lib/crypto/sign-message.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { FormatError } from '../../lib/errors/format-error.js';
 import { type Backup, headerBytes } from './backup-file.js';
 
 const PREFIX = 'dstack-kms-backup-v1';

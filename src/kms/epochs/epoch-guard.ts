@@ -1,5 +1,5 @@
-import { PolicyError } from '../../errors/policy-error.js';
-import type { Log } from '../../log/log.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, type Authorization, forwardingTo } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { ServedEpochs } from './served-epochs.js';

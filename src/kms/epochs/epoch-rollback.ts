@@ -1,6 +1,6 @@
-import { messageChain } from '../../errors/base.js';
-import { invalidArgument, ServiceError } from '../../errors/service-error.js';
-import type { Log } from '../../log/log.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
+import type { Log } from '../../lib/log/log.js';
 import type { AppAuthorizer, CurrentRoot } from '../app-authorizer.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedEpochs } from './served-epochs.js';

@@ -1,5 +1,5 @@
-import { messageChain } from '../../errors/base.js';
-import { MAX_ROOT_LINKS } from '../../x509/root-links.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { Keyring } from '../keyring.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedRecordStore } from './served-epochs.js';

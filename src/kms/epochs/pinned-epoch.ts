@@ -1,5 +1,5 @@
-import { equalBytes } from '../../encoding/bytes.js';
-import { invalidArgument } from '../../errors/service-error.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { WantedEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 

@@ -1,15 +1,15 @@
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { oneAtATime } from '../../cache/one-at-a-time.js';
-import { hex } from '../../encoding/hex.js';
-import { messageChain } from '../../errors/base.js';
-import { invalidArgument } from '../../errors/service-error.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { AdmissionRules } from '../admit.js';
 import type { CurrentRoot, KmsOperation, WantedEpochs } from '../app-authorizer.js';
 import { type Keyring, rootEpochHash } from '../keyring.js';
-import { generateNextRoot } from '../onboard/generate-keys.js';
-import { checkSourceToken, checkSourceUrl } from '../onboard/join-request.js';
-import type { KeySource } from '../onboard/key-source.js';
-import { type ReceiveKeysRequest, receiveRootKeys } from '../onboard/receive-keys.js';
+import { generateNextRoot } from '../roots/generate-keys.js';
+import { checkSourceToken, checkSourceUrl } from '../roots/join-request.js';
+import type { KeySource } from '../roots/key-source.js';
+import { type ReceiveKeysRequest, receiveRootKeys } from '../roots/receive-keys.js';
 import { type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../own-evidence.js';
 import {
   type EpochReport,

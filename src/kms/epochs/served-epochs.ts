@@ -1,7 +1,7 @@
-import { oneAtATime } from '../../cache/one-at-a-time.js';
-import { messageChain } from '../../errors/base.js';
-import { PolicyError } from '../../errors/policy-error.js';
-import { ServiceError } from '../../errors/service-error.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Keyring } from '../keyring.js';
 
 /** What a KMS has served (spec/epochs.md section 19). */

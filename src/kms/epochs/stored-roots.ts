@@ -1,6 +1,6 @@
-import { K256Key } from '../../crypto/sign-message.js';
-import { equalBytes } from '../../encoding/bytes.js';
-import { KeyStoreError } from '../../errors/key-store-error.js';
+import { K256Key } from '../../lib/crypto/sign-message.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import { bootstrapInfoJson, parseBootstrapInfo } from '../bootstrap-info.js';
 import type { StoredKeySet, StoredRoot } from '../key-store.js';
 import { loadRoot } from '../load-root-keys.js';

@@ -1,8 +1,8 @@
 import { createSecretKey } from 'node:crypto';
-import { hkdfSha256 } from '../../crypto/hkdf.js';
-import { P256Key } from '../../crypto/p256.js';
-import { signMessage } from '../../crypto/sign-message.js';
-import { type IdentityCa, identityCa } from '../../x509/svid.js';
+import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
+import { P256Key } from '../../lib/crypto/p256.js';
+import { signMessage } from '../../lib/crypto/sign-message.js';
+import { type IdentityCa, identityCa } from '../../lib/x509/svid.js';
 import type { RootEpoch } from '../root-keys.js';
 
 /** Not the salt of applications' keys, so no application id can lead to these. */

@@ -1,5 +1,5 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
-import { ServiceError } from '../../errors/service-error.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
 
 const TIME_BYTES = 8;
 const CHALLENGE_BYTES = TIME_BYTES + 32;

@@ -1,7 +1,7 @@
-import { messageChain } from '../../errors/base.js';
+import { messageChain } from '../../lib/errors/base.js';
 import type { SelfAuthorization } from '../self-authorization.js';
-import { certificateEnd } from '../../x509/certificate-end.js';
-import { madeAt } from '../../x509/validity.js';
+import { certificateEnd } from '../../lib/x509/certificate-end.js';
+import { madeAt } from '../../lib/x509/validity.js';
 import type { Problem, Readiness } from './readiness.js';
 
 const DAY = 86_400;

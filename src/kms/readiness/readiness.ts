@@ -1,4 +1,4 @@
-import { messageChain } from '../../errors/base.js';
+import { messageChain } from '../../lib/errors/base.js';
 
 /** Result of one check of the conditions for service. */
 export interface CheckResult {

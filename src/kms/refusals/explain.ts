@@ -1,8 +1,8 @@
 import { judge } from '../../attestation/appraisal/appraise.js';
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { machineId } from '../../attestation/evidence/machine-id.js';
-import { AppraisalError, type AppraisalCode } from '../../errors/appraisal-error.js';
-import { DstackError } from '../../errors/base.js';
+import { AppraisalError, type AppraisalCode } from '../../lib/errors/appraisal-error.js';
+import { DstackError } from '../../lib/errors/base.js';
 import { type AdmissionRequest, type AdmissionRules, subjectOf } from '../admit.js';
 import type { PolicyAdvice, PolicyChange } from '../app-authorizer.js';
 import { assertGateOpen } from '../release-gate.js';

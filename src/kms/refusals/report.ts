@@ -1,7 +1,7 @@
 import type { AdmissionRules } from '../admit.js';
 import { explainRefusal, type Refusal, refusedMachine } from './explain.js';
 import { refusalKey, RefusalList } from './refusal-list.js';
-import type { Log } from '../../log/log.js';
+import type { Log } from '../../lib/log/log.js';
 
 const KMS_ADVICE =
   'compute the measurement from image and compose file: whoever is registered as a KMS gets the root keys';

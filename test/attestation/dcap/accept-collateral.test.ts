@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import type { QuoteCollateral } from '../../../src/attestation/collateral.js';
 import { acceptCollateral, isOlder } from '../../../src/attestation/dcap/accept-collateral.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { DAY, forged, NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 
 const options = { root: pki.root, now: NOW };

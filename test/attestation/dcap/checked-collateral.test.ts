@@ -3,7 +3,7 @@ import { checkCollateral } from '../../../src/attestation/dcap/checked-collatera
 import { attestationKeys } from '../../../src/attestation/dcap/certified-attestation-key.js';
 import { checkedChains } from '../../../src/attestation/dcap/pck-chain.js';
 import { verifyQuote, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { certificate, crl, pem, testKey } from '../../support/mini-ca.js';
 import {
   attestationKey,

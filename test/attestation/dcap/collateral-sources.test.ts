@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import type { CollateralRequest } from '../../../src/attestation/collateral.js';
 import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { jsonMemberText } from '../../../src/encoding/json-member.js';
+import { jsonMemberText } from '../../../src/lib/encoding/json-member.js';
 import {
   assembleCollateral,
   pccsBase,
@@ -14,8 +14,8 @@ import type { PccsAnswer, PccsAnswers } from '../../../src/attestation/dcap/pccs
 import { recordedAnswers } from '../../../src/attestation/dcap/recorded-answers.js';
 import { isRecordingText, parseRecording, recordingJson } from '../../../src/attestation/recording.js';
 import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
-import { CollateralError } from '../../../src/errors/collateral-error.js';
-import { certificatePem } from '../../../src/x509/pem.js';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { hex, unhex, vectorText } from '../../support/vectors.js';
 import { collateral, NOW, quote, root, tcbSigner } from '../../support/attestation/mini-platform.js';

@@ -7,7 +7,7 @@ import { eventDigest } from '../../../src/attestation/event-log/runtime-event.js
 import { formatRuntimeLogLine, parseRuntimeLog } from '../../../src/attestation/event-log/runtime-log.js';
 import { formatEventLog, parseEventLog } from '../../../src/attestation/event-log/tdx-event-json.js';
 import type { RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { ccelTable, TDX_BOOT } from '../../support/attestation/firmware-logs.js';
 import { hex, unhex } from '../../support/vectors.js';
 

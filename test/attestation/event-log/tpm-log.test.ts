@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { parseTpmLog } from '../../../src/attestation/event-log/tpm-log.js';
 import { ukiEvent } from '../../../src/attestation/event-log/uki-event.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { gcpFirmwareLog } from '../../../src/simulator/gcp-firmware.js';
 import { firmwareLog, record, u32 } from '../../support/attestation/firmware-logs.js';
 

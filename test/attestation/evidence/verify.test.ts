@@ -13,8 +13,8 @@ import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.
 import { eventPreimage } from '../../../src/attestation/event-log/runtime-event.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { REPORT_DATA_TAG, taggedReportData } from '../../../src/crypto/report-data.js';
-import { CollateralError } from '../../../src/errors/collateral-error.js';
+import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { fixtureAttestation } from '../../support/agent-fixture.js';
 import { hex, vector, vectorJson } from '../../support/vectors.js';
 import {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { readEvidence } from '../../../src/attestation/forms/read-evidence.js';
-import { P256Key } from '../../../src/crypto/p256.js';
-import { loadCertificateAuthority } from '../../../src/x509/certificate-authority.js';
-import { certificatePem } from '../../../src/x509/pem.js';
-import { issueRaClient, issueRootCa } from '../../../src/x509/profiles.js';
+import { P256Key } from '../../../src/lib/crypto/p256.js';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { issueRaClient, issueRootCa } from '../../../src/lib/x509/profiles.js';
 import { TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { hex, vector } from '../../support/vectors.js';
 

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { parseGpuBootEvent } from '../../../src/attestation/gpu/boot-event.js';
 import { MAX_BOOT_RECORD, parseBootRecord, readBootRecord } from '../../../src/attestation/gpu/boot-record.js';
-import { sha256 } from '../../../src/crypto/sha256.js';
+import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { bootRecordOf, testGpus } from '../../support/attestation/gpu-machine.js';
 import { hex } from '../../support/vectors.js';
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { CertificateMemory } from '../../../src/attestation/certificate-memory.js';
 import { verifyDevice } from '../../../src/attestation/gpu/device.js';
 import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.js';
-import { certificatePem } from '../../../src/x509/pem.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { flipEach } from '../../support/attestation/flips.js';
 import { publishedAbout } from '../../support/attestation/nvidia-services.js';
 import { sampleGpu } from '../../support/attestation/sample-gpu.js';

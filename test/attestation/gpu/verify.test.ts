@@ -4,7 +4,7 @@ import { KeptGpuAnswers } from '../../../src/attestation/gpu/kept-answers.js';
 import { recordedGpuAnswers } from '../../../src/attestation/gpu/recorded-answers.js';
 import type { GpuAnswers, GpuQuestion } from '../../../src/attestation/gpu/options.js';
 import { judgeGpus, verifyGpus } from '../../../src/attestation/gpu/verify.js';
-import { CollateralError } from '../../../src/errors/collateral-error.js';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { publicServices } from '../../../src/attestation/public-services.js';
 import { testGpus } from '../../support/attestation/gpu-machine.js';
 import { nvidiaRecording, startNvidiaServices, publishedAbout } from '../../support/attestation/nvidia-services.js';

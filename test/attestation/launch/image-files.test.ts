@@ -9,7 +9,7 @@ import { parseSnpImage } from '../../../src/attestation/launch/snp-document.js';
 import { parseFirmwareMemory } from '../../../src/attestation/launch/td-hob.js';
 import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
 import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
-import { sha256 } from '../../../src/crypto/sha256.js';
+import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex, unhex, vector, vectorJson } from '../../support/vectors.js';
 
 interface Expected {

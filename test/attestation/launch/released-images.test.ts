@@ -9,8 +9,8 @@ import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/
 import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
 import { type TdReport, tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { cborBytes, cborMap, cborText, cborUint } from '../../../src/encoding/cbor-write.js';
-import { ImageFolder } from '../../../src/outbound/images/image-folder.js';
+import { cborBytes, cborMap, cborText, cborUint } from '../../../src/lib/encoding/cbor-write.js';
+import { ImageFolder } from '../../../src/kms/images/image-folder.js';
 import { createMachine } from '../../../src/simulator/machines.js';
 import { developmentOsImage } from '../../../src/simulator/os-image.js';
 import { imageWith, METADATA, UNPATCHED_RTMR1 } from '../../support/images/image-variants.js';

@@ -10,8 +10,8 @@ import { parseAwsMeasurement } from '../../../src/attestation/launch/nitro-tpm-l
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
 import { NO_SOURCES } from '../../../src/attestation/sources.js';
 import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { sha256 } from '../../../src/crypto/sha256.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { sha256 } from '../../../src/lib/crypto/sha256.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import { bootEvents } from '../../../src/simulator/boot-events.js';
 import { bootedNitroTpmPcrs, developmentAwsImage } from '../../../src/simulator/nitro-tpm-image.js';
 import { testBundledVerifier } from '../../support/attestation/bundle-tests.js';

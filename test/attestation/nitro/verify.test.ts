@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest';
 import { parseNsmDocument } from '../../../src/attestation/nitro/document.js';
 import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.js';
 import { vendorRoots } from '../../../src/attestation/roots/vendor-roots.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { hex, unhex } from '../../support/vectors.js';
 import {
   certify,

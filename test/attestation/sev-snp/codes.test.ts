@@ -7,8 +7,8 @@ import { carriedCertificates } from '../../../src/attestation/sev-snp/certificat
 import { endorsedKeyOf } from '../../../src/attestation/sev-snp/endorsement-extensions.js';
 import { mrConfigHostData } from '../../../src/attestation/sev-snp/mr-config.js';
 import { NO_SNP_ROOTS } from '../../../src/attestation/trust-roots.js';
-import type { SevSnpCode } from '../../../src/errors/codes/sev-snp.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import type { SevSnpCode } from '../../../src/lib/errors/codes/sev-snp.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.js';
 import { evidenceCollateral, evidenceRoots } from '../../support/attestation/evidence-index.js';
 import { certify, NOW, p384, pem, rsa, table } from '../../support/attestation/mini-amd.js';

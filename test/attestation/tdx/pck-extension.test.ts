@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../../../src/attestation/tdx/pck-extension.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { enumerated, integer, octetString, oid, sequence } from '../../support/der.js';
 import { nameDer } from '../../support/mini-ca.js';
 import { pckExtension, PPID } from '../../support/attestation/mini-platform.js';

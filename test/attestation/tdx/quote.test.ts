@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import type { TdReport } from '../../../src/attestation/tdx/quote.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { quote as makeQuote } from '../../support/attestation/mini-platform.js';
 import { hex } from '../../support/vectors.js';
 

@@ -7,7 +7,7 @@ import { asTdxEvent } from '../../../src/attestation/event-log/runtime-event.js'
 import type { Attestation, RuntimeEvent } from '../../../src/attestation/evidence/attestation.js';
 import { decodeAttestation, encodeAttestation, wireFor } from '../../../src/attestation/wire/decode.js';
 import { stripForCertificate, stripForQuoteAnswer } from '../../../src/attestation/wire/strip.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { fixtureAttestation } from '../../support/agent-fixture.js';
 import { hex, unhex, vector, vectorJson } from '../../support/vectors.js';
 

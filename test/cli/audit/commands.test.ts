@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { afterAll, describe, expect, it, onTestFinished } from 'vitest';
 import { exportAudit, type ExportOptions, tailAudit } from '../../../src/cli/audit/releases.js';
 import { verifyAudit } from '../../../src/cli/audit/verify.js';
-import { checkpointJson } from '../../../src/outbound/audit/read-checkpoint.js';
+import { checkpointJson } from '../../../src/kms/audit/read-checkpoint.js';
 import { filesOf, FIRST_FILE, linesOf, logWith, printed, rehashed, textOf } from '../../support/kms/audit-files.js';
 import { auditKeys, newDirectory, openLog, releaseOf, root } from '../../support/kms/audit-log.js';
 

@@ -6,10 +6,10 @@ import { pino } from 'pino';
 import { expect, it, onTestFinished } from 'vitest';
 import { exportAudit, tailAudit } from '../../../src/cli/audit/releases.js';
 import { verifyAudit, type VerifyAuditOptions } from '../../../src/cli/audit/verify.js';
-import { AuditLog } from '../../../src/outbound/audit/audit-log.js';
-import { processLogStore } from '../../../src/outbound/audit/process-log-store.js';
-import { readProcessLogs } from '../../../src/outbound/audit/process-logs.js';
-import { checkpointJson } from '../../../src/outbound/audit/read-checkpoint.js';
+import { AuditLog } from '../../../src/kms/audit/audit-log.js';
+import { processLogStore } from '../../../src/kms/audit/process-log-store.js';
+import { readProcessLogs } from '../../../src/kms/audit/process-logs.js';
+import { checkpointJson } from '../../../src/kms/audit/read-checkpoint.js';
 import { printed, textOf } from '../../support/kms/audit-files.js';
 import { auditKeys, newDirectory, releaseTo, root } from '../../support/kms/audit-log.js';
 

@@ -7,8 +7,8 @@ import { stringify } from 'smol-toml';
 import { afterEach, beforeEach, expect, it, onTestFinished } from 'vitest';
 import { runChainCommand } from '../../../src/cli/chain/command.js';
 import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
-import { OWNER } from '../../../src/dev/chain/development-chain.js';
-import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../src/outbound/policy/chain/abi.js';
+import { OWNER } from '../../../src/cli/dev/chain/development-chain.js';
+import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../src/kms/policy/chain/abi.js';
 import { runScript } from '../../support/chain/cast.js';
 import {
   activateRoot,

@@ -19,7 +19,7 @@ import { snpLaunchDigest } from '../../../src/simulator/snp-machine.js';
 import { createDevelopmentSnp } from '../../../src/simulator/snp-platform.js';
 import { createDevelopmentTpmPki } from '../../../src/simulator/tpm-pki.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { certificatePem } from '../../../src/x509/pem.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { type FakeServer, startFakeServer } from '../../support/http-fake.js';
 import {
   attestedClient,

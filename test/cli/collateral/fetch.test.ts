@@ -7,7 +7,7 @@ import { describe, expect, it } from 'vitest';
 import { collateralKey } from '../../../src/attestation/collateral.js';
 import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { parsePemChain } from '../../../src/x509/pem.js';
+import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
 import { runVerify } from '../../../src/cli/verify/command.js';

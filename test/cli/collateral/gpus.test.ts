@@ -11,7 +11,7 @@ import type { DevelopmentStatus } from '../../../src/simulator/gpu-status.js';
 import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
-import { certificatePem, parsePemChain } from '../../../src/x509/pem.js';
+import { certificatePem, parsePemChain } from '../../../src/lib/x509/pem.js';
 import {
   answerWithGpus,
   bootRecordOf,

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { DstackClient } from '../../../sdk/typescript/src/index.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import { SEED } from '../../support/agent-directory.js';
 import { CLOSED, doctor, site, vendors } from '../../support/cli/doctor.js';
 import { PLATFORMS, startMachine, verify } from '../../support/cli/machines.js';

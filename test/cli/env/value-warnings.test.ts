@@ -3,8 +3,8 @@ import { join } from 'node:path';
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { valueWarnings } from '../../../src/cli/env/value-warnings.js';
-import { asDelivered } from '../../../src/dev/containers/environment-file.js';
-import { dotenvEntries, parseDotenv } from '../../../src/encoding/dotenv.js';
+import { asDelivered } from '../../../src/cli/dev/containers/environment-file.js';
+import { dotenvEntries, parseDotenv } from '../../../src/lib/encoding/dotenv.js';
 import { composeConfig, needsCompose } from '../../support/cli/real-compose.js';
 import { scratch } from '../../support/native/addon.js';
 

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { certificatePem } from '../../../src/x509/pem.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { startMachine, verify } from '../../support/cli/machines.js';
 import { call, clock } from '../../support/running-agent.js';
 

@@ -3,7 +3,7 @@ import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-jso
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import {

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import { NSM_DEFAULTS, createNsmEvidenceSource } from '../../../src/attester/nsm-device.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { cborBytes, cborMap, cborText } from '../../../src/encoding/cbor-write.js';
+import { cborBytes, cborMap, cborText } from '../../../src/lib/encoding/cbor-write.js';
 import { capture } from '../../support/conformance.js';
 
 function answer(document: Uint8Array): Uint8Array {

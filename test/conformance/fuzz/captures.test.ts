@@ -3,7 +3,7 @@ import { execute } from '../../../fuzz/engine/execute.js';
 import type { Target } from '../../../fuzz/engine/target.js';
 import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { parsePemChain } from '../../../src/x509/pem.js';
+import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { capture, captureJson } from '../../support/conformance.js';
 import { unhex } from '../../support/vectors.js';
 

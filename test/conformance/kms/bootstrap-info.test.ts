@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { BootstrapResponseSchema } from '../../../gen/dstack/kms/v1/onboard_pb.js';
-import { bootstrapResponse } from '../../../src/handlers/bootstrap-response.js';
+import { bootstrapResponse } from '../../../src/kms/handlers/bootstrap-response.js';
 import { encodePrpcJson } from '../../../src/http/prpc/encode-json.js';
 import { bootstrapInfoJson, parseBootstrapInfo } from '../../../src/kms/bootstrap-info.js';
 import { captureText } from '../../support/conformance.js';

@@ -8,7 +8,7 @@ import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.
 import type { VerifiedAttestation } from '../../../src/attestation/evidence/verified.js';
 import type { TrustRoots } from '../../../src/attestation/trust-roots.js';
 import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { parsePemChain } from '../../../src/x509/pem.js';
+import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { createFixtureEvidence } from '../../../src/simulator/fixture-platform.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { createDevelopmentTdx } from '../../../src/simulator/tdx-platform.js';

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { parse, stringify } from 'smol-toml';
 import { Agent, request } from 'undici';
 import { expect, onTestFinished, test } from 'vitest';
-import { mergeDocuments } from '../../../src/config/merge.js';
+import { mergeDocuments } from '../../../src/lib/config/merge.js';
 import { agentLoad, failedCalls, grpcLoad, moreCalls, repeat } from '../../support/cluster/load.js';
 import { eventually, inRepository, run } from '../../support/cluster/programs.js';
 import { replicaWorkspace, type Root, rootOf, startReplica } from '../../support/cluster/replica.js';

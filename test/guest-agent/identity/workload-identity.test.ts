@@ -2,7 +2,7 @@ import { setImmediate as settled } from 'node:timers/promises';
 import { expect, it } from 'vitest';
 import type { PublishedBundle } from '../../../src/guest-agent/identity/svid-issuer.js';
 import { WorkloadIdentity } from '../../../src/guest-agent/identity/workload-identity.js';
-import { SILENT } from '../../../src/log/log.js';
+import { SILENT } from '../../../src/lib/log/log.js';
 import { keys } from '../../support/kms/root-keys.js';
 
 const START = 1_800_000_000;

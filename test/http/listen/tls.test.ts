@@ -5,7 +5,7 @@ import { connect as connectPlain } from 'node:net';
 import { connect } from 'node:tls';
 import type { ConnectionOptions, TLSSocket } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { unattested } from '../../../src/caller/caller.js';
+import { unattested } from '../../../src/http/caller/caller.js';
 import type { Listener } from '../../../src/http/listen/listener.js';
 import { listenTls } from '../../../src/http/listen/tls.js';
 import { certificate, extension, pem, testKey } from '../../support/mini-ca.js';

@@ -4,7 +4,7 @@ import type { Any } from '@bufbuild/protobuf/wkt';
 import { Code } from '@connectrpc/connect';
 import { codeToHttpStatus, codeToString } from '@connectrpc/connect/protocol-connect';
 import type { Error as ErrorDefinition } from '../../../build/connect-conformance/connectrpc/conformance/v1/service_pb.js';
-import { type ServiceCode, ServiceError } from '../../../dist/src/errors/service-error.js';
+import { type ServiceCode, ServiceError } from '../../../dist/src/lib/errors/service-error.js';
 import { GRPC_STATUS } from '../../../dist/src/http/connect/error.js';
 import { Pipeline } from '../../../dist/src/http/pipeline.js';
 

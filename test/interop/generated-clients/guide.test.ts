@@ -2,7 +2,7 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import type { System } from '../../../src/dev/bring-up.js';
+import type { System } from '../../../src/cli/dev/bring-up.js';
 import { follow } from '../../support/page.js';
 import { collect } from '../process.mjs';
 import { startSystem } from '../system.mjs';

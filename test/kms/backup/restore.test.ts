@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { generateX25519Identity, identityToRecipient } from 'age-encryption';
 import { expect, it } from 'vitest';
-import { sha256 } from '../../../src/crypto/sha256.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { sha256 } from '../../../src/lib/crypto/sha256.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import { ageDecrypt } from '../../../src/kms/backup/age.js';
 import { authorizeRestore } from '../../../src/kms/backup/authorize-restore.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
@@ -13,7 +13,7 @@ import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-t
 import { backupId, signBackup } from '../../../src/kms/backup/signatures.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self-authorization.js';
-import { SILENT } from '../../../src/log/log.js';
+import { SILENT } from '../../../src/lib/log/log.js';
 import { outcomeOf, rulesOf, tdx, verifierOf } from '../../support/kms/callers.js';
 import { hashOf, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
 

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { hex } from '../../../src/encoding/hex.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import type { CurrentRoot } from '../../../src/kms/app-authorizer.js';
 import {
   epochRows,

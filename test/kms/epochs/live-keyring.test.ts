@@ -1,7 +1,7 @@
 import { expect, it, vi } from 'vitest';
 import { loadRoots } from '../../../src/kms/epochs/served-roots.js';
-import { certifiedRoot, storedRoot } from '../../../src/kms/onboard/generate-keys.js';
-import { certificateEnd } from '../../../src/x509/certificate-end.js';
+import { certifiedRoot, storedRoot } from '../../../src/kms/roots/generate-keys.js';
+import { certificateEnd } from '../../../src/lib/x509/certificate-end.js';
 import { hashOf, holding, lettersOf, registryOf, rootOf } from '../../support/kms/held-roots.js';
 
 type Kms = Awaited<ReturnType<typeof holding>>;

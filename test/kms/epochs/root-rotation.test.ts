@@ -1,13 +1,13 @@
 import { describe, expect, it, vi } from 'vitest';
-import { p256KeyToPem } from '../../../src/crypto/p256-pem.js';
-import { PolicyError } from '../../../src/errors/policy-error.js';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
+import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
 import { EpochGuard } from '../../../src/kms/epochs/epoch-guard.js';
 import type { RollbackRecord } from '../../../src/kms/epochs/epoch-rollback.js';
 import { NextActivation } from '../../../src/kms/epochs/next-activation.js';
 import { RootRotation } from '../../../src/kms/epochs/root-rotation.js';
-import { storedRoot } from '../../../src/kms/onboard/generate-keys.js';
-import type { KeySource } from '../../../src/kms/onboard/key-source.js';
+import { storedRoot } from '../../../src/kms/roots/generate-keys.js';
+import type { KeySource } from '../../../src/kms/roots/key-source.js';
 import { rulesOf, tdx, verified } from '../../support/kms/callers.js';
 import { hashOf, holding, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
 

@@ -1,10 +1,10 @@
 import { X509Certificate } from 'node:crypto';
 import { expect, it } from 'vitest';
-import { p256KeyToPem } from '../../../src/crypto/p256-pem.js';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
 import { loadRoots, serveRoots } from '../../../src/kms/epochs/served-roots.js';
 import { newestRoot, withoutRoot, withRoot } from '../../../src/kms/epochs/stored-roots.js';
-import { storedRoot } from '../../../src/kms/onboard/generate-keys.js';
-import { certificateEnd } from '../../../src/x509/certificate-end.js';
+import { storedRoot } from '../../../src/kms/roots/generate-keys.js';
+import { certificateEnd } from '../../../src/lib/x509/certificate-end.js';
 import { rootOf, storing } from '../../support/kms/held-roots.js';
 
 const isIssuedBy = (pem: string, letter: string): boolean =>

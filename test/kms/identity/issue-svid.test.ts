@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto';
 import { expect, it } from 'vitest';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { svidReportData } from '../../../src/crypto/svid-report-data.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { svidReportData } from '../../../src/lib/crypto/svid-report-data.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import { issueSvid } from '../../../src/kms/identity/issue-svid.js';
 import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
 import { Keyring } from '../../../src/kms/keyring.js';

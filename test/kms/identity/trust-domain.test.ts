@@ -2,7 +2,7 @@ import { createECDH, hkdfSync, X509Certificate } from 'node:crypto';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { expect, it } from 'vitest';
-import { P256Key } from '../../../src/crypto/p256.js';
+import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { checkChallenge } from '../../../src/kms/identity/challenge.js';
 import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
 import { Keyring, rootEpochHash } from '../../../src/kms/keyring.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { PolicyError } from '../../../src/errors/policy-error.js';
+import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import { admit } from '../../../src/kms/admit.js';
 import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
 import { explainRefusal, type Refusal } from '../../../src/kms/refusals/explain.js';

@@ -1,8 +1,8 @@
 import { recordedAnswers } from '../../../src/attestation/dcap/recorded-answers.js';
-import type { AppInfo } from '../../../src/x509/app-info-extension.js';
+import type { AppInfo } from '../../../src/lib/x509/app-info-extension.js';
 import { recordedCertificates } from '../../../src/attestation/recorded-certificates.js';
 import type { TrustRoots } from '../../../src/attestation/trust-roots.js';
-import { parsePemChain } from '../../../src/x509/pem.js';
+import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { hex, vectorJson, vectorText } from '../vectors.js';
 
 export interface IndexedAppInfo {

@@ -4,7 +4,7 @@ import { checkCollateral } from '../../../src/attestation/dcap/checked-collatera
 import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { type QuoteVerdict, verifyQuoteWith } from '../../../src/attestation/dcap/verify-quote.js';
 import { verifyNsmDocument } from '../../../src/attestation/nitro/verify.js';
-import { DstackError } from '../../../src/errors/base.js';
+import { DstackError } from '../../../src/lib/errors/base.js';
 import { flipEach, report } from './flips.js';
 
 const range = (from: number, until: number): number[] => Array.from({ length: until - from }, (_, i) => from + i);

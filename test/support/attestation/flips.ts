@@ -1,4 +1,4 @@
-import { DstackError } from '../../../src/errors/base.js';
+import { DstackError } from '../../../src/lib/errors/base.js';
 
 /** All claims of a verdict, as text. */
 function claims(verdict: unknown): string {

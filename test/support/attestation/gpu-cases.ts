@@ -12,9 +12,9 @@ import { parseReport, readMeasurements } from '../../../src/attestation/gpu/repo
 import { FIELD, fieldValue, smallInteger, text, vbiosVersion } from '../../../src/attestation/gpu/report-fields.js';
 import { checkSet } from '../../../src/attestation/gpu/topology.js';
 import { CertificateMemory } from '../../../src/attestation/certificate-memory.js';
-import { parseOcspAnswer } from '../../../src/x509/ocsp.js';
-import { isP384Signature } from '../../../src/x509/p384-signature.js';
-import { commonNameOf } from '../../../src/x509/common-name.js';
+import { parseOcspAnswer } from '../../../src/lib/x509/ocsp.js';
+import { isP384Signature } from '../../../src/lib/x509/p384-signature.js';
+import { commonNameOf } from '../../../src/lib/x509/common-name.js';
 import { hex, unhex } from '../vectors.js';
 import { type GpuCase, gpuChain, gpuRoots, gpuVector, seconds } from './gpu-vectors.js';
 

@@ -8,9 +8,9 @@ import type { GpuAnswers, GpuQuestion } from '../../../src/attestation/gpu/optio
 import { judgeGpus } from '../../../src/attestation/gpu/verify.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { sha256 } from '../../../src/crypto/sha256.js';
-import { hex } from '../../../src/encoding/hex.js';
-import { VerificationError } from '../../../src/errors/verification-error.js';
+import { sha256 } from '../../../src/lib/crypto/sha256.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { VerificationError } from '../../../src/lib/errors/verification-error.js';
 import { createDevelopmentGpus, type DevelopmentGpus } from '../../../src/simulator/gpus.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { createDevelopmentTdx } from '../../../src/simulator/tdx-platform.js';

@@ -1,7 +1,7 @@
 import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.js';
 import type { GpuQuestion } from '../../../src/attestation/gpu/options.js';
 import { nvidiaRoots } from '../../../src/attestation/roots/nvidia-roots.js';
-import { parseOcspAnswer } from '../../../src/x509/ocsp.js';
+import { parseOcspAnswer } from '../../../src/lib/x509/ocsp.js';
 import { capture, captureJson } from '../conformance.js';
 import { hex, unhex } from '../vectors.js';
 import type { SampleGpu } from './sample-gpu.js';

@@ -1,8 +1,8 @@
 import type { TdxLaunch } from '../../../src/attestation/appraisal/known-images.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { MACHINE_KINDS } from '../../../src/dev/platforms.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { clock, IMAGE, machineOf, SEED, testApp } from '../development-kms.js';

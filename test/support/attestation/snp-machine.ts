@@ -4,7 +4,7 @@ import { hardwareId, type SnpProduct } from '../../../src/attestation/sev-snp/pr
 import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
 import { type SnpOptions, verifySnpReport } from '../../../src/attestation/sev-snp/verify.js';
 import { NO_SNP_ROOTS, type SnpRoots } from '../../../src/attestation/trust-roots.js';
-import { CollateralError } from '../../../src/errors/collateral-error.js';
+import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { amdExtensions, type AmdExtensions, certify, CHIP_ID, NOW, pem, rsa, snpReport, tcbBytes } from './mini-amd.js';
 import type { TestCertificate } from '../mini-ca.js';
 

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { delimiter, dirname } from 'node:path';
 import { promisify } from 'node:util';
-import { foundryProgram } from '../../../src/dev/chain/anvil.js';
-import { OWNER } from '../../../src/dev/chain/development-chain.js';
+import { foundryProgram } from '../../../src/cli/dev/chain/anvil.js';
+import { OWNER } from '../../../src/cli/dev/chain/development-chain.js';
 import type { TestChain } from './test-chain.js';
 
 /** Runs the output of `dstack chain` with the real `cast`. @returns the receipts as it prints them */

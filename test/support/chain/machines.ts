@@ -1,10 +1,10 @@
 import { onTestFinished } from 'vitest';
 import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
-import { chainOf, chainTable } from '../../../src/config/chain-config.js';
-import type { Hex } from '../../../src/outbound/policy/chain/abi.js';
-import { type ChainPolicy, createChainPolicy } from '../../../src/outbound/policy/chain/chain-policy.js';
-import { KMS } from '../../../src/outbound/policy/chain/functions.js';
-import { SYSTEM_TIMING } from '../../../src/outbound/timing.js';
+import { chainOf, chainTable } from '../../../src/kms/config/chain-config.js';
+import type { Hex } from '../../../src/kms/policy/chain/abi.js';
+import { type ChainPolicy, createChainPolicy } from '../../../src/kms/policy/chain/chain-policy.js';
+import { KMS } from '../../../src/kms/policy/chain/functions.js';
+import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
 import type { TestChain } from './test-chain.js';
 
 export const filled = (byte: number, length = 32): Hex => `0x${Buffer.alloc(length, byte).toString('hex')}`;

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
-import { type DevelopmentPlatform, MACHINE_KINDS } from '../../../src/dev/platforms.js';
+import { type DevelopmentPlatform, MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
 import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
 import { DEVELOPMENT_ROOT_FILES, writeDevelopmentRoots } from '../../../src/simulator/roots.js';

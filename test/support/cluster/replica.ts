@@ -1,10 +1,10 @@
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { parseKmsConfig } from '../../../src/config/kms-config.js';
-import { mergeDocuments } from '../../../src/config/merge.js';
-import { computeKmsMeasurement } from '../../../src/dev/kms-measurement.js';
-import { SILENT } from '../../../src/log/log.js';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { mergeDocuments } from '../../../src/lib/config/merge.js';
+import { computeKmsMeasurement } from '../../../src/cli/dev/kms-measurement.js';
+import { SILENT } from '../../../src/lib/log/log.js';
 import { cleanups } from '../cleanups.js';
 import {
   attestedIdentity,

@@ -1,5 +1,5 @@
 import { createKmsApp } from '../../../src/app/kms/kms.js';
-import { type Log, SILENT } from '../../../src/log/log.js';
+import { type Log, SILENT } from '../../../src/lib/log/log.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { cleanups } from '../cleanups.js';
 import { attestedClient, clock, configOf, createWorkspace } from '../development-kms.js';

@@ -2,11 +2,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { K256Key } from '../../../src/crypto/sign-message.js';
+import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { AuditKeys } from '../../../src/kms/log-checkpoint.js';
 import type { Release } from '../../../src/kms/release-log.js';
-import { AuditLog } from '../../../src/outbound/audit/audit-log.js';
-import { SegmentFiles } from '../../../src/outbound/audit/segment-files.js';
+import { AuditLog } from '../../../src/kms/audit/audit-log.js';
+import { SegmentFiles } from '../../../src/kms/audit/segment-files.js';
 import { callerBootInfo } from '../../../src/kms/caller-boot-info.js';
 import { nitro, verified } from './callers.js';
 

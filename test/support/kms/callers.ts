@@ -9,13 +9,13 @@ import type { VerifiedAttestation } from '../../../src/attestation/evidence/veri
 import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
 import { recordedCertificates } from '../../../src/attestation/recorded-certificates.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
-import { DstackError } from '../../../src/errors/base.js';
-import { PolicyError } from '../../../src/errors/policy-error.js';
+import { DstackError } from '../../../src/lib/errors/base.js';
+import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import type { AdmissionRules } from '../../../src/kms/admit.js';
 import type { Authorization } from '../../../src/kms/app-authorizer.js';
 import { OwnVerdict } from '../../../src/kms/own-verdict.js';
 import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self-authorization.js';
-import { createDevPolicy } from '../../../src/outbound/policy/dev-policy.js';
+import { createDevPolicy } from '../../../src/kms/policy/dev-policy.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
 import { developmentGcpImage } from '../../../src/simulator/gcp-image.js';
 import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp-tdx-platform.js';

@@ -4,10 +4,10 @@ import { LiveKeyring } from '../../../src/kms/epochs/live-keyring.js';
 import { NOTHING_SERVED, ServedEpochs, type ServedRecord } from '../../../src/kms/epochs/served-epochs.js';
 import { type ServedRoots, serveRoots } from '../../../src/kms/epochs/served-roots.js';
 import { rootEpochHash } from '../../../src/kms/keyring.js';
-import { generateRootKeys, storedKeySet } from '../../../src/kms/onboard/generate-keys.js';
+import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import type { RootKeys } from '../../../src/kms/root-keys.js';
-import { SILENT } from '../../../src/log/log.js';
-import { createMemoryKeyStore } from '../../../src/outbound/store/memory-key-store.js';
+import { SILENT } from '../../../src/lib/log/log.js';
+import { createMemoryKeyStore } from '../../../src/kms/store/memory-key-store.js';
 import { NOW } from '../development-kms.js';
 import { tdx } from './callers.js';
 

@@ -2,10 +2,10 @@
 import { randomBytes } from 'node:crypto';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { randomP256Key } from '../../../src/crypto/p256.js';
-import { certificateReportData } from '../../../src/crypto/report-data.js';
-import { svidReportData } from '../../../src/crypto/svid-report-data.js';
-import { signCsr } from '../../../src/x509/csr.js';
+import { randomP256Key } from '../../../src/lib/crypto/p256.js';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
+import { svidReportData } from '../../../src/lib/crypto/svid-report-data.js';
+import { signCsr } from '../../../src/lib/x509/csr.js';
 
 export interface Asker {
   /** Makes the evidence in a request, given the report data; null to send none. */

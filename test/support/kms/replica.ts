@@ -4,7 +4,7 @@ import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import type { KmsOverrides } from '../../../src/app/kms/services.js';
 import { createAdminCall, type AdminCall } from '../../../src/cli/kms/admin-client.js';
 import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import {
   attestedClient,
   clock,

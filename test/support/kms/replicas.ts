@@ -1,8 +1,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { DEVELOPMENT_KMS_IMAGE } from '../../../src/simulator/kms-evidence.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import {
   clock,
   configOf,

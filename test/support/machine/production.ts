@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
-import { KMS_WEAKNESSES } from '../../../src/config/weaknesses/kms.js';
+import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
 import { IMAGE_URL, startFront } from './front.js';
 import { LOCAL_KEY_PROVIDER } from './guest/launch.js';

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { replayPcr } from '../../../src/attestation/tpm/pcrs.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import { developmentRootFiles } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { GCP_BOOT, measured } from '../native/fuse/firmware-log.js';

@@ -3,10 +3,10 @@ import { cpSync, lstatSync, readdirSync, readFileSync, renameSync, rmSync, write
 import { join } from 'node:path';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
-import { parseKmsConfig } from '../../../src/config/kms-config.js';
-import { hex } from '../../../src/encoding/hex.js';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
 import { aggregatedMeasurement } from '../../../src/kms/bootstrap-info.js';
-import { SYSTEM_TIMING } from '../../../src/outbound/timing.js';
+import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
 import { createWorkspace, IMAGE, machineOf, testApp } from '../development-kms.js';
 import { type AdminAnswer, callAdmin } from '../kms/admin-client.js';
 import { post } from '../kms/onboard-client.js';

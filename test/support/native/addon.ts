@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished } from 'vitest';
-import { EvidenceSourceError } from '../../../src/errors/evidence-source-error.js';
+import { EvidenceSourceError } from '../../../src/lib/errors/evidence-source-error.js';
 import { defaultAddonPath } from '../../../src/native/addon-path.js';
 
 /** The addon itself, without the loader's conversion of errors. */

@@ -1,7 +1,7 @@
 import { sign } from 'node:crypto';
-import { bitString, contextConstructed, octetString, oid, sequence } from '../../../src/encoding/der-write.js';
-import { parseOcspAnswer } from '../../../src/x509/ocsp.js';
-import { PKIX_OID, SIGNATURE_OID } from '../../../src/x509/oids.js';
+import { bitString, contextConstructed, octetString, oid, sequence } from '../../../src/lib/encoding/der-write.js';
+import { parseOcspAnswer } from '../../../src/lib/x509/ocsp.js';
+import { PKIX_OID, SIGNATURE_OID } from '../../../src/lib/x509/oids.js';
 import { enumerated } from '../der.js';
 import type { TestCertificate } from '../mini-ca.js';
 

@@ -1,5 +1,5 @@
-import type { JsonFields } from '../../../encoding/json-fields.js';
-import { AppraisalError } from '../../../errors/appraisal-error.js';
+import type { JsonFields } from '../../../lib/encoding/json-fields.js';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { type QemuVersion, qemuVersionOf } from '../qemu-version.js';
 
 const MAX_CPUS = 4096;

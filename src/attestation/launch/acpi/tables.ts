@@ -1,4 +1,4 @@
-import { BoundedMap } from '../../../cache/bounded-map.js';
+import { BoundedMap } from '../../../lib/async/bounded-map.js';
 import { littleEndian } from '../little-endian.js';
 import { sha384 } from '../sha384.js';
 import type { AcpiDigests } from '../tdx-registers.js';

@@ -1,4 +1,4 @@
-import { sha256 } from '../../../crypto/sha256.js';
+import { sha256 } from '../../../lib/crypto/sha256.js';
 import { sha384 } from '../sha384.js';
 import { addPage, DATA } from '../snp-digest.js';
 import { checkedSnpImage, type FirmwareSection, type SnpImage } from '../snp-document.js';

@@ -1,5 +1,5 @@
-import { isJsonObject } from '../../../encoding/json-fields.js';
-import { FormatError } from '../../../errors/format-error.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { FormatError } from '../../../lib/errors/format-error.js';
 import { mountOf } from './short-forms.js';
 import { hasVariable } from './template.js';
 import { assignmentsOf, listOf, mistakeAt, namesOf, shortened, shortOr, type Table, tableOf } from './tree.js';

@@ -1,4 +1,4 @@
-import { isJsonObject } from '../../../encoding/json-fields.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { hasVariable } from './template.js';
 import { mistakeAt, type Path, shortened } from './tree.js';
 

@@ -1,5 +1,5 @@
 import { isIP } from 'node:net';
-import { isJsonObject } from '../../../encoding/json-fields.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { hasVariable, withDefaults } from './template.js';
 import type { Table } from './tree.js';
 

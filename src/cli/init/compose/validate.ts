@@ -1,5 +1,5 @@
-import { isJsonObject } from '../../../encoding/json-fields.js';
-import { FormatError, tryRead } from '../../../errors/format-error.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 import { buildOf, type Services } from './extends.js';
 import { documentShape, serviceShape } from './schema.js';
 import { check } from './shape.js';

@@ -1,5 +1,5 @@
-import { sha256 } from '../../../crypto/sha256.js';
-import { hex } from '../../../encoding/hex.js';
+import { sha256 } from '../../../lib/crypto/sha256.js';
+import { hex } from '../../../lib/encoding/hex.js';
 import { eachText, listOf, shortened, shortOr, type Table, tableOf } from '../compose/tree.js';
 import { type Application, Groups, listed } from './application.js';
 

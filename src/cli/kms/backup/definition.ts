@@ -1,10 +1,10 @@
 import { Command, Option } from 'commander';
 import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.js';
-import { readEnum } from '../../../encoding/enum.js';
-import { hex, readHex } from '../../../encoding/hex.js';
-import { messageChain } from '../../../errors/base.js';
-import { CommandError } from '../../../errors/command-error.js';
-import { VerifyInputError } from '../../../errors/verify-input-error.js';
+import { readEnum } from '../../../lib/encoding/enum.js';
+import { hex, readHex } from '../../../lib/encoding/hex.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
 import type { CommandIo } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { addPlaceOptions } from '../../online-options.js';

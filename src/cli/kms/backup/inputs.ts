@@ -1,6 +1,6 @@
-import { decodeText } from '../../../encoding/text.js';
-import { CommandError } from '../../../errors/command-error.js';
-import { readOrThrow } from '../../../errors/format-error.js';
+import { decodeText } from '../../../lib/encoding/text.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { readOrThrow } from '../../../lib/errors/format-error.js';
 import { ageDecrypt, type AgeKey, readAgeKey } from '../../../kms/backup/age.js';
 import { type Backup, readBackup } from '../../../kms/backup/backup-file.js';
 import { holderOfShare, namesBackup } from '../../../kms/backup/seal.js';

@@ -1,5 +1,5 @@
-import { JsonFields } from '../../../encoding/json-fields.js';
-import { CommandError } from '../../../errors/command-error.js';
+import { JsonFields } from '../../../lib/encoding/json-fields.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
 import { writeBackup } from '../../../kms/backup/backup-file.js';
 import { encryptShare } from '../../../kms/backup/share-transport.js';
 import { type CommandIo, readInput } from '../../command-io.js';

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
-import { messageChain } from '../../../errors/base.js';
-import { CommandError } from '../../../errors/command-error.js';
-import { DurableFiles } from '../../../outbound/store/durable-files.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { CommandError } from '../../../lib/errors/command-error.js';
+import { DurableFiles } from '../../../lib/files/durable-files.js';
 import type { CommandResult } from '../../command-result.js';
 import type { AdminCall } from '../admin-client.js';
 import { describeBackup } from './describe.js';

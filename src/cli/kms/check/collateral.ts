@@ -1,15 +1,15 @@
 import { DEFAULT_PCCS_URL } from '../../../attestation/dcap/ask-pccs.js';
 import { pccsBase, ROOT_CRL_PATH } from '../../../attestation/dcap/pccs-answers.js';
-import type { KmsConfig } from '../../../config/kms-config.js';
-import { readConfiguredText } from '../../../config/load-file.js';
-import { trustRoots } from '../../../config/trust.js';
-import { messageChain } from '../../../errors/base.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { readConfiguredText } from '../../../lib/config/load-file.js';
+import { trustRoots } from '../../../verifier/config/trust.js';
+import { messageChain } from '../../../lib/errors/base.js';
 import { COLLATERAL_ENDS_SOON } from '../../../kms/readiness/checks.js';
-import { SILENT } from '../../../log/log.js';
-import { CollateralFile, MAX_FILE_BYTES } from '../../../outbound/collateral/collateral-file.js';
-import { acceptanceOf } from '../../../outbound/collateral/collateral-source.js';
-import { HttpClient } from '../../../outbound/http/client.js';
-import { placeOf } from '../../../outbound/http/failures.js';
+import { SILENT } from '../../../lib/log/log.js';
+import { CollateralFile, MAX_FILE_BYTES } from '../../../verifier/collateral/collateral-file.js';
+import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
+import { HttpClient } from '../../../http/client/client.js';
+import { placeOf } from '../../../http/client/failures.js';
 import { contentsOfText } from '../../collateral/contents.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
-import type { KmsConfig } from '../../../config/kms-config.js';
-import { EvidenceSourceError } from '../../../errors/evidence-source-error.js';
-import { createAgentCall, defaultAgentAddress } from '../../../outbound/agent-http.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { EvidenceSourceError } from '../../../lib/errors/evidence-source-error.js';
+import { createAgentCall, defaultAgentAddress } from '../../../kms/agent-http.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 
 const DEVICES = ['/dev/tdx_guest', '/dev/sev-guest', '/dev/nsm'];

@@ -1,6 +1,6 @@
-import type { KmsConfig } from '../../../config/kms-config.js';
-import { isJsonObject } from '../../../encoding/json-fields.js';
-import { parseBoundedJson } from '../../../encoding/json-limits.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { parseBoundedJson } from '../../../lib/encoding/json-limits.js';
 import { callUrl } from '../../call-url.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 

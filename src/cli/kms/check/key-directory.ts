@@ -1,9 +1,9 @@
 import { constants } from 'node:fs';
 import { access } from 'node:fs/promises';
-import type { KmsConfig } from '../../../config/kms-config.js';
-import { whyUnwritable } from '../../../files/why-unwritable.js';
-import { inspectKeyDirectory } from '../../../outbound/store/disk-key-store.js';
-import { inspectKeyring } from '../../../outbound/store/keyring-store.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { whyUnwritable } from '../../../lib/files/why-unwritable.js';
+import { inspectKeyDirectory } from '../../../kms/store/disk-key-store.js';
+import { inspectKeyring } from '../../../kms/store/keyring-store.js';
 import { compareWithRegistry, type Finding } from './registered-roots.js';
 import { type Trial, trial } from './trial.js';
 

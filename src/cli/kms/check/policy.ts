@@ -1,12 +1,12 @@
-import { describeChain } from '../../../config/chain-config.js';
-import type { KmsConfig } from '../../../config/kms-config.js';
-import { createChainPolicy } from '../../../outbound/policy/chain/chain-policy.js';
-import { IMAGES_FORMAT } from '../../../outbound/policy/known-images-file.js';
-import { readJsonFile } from '../../../outbound/policy/json-file.js';
-import { POLICY_FORMAT } from '../../../outbound/policy/policy-format.js';
-import { probeWebhook } from '../../../outbound/policy/probe-webhook.js';
-import type { Format, Parts } from '../../../outbound/policy/watched-json-file.js';
-import { webhookAddress } from '../../../outbound/policy/webhook-address.js';
+import { describeChain } from '../../../kms/config/chain-config.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
+import { IMAGES_FORMAT } from '../../../kms/policy/file/known-images-file.js';
+import { readJsonFile } from '../../../kms/policy/file/json-file.js';
+import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
+import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
+import type { Format, Parts } from '../../../kms/policy/file/watched-json-file.js';
+import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
 import { type Trial, type TrialStatus, trial } from './trial.js';
 
 /** Whether the release policy can decide, and what it lists. */

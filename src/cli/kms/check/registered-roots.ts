@@ -1,23 +1,23 @@
 import { X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
-import type { KmsConfig } from '../../../config/kms-config.js';
-import { K256Key } from '../../../crypto/sign-message.js';
-import { messageChain } from '../../../errors/base.js';
-import { buildVersion } from '../../../files/build-version.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { K256Key } from '../../../lib/crypto/sign-message.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { buildVersion } from '../../../lib/files/build-version.js';
 import type { AppAuthorizer, CurrentRoot } from '../../../kms/app-authorizer.js';
 import { describeSetback, setbacksIn } from '../../../kms/epochs/epoch-guard.js';
 import { registeredRival, registryProblem } from '../../../kms/epochs/epoch-report.js';
 import { currentRootEpoch, hashesOf, missingRoot, type PublicRoots } from '../../../kms/keyring.js';
-import { createChainPolicy } from '../../../outbound/policy/chain/chain-policy.js';
-import { appEpochsOf, registeredRoots } from '../../../outbound/policy/file-epochs.js';
-import { readJsonFile } from '../../../outbound/policy/json-file.js';
-import { POLICY_FORMAT } from '../../../outbound/policy/policy-format.js';
-import { createWebhookPolicy } from '../../../outbound/policy/webhook-policy.js';
-import { foldersSetAside } from '../../../outbound/store/add-root.js';
-import { EARLIER, readEpochMarker } from '../../../outbound/store/earlier-roots.js';
-import { readPublicFile } from '../../../outbound/store/key-files.js';
-import { servedBefore } from '../../../outbound/store/served-before.js';
-import { protectMemory } from '../../../process/exec.js';
+import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
+import { appEpochsOf, registeredRoots } from '../../../kms/policy/file/file-epochs.js';
+import { readJsonFile } from '../../../kms/policy/file/json-file.js';
+import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
+import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.js';
+import { foldersSetAside } from '../../../kms/store/add-root.js';
+import { EARLIER, readEpochMarker } from '../../../kms/store/earlier-roots.js';
+import { readPublicFile } from '../../../kms/store/key-files.js';
+import { servedBefore } from '../../../kms/store/served-before.js';
+import { protectMemory } from '../../../daemon/exec.js';
 import { PATIENCE_MS, type TrialStatus } from './trial.js';
 
 export interface Finding {

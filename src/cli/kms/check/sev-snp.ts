@@ -1,10 +1,10 @@
 import { NO_SNP_MINIMUM, type SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import type { KmsConfig } from '../../../config/kms-config.js';
-import { PolicyError } from '../../../errors/policy-error.js';
-import { createChainPolicy } from '../../../outbound/policy/chain/chain-policy.js';
-import { readJsonFile } from '../../../outbound/policy/json-file.js';
-import { POLICY_FORMAT } from '../../../outbound/policy/policy-format.js';
-import { createWebhookPolicy } from '../../../outbound/policy/webhook-policy.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
+import { readJsonFile } from '../../../kms/policy/file/json-file.js';
+import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
+import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 
 /** Which CPUs have a minimum TCB; nothing for a KMS that serves no SEV-SNP machines. */

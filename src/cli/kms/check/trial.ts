@@ -1,4 +1,4 @@
-import { messageChain } from '../../../errors/base.js';
+import { messageChain } from '../../../lib/errors/base.js';
 
 export type TrialStatus = 'ok' | 'warning' | 'failed';
 

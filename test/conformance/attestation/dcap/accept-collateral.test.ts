@@ -3,7 +3,7 @@ import type { QuoteCollateral } from '../../../../src/attestation/collateral.js'
 import { acceptCollateral } from '../../../../src/attestation/dcap/accept-collateral.js';
 import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.js';
 import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
-import { VerificationError } from '../../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../../src/lib/errors/verification-error.js';
 import { captureText } from '../../../support/conformance.js';
 import { NOW, pki, WANTED } from '../../../support/signed-collateral.js';
 

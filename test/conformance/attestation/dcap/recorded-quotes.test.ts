@@ -6,7 +6,7 @@ import { collateralRequestOf } from '../../../../src/attestation/dcap/pck-chain.
 import { verifyQuote, verifyQuoteWith } from '../../../../src/attestation/dcap/verify-quote.js';
 import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
 import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
-import { VerificationError } from '../../../../src/errors/verification-error.js';
+import { VerificationError } from '../../../../src/lib/errors/verification-error.js';
 import { capture, captureText } from '../../../support/conformance.js';
 import { hex, unhex } from '../../../support/vectors.js';
 

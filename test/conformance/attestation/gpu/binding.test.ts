@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
 import { gpuBindingReportData, gpuNonce } from '../../../../src/attestation/gpu/binding.js';
-import { hex } from '../../../../src/encoding/hex.js';
+import { hex } from '../../../../src/lib/encoding/hex.js';
 import { gpuVector } from '../../../support/attestation/gpu-vectors.js';
 import { unhex } from '../../../support/vectors.js';
 

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { CertificateMemory } from '../../../../src/attestation/certificate-memory.js';
 import { verifyDevice } from '../../../../src/attestation/gpu/device.js';
 import { verifyReference } from '../../../../src/attestation/gpu/reference.js';
-import { verifyCertificateStatus } from '../../../../src/x509/ocsp.js';
+import { verifyCertificateStatus } from '../../../../src/lib/x509/ocsp.js';
 import { flipEach, report } from '../../../support/attestation/flips.js';
 import { gpuChain, gpuRoots, gpuVector, seconds } from '../../../support/attestation/gpu-vectors.js';
 import { unhex } from '../../../support/vectors.js';

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { parsePemChain } from '../../../../src/x509/pem.js';
+import { parsePemChain } from '../../../../src/lib/x509/pem.js';
 import { attestationIn } from '../../../support/attestation/certificate-evidence.js';
 import { captureText } from '../../../support/conformance.js';
 

@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
 import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../../../../src/attestation/tdx/pck-extension.js';
 import { parseQuote } from '../../../../src/attestation/tdx/quote.js';
-import { parseCertificate } from '../../../../src/x509/certificate.js';
-import type { Certificate } from '../../../../src/x509/certificate.js';
-import { parsePemChain } from '../../../../src/x509/pem.js';
+import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
+import type { Certificate } from '../../../../src/lib/x509/certificate.js';
+import { parsePemChain } from '../../../../src/lib/x509/pem.js';
 import { capture } from '../../../support/conformance.js';
 import { hex } from '../../../support/vectors.js';
 

@@ -4,11 +4,11 @@ import { vendorRoots } from '../../../../src/attestation/roots/vendor-roots.js';
 import { parseTpmAttest } from '../../../../src/attestation/tpm/attest.js';
 import { checkedPcrs, quotedPcr } from '../../../../src/attestation/tpm/pcrs.js';
 import { checkTpmSignature } from '../../../../src/attestation/tpm/signature.js';
-import { children, readDer, TAG } from '../../../../src/encoding/der.js';
-import { hex, readHex } from '../../../../src/encoding/hex.js';
-import { parseCertificate } from '../../../../src/x509/certificate.js';
-import { verifyPath } from '../../../../src/x509/path.js';
-import { parsePemChain } from '../../../../src/x509/pem.js';
+import { children, readDer, TAG } from '../../../../src/lib/encoding/der.js';
+import { hex, readHex } from '../../../../src/lib/encoding/hex.js';
+import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
+import { verifyPath } from '../../../../src/lib/x509/path.js';
+import { parsePemChain } from '../../../../src/lib/x509/pem.js';
 import { captureJson } from '../../../support/conformance.js';
 
 const { nonce, pcrs, attestation } = captureJson<{

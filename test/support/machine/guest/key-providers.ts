@@ -7,7 +7,7 @@ import type { IncomingMessage } from 'node:http';
 import { request, type RequestOptions } from 'node:https';
 import { text } from 'node:stream/consumers';
 import type { EvidenceSource } from '../../../../src/attestation/evidence/evidence-source.js';
-import { makeClientCertificate } from '../../../../src/outbound/kms/client-certificate.js';
+import { makeClientCertificate } from '../../../../src/client/temp-ca-certificate.js';
 import { LOCAL_KEY_PROVIDER } from './launch.js';
 
 export interface ProvidedKeys {

@@ -1,7 +1,7 @@
 import { createPublicKey } from 'node:crypto';
 import { seededKey, type SeededKey } from '../../../../src/simulator/seeded-keys.js';
 import { developmentCertificate } from '../../../../src/simulator/development-certificate.js';
-import { caIssuers, crlDistributionPoint } from '../../../../src/x509/standard-extensions.js';
+import { caIssuers, crlDistributionPoint } from '../../../../src/lib/x509/standard-extensions.js';
 import { seed } from './machine.js';
 import { firmwareLog, GCP_BOOT, measured } from './firmware-log.js';
 import { NV, sized, u16, u32, withTpm } from './tpm-client.js';

@@ -1,0 +1,52 @@
+// Values that cannot be meant, but with which a service may have run before. It warns of them, and `config check` fails.
+import { TCB_STATUSES } from '../attestation/dcap/tcb-status.js';
+import { readEnum } from '../lib/encoding/enum.js';
+import { readHost } from '../lib/encoding/host.js';
+import { FormatError, tryRead } from '../lib/errors/format-error.js';
+import type { AgentConfig } from '../guest-agent/config/agent-config.js';
+import { type ConfigDocument, sourceOf } from '../lib/config/config-files.js';
+import type { KmsConfig } from '../kms/config/kms-config.js';
+import { foldListeners } from '../kms/config/kms-listeners.js';
+import { valueAt } from '../lib/config/merge.js';
+
+export function kmsMistakes(config: KmsConfig, document: ConfigDocument): readonly string[] {
+  const listeners = Object.entries({ rpc: config.rpc, 'core.onboard': config.onboard, 'core.admin': config.admin.tcp });
+  const needs = (key: string, table: string, choice: string, word: string): string[] =>
+    valueAt(document.value, `${table}.${key}`) && valueAt(document.value, `${table}.${choice}`) === undefined
+      ? [`${table}.${key}: has no effect without ${choice} = "${word}"`]
+      : [];
+  const found = [
+    ...listeners.flatMap(([table, place]) =>
+      refused(`${table}.address`, place === null ? [] : [place.address], (host) => readHost(host, `${table}.port`)),
+    ),
+    ...refused('core.reserved_names', config.reservedNames, readCertificateName),
+    ...refused('core.attestation.urls.pccs', config.attestation.pccsUrls, checkHttpUrl),
+    ...needs('file.path', 'core.auth_api', 'type', 'file'),
+    ...needs('chain.kms_contract', 'core.auth_api', 'type', 'chain'),
+    ...needs('seed_file', 'core.evidence', 'source', 'development'),
+  ];
+  return [...document.mistakes, ...found.map(foldListeners(document.value, sourceOf(document)).asWritten)];
+}
+
+export function agentMistakes({ core, external }: AgentConfig, document: ConfigDocument): readonly string[] {
+  return [
+    ...document.mistakes,
+    ...refused('default.core.accepted_tcb_statuses', core.acceptedTcbStatuses, (word) => readEnum(word, TCB_STATUSES)),
+    ...refused('external.tls_alt_names', external?.tlsAltNames ?? [], readCertificateName),
+  ];
+}
+
+function refused(key: string, values: readonly string[], read: (text: string) => unknown): string[] {
+  return values.flatMap((text, at) => {
+    const result = tryRead(() => read(text));
+    return result instanceof FormatError ? [`${key}${values.length > 1 ? `.${at}` : ''}: ${result.message}`] : [];
+  });
+}
+
+function readCertificateName(name: string): string {
+  return readHost(name.replace(/^\*\./, ''));
+}
+
+function checkHttpUrl(text: string): void {
+  if (!/^https?:\/\//i.test(text) || !URL.canParse(text)) throw new FormatError('must be an http or https URL');
+}

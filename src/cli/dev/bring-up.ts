@@ -1,0 +1,183 @@
+import { copyFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { DevelopmentSystem } from './system-file.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
+import { answered, ok } from './answers.js';
+import { bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
+import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
+import { type DstackProcess, startDstack } from './child.js';
+import { readManifest } from './folder.js';
+import { updateSettings } from './generated-files.js';
+import { tlsClient, unixClient } from './http.js';
+import { computeKmsMeasurement, type KmsMeasurement } from './kms-measurement.js';
+import { imageOf, MACHINE_KINDS } from './platforms.js';
+import { type Application, type Workspace, writeApplication } from './workspace.js';
+
+/**
+ * A running KMS and guest agent, with everything that clients need to reach them; written to `system.json` as it is.
+ */
+export interface System extends Pick<DevelopmentSystem, 'kmsRoot' | 'osImage' | 'gpus' | 'verification'> {
+  readonly directory: string;
+  readonly agentSocket: string;
+  readonly tappdSocket: string;
+  readonly agentUrl: string;
+  readonly kmsUrl: string;
+  /** Path of the KMS root CA, PEM. */
+  readonly kmsCa: string;
+  /** The application the guest agent runs for. */
+  readonly appId: string;
+  readonly composeHash: string;
+  readonly policyFile: string;
+  /** With `--chain`: the JSON-RPC endpoint. The policy file is then not used. */
+  readonly chainUrl?: string | undefined;
+  readonly kmsKeys: string;
+  readonly clients: Readonly<Record<'app' | keyof typeof OTHER_APPS, ClientPair>>;
+}
+
+export interface RunningSystem {
+  readonly system: System;
+  readonly processes: readonly DstackProcess[];
+  /** Allows an application of `--compose`, unless the user has revoked this version. */
+  register(app: Application): Promise<void>;
+  stop(): Promise<void>;
+}
+
+const STOP_MS = 5_000;
+
+/**
+ * Performs the steps of an operator: compute the KMS's measurement and register it, start the KMS, compare, bootstrap,
+ * finish, pin that KMS in the application's compose file, register the application, start the guest agent. A KMS that
+ * has root keys from an earlier run keeps them. `say` gets a line before each step that takes time, `log` (a
+ * descriptor) the output of the processes.
+ */
+export async function bringUp(
+  workspace: Workspace,
+  say: (line: string) => void,
+  log: number | 'inherit' = 'inherit',
+  { withAgent } = { withAgent: true },
+): Promise<RunningSystem> {
+  const { paths, chain } = workspace;
+  const processes: DstackProcess[] = chain === undefined ? [] : [chain.node];
+  const start = (name: string, command: string, config: string): DstackProcess => {
+    say(`starting the ${name} …`);
+    const process = startDstack(name, [command, '--config', config], log, workspace.directory);
+    processes.push(process);
+    return process;
+  };
+  const stop = async (): Promise<void> => {
+    await Promise.all(processes.map((process) => process.stop(STOP_MS)));
+  };
+  try {
+    const computed = await computeKmsMeasurement(workspace);
+    const allow = async (own: Application | null): Promise<void> =>
+      chain === undefined ? writePolicy(workspace, computed, own) : chain.register(workspace, computed, own);
+    const register = async (): Promise<Application> => {
+      const own = writeApplication(workspace, caPublicKey(workspace));
+      await allow(own);
+      return own;
+    };
+    let app = hasRootKeys(workspace) ? await register() : null;
+    if (app === null) await allow(null);
+    const kms = start('KMS', 'kms', paths.kmsConfig);
+    if (app === null) {
+      say('making its root keys …');
+      await bootstrap(workspace, kms, computed);
+      app = await register();
+    }
+    await kmsUp(workspace, kms);
+    const agent = withAgent ? start('guest agent', 'agent', paths.agentConfig) : null;
+    const [system] = await Promise.all([describeSystem(workspace, app), agent && agentUp(workspace, agent)]);
+    writeFileSync(paths.system, JSON.stringify(system, null, 2));
+    // The policy file gets those applications from the manifest.
+    return { system, processes, stop, register: (other) => allow(chain === undefined ? app : other) };
+  } catch (error) {
+    await stop();
+    throw error;
+  }
+}
+
+/** Path of the CA file for clients. */
+function kmsCaOf({ paths }: Workspace): string {
+  return join(paths.clients, 'kms-ca.pem');
+}
+
+async function kmsUp(workspace: Workspace, kms: DstackProcess): Promise<void> {
+  await answered(kms, () => {
+    // A starting KMS may renew its root certificate.
+    copyFileSync(firstRootFile(workspace), kmsCaOf(workspace));
+    const client = tlsClient(`https://localhost:${workspace.kmsPort}`, kmsCaOf(workspace), null);
+    return client.get('/prpc/GetMeta').finally(() => client.close());
+  });
+}
+
+async function describeSystem(workspace: Workspace, app: Application): Promise<System> {
+  const { directory, platform, gpus, paths } = workspace;
+  const kmsUrl = `https://localhost:${workspace.kmsPort}`;
+  const kmsCa = kmsCaOf(workspace);
+  const kms = tlsClient(kmsUrl, kmsCa, null);
+  const answer = ok(await kms.post('/prpc/GetTempCaCert?json', {})).json();
+  await kms.close();
+  const tempCa = { cert: String(answer['temp_ca_cert']), key: String(answer['temp_ca_key']) };
+  return {
+    directory,
+    agentSocket: paths.agentSocket,
+    tappdSocket: paths.tappdSocket,
+    agentUrl: `https://127.0.0.1:${workspace.agentPort}`,
+    kmsUrl,
+    kmsCa,
+    kmsRoot: caPublicKey(workspace),
+    osImage: imageOf(workspace).osImageHash,
+    gpus,
+    verification: {
+      roots: [
+        ...MACHINE_KINDS[platform].roots.map((key) => paths.rootCa[key]),
+        ...(gpus > 0 ? Object.values(paths.gpuRoots) : []),
+      ],
+      collateral: paths.collateral,
+      knownMeasurements: join(directory, 'images.json'),
+      gcpPcr0: [hex(developmentGcpPcr0())],
+    },
+    ...app,
+    policyFile: paths.policy,
+    chainUrl: workspace.chain?.node.url,
+    kmsKeys: paths.keys,
+    clients: {
+      app: await writeClient(workspace, 'app', app, tempCa),
+      otherApp: await writeClient(workspace, 'other-app', OTHER_APPS.otherApp, tempCa),
+      unlisted: await writeClient(workspace, 'unlisted', OTHER_APPS.unlisted, tempCa),
+      declared: await writeClient(workspace, 'declared', OTHER_APPS.declared, tempCa),
+    },
+  };
+}
+
+async function agentUp(workspace: Workspace, agent: DstackProcess): Promise<void> {
+  const client = unixClient(workspace.paths.agentSocket);
+  await answered(agent, () => client.post('/Info', {}));
+  await client.close();
+}
+
+/** Writes the policy of an operator: the KMS by its computed measurement, the applications by id and compose hash. */
+function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Application | null): void {
+  const { otherApp, declared } = OTHER_APPS;
+  const image = imageOf(workspace);
+  const listed = (...hashes: readonly string[]): object => ({
+    composeHashes: [...new Set(hashes.map((hash) => image.composeHash ?? hash))],
+    allowAnyDevice: true,
+  });
+  // Every version that ever ran stays listed here, so that one which the user removed does not come back as new.
+  const versions = new Map(own === null ? [] : [[own.appId, [own.composeHash]]]);
+  for (const { appId, composeHashes } of Object.values(readManifest(workspace.directory).applications ?? {}))
+    versions.set(appId, [...(versions.get(appId) ?? []), ...composeHashes]);
+  const apps = {
+    ...Object.fromEntries([...versions].map(([appId, hashes]) => [appId, listed(...hashes)])),
+    [otherApp.appId]: listed(otherApp.composeHash),
+    [declared.appId]: { ...listed(declared.composeHash), declaredKeys: ['declared-key'] },
+  };
+  const registered = {
+    osImages: [...new Set([kms.osImageHash, image.osImageHash])],
+    kms: { mrAggregated: [kms.mrAggregated], allowAnyDevice: true },
+    apps,
+  };
+  updateSettings(workspace.directory, workspace.paths.policy, registered);
+}

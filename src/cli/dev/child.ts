@@ -1,0 +1,69 @@
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { fileURLToPath } from 'node:url';
+
+export const DSTACK = fileURLToPath(new URL('../../bin/dstack.js', import.meta.url));
+
+/** Ends a child when its standard input closes: the kernel does that however this process ends, also by SIGKILL. */
+const END_WITH_PARENT =
+  "data:text/javascript,process.stdin.on('end', () => process.exit()).on('error', () => process.exit()).resume().unref()";
+
+/** A process of the development system. */
+export interface DstackProcess {
+  readonly name: string;
+  readonly pid: number;
+  /** Rejects when the process ends without `stop`. */
+  readonly failed: Promise<never>;
+  /** SIGTERM, then SIGKILL after `graceMs`. */
+  stop(graceMs: number): Promise<void>;
+}
+
+/**
+ * Starts `dstack <args>`. Its standard error goes to ours, or to the descriptor given. Signals of the terminal do
+ * not reach it; it ends with this process at the latest.
+ * @param cwd a service also reads the configuration files of its working directory
+ */
+export function startDstack(
+  name: string,
+  args: readonly string[],
+  log: number | 'inherit' = 'inherit',
+  cwd = process.cwd(),
+): DstackProcess {
+  const child = spawn(process.execPath, ['--import', END_WITH_PARENT, DSTACK, ...args], {
+    stdio: ['pipe', 'ignore', log],
+    cwd,
+    detached: true,
+  });
+  return supervise(name, child);
+}
+
+export function supervise(name: string, child: ChildProcess): DstackProcess {
+  let stopping = false;
+  const failed = new Promise<never>((_resolve, reject) => {
+    child.once('error', reject);
+    child.once('exit', (code, signal) => {
+      if (!stopping) reject(new Error(`${name} ended with ${signal ?? `status ${code}`}`));
+    });
+  });
+  // The rejection is handled by whoever awaits `failed`; without this line an early end would be an unhandled
+  // rejection.
+  failed.catch(() => undefined);
+  return {
+    name,
+    pid: child.pid ?? -1,
+    failed,
+    async stop(graceMs) {
+      stopping = true;
+      await stopChild(child, graceMs);
+    },
+  };
+}
+
+async function stopChild(child: ChildProcess, graceMs: number): Promise<void> {
+  if (child.exitCode !== null || child.signalCode !== null) return;
+  const exited = once(child, 'exit');
+  child.kill('SIGTERM');
+  const timer = setTimeout(() => child.kill('SIGKILL'), graceMs);
+  await exited;
+  clearTimeout(timer);
+}

@@ -1,0 +1,87 @@
+import { createHash, randomBytes } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import { osImageHashOf } from '../../attestation/evidence/vm-config.js';
+import { encodeAttestation } from '../../attestation/wire/decode.js';
+import { stripForCertificate } from '../../attestation/wire/strip.js';
+import { randomP256Key } from '../../lib/crypto/p256.js';
+import { p256KeyFromPem, p256KeyToPem } from '../../lib/crypto/p256-pem.js';
+import { certificateReportData } from '../../lib/crypto/report-data.js';
+import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
+import { certificatePem } from '../../lib/x509/pem.js';
+import { issueRaClient } from '../../lib/x509/profiles.js';
+import { defaultValidity } from '../../lib/x509/validity.js';
+import { createMachine } from '../../simulator/machines.js';
+import { MACHINE_KINDS } from './platforms.js';
+import type { Application, Workspace } from './workspace.js';
+
+/** PEM files of an RA-TLS client certificate and its key. */
+export interface ClientPair {
+  readonly cert: string;
+  readonly key: string;
+}
+
+/** The same pair as PEM texts, with its SubjectPublicKeyInfo, DER. */
+export interface ClientPem extends ClientPair {
+  readonly spki: Uint8Array;
+}
+
+/** Further applications besides the guest agent's own, one for each answer a KMS can give. */
+export const OTHER_APPS: Readonly<Record<'otherApp' | 'unlisted' | 'declared', Application>> = {
+  otherApp: clientApp('another listed application'),
+  unlisted: clientApp('an application the policy does not know'),
+  declared: clientApp('an application with declared key names'),
+};
+
+function clientApp(name: string): Application {
+  const composeHash = createHash('sha256').update(name).digest('hex');
+  return { composeHash, appId: composeHash.slice(0, 40) };
+}
+
+/** Certificate and key of the KMS's temporary CA, PEM; the key is public by design (spec/kms.md section 10). */
+export interface TempCaPair {
+  readonly cert: string;
+  readonly key: string;
+}
+
+/** A new machine of the workspace's platform that runs `app`; each call gives a different one. */
+export function machineOf(workspace: Workspace, app: Application): EvidenceSource {
+  return createMachine(MACHINE_KINDS[workspace.platform].machine, {
+    seed: workspace.seed,
+    clock: () => Date.now() / 1000,
+    imageHash: osImageHashOf(workspace.vmConfig, { unwrap: false }),
+    vmConfig: workspace.vmConfig,
+    appId: Buffer.from(app.appId, 'hex'),
+    composeHash: Buffer.from(app.composeHash, 'hex'),
+    instanceId: randomBytes(20),
+    keyProvider: { name: 'kms', id: '' },
+    eventVersion: 1,
+  }).evidence;
+}
+
+/** Makes an RA-TLS client certificate, PEM: a fresh key, evidence of `machine` over it, signed by the temporary CA. */
+export async function attestedPair(machine: Pick<EvidenceSource, 'attest'>, tempCa: TempCaPair): Promise<ClientPem> {
+  const key = randomP256Key(randomBytes);
+  const attestation = encodeAttestation(stripForCertificate(await machine.attest(certificateReportData(key.spki))));
+  const ca = loadCertificateAuthority(tempCa.cert, p256KeyFromPem(tempCa.key));
+  const certificate = issueRaClient({ spki: key.spki, attestation, validity: defaultValidity(Date.now() / 1000) }, ca);
+  return { cert: certificatePem(certificate), key: p256KeyToPem(key), spki: key.spki };
+}
+
+/** Writes the certificate and key of a client on a machine that runs `app`. */
+export async function writeClient(
+  workspace: Workspace,
+  name: string,
+  app: Application,
+  tempCa: TempCaPair,
+): Promise<ClientPair> {
+  const { cert, key } = await attestedPair(machineOf(workspace, app), tempCa);
+  const pair = {
+    cert: join(workspace.paths.clients, `${name}.pem`),
+    key: join(workspace.paths.clients, `${name}.key`),
+  };
+  writeFileSync(pair.cert, cert);
+  writeFileSync(pair.key, key, { mode: 0o600 });
+  return pair;
+}

@@ -1,0 +1,210 @@
+import { statSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { readSettings, SETTINGS } from '../init/settings.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { answered } from './answers.js';
+import type { RunningSystem, System } from './bring-up.js';
+import { type DstackProcess, startDstack } from './child.js';
+import { type ComposeApplication, deploy } from './compose-application.js';
+import { ComposeProject, type Rehearsal } from './containers/compose-project.js';
+import { secretFiles } from './containers/secrets.js';
+import { replaceFile } from './folder.js';
+import { freePort } from './free-port.js';
+import { updateFile } from './generated-files.js';
+import { unixClient } from './http.js';
+import { environmentFile, shellEnvironment, typed } from './shell.js';
+import type { Workspace } from './workspace.js';
+
+export interface ComposeContext {
+  readonly workspace: Workspace;
+  readonly running: RunningSystem;
+  readonly say: (line: string) => void;
+  /** Descriptor for the output of the agents. */
+  readonly log: number;
+  /** With `--up`. */
+  readonly rehearsal?: Rehearsal | undefined;
+}
+
+interface Agent {
+  readonly app: ComposeApplication;
+  readonly port: number;
+  readonly process: DstackProcess;
+}
+
+/** Polled, because editors replace files and mounted folders send no events. */
+const POLL_MS = 200;
+const STOP_MS = 5_000;
+
+/**
+ * The guest agents of `dstack dev --compose`, and with `--up` their containers. Saving a file restarts both, as an
+ * upgrade restarts a machine.
+ */
+export class ComposeAgents {
+  readonly #context: ComposeContext;
+  /** All by file. */
+  readonly #agents = new Map<string, Agent>();
+  readonly #projects = new Map<string, ComposeProject>();
+  readonly #savedAt = new Map<string, string>();
+  readonly #failures = new Map<string, Error>();
+  readonly #ended = new AbortController();
+
+  constructor(context: ComposeContext) {
+    this.#context = context;
+  }
+
+  async start(files: readonly string[]): Promise<void> {
+    const { workspace } = this.#context;
+    for (const file of files) {
+      const port = this.#agents.size === 0 ? workspace.agentPort : await freePort(0);
+      this.#wasSaved(file);
+      await this.#boot(this.#deploy(file, port), port);
+    }
+  }
+
+  /** The system with its first application in place of the built-in one. */
+  system(): System & { readonly applications: readonly object[] } {
+    const applications = [...this.#agents.values()].map(({ app }) => described(app));
+    return { ...this.#context.running.system, ...applications[0], applications };
+  }
+
+  /** Waits for the health checks of all containers. @throws Error unless every application runs */
+  async settled(): Promise<void> {
+    for (const failure of this.#failures.values()) throw failure;
+    await Promise.all([...this.#projects.values()].map((project) => project.settled()));
+  }
+
+  /** Upgrades applications until an agent fails or `stop` is called, and then rejects. */
+  async watch(): Promise<never> {
+    for (;;) {
+      await delay(POLL_MS);
+      this.#ended.signal.throwIfAborted();
+      for (const [file, agent] of this.#agents) if (this.#wasSaved(file)) await this.#upgrade(agent);
+    }
+  }
+
+  async stop(): Promise<void> {
+    const { say } = this.#context;
+    this.#ended.abort();
+    if (this.#projects.size > 0) say('stopping the containers …');
+    // First, since an application may need its agent to shut down.
+    for (const project of this.#projects.values())
+      await project.remove().catch((error: unknown) => {
+        say(
+          `Containers may be left (${messageChain(error)}). Remove them with: docker compose -p ${project.name} down`,
+        );
+      });
+    await Promise.all([...this.#agents.values()].map(({ process }) => process.stop(STOP_MS)));
+  }
+
+  #deploy(file: string, port: number): ComposeApplication {
+    const { workspace, rehearsal } = this.#context;
+    return deploy(workspace, file, port, rehearsal?.engine);
+  }
+
+  #wasSaved(file: string): boolean {
+    const { rehearsal } = this.#context;
+    const secrets = rehearsal === undefined ? [] : secretFiles(file, rehearsal.secretsFile);
+    const times = [file, ...settingsFiles(file), ...secrets].map(
+      (path) => statSync(path, { throwIfNoEntry: false })?.ctimeMs,
+    );
+    const before = this.#savedAt.get(file);
+    this.#savedAt.set(file, times.join());
+    return times[0] !== undefined && times.join() !== before;
+  }
+
+  async #upgrade({ app, port, process }: Agent): Promise<void> {
+    const { say } = this.#context;
+    let next: ComposeApplication;
+    try {
+      next = this.#deploy(app.file, port);
+      await this.#projects.get(app.file)?.stop();
+    } catch (error) {
+      return say(`${app.name} keeps running unchanged: ${messageChain(error)}`);
+    }
+    await process.stop(STOP_MS);
+    await this.#boot(next, port);
+  }
+
+  async #boot(app: ComposeApplication, port: number): Promise<void> {
+    const { running, say, log, rehearsal } = this.#context;
+    await running.register(app);
+    this.#ended.signal.throwIfAborted();
+    const args = ['agent', '--config', join(app.folder, 'dstack.toml')];
+    const process = startDstack(`guest agent of ${app.name}`, args, log, app.folder);
+    process.failed.catch((error: unknown) => this.#ended.abort(error));
+    this.#agents.set(app.file, { app, port, process });
+    this.#publish(app);
+    const refusal = await refusalOf(app, process);
+    say(`\n${app.name} ${refusal === null ? 'has its keys' : `keeps asking for keys: ${refusal}`}`);
+    say(`  application id  ${app.appId}`);
+    say(`  compose hash    ${app.composeHash}`);
+    say(`  socket          ${typed(app.agentSocket)}`);
+    say(`  shell           . ${typed(environmentFile(app.folder))}`);
+    say(`  page            ${app.agentUrl}/`);
+    this.#failures.delete(app.file);
+    if (rehearsal !== undefined) await this.#startContainers(app, rehearsal, refusal === null);
+    else if (refusal !== null) this.#failures.set(app.file, new Error(`${app.name} has no keys`));
+  }
+
+  /** A failure leaves the system running: the user needs its KMS to seal a secret, and boots again by saving. */
+  async #startContainers(app: ComposeApplication, rehearsal: Rehearsal, hasKeys: boolean): Promise<void> {
+    const { running, say } = this.#context;
+    this.#ended.signal.throwIfAborted();
+    const isFirstBoot = !this.#projects.has(app.file);
+    const project = this.#projects.get(app.file) ?? new ComposeProject(app, rehearsal, say);
+    this.#projects.set(app.file, project);
+    say(`  containers      docker compose -p ${project.name} ps`);
+    try {
+      // Containers that outlived a killed `dstack dev` hold the socket of its agent.
+      if (isFirstBoot) await project.stop();
+      this.#ended.signal.throwIfAborted();
+      if (!hasKeys) throw new Error('a guest without keys does not boot');
+      await project.up(app, running.system);
+      say(`${app.name} has started its containers`);
+    } catch (cause) {
+      this.#ended.signal.throwIfAborted();
+      const failure = new Error(`${app.name} did not start its containers`, { cause });
+      this.#failures.set(app.file, failure);
+      say(messageChain(failure));
+    }
+  }
+
+  /** The files at the top of the development folder describe the first application. */
+  #publish(app: ComposeApplication): void {
+    const { directory, paths } = this.#context.workspace;
+    const system = this.system();
+    replaceFile(paths.system, JSON.stringify(system, null, 2), 0o644);
+    updateFile(directory, environmentFile(directory), shellEnvironment(system));
+    updateFile(directory, environmentFile(app.folder), shellEnvironment({ ...system, ...app }));
+  }
+}
+
+/** An `app-compose.json` is taken as it is, without them. */
+function settingsFiles(file: string): readonly string[] {
+  if (file.endsWith('.json')) return [];
+  const settings = join(dirname(file), SETTINGS);
+  try {
+    const { scriptFile } = readSettings(dirname(file));
+    return scriptFile === undefined ? [settings] : [settings, scriptFile];
+  } catch {
+    // The upgrade that follows says what is wrong with them.
+    return [settings];
+  }
+}
+
+function described({ compose: _compose, ...facts }: ComposeApplication): Omit<ComposeApplication, 'compose'> {
+  return facts;
+}
+
+/** Waits for the agent's first attempt to get keys. Null if it has them. */
+async function refusalOf({ agentSocket }: ComposeApplication, process: DstackProcess): Promise<string | null> {
+  const client = unixClient(agentSocket);
+  try {
+    await answered(process, () => client.post('/Version', {}));
+    const answer = await client.post('/Info', {});
+    return answer.status === 200 ? null : String(answer.json()['error']);
+  } finally {
+    await client.close();
+  }
+}

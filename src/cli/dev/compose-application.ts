@@ -1,0 +1,94 @@
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { APP_COMPOSE, firstAppId, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
+import { readComposeFile } from '../init/read-application.js';
+import { SETTINGS } from '../init/settings.js';
+import { mergeDocuments } from '../../lib/config/merge.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
+import { readRootPin } from '../../client/root-pin.js';
+import { caPublicKey } from './bootstrap.js';
+import type { Engine } from './containers/engine.js';
+import { readManifest, replaceFile, writeManifest } from './folder.js';
+import { updateSettings } from './generated-files.js';
+import { agentConfig, type Application, type Workspace } from './workspace.js';
+
+/** An application of `--compose`, with a guest agent of its own. */
+export interface ComposeApplication extends Application {
+  /** The user's file, as a real path. */
+  readonly file: string;
+  readonly name: string;
+  readonly folder: string;
+  readonly agentSocket: string;
+  readonly tappdSocket: string;
+  readonly agentUrl: string;
+  readonly compose: AppCompose;
+  /** Name of the Compose project of `--up`. */
+  readonly composeProject: string;
+}
+
+/**
+ * Writes the files of the agent for the present content of `file`. A file that was run before keeps its id.
+ * @param engine runs the application's containers, with `--up`
+ */
+export function deploy(workspace: Workspace, file: string, agentPort: number, engine?: Engine): ComposeApplication {
+  const { directory } = workspace;
+  const kmsRoot = caPublicKey(workspace);
+  const compose = readComposeFile(file, kmsRoot);
+  const newestRoot = hex(readRootPin(readFileSync(join(workspace.paths.keys, 'root-ca.crt'), 'utf8')));
+  if (compose.keyProvider !== 'kms' && !file.endsWith('.json'))
+    throw new Error(
+      `${SETTINGS} beside ${file} names the key provider "${compose.keyProvider}", and only "kms" is simulated`,
+    );
+  if (compose.keyProvider !== 'kms' || ![kmsRoot, newestRoot].includes(hex(compose.keyProviderId)))
+    throw new Error(
+      `${file} does not pin this KMS: give --compose the Docker Compose file, or set key_provider to "kms" and key_provider_id to ${kmsRoot}`,
+    );
+  const { name, appId } = record(directory, file, compose);
+  const folder = join(directory, 'apps', name);
+  const sockets = { agentSocket: join(folder, 'dstack.sock'), tappdSocket: join(folder, 'tappd.sock') };
+  const paths = { ...workspace.paths, ...sockets, compose: join(folder, APP_COMPOSE) };
+  mkdirSync(folder, { recursive: true, mode: 0o700 });
+  replaceFile(paths.compose, compose.text, 0o644);
+  // Never the name of a project that the user started, whose containers `--remove-orphans` would remove.
+  const composeProject = `dstack-dev-${name.toLowerCase()}-${hex(sha256(folder)).slice(0, 6)}`;
+  const config = agentConfig({ ...workspace, agentPort, paths }, appId);
+  const ofGuest = engine && {
+    default: { core: { docker_socket: engine.socket, simulator: { compose_project: composeProject } } },
+    // As in deploy/image/dstack-guest-agent.toml.
+    internal: { get_quote_encoding: 'hex' },
+  };
+  updateSettings(directory, join(folder, 'dstack.toml'), mergeDocuments(config, ofGuest ?? {}), 0o600);
+  const agentUrl = `https://127.0.0.1:${agentPort}`;
+  return { file, name, folder, appId, composeHash: hex(compose.hash), agentUrl, ...sockets, compose, composeProject };
+}
+
+function record(directory: string, file: string, compose: AppCompose): { name: string; appId: string } {
+  const manifest = readManifest(directory);
+  const { applications = {} } = manifest;
+  const known = applications[file] ?? {
+    name: folderName(compose.name, Object.values(applications)),
+    appId: publishedId(dirname(file), compose) ?? firstAppId(hex(compose.hash)),
+    composeHashes: [],
+  };
+  const composeHashes = [...new Set([...known.composeHashes, hex(compose.hash)])];
+  writeManifest(directory, { ...manifest, applications: { ...applications, [file]: { ...known, composeHashes } } });
+  return known;
+}
+
+/** The id that `dstack init` recorded in a folder, if it was for an application of this name. */
+function publishedId(folder: string, { name }: AppCompose): string | null {
+  const { appId } = readExpectIn(folder);
+  const path = join(folder, APP_COMPOSE);
+  return appId !== undefined && existsSync(path) && readAppCompose(path).name === name ? plainHex(appId) : null;
+}
+
+/** Short, because the path of a socket has at most 107 bytes. */
+function folderName(wanted: string, others: readonly { readonly name: string }[]): string {
+  const taken = new Set(others.map(({ name }) => name));
+  const base = wanted.replaceAll(/[^\w-]/g, '-').slice(0, 24) || 'app';
+  let name = base;
+  for (let n = 2; taken.has(name); n++) name = `${base}-${n}`;
+  return name;
+}

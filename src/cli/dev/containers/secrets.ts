@@ -1,0 +1,70 @@
+import { existsSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { AgentConnection } from '../../../../sdk/typescript/src/agent-connection.js';
+import { valueWarnings } from '../../env/value-warnings.js';
+import { sealEnv } from '../../../client/seal-env.js';
+import { MAX_ENVELOPE_BYTES } from '../../../lib/crypto/sealed-env/envelope.js';
+import type { Variables } from '../../../lib/crypto/sealed-env/variables.js';
+import { dotenvEntries } from '../../../lib/encoding/dotenv.js';
+import { hex } from '../../../lib/encoding/hex.js';
+import { decodeText } from '../../../lib/encoding/text.js';
+import { readOrThrow } from '../../../lib/errors/format-error.js';
+import { readWholeFileSync } from '../../../lib/files/read-file.js';
+import type { System } from '../bring-up.js';
+import type { ComposeApplication } from '../compose-application.js';
+
+/** The file that a host would deliver, and what the guest finds in it. */
+export interface Secrets {
+  readonly name: string;
+  readonly sealed: Uint8Array;
+  readonly variables: Variables;
+}
+
+/** A guest reads the first of these that exists. */
+const SEALED_NAMES = ['.sealed-env', '.encrypted-env'] as const;
+
+/** The files that the secrets of a Compose file can come from. @param plainFile that of `--secrets` */
+export function secretFiles(composeFile: string, plainFile: string | undefined): readonly string[] {
+  return plainFile === undefined ? SEALED_NAMES.map((name) => join(dirname(composeFile), name)) : [plainFile];
+}
+
+export function readPlainSecrets(path: string): { readonly variables: Variables; readonly warnings: string[] } {
+  const bytes = readWholeFileSync(path, MAX_ENVELOPE_BYTES);
+  const entries = readOrThrow(
+    () => dotenvEntries(bytes),
+    (reason) => new Error(`${path} ${reason}`),
+  );
+  const variables = new Map(entries.map(({ name, value }) => [name, value]));
+  return { variables, warnings: valueWarnings(entries, decodeText(bytes)) };
+}
+
+/** Seals a `.env` file as `dstack env seal` would. Names outside `allowed_envs` are left out, as a guest does. */
+export async function sealSecrets(
+  path: string,
+  { appId, compose }: ComposeApplication,
+  { kmsUrl }: System,
+  warn: (line: string) => void,
+): Promise<Secrets> {
+  const plain = readPlainSecrets(path);
+  for (const warning of plain.warnings) warn(warning);
+  const all = [...plain.variables];
+  const variables = new Map(all.filter(([name]) => compose.allowedEnvs.includes(name)));
+  const others = all.map(([name]) => name).filter((name) => !variables.has(name));
+  if (others.length > 0) warn(`${others.join(', ')} of ${path} is left out: allowed_envs does not list it`);
+  const sealed = await sealEnv(variables, { url: kmsUrl, root: hex(compose.keyProviderId), appId });
+  return { name: SEALED_NAMES[0], sealed, variables };
+}
+
+/** Has the agent open the sealed file beside the Compose file. Null if there is none. */
+export async function openSecrets({ file, agentSocket }: ComposeApplication): Promise<Secrets | null> {
+  const path = secretFiles(file, undefined).find((candidate) => existsSync(candidate));
+  if (path === undefined) return null;
+  try {
+    const sealed = readWholeFileSync(path, MAX_ENVELOPE_BYTES);
+    const answer = await new AgentConnection(agentSocket, {}).call('/OpenSealedEnv', { sealed_env: hex(sealed) });
+    const entries = answer.answers('env').map((entry) => [entry.text('key'), entry.text('value', '')] as const);
+    return { name: basename(path), sealed, variables: new Map(entries) };
+  } catch (cause) {
+    throw new Error(`${path} does not open here (--secrets takes a .env file in its place)`, { cause });
+  }
+}

@@ -1,0 +1,96 @@
+import { createHash } from 'node:crypto';
+import { constants, copyFileSync, existsSync, readFileSync } from 'node:fs';
+import { basename, join, relative } from 'node:path';
+import { stringify } from 'smol-toml';
+import { loadConfigFile } from '../../lib/config/load-file.js';
+import { isTable } from '../../lib/config/merge.js';
+import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { readManifest, replaceFile, writeManifest } from './folder.js';
+import { isSame, mergeEdits, type Settings, valueAt } from './merge-edits.js';
+import { patchToml } from './patch-toml.js';
+
+/** Keys whose values follow from the options of a start or from the KMS's root, besides paths. */
+const DERIVED_KEYS = new Set(['port', 'machine', 'gpus', 'kms_urls', 'vm_config', 'key_provider_id']);
+
+/**
+ * Writes `generated` to a TOML or JSON file of a development folder, keeping its user's edits. A file in which no value
+ * changes is not touched.
+ * @throws Error for a file that cannot be parsed, which stays as it is
+ */
+export function updateSettings(directory: string, path: string, generated: Settings, mode = 0o644): void {
+  const manifest = readManifest(directory);
+  const name = relative(directory, path);
+  if (existsSync(path)) {
+    const found = readSettings(path);
+    const base = manifest.settings[name] ?? assumedBase(directory, generated, found);
+    const merged = mergeEdits(base, generated, found) as Settings;
+    if (!isSame(merged, found)) rewrite(path, found, merged, mode);
+  } else replaceFile(path, format(path, generated), mode);
+  if (!isSame(manifest.settings[name], generated))
+    writeManifest(directory, { ...manifest, settings: { ...manifest.settings, [name]: generated } });
+}
+
+/** Replaces a file of a development folder whole, unless its user has edited it. */
+export function updateFile(directory: string, path: string, content: string): void {
+  const manifest = readManifest(directory);
+  const name = relative(directory, path);
+  const recorded = manifest.hashes[name];
+  if (recorded !== undefined && existsSync(path) && hashOf(path) !== recorded) return;
+  replaceFile(path, content, 0o644);
+  writeManifest(directory, { ...manifest, hashes: { ...manifest.hashes, [name]: hashOf(path) } });
+}
+
+/** Relative paths of the files that differ from what was generated. */
+export function editedFiles(directory: string): string[] {
+  const { settings, hashes } = readManifest(directory);
+  return Object.keys({ ...settings, ...hashes }).filter((name) => {
+    const path = join(directory, name);
+    if (!existsSync(path)) return false;
+    return name in hashes ? hashOf(path) !== hashes[name] : !isSame(readSettings(path), settings[name]);
+  });
+}
+
+export function readSettings(path: string): Settings {
+  try {
+    const settings = loadConfigFile(
+      path,
+      undefined,
+      basename(path) === 'app-compose.json' ? MAX_COMPOSE_BYTES : undefined,
+    );
+    if (isTable(settings)) return settings;
+    throw new Error(`${path} is not a JSON object`);
+  } catch (error) {
+    // oxlint-disable-next-line preserve-caught-error -- the message quotes it
+    throw new Error(`${messageChain(error)}. Correct the file, or delete it to get a new one`);
+  }
+}
+
+/** Version 1 did not record what it generated. Derived values count as generated, all other differences as edits. */
+function assumedBase(directory: string, generated: Settings, found: Settings): Settings {
+  const entries = Object.entries(generated).map(([key, value]) => {
+    const stored = valueAt(found, [key]);
+    if (isTable(value) && isTable(stored)) return [key, assumedBase(directory, value, stored)];
+    // The folder may have been moved.
+    const isOwnPath = String(value).includes(directory) && basename(String(value)) === basename(String(stored));
+    return [key, isOwnPath || DERIVED_KEYS.has(key) ? stored : undefined];
+  });
+  return Object.fromEntries(entries) as Settings;
+}
+
+/** Where the user's comments or layout cannot be kept, the file is first copied to `<name>.<n>.bak`. */
+function rewrite(path: string, found: Settings, wanted: Settings, mode: number): void {
+  const text = readFileSync(path, 'utf8');
+  const patched = path.endsWith('.toml') ? patchToml(text, wanted) : null;
+  if (patched === null && text.trim() !== format(path, found).trim()) {
+    let n = 1;
+    while (existsSync(`${path}.${n}.bak`)) n++;
+    copyFileSync(path, `${path}.${n}.bak`, constants.COPYFILE_EXCL);
+  }
+  replaceFile(path, patched ?? format(path, wanted), mode);
+}
+
+const format = (path: string, settings: Settings): string =>
+  path.endsWith('.toml') ? stringify(settings) : JSON.stringify(settings, null, 2);
+
+const hashOf = (path: string): string => createHash('sha256').update(readFileSync(path)).digest('hex');

@@ -1,0 +1,25 @@
+import { join } from 'node:path';
+import { unverifiedAppInfo } from '../../attestation/evidence/measurements.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { OWN_VIEW } from '../../kms/own-evidence.js';
+import { developmentEvidence } from '../../app/kms/simulated-evidence.js';
+import { SILENT } from '../../lib/log/log.js';
+
+/** Measurements of a KMS as a policy lists them; hex. */
+export interface KmsMeasurement {
+  readonly mrAggregated: string;
+  readonly osImageHash: string;
+}
+
+/**
+ * Computes the measurement of the workspace's KMS from its files before it runs, as an operator does from image and
+ * compose file.
+ */
+export async function computeKmsMeasurement({ directory }: { readonly directory: string }): Promise<KmsMeasurement> {
+  const machine = developmentEvidence(
+    { source: 'development', seedFile: join(directory, 'seed'), appId: '' },
+    { clock: () => Date.now() / 1000, log: SILENT },
+  );
+  const { mrAggregated, osImageHash } = unverifiedAppInfo(await machine.attest(new Uint8Array(64)), OWN_VIEW);
+  return { mrAggregated: hex(mrAggregated), osImageHash: hex(osImageHash) };
+}

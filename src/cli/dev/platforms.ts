@@ -1,0 +1,143 @@
+import { createHash } from 'node:crypto';
+import type { TeeVariant } from '../../attestation/tee-variant.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { developmentGcpImage } from '../../simulator/gcp-image.js';
+import type { MachineName } from '../../simulator/machines.js';
+import { developmentPcrs } from '../../simulator/nitro-platform.js';
+import { developmentAwsImage } from '../../simulator/nitro-tpm-image.js';
+import { developmentOsImage, type TdxDocumentVersion } from '../../simulator/os-image.js';
+import type { DevelopmentRootKey } from '../../simulator/roots.js';
+import { snpLaunchDigest } from '../../simulator/snp-machine.js';
+import { developmentBoot } from '../../simulator/tdx-boot-log.js';
+
+/** The platform of the applications in a development system. Its KMS always runs on TDX. */
+export type DevelopmentPlatform = 'tdx' | 'gcp-tdx' | 'nitro' | 'nitro-tpm' | 'sev-snp';
+
+/** Values of an OS image that operators and policies need; hex. */
+export interface ImageKind {
+  /** VM configuration of a machine that boots it. */
+  readonly vmConfig: Readonly<Record<string, unknown>>;
+  /** The image hash that verified evidence of such a machine has. */
+  readonly osImageHash: string;
+  /** The value that takes the place of the compose file's hash when that file is not measured; else null. */
+  readonly composeHash: string | null;
+  /** Launch measurements to register for it. */
+  readonly launches: readonly Readonly<Record<string, string>>[];
+}
+
+/** Properties of a platform that the development system needs. */
+export interface MachineKind {
+  readonly variant: TeeVariant;
+  /** Value of `default.core.simulator.machine`. */
+  readonly machine: MachineName;
+  /** `tdx` if its evidence holds a TDX quote, and with it RTMRs. */
+  readonly quotes: 'tdx' | 'none';
+  /**
+   * The call that produces its evidence over the documentation's report data: path below the guest agent's socket, and
+   * JSON body of a POST.
+   */
+  readonly example: { readonly path: string; readonly body: string | null };
+  /** The roots of its evidence, by their names in a `root_ca` table. */
+  readonly roots: readonly DevelopmentRootKey[];
+  /** @param image identifies the image, 32 bytes */
+  readonly image: (image: Uint8Array) => ImageKind;
+}
+
+/** Report data of the documented examples, hex. */
+export const CHALLENGE = '1234deadbeef';
+const GET_QUOTE: MachineKind['example'] = { path: `/GetQuote?report_data=0x${CHALLENGE}`, body: null };
+const ATTEST: MachineKind['example'] = { path: '/Attest', body: `{"report_data":"${CHALLENGE}"}` };
+
+/** An image identified by its hash alone. */
+function named(image: Uint8Array, launches: ImageKind['launches']): ImageKind {
+  return { vmConfig: { os_image_hash: hex(image) }, osImageHash: hex(image), composeHash: null, launches };
+}
+
+function tdxLaunch(image: Uint8Array): Record<string, string> {
+  const { mrTd, rtmrs } = developmentBoot(image);
+  return { mrtd: hex(mrTd), rtmr0: hex(rtmrs[0]), rtmr1: hex(rtmrs[1]), rtmr2: hex(rtmrs[2]) };
+}
+
+/** Settings of the development system for each platform. A new TEE needs more: see CONTRIBUTING.md. */
+export const MACHINE_KINDS: Readonly<Record<DevelopmentPlatform, MachineKind>> = {
+  tdx: {
+    variant: 'dstack-tdx',
+    machine: 'tdx',
+    quotes: 'tdx',
+    example: GET_QUOTE,
+    roots: ['tdx'],
+    image: (image) => named(image, [tdxLaunch(image)]),
+  },
+  'gcp-tdx': {
+    variant: 'dstack-gcp-tdx',
+    machine: 'gcp-tdx',
+    quotes: 'tdx',
+    example: GET_QUOTE,
+    roots: ['tdx', 'gcp_tpm'],
+    // The image's own document verifies its kernel; nothing is registered.
+    image: (image) => {
+      const { osImageHash, document } = developmentGcpImage(image);
+      return {
+        vmConfig: { os_image_hash: hex(osImageHash), gcp_measurement: document },
+        osImageHash: hex(osImageHash),
+        composeHash: null,
+        launches: [],
+      };
+    },
+  },
+  nitro: {
+    variant: 'dstack-nitro-enclave',
+    machine: 'nitro-enclave',
+    quotes: 'none',
+    example: { path: `/GetAttestation?user_data=0x${CHALLENGE}`, body: null },
+    roots: ['aws_nitro_enclave'],
+    // An enclave measures its image and nothing else, so that hash is the compose hash too (spec/kms.md section 11.2).
+    image: (image) => {
+      const measured = createHash('sha256')
+        .update(Buffer.concat(developmentPcrs(image)))
+        .digest('hex');
+      return { vmConfig: { os_image_hash: hex(image) }, osImageHash: measured, composeHash: measured, launches: [] };
+    },
+  },
+  'nitro-tpm': {
+    variant: 'dstack-aws-nitro-tpm',
+    machine: 'nitro-tpm',
+    quotes: 'none',
+    example: ATTEST,
+    roots: ['aws_nitro_tpm'],
+    // The image's own document verifies its boot PCRs; nothing is registered.
+    image: (image) => {
+      const vmConfig = developmentAwsImage(image);
+      return { vmConfig, osImageHash: vmConfig.os_image_hash, composeHash: null, launches: [] };
+    },
+  },
+  'sev-snp': {
+    variant: 'dstack-amd-sev-snp',
+    machine: 'sev-snp',
+    quotes: 'none',
+    example: ATTEST,
+    roots: ['sev_snp_genoa'],
+    image: (image) => named(image, [{ measurement: hex(snpLaunchDigest(image)) }]),
+  },
+};
+
+export interface ImageChoice {
+  readonly platform: DevelopmentPlatform;
+  readonly image: Uint8Array;
+  /** TDX and SEV-SNP: an image with measurement documents, in place of one whose measurements are registered. */
+  readonly imageDocument?: TdxDocumentVersion | undefined;
+}
+
+/** The OS image of the applications in a development system. */
+export function imageOf({ platform, image, imageDocument }: ImageChoice): ImageKind {
+  if (imageDocument === undefined) return MACHINE_KINDS[platform].image(image);
+  if (platform !== 'tdx' && platform !== 'sev-snp') throw new Error('--image-document is for tdx and sev-snp');
+  const { osImageHash, tdx, snp } = developmentOsImage(image, imageDocument);
+  return { ...named(osImageHash, []), vmConfig: platform === 'tdx' ? tdx : snp };
+}
+
+/** @throws TypeError naming the known platforms */
+export function developmentPlatform(name: string): DevelopmentPlatform {
+  if (Object.hasOwn(MACHINE_KINDS, name)) return name as DevelopmentPlatform;
+  throw new TypeError(`unknown platform "${name}"; there are ${Object.keys(MACHINE_KINDS).join(', ')}`);
+}

@@ -1,0 +1,177 @@
+import { once } from 'node:events';
+import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
+import { connect } from 'node:net';
+import { join } from 'node:path';
+import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
+import { readComposeFile } from '../init/read-application.js';
+import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
+import { bringUp } from './bring-up.js';
+import { ComposeAgents } from './compose-agents.js';
+import { findEngine } from './containers/engine.js';
+import { readPlainSecrets } from './containers/secrets.js';
+import { checkFixedSettings } from './fixed-settings.js';
+import { openFolder } from './folder.js';
+import { freePort } from './free-port.js';
+import { editedFiles, updateFile } from './generated-files.js';
+import { lastWords } from './last-words.js';
+import { composeLines, newcomerLines } from './next-steps.js';
+import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
+import { environmentFile, shellEnvironment, typed } from './shell.js';
+import type { UserCommand } from './user-command.js';
+import { createWorkspace, type SystemChain, type Workspace } from './workspace.js';
+
+export interface DevelopmentRun {
+  readonly directory: string;
+  /** The folder is removed afterwards, with its logs. */
+  readonly isTemporary?: boolean;
+  readonly platform: DevelopmentPlatform;
+  readonly gpus: number;
+  readonly imageDocument?: Workspace['imageDocument'];
+  /** Keeps the policy on a local chain. */
+  readonly onChain?: boolean;
+  /** Applications to run in place of the built-in one. */
+  readonly composeFiles?: readonly string[];
+  /** Runs their containers too. */
+  readonly withContainers?: boolean;
+  /** A `.env` file to seal for those containers. */
+  readonly secretsFile?: string | undefined;
+  /** Runs once the system is ready; its end stops the system. */
+  readonly command?: UserCommand | undefined;
+  /** 0 takes a free port. */
+  readonly kmsPort: number;
+  readonly agentPort: number;
+  readonly say: (line: string) => void;
+}
+
+/**
+ * Runs the whole system until `stopped` resolves or the user's command ends. Processes that are still starting then end
+ * with this one.
+ * @returns the exit status of the command; null if there was none, or it was never started
+ * @throws Error when it cannot start, or a process of it ends
+ */
+export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Promise<number | null> {
+  const { directory, say, composeFiles = [], command, secretsFile } = run;
+  // A mistake in a file is reported before anything starts.
+  for (const file of composeFiles) readComposeFile(file, '');
+  if (secretsFile !== undefined) readPlainSecrets(secretsFile);
+  const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
+  if (run.withContainers && directory.includes(':'))
+    throw new Error(`Docker cannot mount from ${typed(directory)}, which has a colon: give --dir another folder`);
+  const isTemporary = run.isTemporary ?? false;
+  const rehearsal = run.withContainers ? { engine: await findEngine(), secretsFile, isTemporary } : undefined;
+  const workspace = await prepare(run);
+  const logFile = join(directory, 'services.log');
+  const log = openSync(logFile, 'w', 0o600);
+  let containersFailed = false;
+  try {
+    const withAgent = files.length === 0;
+    const running = await Promise.race([bringUp(workspace, say, log, { withAgent }), stopped]);
+    if (running === undefined) return null;
+    const agents = new ComposeAgents({ workspace, running, say, log, rehearsal });
+    const serve = async (): Promise<number> => {
+      if (withAgent) updateFile(directory, environmentFile(directory), shellEnvironment(running.system));
+      await agents.start(files);
+      if (command !== undefined) {
+        await agents.settled().catch((error: unknown) => {
+          containersFailed = true;
+          throw error;
+        });
+        return Promise.race([command.run(agents.system(), say), agents.watch()]);
+      }
+      const lines = withAgent ? newcomerLines : composeLines;
+      for (const line of [...lines(running.system, workspace, logFile, rehearsal), 'ready']) say(line);
+      return agents.watch();
+    };
+    try {
+      return await Promise.race([stopped.then(() => null), serve(), ...running.processes.map(({ failed }) => failed)]);
+    } finally {
+      await command?.stop();
+      await agents.stop().finally(running.stop);
+    }
+  } catch (cause) {
+    const logs = run.isTemporary ? '' : ` (logs: ${typed(logFile)})`;
+    // The services' log would bury the containers' last lines.
+    if (run.isTemporary && !containersFailed) await copyLog(logFile);
+    throw new Error(`${lastWords(logFile) ?? 'the system failed'}${logs}`, { cause });
+  } finally {
+    closeSync(log);
+  }
+}
+
+function copyLog(logFile: string): Promise<unknown> {
+  return new Promise((written) => process.stderr.write(readFileSync(logFile), written));
+}
+
+/**
+ * Brings the system up, exercises every documented call, and stops it.
+ * @throws Error with the first failure, after copying the log of the services to standard error
+ */
+export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
+  const started = performance.now();
+  const workspace = await prepare(run);
+  const logFile = join(run.directory, 'services.log');
+  const log = openSync(logFile, 'w', 0o600);
+  try {
+    const running = await bringUp(workspace, run.say, log);
+    // Loaded only here: the checks need half as much again as the system itself.
+    const { exercise } = await import('./exercise.js');
+    await exercise(running.system, workspace, run.say).finally(running.stop);
+  } catch (error) {
+    await copyLog(logFile);
+    throw error;
+  } finally {
+    closeSync(log);
+  }
+  run.say(`all of it in ${((performance.now() - started) / 1000).toFixed(1)} s`);
+}
+
+async function prepare({
+  directory,
+  platform,
+  gpus,
+  imageDocument,
+  onChain = false,
+  kmsPort,
+  agentPort,
+  say,
+}: DevelopmentRun): Promise<Workspace> {
+  assertNoTeeDevice();
+  if (await isRunning(directory)) throw new Error(`a development system is already running in ${typed(directory)}`);
+  if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
+  const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
+  say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
+  const chain = onChain ? await startChain(directory, say) : undefined;
+  const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus, imageDocument, chain });
+  checkFixedSettings(directory);
+  const edited = editedFiles(directory);
+  if (edited.length > 0) say(`Keeping your edits to ${edited.join(', ')}. Delete a file to reset it.`);
+  return workspace;
+}
+
+async function startChain(directory: string, say: DevelopmentRun['say']): Promise<SystemChain> {
+  say('starting a local chain …');
+  openFolder(directory);
+  const { startSystemChain } = await import('./chain/system-chain.js');
+  return startSystemChain(directory);
+}
+
+async function isRunning(directory: string): Promise<boolean> {
+  const apps = join(directory, 'apps');
+  const folders = [
+    join(directory, 'agent'),
+    ...(existsSync(apps) ? readdirSync(apps) : []).map((name) => join(apps, name)),
+  ];
+  return (await Promise.all(folders.map((folder) => listens(join(folder, 'dstack.sock'))))).includes(true);
+}
+
+async function listens(socketPath: string): Promise<boolean> {
+  const socket = connect(socketPath);
+  try {
+    await once(socket, 'connect');
+    return true;
+  } catch {
+    return false;
+  } finally {
+    socket.destroy();
+  }
+}

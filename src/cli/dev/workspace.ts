@@ -1,0 +1,244 @@
+import { createHash, randomBytes } from 'node:crypto';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { DEVELOPMENT_KMS_IMAGE } from '../../app/kms/simulated-evidence.js';
+import type { GpuRoots } from '../../attestation/roots/nvidia-roots.js';
+import { parseAgentConfig } from '../../guest-agent/config/agent-config.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
+import { createDevelopmentGpus } from '../../simulator/gpus.js';
+import { DEVELOPMENT_ROOT_FILES, type DevelopmentRootKey, writeDevelopmentRoots } from '../../simulator/roots.js';
+import { recordingJson } from '../../attestation/recording.js';
+import { vendorAnswers } from '../../simulator/vendor-answers.js';
+import { certificatePem } from '../../lib/x509/pem.js';
+import type { Anvil } from './chain/anvil.js';
+import { openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
+import { readSettings, updateFile, updateSettings } from './generated-files.js';
+import type { KmsMeasurement } from './kms-measurement.js';
+import { type DevelopmentPlatform, type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
+
+/** Files and settings of one development system; every path is absolute. */
+export interface Workspace extends ImageChoice {
+  readonly directory: string;
+  /** The platform of the guest agent and the KMS's other clients. */
+  readonly platform: DevelopmentPlatform;
+  /** Number of GPUs in the guest agent's machine. */
+  readonly gpus: number;
+  /** 32 bytes; every development key is derived from it. */
+  readonly seed: Uint8Array;
+  /** Identifies the OS image of the applications' machines, 32 bytes. */
+  readonly image: Uint8Array;
+  /** VM configuration of those machines, JSON. */
+  readonly vmConfig: string;
+  readonly kmsPort: number;
+  readonly agentPort: number;
+  /** The chain that holds the policy; missing for a policy file. */
+  readonly chain?: SystemChain | undefined;
+  readonly paths: {
+    readonly kmsConfig: string;
+    readonly agentConfig: string;
+    readonly keys: string;
+    readonly policy: string;
+    readonly collateral: string;
+    /** Trust anchors of the development platform, by their names in a `root_ca` table. */
+    readonly rootCa: Readonly<Record<DevelopmentRootKey, string>>;
+    /** Trust anchors of its GPUs; written only if it has some. */
+    readonly gpuRoots: Readonly<Record<keyof GpuRoots, string>>;
+    readonly compose: string;
+    readonly agentSocket: string;
+    readonly tappdSocket: string;
+    readonly clients: string;
+    readonly system: string;
+  };
+}
+
+export interface SystemChain {
+  readonly node: Anvil;
+  /** `core.auth_api.chain` of the KMS. */
+  readonly settings: Record<string, unknown>;
+  /** @param app null until the KMS has root keys */
+  register(workspace: Workspace, kms: KmsMeasurement, app: Application | null): Promise<void>;
+}
+
+/** An application as a policy lists it; hex. */
+export interface Application {
+  readonly appId: string;
+  readonly composeHash: string;
+}
+
+/**
+ * Writes the files that an operator writes for a KMS and a guest agent, and those that replace the hardware vendor:
+ * seed, roots and collateral of the development platform. A directory that was used before keeps its seed and its
+ * user's edits.
+ * @param now unix seconds, dates the collateral
+ */
+export function createWorkspace(
+  directory: string,
+  ports: { readonly kms: number; readonly agent: number },
+  now: number,
+  machine: Pick<Workspace, 'platform' | 'gpus' | 'imageDocument' | 'chain'> = { platform: 'tdx', gpus: 0 },
+): Workspace {
+  const root = resolve(directory);
+  openFolder(root);
+  const workspace = { ...describe(root, machine, ports), chain: machine.chain };
+  const { paths, seed } = workspace;
+  for (const folder of [paths.clients, join(root, 'agent')]) mkdirSync(folder, { recursive: true, mode: 0o700 });
+  if (!existsSync(join(root, 'seed'))) replaceFile(join(root, 'seed'), hex(seed), 0o600);
+  writeDevelopmentRoots(root, seed);
+  writeCollateral(workspace, now);
+  updateSettings(root, join(root, 'images.json'), knownImages(workspace));
+  updateSettings(root, join(root, 'agent', 'sys-config.json'), systemConfig(workspace));
+  updateSettings(root, paths.kmsConfig, kmsConfig(workspace));
+  updateSettings(root, paths.agentConfig, agentConfig(workspace), 0o600);
+  return workspace;
+}
+
+/**
+ * Writes the compose file of the guest agent's application. It names the KMS its keys must come from, so that KMS must
+ * exist first.
+ * @param keyProviderId `ca_pubkey` of the answer to Bootstrap
+ */
+export function writeApplication(workspace: Workspace, keyProviderId: string): Application {
+  const { directory, paths } = workspace;
+  updateSettings(directory, paths.compose, {
+    manifest_version: 2,
+    name: 'development-app',
+    runner: 'docker-compose',
+    docker_compose_file: 'services: {}\n',
+    key_provider: 'kms',
+    key_provider_id: keyProviderId,
+    public_tcbinfo: true,
+  });
+  const composeHash = createHash('sha256').update(readFileSync(paths.compose)).digest('hex');
+  const defaultId = composeHash.slice(0, 40);
+  const manifest = readManifest(directory);
+  if (manifest.appId === undefined) writeManifest(directory, { ...manifest, appId: defaultId });
+  updateSettings(directory, paths.agentConfig, agentConfig(workspace), 0o600);
+  const { appId } = parseAgentConfig(readSettings(paths.agentConfig), paths.agentConfig).core.provisioning;
+  return { composeHash, appId: appId || defaultId };
+}
+
+function writeCollateral({ directory, seed, gpus: count, paths }: Workspace, now: number): void {
+  const gpus = count === 0 ? null : createDevelopmentGpus({ seed, count, clock: () => now, statusDays: 30 });
+  updateFile(
+    directory,
+    paths.collateral,
+    recordingJson([...vendorAnswers(seed, { now }), ...(gpus?.recording() ?? [])]),
+  );
+  if (gpus === null) return;
+  writeFileSync(paths.gpuRoots.device, certificatePem(gpus.roots.device));
+  writeFileSync(paths.gpuRoots.reference, certificatePem(gpus.roots.reference));
+}
+
+function describe(
+  directory: string,
+  { platform, gpus, imageDocument }: Pick<Workspace, 'platform' | 'gpus' | 'imageDocument'>,
+  ports: { readonly kms: number; readonly agent: number },
+): Workspace {
+  const image = createHash('sha256').update('development image').digest();
+  const at = (...parts: string[]): string => join(directory, ...parts);
+  return {
+    directory,
+    platform,
+    gpus,
+    seed: storedSeed(at('seed')) ?? randomBytes(32),
+    image,
+    imageDocument,
+    vmConfig: JSON.stringify({
+      ...imageOf({ platform, image, imageDocument }).vmConfig,
+      cpu_count: 1,
+      memory_size: 2147483648,
+    }),
+    kmsPort: ports.kms,
+    agentPort: ports.agent,
+    paths: {
+      kmsConfig: at('kms.toml'),
+      agentConfig: at('dstack.toml'),
+      keys: at('kms-keys'),
+      policy: at('policy.json'),
+      collateral: at('collateral.json'),
+      rootCa: Object.fromEntries(
+        Object.entries(DEVELOPMENT_ROOT_FILES).map(([key, file]) => [key, at(file)]),
+      ) as Record<DevelopmentRootKey, string>,
+      gpuRoots: { device: at('gpu-root.pem'), reference: at('rim-root.pem') },
+      compose: at('agent', 'app-compose.json'),
+      agentSocket: at('agent', 'dstack.sock'),
+      tappdSocket: at('agent', 'tappd.sock'),
+      clients: at('clients'),
+      system: at('system.json'),
+    },
+  };
+}
+
+function storedSeed(file: string): Uint8Array | null {
+  if (!existsSync(file)) return null;
+  const seed = Buffer.from(readFileSync(file, 'latin1'), 'hex');
+  if (seed.length !== 32) throw new Error(`${file} does not hold 64 hex digits: remove its folder and start again`);
+  return seed;
+}
+
+/** Launch measurements that an operator registers, so that applications and other KMSs are identified by them. */
+function knownImages(workspace: Workspace): Record<string, unknown> {
+  const images = [imageOf(workspace), MACHINE_KINDS.tdx.image(DEVELOPMENT_KMS_IMAGE)];
+  return Object.fromEntries(images.map(({ osImageHash, launches }) => [osImageHash, launches]));
+}
+
+function systemConfig({ kmsPort, vmConfig }: Workspace): Record<string, unknown> {
+  return { kms_urls: [`https://localhost:${kmsPort}`], gateway_urls: [], vm_config: vmConfig };
+}
+
+function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): Record<string, unknown> {
+  return {
+    rpc: { address: '127.0.0.1', port: kmsPort },
+    core: {
+      cert_dir: paths.keys,
+      site_name: 'development',
+      image: {
+        verify: true,
+        known_measurements: join(directory, 'images.json'),
+        gcp_pcr0: [hex(developmentGcpPcr0())],
+      },
+      // Key release to SEV-SNP and NitroTPM is off by default.
+      ...(platform === 'sev-snp' ? { sev_snp_key_release: true } : {}),
+      ...(platform === 'nitro-tpm' ? { aws_nitro_tpm_key_release: true } : {}),
+      auth_api:
+        chain === undefined ? { type: 'file', file: { path: paths.policy } } : { type: 'chain', chain: chain.settings },
+      onboard: { address: '127.0.0.1', port: kmsPort },
+      // Applications on this machine are `localhost` too.
+      evidence: { source: 'development', seed_file: join(directory, 'seed'), insecure_share_domain: true },
+      attestation: {
+        insecure_allow_external_trust_anchors: true,
+        collateral_file: paths.collateral,
+        root_ca: paths.rootCa,
+      },
+    },
+  };
+}
+
+export function agentConfig(
+  { directory, platform, gpus, seed, agentPort, paths }: Workspace,
+  appId = readManifest(directory).appId,
+): Record<string, unknown> {
+  return {
+    default: {
+      log_level: 'warn',
+      core: {
+        keys_file: join(dirname(paths.compose), 'appkeys.json'),
+        compose_file: paths.compose,
+        sys_config_file: join(directory, 'agent', 'sys-config.json'),
+        platform: 'development',
+        ...(appId === undefined ? {} : { provisioning: { app_id: appId } }),
+        simulator: {
+          mock_attestation_seed: hex(seed),
+          machine: MACHINE_KINDS[platform].machine,
+          gpus,
+        },
+        insecure_allow_external_trust_anchors: true,
+        root_ca: paths.rootCa,
+      },
+    },
+    internal: { address: `unix:${paths.agentSocket}`, mode: '0600' },
+    'internal-v0': { address: `unix:${paths.tappdSocket}`, mode: '0600' },
+    external: { address: '127.0.0.1', port: agentPort, tls: 'ra-tls', tls_alt_names: ['127.0.0.1'] },
+  };
+}

@@ -1,0 +1,168 @@
+import { hex } from '../lib/encoding/hex.js';
+import type { JsonFields } from '../lib/encoding/json-fields.js';
+import { parseJsonDocument } from './json-document.js';
+
+/**
+ * The key provider of the instance, with the material for signing its certificates (spec/guest-agent.md section 3.1).
+ */
+export type KeyProvider =
+  /** `key`: PKCS#8 PEM of the application CA. */
+  | { readonly kind: 'none'; readonly key: string }
+  /** `mr`: measurement of the local key provider's enclave. */
+  | { readonly kind: 'local'; readonly key: string; readonly mr: Uint8Array }
+  | { readonly kind: 'tpm'; readonly key: string; readonly pubkey: Uint8Array }
+  /**
+   * `url` ends in `/prpc`; `pubkey` is the SubjectPublicKeyInfo of the KMS root CA; the temp CA pair is public by
+   * design, and absent from the files of guests that know epochs.
+   */
+  | {
+      readonly kind: 'kms';
+      readonly url: string;
+      readonly pubkey: Uint8Array;
+      readonly tmpCaKey?: string;
+      readonly tmpCaCert?: string;
+    };
+
+/** The keys an instance was provisioned with. */
+export interface AppKeys {
+  readonly diskCryptKey: Uint8Array;
+  /** Empty without a KMS. */
+  readonly envCryptKey: Uint8Array;
+  /** X25519 key that opens a sealed environment; missing where the KMS is older than epochs. */
+  readonly sealedEnvKey?: Uint8Array;
+  /** secp256k1 scalar, 32 bytes: the root of every key of the application. */
+  readonly k256Key: Uint8Array;
+  /** The KMS root's signature over the application's public key, 65 bytes; empty without a KMS. */
+  readonly k256Signature: Uint8Array;
+  /** Generations of the root keys and of the application's (spec/epochs.md section 1); missing for the first. */
+  readonly rootEpoch?: number;
+  readonly appEpoch?: number;
+  readonly gatewayAppId: string;
+  /** PEM. */
+  readonly caCert: string;
+  readonly keyProvider: KeyProvider;
+}
+
+const WHAT = 'app keys';
+
+/**
+ * Reads `.appkeys.json`. Unknown keys are ignored, as in every reader of this file.
+ * @throws ConfigError CONFIG_MALFORMED or CONFIG_INVALID naming the key, never its value
+ */
+export function parseAppKeys(text: string): AppKeys {
+  const file = parseJsonDocument(text, WHAT);
+  const keys: AppKeys = {
+    diskCryptKey: file.hex('disk_crypt_key', null),
+    envCryptKey: file.has('env_crypt_key') ? file.hex('env_crypt_key', null) : new Uint8Array(),
+    ...sealedEnvKeyOf(file),
+    k256Key: file.hex('k256_key', 32),
+    k256Signature: file.hex('k256_signature', null),
+    gatewayAppId: file.string('gateway_app_id'),
+    caCert: file.string('ca_cert'),
+    keyProvider: provider(file),
+    ...storedEpochs(file),
+  };
+  if (![0, 65].includes(keys.k256Signature.length)) throw file.refusal('k256_signature', 'must be 65 bytes or empty');
+  return keys;
+}
+
+/** Writes the file that `parseAppKeys` reads: compact, in the key order of the existing writer. */
+export function formatAppKeys(keys: AppKeys): string {
+  return JSON.stringify({
+    disk_crypt_key: hex(keys.diskCryptKey),
+    env_crypt_key: hex(keys.envCryptKey),
+    sealed_env_key: keys.sealedEnvKey && hex(keys.sealedEnvKey),
+    k256_key: hex(keys.k256Key),
+    k256_signature: hex(keys.k256Signature),
+    gateway_app_id: keys.gatewayAppId,
+    ca_cert: keys.caCert,
+    key_provider: providerJson(keys),
+    // Version 0.1 reads the epochs here, and would otherwise label these keys as epoch 0.
+    root_epoch: keys.rootEpoch || undefined,
+    app_epoch: keys.appEpoch || undefined,
+  });
+}
+
+/** `root_epoch` and `app_epoch` of a file or an answer; nothing where it is older than rotations. */
+export function epochsOf(fields: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEpoch'> {
+  const epoch = (key: string): number => (fields.has(key) ? fields.integer(key, 0xffff_ffff) : 0);
+  const [rootEpoch, appEpoch] = [epoch('root_epoch'), epoch('app_epoch')];
+  return { ...(rootEpoch === 0 ? {} : { rootEpoch }), ...(appEpoch === 0 ? {} : { appEpoch }) };
+}
+
+/** `sealed_env_key` of a file or an answer; nothing where it is absent or empty. */
+export function sealedEnvKeyOf(fields: JsonFields): Pick<AppKeys, 'sealedEnvKey'> {
+  return fields.optionalString('sealed_env_key') ? { sealedEnvKey: fields.hex('sealed_env_key', 32) } : {};
+}
+
+/** Upstream dstack stores the epochs in `key_provider.Kms`; version 0.1 stored them at the top level. */
+function storedEpochs(file: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEpoch'> {
+  const kms = file.object('key_provider').optionalObject('Kms');
+  if (kms === null) return epochsOf(file);
+  for (const key of ['root_epoch', 'app_epoch']) {
+    if (file.has(key) && kms.has(key) && file.value(key) !== kms.value(key))
+      throw file.refusal(key, `differs from key_provider.Kms.${key}`);
+  }
+  return { ...epochsOf(file), ...epochsOf(kms) };
+}
+
+/** Id of the provider as measured: enclave measurement, KMS root SPKI, or empty. */
+export function keyProviderId(provided: KeyProvider): Uint8Array {
+  switch (provided.kind) {
+    case 'local':
+      return provided.mr;
+    case 'kms':
+      return provided.pubkey;
+    case 'none':
+    case 'tpm':
+      return new Uint8Array();
+  }
+}
+
+function provider(file: JsonFields): KeyProvider {
+  const tagged = file.object('key_provider');
+  const [tag, ...more] = tagged.keys;
+  if (tag === undefined || more.length > 0)
+    throw file.refusal('key_provider', 'must be exactly one of None, Local, Tpm, Kms');
+  const body = tagged.object(tag);
+  switch (tag) {
+    case 'None':
+      return { kind: 'none', key: body.string('key') };
+    case 'Local':
+      return { kind: 'local', key: body.string('key'), mr: body.hex('mr', null) };
+    case 'Tpm':
+      return { kind: 'tpm', key: body.string('key'), pubkey: body.hex('pubkey', null) };
+    case 'Kms':
+      return {
+        kind: 'kms',
+        url: body.string('url'),
+        pubkey: body.hex('pubkey', null),
+        ...(body.has('tmp_ca_key') ? { tmpCaKey: body.string('tmp_ca_key') } : {}),
+        ...(body.has('tmp_ca_cert') ? { tmpCaCert: body.string('tmp_ca_cert') } : {}),
+      };
+    default:
+      throw file.refusal('key_provider', 'must be one of None, Local, Tpm, Kms');
+  }
+}
+
+function providerJson({ keyProvider: provided, rootEpoch = 0, appEpoch = 0 }: AppKeys): unknown {
+  switch (provided.kind) {
+    case 'none':
+      return { None: { key: provided.key } };
+    case 'local':
+      return { Local: { key: provided.key, mr: hex(provided.mr) } };
+    case 'tpm':
+      return { Tpm: { key: provided.key, pubkey: hex(provided.pubkey) } };
+    case 'kms':
+      return {
+        Kms: {
+          url: provided.url,
+          pubkey: hex(provided.pubkey),
+          tmp_ca_key: provided.tmpCaKey,
+          tmp_ca_cert: provided.tmpCaCert,
+          root_epoch: rootEpoch,
+          app_epoch: appEpoch,
+        },
+      };
+  }
+}

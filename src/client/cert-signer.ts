@@ -1,0 +1,33 @@
+import type { Attestation } from '../attestation/evidence/attestation.js';
+import type { P256Key } from '../lib/crypto/p256.js';
+
+/** The contents of a certificate that an application requests. */
+export interface WantedCertificate {
+  /** Common name; may be empty. */
+  readonly subject: string;
+  /** Host names, or IP addresses as text. */
+  readonly altNames: readonly string[];
+  readonly serverAuth: boolean;
+  readonly clientAuth: boolean;
+  /** Embed the instance's attestation, bound to the key. */
+  readonly embedQuote: boolean;
+  readonly embedAppInfo: boolean;
+  /** Unix seconds; null for the signer's default. */
+  readonly notBefore: bigint | null;
+  readonly notAfter: bigint | null;
+}
+
+export interface CertificateRequest extends WantedCertificate {
+  readonly key: P256Key;
+  /** Makes full evidence over the key (`ratls-cert`). A hardware quote is made only when the signer calls it. */
+  readonly attest: () => Promise<Attestation>;
+}
+
+/** Port: signs the application's certificates, with the application's own CA or by asking the KMS. */
+export interface CertSigner {
+  /**
+   * PEM certificates, leaf first, root last.
+   * @throws ServiceError for what the signer refuses, EvidenceSourceError from `attest`
+   */
+  sign(request: CertificateRequest, signal?: AbortSignal): Promise<readonly string[]>;
+}

@@ -1,0 +1,28 @@
+import { isJsonObject, JsonFields } from '../lib/encoding/json-fields.js';
+import { readJson, reportRepeats } from '../lib/encoding/json.js';
+import { ConfigError } from '../lib/errors/config-error.js';
+import { readOrThrow } from '../lib/errors/format-error.js';
+
+/**
+ * Parses an input file whose top level is a JSON object. Errors for its fields are ConfigError CONFIG_INVALID, and never
+ * quote a value, since the file may hold keys.
+ * @param name of the document, for errors ("app keys")
+ * @param onMistake is told of keys that are repeated with the same value
+ * @throws ConfigError CONFIG_MALFORMED for anything that is not a JSON object
+ */
+export function parseJsonDocument(
+  text: string,
+  name: string,
+  onMistake: (mistake: string) => void = () => {},
+): JsonFields {
+  const value = readOrThrow(
+    () =>
+      readJson(
+        text,
+        reportRepeats((reason) => onMistake(`${name} ${reason}`)),
+      ),
+    (reason) => new ConfigError('CONFIG_MALFORMED', `${name} ${reason}`),
+  );
+  if (!isJsonObject(value)) throw new ConfigError('CONFIG_MALFORMED', `${name}: not a JSON object`);
+  return new JsonFields(value, name, (detail) => new ConfigError('CONFIG_INVALID', detail));
+}

@@ -1,0 +1,32 @@
+import type { JsonFields } from '../lib/encoding/json-fields.js';
+import { epochsOf } from './app-keys.js';
+
+/** A generation of keys (spec/epochs.md section 1). An epoch that is missing is the current one. */
+export interface EpochOptions {
+  readonly rootEpoch?: number | undefined;
+  readonly appEpoch?: number | undefined;
+}
+
+/** A key, and the epochs that give it again after a rotation. */
+export interface KeyWithEpochs {
+  /** 32 bytes. */
+  readonly key: Uint8Array;
+  readonly rootEpoch: number;
+  readonly appEpoch: number;
+}
+
+/** For a request. */
+export function epochFields({ rootEpoch, appEpoch }: EpochOptions): object {
+  return { root_epoch: rootEpoch, app_epoch: appEpoch };
+}
+
+/**
+ * The epochs of an answer. An older KMS ignores those of the request (spec/epochs.md section 15).
+ * @throws KmsClientError KMS_ANSWER_INVALID unless they are the wanted ones
+ */
+export function checkEpochs(answer: JsonFields, wanted: EpochOptions): Omit<KeyWithEpochs, 'key'> {
+  const { rootEpoch = 0, appEpoch = 0 } = epochsOf(answer);
+  if (rootEpoch !== (wanted.rootEpoch ?? rootEpoch)) throw answer.refusal('root_epoch', 'is not the one asked for');
+  if (appEpoch !== (wanted.appEpoch ?? appEpoch)) throw answer.refusal('app_epoch', 'is not the one asked for');
+  return { rootEpoch, appEpoch };
+}

@@ -1,0 +1,113 @@
+import { JsonFields } from '../lib/encoding/json-fields.js';
+import { ConfigError } from '../lib/errors/config-error.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { prpcCall } from './prpc-call.js';
+import { defaultRoute } from '../http/client/route.js';
+import type { OpenTransport } from '../http/client/transport.js';
+import type { ClientCertificate } from './temp-ca-certificate.js';
+import { bindKmsSession, type KmsSession, type KmsSessionOptions } from './kms-session.js';
+import { raTlsConnect, type RaTlsTarget } from './ra-tls-connect.js';
+
+const CONNECT_TIMEOUT_MS = 5_000;
+
+export interface KmsCallOptions extends KmsSessionOptions {
+  /** Base URL with or without a trailing `/prpc`, https. */
+  readonly url: string;
+  /** Opens the connections; by default as `HTTPS_PROXY` and `NO_PROXY` say. */
+  readonly openTransport?: OpenTransport | undefined;
+  /** Milliseconds; spec/guest-agent.md section 13.1 unless given. */
+  readonly connectTimeoutMs?: number | undefined;
+}
+
+/** How both ends of one connection prove themselves. */
+export interface KmsCallSession extends Pick<RaTlsTarget, 'trust'> {
+  readonly client: ClientCertificate | null;
+  /** True to bind the session before the call. */
+  readonly bind: boolean;
+  /** Bearer token, sent once `trust` has accepted the server. */
+  readonly token?: string | undefined;
+  /** True to hold the token back until the server has proved the session, which a stolen TLS key cannot. */
+  readonly tokenAfterProof?: boolean;
+}
+
+/** One call on a connection of its own; `body` is snake_case JSON with hex bytes. */
+export type KmsCall = (
+  method: string,
+  body: Readonly<Record<string, unknown>>,
+  session: KmsCallSession,
+  signal: AbortSignal,
+) => Promise<JsonFields>;
+
+/**
+ * Calls to the KMS at `url`. Each may throw KmsClientError and what the session's `trust.check` throws.
+ * @throws ConfigError CONFIG_INVALID unless `url` is an https URL
+ */
+export function createKmsCall(options: KmsCallOptions): KmsCall {
+  const { host, hostname, port, pathname } = baseUrl(options.url);
+  const { openTransport = defaultRoute() } = options;
+  const call: KmsCall = async (method, body, { trust, client, bind, token, tokenAfterProof = false }, signal) => {
+    const { socket, server } = await raTlsConnect({
+      host: hostname.replace(/^\[|\]$/g, ''),
+      port: port === '' ? 443 : Number(port),
+      trust,
+      client,
+      openTransport,
+      connectTimeoutMs: options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
+      signal,
+    });
+    const send = async (
+      name: string,
+      message: Readonly<Record<string, unknown>>,
+      keepOpen: boolean,
+      bearer: string | undefined,
+    ): Promise<JsonFields> =>
+      new JsonFields(
+        await prpcCall({ socket, keepOpen, host, path: `${pathname}/${name}`, body: message, signal, token: bearer }),
+        name,
+        (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail),
+      );
+    try {
+      if (bind) {
+        const clientSpki = client === null ? null : client.spki;
+        const proved: KmsSession['call'] = (name, message) => send(name, message, true, token);
+        const withoutToken: KmsSession['call'] = (name, message) =>
+          send(name, message, true, undefined).catch((error: unknown) => {
+            throw error instanceof KmsClientError && error.kmsCode === 'UNAUTHORIZED' ? wantsTokenFirst(host) : error;
+          });
+        const callUnproved = token && tokenAfterProof ? withoutToken : proved;
+        await bindKmsSession({ socket, server, clientSpki, call: proved, callUnproved, signal }, options);
+      }
+      return await send(method, body, false, token);
+    } finally {
+      socket.destroy();
+    }
+  };
+  // A broken connection is tried once more: no call to a KMS does harm when it is repeated.
+  return (...wanted) =>
+    call(...wanted).catch((error: unknown) => {
+      if (!isReset(error)) throw error;
+      return call(...wanted);
+    });
+}
+
+function wantsTokenFirst(host: string): KmsClientError {
+  return new KmsClientError(
+    'KMS_NOT_TRUSTED',
+    `${host} wants the admin token before it has proved the session, so none was sent. A KMS before 0.3 does that: ` +
+      'upgrade it first, or join it without core.require_session_binding',
+  );
+}
+
+function isReset(error: unknown): boolean {
+  if (!(error instanceof KmsClientError) || !(error.cause instanceof Error)) return false;
+  return 'code' in error.cause && error.cause.code === 'ECONNRESET';
+}
+
+function baseUrl(url: string): URL {
+  if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
+    throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);
+  const parsed = new URL(url);
+  const path = parsed.pathname.replace(/\/+$/, '');
+  parsed.pathname = path.endsWith('/prpc') ? path : `${path}/prpc`;
+  return parsed;
+}

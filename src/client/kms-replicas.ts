@@ -1,0 +1,99 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { messageChain } from '../lib/errors/base.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { backoff } from '../lib/async/timing.js';
+
+/**
+ * The refusal that every KMS would give. All others may be of one KMS alone: each has a policy, images and collateral of
+ * its own, which may be older than those of the next.
+ */
+const FINAL = 'INVALID_ARGUMENT';
+
+/**
+ * A URL may be a load balancer, where each new connection may reach another replica. With one of three failing and a
+ * random choice, ten attempts all fail once in 59,000 calls.
+ */
+const ROUNDS = 10;
+/** Rounds from then until the next answer, so that retries do not multiply the load during an outage of all replicas. */
+const ROUNDS_IN_OUTAGE = 2;
+const PAUSE = { first: 10, most: 100 };
+/** Milliseconds after which no further round begins. */
+const RETRY_MS = 12_000;
+
+interface Failure {
+  readonly url: string;
+  readonly error: KmsClientError;
+}
+
+export interface KmsReplica<Client> {
+  readonly url: string;
+  readonly client: Client;
+}
+
+/**
+ * KMSs with the same root keys. The one that answered last is asked first, so that one that is away delays few calls.
+ */
+export class KmsReplicas<Client> {
+  readonly #replicas: readonly KmsReplica<Client>[];
+  readonly #onFailure: (url: string, error: KmsClientError) => void;
+  #first = 0;
+  #rounds = ROUNDS;
+
+  /**
+   * @param replicas in the order in which they are asked; at least one
+   * @param onFailure called once per call for each that gives no answer
+   */
+  constructor(
+    replicas: readonly KmsReplica<Client>[],
+    onFailure: (url: string, error: KmsClientError) => void = () => undefined,
+  ) {
+    this.#replicas = replicas;
+    this.#onFailure = onFailure;
+  }
+
+  /**
+   * The answer of the first KMS that can give one. All are asked again while all fail in a way that may be transient.
+   * @param signal ends the retries
+   * @throws as `call`; KmsClientError KMS_UNREACHABLE when several were asked and none answered
+   */
+  async ask<T>(call: (client: Client, url: string) => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const until = performance.now() + RETRY_MS;
+    const rounds = this.#rounds;
+    for (let round = 1; ; round++) {
+      const failures: Failure[] = [];
+      const from = this.#first;
+      for (const { url, client } of [...this.#replicas.slice(from), ...this.#replicas.slice(0, from)]) {
+        try {
+          const answer = await call(client, url);
+          this.#first = this.#replicas.findIndex((replica) => replica.client === client);
+          this.#rounds = ROUNDS;
+          return answer;
+        } catch (error) {
+          if (!(error instanceof KmsClientError) || error.kmsCode === FINAL) throw error;
+          failures.push({ url, error });
+          if (round === 1) this.#onFailure(url, error);
+        }
+      }
+      if (signal?.aborted === true || !failures.every(isTransient)) throw summary(failures);
+      if (round >= rounds || performance.now() >= until) {
+        this.#rounds = ROUNDS_IN_OUTAGE;
+        throw summary(failures);
+      }
+      await sleep(backoff(round, PAUSE, Math.random));
+    }
+  }
+}
+
+function isTransient({ error }: Failure): boolean {
+  // A KMS that has used up the caller's time limit gets no second one.
+  for (let at = error.cause; at instanceof Error; at = at.cause) if (at.name === 'TimeoutError') return false;
+  return error.code === 'KMS_UNREACHABLE' || error.kmsCode === 'INTERNAL_ERROR' || error.kmsCode === 'NOT_READY';
+}
+
+/** A decision says more than a failure to decide, and that more than silence. */
+function summary(failures: readonly Failure[]): KmsClientError {
+  const refusals = failures.filter(({ error }) => error.code === 'KMS_REFUSED');
+  const best = failures.length === 1 ? failures[0] : (refusals.find((each) => !isTransient(each)) ?? refusals[0]);
+  const reasons = failures.map(({ url, error }) => `${url}: ${messageChain(error)}`);
+  return best?.error ?? new KmsClientError('KMS_UNREACHABLE', `no KMS answered: ${reasons.join('; ')}`);
+}

@@ -1,0 +1,125 @@
+import { appraise } from '../attestation/appraisal/appraise.js';
+import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
+import { evidenceInCertificate } from '../attestation/ra-tls/sent-evidence.js';
+import { hex } from '../lib/encoding/hex.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../lib/x509/certificate.js';
+import { readSpecialUsage, SPECIAL_USAGE } from '../lib/x509/dstack-extensions.js';
+import { certificatePem, parsePemChain } from '../lib/x509/pem.js';
+import type { JsonFields } from '../lib/encoding/json-fields.js';
+import { followRootLinks, MAX_ROOT_LINKS } from '../lib/x509/root-links.js';
+
+export interface KmsServerPolicy {
+  readonly verifier: AttestationVerifier;
+  readonly appraisal: AppraisalPolicy;
+  /** Accept a certificate without attestation. An attestation that is present must verify either way. */
+  readonly insecureAllowUnattestedKms: boolean;
+}
+
+/**
+ * Checks that a certificate has the usage of a KMS. The root signs that usage only for machines that were given the
+ * root key.
+ * @throws KmsClientError KMS_NOT_TRUSTED, VerificationError for a malformed certificate
+ */
+export function checkKmsUsage(der: Uint8Array): void {
+  const usage = readSpecialUsage(parseCertificate(der));
+  if (usage !== SPECIAL_USAGE.kmsRpc)
+    throw notTrusted(usage === null ? 'missing server cert usage' : `Invalid server cert usage: ${usage}`);
+}
+
+/**
+ * Checks that a certificate belongs to an attested KMS. The caller has verified chain and host name; this adds what is
+ * particular to dstack: the usage `kms:rpc`, and evidence bound to the key of the connection (spec/kms.md section 10).
+ * @param der the certificate of the connection
+ * @returns its verified evidence; null when there is none and none is needed
+ * @throws KmsClientError KMS_NOT_TRUSTED; CollateralError when the evidence could not be judged
+ */
+export async function checkKmsServer(der: Uint8Array, policy: KmsServerPolicy): Promise<VerifiedAttestation | null> {
+  try {
+    checkKmsUsage(der);
+    const evidence = evidenceInCertificate(der, null);
+    if (evidence === null) {
+      if (!policy.insecureAllowUnattestedKms) throw notTrusted('the KMS certificate carries no attestation');
+      return null;
+    }
+    const verified = await policy.verifier.verify(evidence);
+    appraise(verified, policy.appraisal);
+    return verified;
+  } catch (cause) {
+    if (cause instanceof VerificationError || cause instanceof AppraisalError)
+      throw notTrusted('the attestation of the KMS was refused', cause);
+    throw cause;
+  }
+}
+
+/** As `checkKmsServer`, for a KMS that must be attested. */
+export async function checkAttestedKms(
+  der: Uint8Array,
+  policy: Omit<KmsServerPolicy, 'insecureAllowUnattestedKms'>,
+): Promise<VerifiedAttestation> {
+  const verified = await checkKmsServer(der, { ...policy, insecureAllowUnattestedKms: false });
+  if (verified === null) throw notTrusted('the KMS certificate carries no attestation');
+  return verified;
+}
+
+/**
+ * The SubjectPublicKeyInfo (DER) of a root CA in PEM, which must equal `pin` unless that is null.
+ * @throws KmsClientError KMS_NOT_TRUSTED, KMS_ANSWER_INVALID for a root that is no certificate
+ */
+export function checkRootPin(rootPem: string, pin: Uint8Array | null): Uint8Array {
+  const { spki } = rootCertificate(rootPem);
+  if (pin === null || Buffer.from(spki).equals(pin)) return Uint8Array.from(spki);
+  const texts = [spki, pin].map((key) => hex(key));
+  throw notTrusted(`Unexpected key provider id: ${texts[0]}, expected: ${texts[1]}`);
+}
+
+/**
+ * Some guides make the pin from `temp_ca_cert`. The KMS hands that CA's private key to anybody, so it proves nothing.
+ * @throws KmsClientError KMS_NOT_TRUSTED when the pin is the key of `tempCaPem`
+ */
+export function refuseTemporaryCa(pin: Uint8Array | null, tempCaPem: string): void {
+  if (pin === null || !Buffer.from(rootCertificate(tempCaPem).spki).equals(pin)) return;
+  throw notTrusted(
+    'Unexpected key provider id: the pin is the temporary CA of this KMS (temp_ca_cert), whose private key is public. ' +
+      'Pin its root CA (ca_cert)',
+  );
+}
+
+/**
+ * The root that a pinned one was rotated to, by the links in an answer to GetTempCaCert; without any, the pin.
+ * @throws KmsClientError KMS_ANSWER_INVALID
+ */
+export function successorOfPin(pin: Uint8Array | null, answer: JsonFields): Uint8Array | null {
+  if (pin === null || !answer.has('root_links')) return pin;
+  try {
+    return followRootLinks(pin, answer.strings('root_links', MAX_ROOT_LINKS));
+  } catch (cause) {
+    throw new KmsClientError('KMS_ANSWER_INVALID', 'the link certificates of the KMS cannot be read', { cause });
+  }
+}
+
+/**
+ * The root CA alone, in PEM. OpenSSL would also trust certificates beside it whose labels our reader passes over, and
+ * which no pin was compared with.
+ * @throws KmsClientError KMS_ANSWER_INVALID for a root that is no certificate
+ */
+export function onlyRoot(rootPem: string): string {
+  return certificatePem(rootCertificate(rootPem).raw);
+}
+
+function rootCertificate(pem: string): Certificate {
+  try {
+    const [der] = parsePemChain(pem, 1);
+    return parseCertificate(der ?? new Uint8Array());
+  } catch (cause) {
+    throw new KmsClientError('KMS_ANSWER_INVALID', 'the root CA of the KMS is not a certificate', { cause });
+  }
+}
+
+function notTrusted(message: string, cause?: unknown): KmsClientError {
+  return new KmsClientError('KMS_NOT_TRUSTED', message, { cause });
+}

@@ -1,0 +1,80 @@
+import { ConfigError } from '../lib/errors/config-error.js';
+import { parseCertificate } from '../lib/x509/certificate.js';
+import { parsePemChain } from '../lib/x509/pem.js';
+import type { AppKeys, KeyProvider } from './app-keys.js';
+
+/** Port: one verified KMS, reached over RA-TLS. */
+export interface KmsKeySource {
+  getTempCaCert(): Promise<{ readonly tempCaCert: string; readonly tempCaKey: string }>;
+  /** The keys an instance needs at boot (spec/kms.md section 13.1). */
+  getAppKey(vmConfig: string): Promise<KmsAppKeys>;
+}
+
+/** The answer of a KMS to an instance at boot; lengths as in AppKeys. */
+export interface KmsAppKeys extends Pick<AppKeys, 'rootEpoch' | 'appEpoch' | 'sealedEnvKey'> {
+  /** Root CA, PEM. */
+  readonly caCert: string;
+  readonly diskCryptKey: Uint8Array;
+  readonly envCryptKey: Uint8Array;
+  readonly k256Key: Uint8Array;
+  readonly k256Signature: Uint8Array;
+  readonly gatewayAppId: string;
+  readonly osImageHash: Uint8Array;
+}
+
+export interface Provisioned {
+  readonly keys: AppKeys;
+  /** As verified by the KMS; null when the keys did not come from one. */
+  readonly osImageHash: Uint8Array | null;
+}
+
+export interface ProvisionOptions {
+  /** URLs without `/prpc`, tried in order; the first that delivers wins. */
+  readonly kmsUrls: readonly string[];
+  readonly connect: (url: string) => KmsKeySource;
+  readonly vmConfig: string;
+  /** Called for every KMS that fails, before the next is tried. */
+  readonly onFailure: (url: string, error: unknown) => void;
+}
+
+/**
+ * Keys from the first KMS that delivers them (spec/guest-agent.md section 13.1).
+ * @throws ConfigError CONFIG_INVALID without URLs; the first URL's error when none delivers
+ */
+export async function provisionFromKms({
+  kmsUrls,
+  connect,
+  vmConfig,
+  onFailure,
+}: ProvisionOptions): Promise<Provisioned> {
+  if (kmsUrls.length === 0) throw new ConfigError('CONFIG_INVALID', 'No KMS URLs are set');
+  const failures: unknown[] = [];
+  for (const url of kmsUrls) {
+    try {
+      return await keysFrom(url, connect(url), vmConfig);
+    } catch (error) {
+      failures.push(error);
+      onFailure(url, error);
+    }
+  }
+  throw failures[0];
+}
+
+async function keysFrom(url: string, kms: KmsKeySource, vmConfig: string): Promise<Provisioned> {
+  const { osImageHash, ...given } = await kms.getAppKey(vmConfig);
+  const { tempCaCert, tempCaKey } = await kms.getTempCaCert();
+  const [root] = parsePemChain(given.caCert, 1);
+  const provider: KeyProvider = {
+    kind: 'kms',
+    url: prpcUrl(url),
+    pubkey: Uint8Array.from(parseCertificate(root ?? new Uint8Array()).spki),
+    tmpCaKey: tempCaKey,
+    tmpCaCert: tempCaCert,
+  };
+  return { keys: { ...given, keyProvider: provider }, osImageHash };
+}
+
+/** The URL of a KMS as keys files have it: with `/prpc`. */
+export function prpcUrl(url: string): string {
+  return `${url.replace(/(\/prpc)?\/*$/, '')}/prpc`;
+}

@@ -1,0 +1,113 @@
+import { Duplex } from 'node:stream';
+import type { TLSSocket } from 'node:tls';
+import { isJsonObject } from '../lib/encoding/json-fields.js';
+import { parseBoundedJson } from '../lib/encoding/json-limits.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { BodyTooLarge } from '../http/client/bounded-body.js';
+import { requestOver } from '../http/client/unpooled.js';
+import { traceHeaders } from '../lib/log/trace.js';
+
+/** Bytes. Certificate chains with evidence are the largest answers. */
+const MAX_ANSWER = 4 * 1024 * 1024;
+/** Characters of a refusal that are kept. */
+const MAX_ERROR_TEXT = 2048;
+
+export interface PrpcCall {
+  /** A verified connection. */
+  readonly socket: TLSSocket;
+  /** Leave it open for another call if this one succeeds; otherwise it is closed. */
+  readonly keepOpen: boolean;
+  readonly host: string;
+  /** E.g. `/prpc/GetAppKey`. */
+  readonly path: string;
+  /** snake_case JSON with hex bytes. */
+  readonly body: Readonly<Record<string, unknown>>;
+  readonly signal: AbortSignal;
+  /** Bearer token; "" or missing for none. */
+  readonly token?: string | undefined;
+}
+
+/**
+ * One call in the prpc dialect (spec/prpc.md): `POST <path>?json`.
+ * @throws KmsClientError KMS_UNREACHABLE, KMS_REFUSED, KMS_ANSWER_INVALID
+ */
+export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, unknown>>> {
+  const stream = borrow(call.socket);
+  let keep = false;
+  try {
+    const { status, text } = await exchange(stream, call);
+    const answer = parseObject(text);
+    if (status === 200 && answer !== null) {
+      keep = call.keepOpen;
+      return answer;
+    }
+    if (answer !== null && typeof answer['error'] === 'string') throw refusal(status, answer);
+    if (status === 401)
+      throw new KmsClientError('KMS_REFUSED', `${call.host} ${call.token ? 'refused the' : 'needs an'} admin token`, {
+        kmsCode: 'UNAUTHORIZED',
+      });
+    throw new KmsClientError('KMS_ANSWER_INVALID', `${call.path} answered ${status} without a JSON object`);
+  } finally {
+    stream.destroy();
+    if (!keep) call.socket.destroy();
+  }
+}
+
+/**
+ * The bytes of a connection, as a stream that can be destroyed without it. Given the socket itself, Node's HTTP client
+ * drops it when anything waits unread in the kernel, even the session tickets of TLS.
+ */
+export function borrow(socket: TLSSocket): Duplex {
+  const received = (chunk: Buffer): void => void stream.push(chunk);
+  const ended = (): void => void stream.push(null);
+  const failed = (error: Error): void => void stream.destroy(error);
+  const stream: Duplex = new Duplex({
+    read: () => void socket.resume(),
+    write: (chunk: Buffer, _encoding, written) => void socket.write(chunk, written),
+    destroy(error, destroyed) {
+      socket.off('data', received).off('close', ended).off('error', failed).pause();
+      destroyed(error);
+    },
+  });
+  socket.on('data', received).on('close', ended).on('error', failed);
+  // An error after the answer must not end the process.
+  return stream.on('error', () => undefined);
+}
+
+async function exchange(
+  stream: Duplex,
+  { keepOpen, host, path, body, signal, token }: PrpcCall,
+): Promise<{ readonly status: number; readonly text: string }> {
+  try {
+    const response = await requestOver(stream, new URL(`https://${host}${path}?json`), {
+      body: JSON.stringify(body),
+      headers: {
+        ...traceHeaders(),
+        'Content-Type': 'application/json',
+        Connection: keepOpen ? 'keep-alive' : 'close',
+        ...(token ? { Authorization: `Bearer ${token}` } : {}),
+      },
+      maxBytes: MAX_ANSWER,
+      signal,
+    });
+    return { status: response.status, text: response.body.toString() };
+  } catch (cause) {
+    if (cause instanceof BodyTooLarge) throw new KmsClientError('KMS_ANSWER_INVALID', cause.message);
+    throw new KmsClientError('KMS_UNREACHABLE', `${path} was not answered`, { cause });
+  }
+}
+
+function parseObject(text: string): Readonly<Record<string, unknown>> | null {
+  try {
+    const value: unknown = parseBoundedJson(text);
+    return isJsonObject(value) ? value : null;
+  } catch {
+    return null;
+  }
+}
+
+function refusal(status: number, answer: Readonly<Record<string, unknown>>): KmsClientError {
+  const text = String(answer['error']).slice(0, MAX_ERROR_TEXT);
+  const kmsCode = typeof answer['code'] === 'string' ? answer['code'] : null;
+  return new KmsClientError('KMS_REFUSED', `Request failed with status=${status}, error=${text}`, { kmsCode });
+}

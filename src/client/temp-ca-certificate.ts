@@ -1,0 +1,76 @@
+import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
+import { encodeAttestation } from '../attestation/wire/decode.js';
+import { stripForCertificate } from '../attestation/wire/strip.js';
+import { randomP256Key } from '../lib/crypto/p256.js';
+import { p256KeyFromPem, p256KeyToPem } from '../lib/crypto/p256-pem.js';
+import { certificateReportData } from '../lib/crypto/report-data.js';
+import type { JsonFields } from '../lib/encoding/json-fields.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { type CertificateAuthority, issuerOf, loadCertificateAuthority } from '../lib/x509/certificate-authority.js';
+import { certificatePem } from '../lib/x509/pem.js';
+import { issueRaClient, RA_CLIENT_NAME, type RaClientCertificate } from '../lib/x509/profiles.js';
+import { defaultValidity } from '../lib/x509/validity.js';
+import { onlyRoot } from './kms-server-trust.js';
+
+/** The CA that signs client certificates, and the root of the same KMS; all PEM. */
+export interface TempCa {
+  readonly tempCaCert: string;
+  /** Public by design. */
+  readonly tempCaKey: string;
+  /** Root CA. */
+  readonly caCert: string;
+}
+
+/** Reads the answer to GetTempCaCert. @throws KmsClientError KMS_ANSWER_INVALID */
+export function readTempCa(answer: JsonFields): TempCa {
+  return {
+    tempCaCert: answer.string('temp_ca_cert'),
+    tempCaKey: answer.string('temp_ca_key'),
+    caCert: onlyRoot(answer.string('ca_cert')),
+  };
+}
+
+/** A certificate with the evidence of this machine, and its key; both PEM. */
+export interface ClientCertificate {
+  readonly key: string;
+  readonly cert: string;
+  /** SubjectPublicKeyInfo, DER. */
+  readonly spki: Uint8Array;
+}
+
+export interface ClientCertificateOptions {
+  readonly evidence: Pick<EvidenceSource, 'attest'>;
+  /** Issues the certificate, PEM. Default: our own code. */
+  readonly issueCertificate?: (request: RaClientCertificate, tempCa: TempCa) => Promise<string>;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly random: (length: number) => Uint8Array;
+}
+
+/** Makes a client certificate with fresh evidence, signed by the temporary CA, or by itself without one. */
+export async function makeClientCertificate(
+  tempCa: TempCa | null,
+  { evidence, issueCertificate = issueUnderTempCa, clock, random }: ClientCertificateOptions,
+): Promise<ClientCertificate> {
+  const validity = defaultValidity(clock());
+  const key = randomP256Key(random);
+  const attestation = encodeAttestation(stripForCertificate(await evidence.attest(certificateReportData(key.spki))));
+  const request = { spki: key.spki, attestation, validity };
+  const cert =
+    tempCa === null
+      ? certificatePem(issueRaClient(request, issuerOf(RA_CLIENT_NAME, key)))
+      : await issueCertificate(request, tempCa);
+  return { key: p256KeyToPem(key), cert, spki: key.spki };
+}
+
+async function issueUnderTempCa(request: RaClientCertificate, tempCa: TempCa): Promise<string> {
+  return certificatePem(issueRaClient(request, certificateAuthority(tempCa)));
+}
+
+function certificateAuthority({ tempCaCert, tempCaKey }: TempCa): CertificateAuthority {
+  try {
+    return loadCertificateAuthority(tempCaCert, p256KeyFromPem(tempCaKey));
+  } catch (cause) {
+    throw new KmsClientError('KMS_ANSWER_INVALID', 'the temporary CA of the KMS is not a CA', { cause });
+  }
+}

@@ -1,0 +1,61 @@
+import { isIP } from 'node:net';
+import { z } from 'zod';
+import { readPath } from '../../lib/files/path.js';
+
+/** Where a listener binds (spec/guest-agent.md section 2). */
+export type BindAddress =
+  | { readonly kind: 'unix'; readonly path: string }
+  | { readonly kind: 'tcp'; readonly host: string }
+  | { readonly kind: 'vsock'; readonly cid: number };
+
+export interface ListenerConfig {
+  readonly address: BindAddress;
+  /** null for unix sockets, and where the address has no default. */
+  readonly port: number | null;
+  /** Permission bits of a unix socket: whoever can connect can use the API. */
+  readonly mode: number;
+}
+
+/**
+ * `unix:<path>`, an IP address, or `vsock:<cid>` (decimal or 0x hex).
+ * @throws RangeError for anything else
+ */
+export function parseBindAddress(text: string): BindAddress {
+  if (text.startsWith('unix:') && text.length > 5) return { kind: 'unix', path: readPath(text.slice(5)) };
+  const cid = /^vsock:(0x[0-9a-f]{1,8}|[0-9]{1,10})$/i.exec(text)?.[1];
+  if (cid !== undefined && Number(cid) <= 0xffff_ffff) return { kind: 'vsock', cid: Number(cid) };
+  // Last, because Node takes milliseconds to compile its pattern for IPv6.
+  if (isIP(text) !== 0) return { kind: 'tcp', host: text };
+  throw new RangeError('must be unix:<path>, an IP address or vsock:<cid>, with the port in a setting of its own');
+}
+
+export const bindAddress = z.string().transform((text, context): BindAddress => {
+  try {
+    return parseBindAddress(text);
+  } catch (error) {
+    context.addIssue({ code: 'custom', message: error instanceof Error ? error.message : 'is not an address' });
+    return z.NEVER;
+  }
+});
+
+export const port = z.number().int().min(0).max(0xffff_ffff);
+
+/** Octal text, as chmod takes it, so that TOML's decimal integers cannot be mistaken for it. */
+export const socketMode = z
+  .string()
+  .regex(/^0?[0-7]{3}$/, 'must be octal text such as "0660"')
+  .transform((text) => Number.parseInt(text, 8));
+
+/** Schema of one listener's table; `more` are the keys that only some listeners have. */
+export function listenerSchema<T extends z.ZodRawShape>(more: T) {
+  return z.strictObject({
+    enabled: z.boolean().default(true),
+    address: bindAddress.optional(),
+    port: port.optional(),
+    /** 0777 like the existing socket unit: the container runtime decides which containers see the socket. */
+    mode: socketMode.prefault('0777'),
+    // Every listener reuses its address by default; the key is accepted for existing files.
+    reuse: z.boolean().optional(),
+    ...more,
+  });
+}

@@ -1,0 +1,29 @@
+import { z } from 'zod';
+import { readSubnet, type Subnet } from '../../lib/encoding/subnet.js';
+import { textValue } from '../../lib/config/values.js';
+
+export interface ProxyProtocolConfig {
+  /** Connections from these addresses begin with a PROXY protocol header; absent when the protocol is off. */
+  readonly trustedProxies?: readonly Subnet[];
+}
+
+/** Keys of every TCP listener that can stand behind a load balancer. */
+export const proxyProtocolKeys = {
+  proxy_protocol: z.boolean().default(false),
+  trusted_proxies: z.array(textValue(readSubnet)).max(256).default([]),
+};
+
+type Raw = z.infer<z.ZodObject<typeof proxyProtocolKeys>>;
+
+export function checkProxyProtocol(raw: Raw, context: z.RefinementCtx): void {
+  if (raw.proxy_protocol && raw.trusted_proxies.length === 0)
+    context.addIssue({
+      code: 'custom',
+      path: ['proxy_protocol'],
+      message: 'needs trusted_proxies, the addresses of the proxies, such as ["10.0.0.0/24"]',
+    });
+}
+
+export function proxyProtocolOf(raw: Raw): ProxyProtocolConfig {
+  return raw.proxy_protocol ? { trustedProxies: raw.trusted_proxies } : {};
+}

@@ -1,0 +1,91 @@
+import { BlockList } from 'node:net';
+import { z } from 'zod';
+import { readEnum } from '../../lib/encoding/enum.js';
+import type { Subnet } from '../../lib/encoding/subnet.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import type { ProxyProtocolConfig } from './proxy-protocol-config.js';
+import { enumValue } from '../../lib/config/values.js';
+
+/** A protection that a configuration lacks (docs/reference/weaknesses.md). */
+export interface Weakness {
+  readonly id: string;
+  /** The cause, and what it allows. */
+  readonly says: string;
+  /** The setting that removes it. */
+  readonly remedy: string;
+  /** The configuration names it under `accept`. */
+  readonly accepted: boolean;
+}
+
+export interface Profile {
+  /** The service does not start with a weakness that is not accepted. */
+  readonly isStrict: boolean;
+  readonly accepted: readonly string[];
+}
+
+/** The weaknesses that a service can have, by id. */
+export type Catalogue<Subject> = Readonly<
+  Record<string, { readonly applies: (subject: Subject) => boolean; readonly says: string; readonly remedy: string }>
+>;
+
+/** Keys that the KMS has under `core` and the agent under `default.core`. */
+export const profileKeys = {
+  profile: enumValue(['default', 'strict']).default('default'),
+  accept: z.array(z.string().max(64)).max(64).default([]),
+};
+
+export function profileOf(raw: { readonly profile: string; readonly accept: readonly string[] }): Profile {
+  return { isStrict: raw.profile === 'strict', accepted: raw.accept };
+}
+
+export function weaknessesOf<Subject>(catalogue: Catalogue<Subject>, subject: Subject, profile: Profile): Weakness[] {
+  return Object.entries(catalogue)
+    .filter(([, { applies }]) => applies(subject))
+    .map(([id, { says, remedy }]) => ({ id, says, remedy, accepted: profile.accepted.includes(id) }));
+}
+
+/** For a protection without a setting of its own: the strict profile has it, unless its absence is accepted. */
+export const protects = ({ isStrict, accepted }: Profile, id: string): boolean => isStrict && !accepted.includes(id);
+
+export function weaknessLine({ id, says, remedy, accepted }: Weakness): string {
+  return accepted ? `accepted weakness ${id}: ${says}` : `weakness ${id}: ${says}; ${remedy}`;
+}
+
+/**
+ * @param table where the service has `profile`
+ * @throws ConfigError CONFIG_INVALID for a misspelt id, and under the strict profile for a weakness that is not accepted
+ */
+export function assertAccepted(
+  catalogue: object,
+  weaknesses: readonly Weakness[],
+  { isStrict, accepted: ids }: Profile,
+  table: string,
+): void {
+  for (const [at, id] of ids.entries())
+    readOrThrow(
+      () => readEnum(id, Object.keys(catalogue)),
+      (reason) => new ConfigError('CONFIG_INVALID', `${table}.accept.${at}: ${reason}`),
+    );
+  const open = weaknesses.filter(({ accepted }) => !accepted);
+  if (!isStrict || open.length === 0) return;
+  const lines = open.map((weakness) => `\n  ${weaknessLine(weakness)}`).join('');
+  throw new ConfigError(
+    'CONFIG_INVALID',
+    `${table}.profile is "strict": remove each weakness, or list its id in ${table}.accept${lines}`,
+  );
+}
+
+export const isLoopback = (host: string): boolean => /^(localhost|127(\.\d+){3}|::1)$/.test(host);
+
+export const trustsEverybody = (listener: ProxyProtocolConfig | null): boolean =>
+  listener?.trustedProxies?.some(isTooWide) === true;
+
+/** No range of real proxies is wider than a private network's /8 or /7. An IPv6 range may cover mapped IPv4 addresses. */
+function isTooWide({ address, prefix }: Subnet): boolean {
+  if (!address.includes(':')) return prefix < 8;
+  const range = new BlockList();
+  range.addSubnet(address, prefix, 'ipv6');
+  const hasIpv4 = (first: number): boolean => range.check(`::ffff:${first}.0.0.0`, 'ipv6');
+  return prefix < 7 || (prefix < 96 + 8 && Array.from({ length: 256 }).some((_, first) => hasIpv4(first)));
+}

@@ -1,0 +1,82 @@
+import inspector from 'node:inspector';
+import type { Logger } from 'pino';
+import { messageChain } from '../lib/errors/base.js';
+import type { Metric } from '../lib/metrics/metric.js';
+import { loadNative } from '../native/loader.js';
+import type { Log } from '../lib/log/log.js';
+import { LogDestination, openStandardError } from './log-destination.js';
+import { createLogger } from './logger.js';
+import { findServiceManager, type ServiceManager } from './service-manager.js';
+import { UncaughtErrors } from './uncaught-errors.js';
+
+/** The process of a service that holds keys. */
+export interface ServiceProcess {
+  readonly log: Logger;
+  readonly errors: UncaughtErrors;
+  readonly manager: ServiceManager;
+  /** Metrics of the process itself. */
+  readonly metrics: () => readonly Metric[];
+}
+
+/** Node options that expose memory or allow a debugger. */
+const REVEALING = /--(inspect(-brk|-wait)?(?![-\w])|heapsnapshot-|heap-prof|report-|tls-keylog)[^\s"']*/g;
+
+/**
+ * Protects this process: no other one can read its memory, and neither a failing log nor an uncaught error ends it.
+ * Must be called before the first key is read.
+ * @throws NativeModuleError when a service manager started it and the addon cannot be loaded
+ */
+export function becomeService(logLevel: string): ServiceProcess {
+  const destination = new LogDestination(openStandardError());
+  process.on('exit', () => destination.end());
+  const log = createLogger(logLevel, destination);
+  forbidDumps(log);
+  forbidDebugger(log);
+  // By default Node writes warnings to standard error, and waits for its reader.
+  process.removeAllListeners('warning').on('warning', ({ name, message }) => log.warn({ name }, message));
+  const errors = new UncaughtErrors(log);
+  const manager = findServiceManager(process.env, log);
+  return { log, errors, manager, metrics: () => processMetrics(destination, errors) };
+}
+
+function forbidDumps(log: Log): void {
+  try {
+    loadNative().forbidDumps();
+  } catch (error) {
+    log.warn(
+      { error: messageChain(error) },
+      'the memory of this process is not protected: a core file would hold its keys',
+    );
+  }
+}
+
+/** Without a handler, Node opens a debugger on SIGUSR1, which log rotation sends to many services. */
+function forbidDebugger(log: Log): void {
+  process.on('SIGUSR1', () => log.info({}, 'SIGUSR1 does nothing'));
+  const revealing = [...process.execArgv, process.env['NODE_OPTIONS'] ?? ''].join(' ').match(REVEALING);
+  if (revealing !== null)
+    log.warn({ options: revealing }, 'Node was started with options that show the keys of this process to others');
+  const close = (): void => {
+    if (revealing === null && inspector.url() !== undefined) inspector.close();
+  };
+  // The signal may have arrived during the start, and takes effect in the first round of the event loop.
+  close();
+  setImmediate(close);
+}
+
+function processMetrics(destination: LogDestination, errors: UncaughtErrors): readonly Metric[] {
+  return [
+    {
+      name: 'dstack_log_lines_dropped_total',
+      help: 'Lines of the log that could not be written.',
+      type: 'counter',
+      samples: [{ value: destination.dropped }],
+    },
+    {
+      name: 'dstack_uncaught_errors_total',
+      help: 'Errors no code caught; each is a mistake in this program.',
+      type: 'counter',
+      samples: [{ value: errors.count }],
+    },
+  ];
+}

@@ -1,0 +1,30 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { otlpSettings } from '../config/otlp-settings.js';
+import { messageChain } from '../../lib/errors/base.js';
+import type { Log } from '../../lib/log/log.js';
+import { useTracer } from '../../lib/log/trace.js';
+
+/** Milliseconds that a stopping process waits for the collector. */
+const FLUSH_MS = 2_000;
+
+/**
+ * Exports traces if the environment names a collector; only then is the SDK loaded. Never rejects: no mistake here
+ * keeps a service from starting. Returns a function that sends the last spans.
+ */
+export async function startTracing(serviceName: string, log: Log): Promise<() => Promise<void>> {
+  try {
+    const settings = otlpSettings(process.env);
+    if (settings !== null) {
+      const { tracer, shutdown } = (await import('./otlp-tracer.js')).otlpTracer(serviceName, settings, log);
+      useTracer(tracer);
+      log.info({ collector: new URL(settings.url).origin }, 'exporting traces');
+      return async () => {
+        useTracer(null);
+        await Promise.race([shutdown(), delay(FLUSH_MS, undefined, { ref: false })]);
+      };
+    }
+  } catch (error) {
+    log.warn({ error: messageChain(error) }, 'traces are not exported');
+  }
+  return async () => undefined;
+}

@@ -1,0 +1,64 @@
+import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+import { type KeyDeriver, keyPath } from '../derive-key.js';
+import type { InstanceInfo } from '../info.js';
+import type { TaggedQuoter } from '../tagged-quote.js';
+import type { TlsKeys } from '../tls-key.js';
+import type { CallScheduler } from '../../lib/async/call-scheduler.js';
+import { evidenceOptions } from '../../http/evidence-options.js';
+import { inTurn } from './in-turn.js';
+import { infoMessage } from './instance.js';
+import type { BuildVersion } from '../../lib/files/build-version.js';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import { wantedCertificate } from './wanted-certificate.js';
+
+export interface TappdDependencies {
+  readonly keys: KeyDeriver;
+  readonly tlsKeys: TlsKeys;
+  readonly quoter: TaggedQuoter;
+  readonly getInfo: () => Promise<InstanceInfo>;
+  readonly build: BuildVersion;
+  /** Shared by the process. */
+  readonly turns: CallScheduler;
+}
+
+/** The older guest socket. As on the newer one, anybody who reaches it may call everything. */
+export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: TappdDependencies): Served {
+  return rpcs(
+    Tappd,
+    {
+      deriveKey: anonymous(
+        inTurn(turns, 'large', (request, call) => {
+          const wanted = wantedCertificate(request);
+          if (request.randomSeed) return tlsKeys.fresh(wanted, evidenceOptions(call));
+          return tlsKeys.derived(request.path, wanted, evidenceOptions(call));
+        }),
+        { mainFields: ['path'] },
+      ),
+
+      deriveK256Key: anonymous(
+        inTurn(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
+          if ((rootEpoch ?? appEpoch) !== undefined) throw invalidArgument('DeriveK256Key takes no epoch: use GetKey');
+          const { key, signatureChain } = keys.getKey({ path: keyPath(path, name), purpose, algorithm });
+          return { k256Key: key, k256SignatureChain: [...signatureChain] };
+        }),
+        { mainFields: ['path', 'name'] },
+      ),
+
+      tdxQuote: anonymous(
+        ({ reportData, hashAlgorithm, prefix }, call) =>
+          quoter.quote({ content: reportData, hashAlgorithm, prefix }, evidenceOptions(call)),
+        { mainFields: ['report_data'] },
+      ),
+
+      rawQuote: anonymous(({ reportData }, call) =>
+        quoter.quote({ content: reportData, hashAlgorithm: 'raw', prefix: '' }, evidenceOptions(call)),
+      ),
+
+      info: anonymous(async () => infoMessage(await getInfo())),
+
+      version: anonymous(() => build),
+    },
+    [],
+  );
+}

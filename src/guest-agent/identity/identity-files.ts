@@ -1,0 +1,38 @@
+import { mkdir, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
+import type { Svid } from './svid-issuer.js';
+import type { TrustBundle } from './trusted-authorities.js';
+import { certificatePem } from '../../lib/x509/pem.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
+
+/** The identity as PEM files, for programs that do not speak the Workload API. */
+export class IdentityFiles {
+  readonly #directory: string;
+  readonly #written = new Map<string, string>();
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** Replaces the files that are outdated or missing, `svid.pem` last. */
+  async update(bundle: TrustBundle, svid: Svid | null): Promise<void> {
+    await this.#write('bundle.pem', bundle.certificates.map(certificatePem).join(''), 0o644);
+    if (svid === null) return;
+    const certificate = certificatePem(svid.certificate);
+    // Two files cannot be replaced at once, so the one with the key has the matching certificate too.
+    await this.#write('svid_key.pem', p256KeyToPem(svid.key) + certificate, 0o600);
+    await this.#write('svid.pem', certificate, 0o644);
+  }
+
+  async #write(name: string, content: string, mode: number): Promise<void> {
+    const path = join(this.#directory, name);
+    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
+    // The owner of the directory is the user of the program that reads the key.
+    const owner = process.geteuid?.() === 0 ? await stat(this.#directory) : undefined;
+    const found = await stat(path).catch(() => null);
+    if (this.#written.get(name) === content && found !== null && found.uid === (owner ?? found).uid) return;
+    await new DurableFiles().replace(path, content, mode, owner);
+    this.#written.set(name, content);
+  }
+}

@@ -1,0 +1,183 @@
+import { STRICT_POLICY } from '../../attestation/appraisal/policy.js';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
+import { readConfiguredText } from '../../lib/config/load-file.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { type AppKeys, keyProviderId, parseAppKeys } from '../../client/app-keys.js';
+import type { CertSigner } from '../../client/cert-signer.js';
+import { createKeysOfEpochs, type KeysOfEpochs } from '../epoch-keys.js';
+import { createLocalCertSigner } from '../local-cert-signer.js';
+import { createOwnAppId } from '../own-app-id.js';
+import { type Provisioned, provisionFromKms, prpcUrl } from '../../client/provision.js';
+import type { SysConfig } from '../../client/sys-config.js';
+import { createKmsCertSigner, forCaller } from '../../client/kms-cert-signer.js';
+import { createKmsClient, type KmsClient } from '../../client/kms-client.js';
+import { KmsReplicas } from '../../client/kms-replicas.js';
+import type { OpenTransport } from '../../http/client/transport.js';
+import { checkMeasured, checkProvider, keySource, type KeySourceInputs, pinOf } from './key-source.js';
+import { readKeysFile, writeKeysFile } from './keys-file.js';
+import { checkLaunchBinding } from './launch-binding.js';
+import type { Log } from '../../lib/log/log.js';
+
+const MAX_FIXTURE_BYTES = 1024 * 1024;
+
+const UNPINNED =
+  'no KMS is pinned: the host chooses which one the keys come from, and with one of its own it knows them all';
+const HOW_TO_PIN =
+  'Put the public key of the KMS root CA (ca_pubkey of the answer to Bootstrap) into key_provider_id of the compose file, or of default.core.provisioning where there is none; have it from the operator of the KMS, never from this machine or its host. ' +
+  'default.core.provisioning.insecure_allow_unpinned_kms = true takes keys from any KMS';
+
+export interface KeyInputs extends KeySourceInputs {
+  readonly sys: SysConfig;
+  readonly evidence: EvidenceSource;
+  readonly gpus: GpuSource;
+  readonly verifier: AttestationVerifier;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly random: (length: number) => Uint8Array;
+  readonly log: Log;
+  /** Opens connections to the KMS; undefined for TCP. */
+  readonly openTransport: OpenTransport | undefined;
+}
+
+/**
+ * The keys of this instance if they come from a file; null if they may be asked of a KMS.
+ * @throws ConfigError
+ */
+export function localKeys(inputs: KeySourceInputs & { readonly log: Log }): AppKeys | null {
+  const { config, log } = inputs;
+  const { keysFile, platform, provisioning } = config.core;
+  // Recorded keys are public, and their provider may differ from the one in the recorded compose file.
+  if (platform === 'fixture') return parseAppKeys(readConfiguredText(keysFile, MAX_FIXTURE_BYTES));
+  checkMeasured(inputs);
+  const pin = pinOf(inputs);
+  if (keySource(inputs) === 'file') {
+    const keys = readKeysFile(keysFile, log);
+    checkProvider(keys, inputs);
+    log.info({ keysFile, keyProvider: keys.keyProvider.kind }, 'application keys read');
+    return keys;
+  }
+  if (pin === null && !provisioning.insecureAllowUnpinnedKms)
+    throw new ConfigError('CONFIG_INVALID', `${UNPINNED}. ${HOW_TO_PIN}`);
+  return null;
+}
+
+/**
+ * The keys of this instance, from the provider named in the compose file.
+ * @throws ConfigError, KmsClientError, EvidenceSourceError
+ */
+export async function obtainKeys(inputs: KeyInputs): Promise<Provisioned> {
+  const { config, log } = inputs;
+  const { keysFile, provisioning } = config.core;
+  const keys = localKeys(inputs);
+  if (keys !== null) return { keys, osImageHash: null };
+  await checkLaunchBinding(inputs);
+  const pin = pinOf(inputs);
+  const provisioned = await provisionFromKms({
+    kmsUrls: kmsUrlsOf(inputs),
+    connect: (url) => {
+      const client = kmsClient(inputs, url, null, pin);
+      if (kmsUrlsOf(inputs).length > 1) return client;
+      const balancer = new KmsReplicas([{ url, client }]);
+      return { ...client, getAppKey: (vmConfig) => balancer.ask((kms) => kms.getAppKey(vmConfig)) };
+    },
+    vmConfig: kmsVmConfig(inputs),
+    onFailure: (url, error) => log.warn({ url, error: messageChain(error) }, 'a KMS gave no keys'),
+  });
+  const { keyProvider } = provisioned.keys;
+  log.info(
+    { url: keyProvider.kind === 'kms' ? keyProvider.url : null, keyProviderId: hex(keyProviderId(keyProvider)) },
+    'application keys received from a KMS',
+  );
+  if (provisioning.writeKeysFile) await writeKeysFile(keysFile, provisioned.keys);
+  return provisioned;
+}
+
+export function kmsUrlsOf({ config, sys }: Pick<KeyInputs, 'config' | 'sys'>): readonly string[] {
+  const { kmsUrls } = config.core.provisioning;
+  return kmsUrls.length > 0 ? kmsUrls : sys.kmsUrls;
+}
+
+/**
+ * The signer of certificates for an instance with these keys (spec/guest-agent.md section 6.1): the KMS they came from,
+ * or another one with the same root while that is away.
+ */
+export function certSignerFor(keys: AppKeys, inputs: KeyInputs): CertSigner {
+  const { keyProvider } = keys;
+  if (keyProvider.kind !== 'kms') {
+    const ownAppId = createOwnAppId(inputs.evidence);
+    const appId = (): Promise<Uint8Array | null> =>
+      ownAppId().catch((error: unknown) => {
+        inputs.log.warn({ error: messageChain(error) }, 'a certificate does not name the application: no evidence');
+        return null;
+      });
+    return createLocalCertSigner({ caKey: keyProvider.key, caCert: keys.caCert, appId, clock: inputs.clock });
+  }
+  return createKmsCertSigner(replicasOf(keys, inputs, 'a KMS signed no certificate'), kmsVmConfig(inputs));
+}
+
+/** Keys of any epochs for an instance that booted with `keys`, from the same KMSs. */
+export function keysOfEpochsFor(keys: AppKeys, inputs: KeyInputs): KeysOfEpochs {
+  if (keys.keyProvider.kind !== 'kms') return createKeysOfEpochs(keys, null);
+  const replicas = replicasOf(keys, inputs, 'a KMS gave no keys of an epoch');
+  return createKeysOfEpochs(keys, async (epochs) => {
+    try {
+      return await replicas.ask((kms) => kms.getAppKey(kmsVmConfig(inputs), epochs));
+    } catch (error) {
+      throw forCaller(error, `Failed to get the keys of root epoch ${epochs.rootEpoch}, app epoch ${epochs.appEpoch}`);
+    }
+  });
+}
+
+/** The KMS that the keys came from, then the other configured ones. @param failure logged for each that fails */
+export function replicasOf(
+  { keyProvider, caCert }: AppKeys,
+  inputs: KeyInputs,
+  failure: string,
+): KmsReplicas<KmsClient> {
+  const first = keyProvider.kind === 'kms' ? [keyProvider.url] : [];
+  const others = kmsUrlsOf(inputs)
+    .filter((url) => URL.canParse(url) && new URL(url).protocol === 'https:')
+    .map(prpcUrl);
+  const replicas = [...new Set([...first, ...others])].map((url) => ({
+    url,
+    client: kmsClient(inputs, url, caCert, keyProviderId(keyProvider)),
+  }));
+  return new KmsReplicas(replicas, (url, error) => inputs.log.warn({ url, error: messageChain(error) }, failure));
+}
+
+/**
+ * The VM configuration the KMS checks the measurements against. An enclave sends none: its evidence names its image
+ * (spec/guest-agent.md section 16). Nor does a simulated SEV-SNP guest: only the copy in its evidence has `mr_config`.
+ */
+export function kmsVmConfig({ evidence, sys }: Pick<KeyInputs, 'evidence' | 'sys'>): string {
+  if (evidence.development && evidence.variant === 'dstack-amd-sev-snp') return '';
+  return evidence.variant === 'dstack-nitro-enclave' ? '' : sys.vmConfig;
+}
+
+function kmsClient(
+  { config, sys, evidence, gpus, verifier, clock, random, openTransport }: KeyInputs,
+  url: string,
+  rootPem: string | null,
+  rootSpki: Uint8Array | null,
+): KmsClient {
+  const { acceptedTcbStatuses, acceptedAdvisoryIds, provisioning } = config.core;
+  return createKmsClient({
+    url,
+    evidence,
+    verifier,
+    appraisal: { ...STRICT_POLICY, acceptedTcbStatuses, acceptedAdvisoryIds },
+    rootPem,
+    rootSpki,
+    insecureAllowUnattestedKms: provisioning.insecureAllowUnattestedKms,
+    bindSession: provisioning.bindSession,
+    launchTicket: sys.launchTicket,
+    gpuBootRecord: () => gpus.bootRecord(),
+    openTransport,
+    clock,
+    random,
+  });
+}

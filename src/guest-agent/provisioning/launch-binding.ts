@@ -1,0 +1,92 @@
+import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
+import { gpuPolicyHash, initScriptHashes } from '../../attestation/launch/compose-digests.js';
+import { configDigestV2, type LaunchIdentity } from '../../attestation/launch/config-id.js';
+import { mrConfigHostData, parseMrConfig } from '../../attestation/sev-snp/mr-config.js';
+import { parseSnpReport } from '../../attestation/sev-snp/report.js';
+import { tdReportOf } from '../../attestation/tdx/quote.js';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
+import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import type { AppCompose } from '../app-compose.js';
+import { parseJsonDocument } from '../../client/json-document.js';
+import { ownAppInfo } from '../own-app-info.js';
+import type { SysConfig } from '../../client/sys-config.js';
+
+export interface LaunchInputs {
+  readonly evidence: Pick<EvidenceSource, 'variant' | 'attest'>;
+  readonly compose: Pick<AppCompose, 'hash' | 'keyProviderId' | 'text'>;
+  readonly sys: Pick<SysConfig, 'mrConfig'>;
+}
+
+/** What this machine knows of itself. */
+interface Own extends LaunchIdentity {
+  readonly instanceId: Uint8Array;
+  readonly composeText: string;
+}
+
+/**
+ * Checks that the host launched this machine for this compose file and a KMS (spec/attestation.md section 5.5). On
+ * SEV-SNP nothing else ties the file, with its pin and `allowed_envs`, to the application that the KMS sees.
+ * @throws ConfigError CONFIG_INVALID; EvidenceSourceError, VerificationError
+ */
+export async function checkLaunchBinding({ evidence, compose, sys }: LaunchInputs): Promise<void> {
+  if (evidence.variant !== 'dstack-tdx' && evidence.variant !== 'dstack-amd-sev-snp') return;
+  const attestation = await evidence.attest(new Uint8Array(REPORT_DATA_LENGTH));
+  const { platform } = attestation;
+  const own = (): Own => {
+    const { appId, instanceId } = ownAppInfo(attestation);
+    const { hash: composeHash, keyProviderId, text: composeText } = compose;
+    return { appId, instanceId, composeHash, composeText, keyProvider: 'kms', keyProviderId };
+  };
+  if (platform.kind === 'sev-snp') checkDocument(platform.mrConfig, parseSnpReport(platform.report).hostData, own());
+  if (platform.kind !== 'tdx') return;
+  const { mrConfigId } = tdReportOf(platform.quote);
+  // A TDX host may leave it unset: RTMR3 has the compose hash too.
+  if (!isAllZero(mrConfigId)) checkConfigId(mrConfigId, sys.mrConfig, own());
+}
+
+function checkConfigId(id: Uint8Array, document: string, own: Own): void {
+  const [version, digest] = [id[0], id.subarray(1, 33)];
+  if (version === 1) checkEqual('the compose hash in MRCONFIGID', digest, own.composeHash);
+  else if (version === 2) checkEqual('the digest in MRCONFIGID', digest, configDigestV2(own));
+  else if (version === 3) checkDocument(document, digest, own);
+  else throw mismatch(`MRCONFIGID has the unknown version ${version}`);
+}
+
+function checkDocument(document: string, measured: Uint8Array, own: Own): void {
+  if (!equalBytes(mrConfigHostData(document), measured))
+    throw mismatch('mr_config of the system configuration is missing, or not the measured one');
+  const config = parseMrConfig(document);
+  const { composeHash, keyProvider, keyProviderId, appId } = config;
+  checkEqual('compose_hash of mr_config', composeHash, own.composeHash);
+  if (keyProvider !== own.keyProvider) throw mismatch(`key_provider of mr_config is ${keyProvider}, not kms`);
+  if (keyProviderId.length > 0) checkEqual('key_provider_id of mr_config', keyProviderId, own.keyProviderId);
+  if (appId.length > 0) checkEqual('app_id of mr_config', appId, own.appId);
+  checkOptionalParts(config, own);
+}
+
+/** On SEV-SNP a verifier reads these in the document, so each one that is there must be true. */
+function checkOptionalParts(config: ReturnType<typeof parseMrConfig>, own: Own): void {
+  const compose = parseJsonDocument(own.composeText || '{}', 'app compose');
+  if (config.instanceId.length > 0) {
+    const instanceId = compose.boolean('no_instance_id', false) ? new Uint8Array() : own.instanceId;
+    checkEqual('instance_id of mr_config', config.instanceId, instanceId);
+  }
+  if (config.gpuPolicyHash.length > 0)
+    checkEqual('gpu_policy_hash of mr_config', config.gpuPolicyHash, gpuPolicyHash(compose));
+  if (config.initScriptHashes !== null)
+    checkEqual(
+      'init_script_hashes of mr_config',
+      Buffer.concat(config.initScriptHashes),
+      Buffer.concat(initScriptHashes(compose)),
+    );
+}
+
+function checkEqual(what: string, found: Uint8Array, wanted: Uint8Array): void {
+  if (!equalBytes(found, wanted)) throw mismatch(`${what} is ${hex(found) || 'empty'}, not ${hex(wanted) || 'empty'}`);
+}
+
+function mismatch(detail: string): ConfigError {
+  return new ConfigError('CONFIG_INVALID', `this machine was not launched for this compose file: ${detail}`);
+}

@@ -1,0 +1,37 @@
+import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
+import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
+import type { AgentCore } from '../config/agent-config.js';
+import type { SysConfig } from '../../client/sys-config.js';
+import type { Log } from '../../lib/log/log.js';
+
+/** Services that have the collateral for verifying a KMS. */
+export interface SiteServices {
+  /** In the order in which they are asked. */
+  readonly pccsUrls: readonly string[];
+  readonly amdKdsUrl: string;
+}
+
+/**
+ * The services of the agent's own configuration, otherwise those that the host names for its site, then the built-in
+ * ones. Whoever delivers collateral cannot forge it.
+ */
+export function siteServices(
+  core: Pick<AgentCore, 'pccsUrls' | 'amdKdsUrl'>,
+  sys: Pick<SysConfig, 'pccsUrl' | 'amdKdsUrl'>,
+  log: Log,
+): SiteServices {
+  const usable = (url: string): readonly string[] => {
+    if (url === '') return [];
+    if (URL.canParse(url) && /^https?:$/.test(new URL(url).protocol)) return [url];
+    log.warn(
+      { url },
+      'the system configuration names a collateral service that is no http or https URL: it is not used',
+    );
+    return [];
+  };
+  const [amdKdsUrl = DEFAULT_AMD_KDS_URL] = core.amdKdsUrl === '' ? usable(sys.amdKdsUrl) : [core.amdKdsUrl];
+  return {
+    pccsUrls: core.pccsUrls.length > 0 ? core.pccsUrls : [...usable(sys.pccsUrl), DEFAULT_PCCS_URL],
+    amdKdsUrl,
+  };
+}

@@ -1,0 +1,35 @@
+import { setTimeout as delay } from 'node:timers/promises';
+import { DstackError } from '../../lib/errors/base.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+
+/** Milliseconds before the second attempt; each further pause is twice as long. */
+const FIRST_PAUSE_MS = 1_000;
+const LONGEST_PAUSE_MS = 60_000;
+
+export interface KeyAttempts {
+  /** Called after each failed attempt; the next one follows in `pauseMs` milliseconds. */
+  readonly onFailure: (error: unknown, pauseMs: number) => void;
+  /** Ends the attempts. */
+  readonly signal: AbortSignal;
+}
+
+/**
+ * Repeats `obtain` until it succeeds: a KMS that is away comes back, and an application that it refuses may be
+ * registered later. Pauses differ by chance, so that the machines of a site do not all ask at the same moment.
+ * @throws ConfigError and mistakes in this program, which stay as they are; the reason of `signal`
+ */
+export async function untilKeysCome<T>(obtain: () => Promise<T>, { onFailure, signal }: KeyAttempts): Promise<T> {
+  for (let longest = FIRST_PAUSE_MS; ; longest = Math.min(2 * longest, LONGEST_PAUSE_MS)) {
+    try {
+      const keys = await obtain();
+      signal.throwIfAborted();
+      return keys;
+    } catch (error) {
+      signal.throwIfAborted();
+      if (!(error instanceof DstackError) || error instanceof ConfigError) throw error;
+      const pauseMs = Math.round(longest * (0.5 + Math.random() / 2));
+      onFailure(error, pauseMs);
+      await delay(pauseMs, undefined, { signal });
+    }
+  }
+}

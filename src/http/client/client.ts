@@ -1,0 +1,191 @@
+import { EventEmitter } from 'node:events';
+import { Readable } from 'node:stream';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { retryAfterMs } from '../../lib/encoding/retry-after.js';
+import { BodyTooLarge, boundedBytes } from './bounded-body.js';
+import { defaultRoute } from './route.js';
+import type { OpenTransport } from './transport.js';
+import type { ConnectionPool } from './connection-pool.js';
+import { NoAnswer, noAnswer, TimedOut } from './failures.js';
+import { cancelled, HostQueue } from './host-queue.js';
+import { onAbort } from './on-abort.js';
+import { pauseAfter } from './rate-limit.js';
+
+const HOSTS = { capacity: 256, maxKeyLength: 300 };
+const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308]);
+const MAX_REDIRECTS = 5;
+
+export interface HttpRequest {
+  /** Sent with POST; without a body the method is GET. */
+  readonly body?: string | Uint8Array | null | undefined;
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  /** Milliseconds for the whole call: queue, connection, retries and response. With `rateLimit`, for each attempt. */
+  readonly timeoutMs: number;
+  /** Milliseconds for which a streamed body may stall; by default for ever. */
+  readonly idleMs?: number;
+  /** Any of them cancels the request. */
+  readonly signals?: readonly AbortSignal[];
+  /** Asked before each repetition, for callers that count requests or repeat them by themselves. */
+  readonly mayRepeat?: () => boolean;
+  /** For hosts that limit by client address: a 429, or a 503 with `Retry-After`, pauses all requests to the host. */
+  readonly rateLimit?: {
+    /** Milliseconds within which attempts may start; 0 fails at once while the host is paused. */
+    readonly waitMs: number;
+    /** Whom the request is for: lanes take turns. Requests without one go first. */
+    readonly lane?: string | null;
+  };
+}
+
+export interface HttpResponse<Body = Buffer> {
+  readonly status: number;
+  /** Names in lower case; headers that were sent more than once are left out. */
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: Body;
+}
+
+type ReadBody<Body> = (body: Readable) => Body | Promise<Body>;
+
+/**
+ * The outbound HTTP client. It repeats a request that met a rate limit while the pause fits the deadline. Every status
+ * is a response; when retries run out, the last response is returned.
+ */
+export class HttpClient {
+  readonly #openTransport: OpenTransport | undefined;
+  readonly #queues = new BoundedMap<HostQueue>(HOSTS);
+  #pool: ConnectionPool | null = null;
+
+  /** @param openTransport opens the connections; by default as `HTTPS_PROXY` and `NO_PROXY` say */
+  constructor(openTransport: OpenTransport | undefined = defaultRoute()) {
+    this.#openTransport = openTransport;
+  }
+
+  /**
+   * The whole response. Redirects are not followed.
+   * @throws NoAnswer, HostBusy, BodyTooLarge
+   */
+  request(url: string, request: HttpRequest & { readonly maxBytes: number }): Promise<HttpResponse> {
+    return this.#send(url, request, (body) => boundedBytes(body, request.maxBytes));
+  }
+
+  /**
+   * A response whose body the caller reads, bounds or destroys. The deadline ends with the headers; signals still apply.
+   * @throws NoAnswer, HostBusy
+   */
+  stream(url: string, request: HttpRequest): Promise<HttpResponse<Readable>> {
+    return this.#send(url, request, (body) => {
+      const forget = onAbort(request.signals ?? [], () => body.destroy(cancelled()));
+      // A body that is destroyed unread emits an error.
+      return body.on('error', () => undefined).once('close', forget);
+    });
+  }
+
+  /** As `stream`, following redirects. Only for public files whose content the caller verifies. */
+  async download(url: string, request: Pick<HttpRequest, 'timeoutMs' | 'signals'>): Promise<HttpResponse<Readable>> {
+    for (let at = url, redirects = 0; ; redirects++) {
+      const response = await this.stream(at, { ...request, idleMs: request.timeoutMs });
+      const { location } = response.headers;
+      if (!REDIRECTS.has(response.status) || location === undefined || redirects === MAX_REDIRECTS) return response;
+      response.body.destroy();
+      at = new URL(location, at).href;
+    }
+  }
+
+  /** Closes the connections. Idle ones do not keep a process alive. */
+  async close(): Promise<void> {
+    await this.#pool?.destroy();
+  }
+
+  async #send<Body>(address: string, request: HttpRequest, read: ReadBody<Body>): Promise<HttpResponse<Body>> {
+    const { timeoutMs, rateLimit, signals = [] } = request;
+    const url = parseUrl(address);
+    const pool = this.#pool ?? (await this.#loadPool());
+    const queue = this.#queues.getOrCreate(url.origin.slice(0, HOSTS.maxKeyLength), () => new HostQueue());
+    const notAfter = performance.now() + (rateLimit?.waitMs ?? timeoutMs);
+    for (let attempt = 1, notBefore = 0; ; attempt++) {
+      // A request that is repeated has waited for its turn already.
+      await queue.enter({ notBefore, notAfter, signals, lane: attempt === 1 ? (rateLimit?.lane ?? null) : null });
+      try {
+        const leftMs = rateLimit === undefined ? Math.ceil(notAfter - performance.now()) : timeoutMs;
+        const response = await withDeadline(leftMs, request, (signal) => exchange(pool, url, request, signal, read));
+        const pauseMs = pauseAfter(response.status, retryAfterMs(response.headers, Date.now()), attempt);
+        if (pauseMs === null) return response;
+        notBefore = performance.now() + pauseMs;
+        if (rateLimit !== undefined) queue.pause(pauseMs);
+        if (notBefore >= notAfter || request.mayRepeat?.() === false) return response;
+        if (response.body instanceof Readable) response.body.destroy();
+      } finally {
+        queue.leave();
+      }
+    }
+  }
+
+  async #loadPool(): Promise<ConnectionPool> {
+    try {
+      const { connectionPool } = await import('./connection-pool.js');
+      return (this.#pool ??= connectionPool(this.#openTransport));
+    } catch (cause) {
+      throw noAnswer(cause);
+    }
+  }
+}
+
+/** Node's own error would carry the URL, which may hold a token. */
+function parseUrl(address: string): URL {
+  try {
+    return new URL(address);
+  } catch {
+    throw new NoAnswer('the address is not a URL');
+  }
+}
+
+async function exchange<Body>(
+  pool: ConnectionPool,
+  { origin, pathname, search }: URL,
+  { body = null, headers = {}, idleMs: bodyTimeout = 0 }: HttpRequest,
+  signal: EventEmitter,
+  read: ReadBody<Body>,
+): Promise<HttpResponse<Body>> {
+  try {
+    const method = body === null ? 'GET' : 'POST';
+    const response = await pool.request({
+      origin,
+      path: pathname + search,
+      method,
+      headers,
+      body,
+      signal,
+      bodyTimeout,
+    });
+    const single = Object.entries(response.headers).filter(
+      (pair): pair is [string, string] => typeof pair[1] === 'string',
+    );
+    return { status: response.statusCode, headers: Object.fromEntries(single), body: await read(response.body) };
+  } catch (cause) {
+    throw cause instanceof BodyTooLarge ? cause : noAnswer(cause);
+  }
+}
+
+/** Rejects without waiting for `work`: undici ignores an abort until its connection is open. */
+function withDeadline<T>(
+  leftMs: number,
+  { timeoutMs, signals = [] }: HttpRequest,
+  work: (signal: EventEmitter) => Promise<T>,
+): Promise<T> {
+  if (signals.some(({ aborted }) => aborted)) return Promise.reject(cancelled());
+  return new Promise((resolve, reject) => {
+    // undici takes an emitter as a signal, which is much cheaper to make than an AbortController.
+    const signal = new EventEmitter();
+    const cleanUp = (): void => {
+      clearTimeout(timer);
+      forget();
+    };
+    const stop = (error: NoAnswer): void => {
+      cleanUp();
+      reject(error);
+      signal.emit('abort');
+    };
+    const timer = setTimeout(() => stop(new TimedOut(`no answer within ${timeoutMs} ms`)), Math.max(1, leftMs));
+    const forget = onAbort(signals, () => stop(cancelled()));
+    void work(signal).then(resolve, reject).then(cleanUp);
+  });
+}

@@ -1,0 +1,15 @@
+import { backoff, type BackoffRange } from '../../lib/async/timing.js';
+
+/** The least pause before a retry, in milliseconds. */
+const PAUSE: BackoffRange = { first: 250, most: 10_000 };
+
+/**
+ * Milliseconds until a refused request may be repeated; null when its response is final. A 429 need not say how long
+ * to wait (RFC 6585 section 4). A 503 that does not say so is an outage.
+ * @param toldMs from `Retry-After`
+ * @param attempt 1 for the first
+ */
+export function pauseAfter(status: number, toldMs: number | null, attempt: number): number | null {
+  if (status !== 429 && (status !== 503 || toldMs === null)) return null;
+  return Math.max(toldMs ?? 0, backoff(attempt, PAUSE, Math.random));
+}

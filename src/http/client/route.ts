@@ -1,0 +1,52 @@
+import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import type { Log } from '../../lib/log/log.js';
+import { vsockConnector } from '../../native/vsock-connector.js';
+import { openTunnels } from './tunnel.js';
+import { type Environment, proxyOfEnvironment } from './environment.js';
+import type { OpenTransport } from './transport.js';
+
+/** The proxy that a program names; null for none. @throws ConfigError CONFIG_INVALID */
+export function namedProxy(address: string | undefined): ProxyAddress | null {
+  if (address === undefined) return null;
+  try {
+    return parseProxyAddress(address);
+  } catch (cause) {
+    throw new ConfigError('CONFIG_INVALID', 'proxy is not an address', { cause });
+  }
+}
+
+/**
+ * How connections leave this machine: through the configured proxy, else through that of the environment.
+ * @returns undefined for plain TCP
+ */
+export function proxyRoute(configured: ProxyAddress | null, environment: Environment): OpenTransport | undefined {
+  if (configured !== null) return openTunnels(configured, vsockConnector);
+  const found = proxyOfEnvironment(environment);
+  if (found === null) return undefined;
+  const open = openTunnels(found.address, vsockConnector);
+  return async (to, signal) => (found.bypasses(to) ? null : open(to, signal));
+}
+
+/**
+ * The route of every connection that is not given one, so that none can forget the proxy. A proxy on another machine
+ * cannot reach this machine's loopback addresses, and is not asked to.
+ */
+export function defaultRoute(environment: Environment = process.env): OpenTransport | undefined {
+  const route = proxyRoute(null, environment);
+  const proxy = proxyOfEnvironment(environment)?.address;
+  if (route === undefined || proxy?.kind !== 'tcp' || LOOPBACK.test(proxy.host)) return route;
+  return async (to, signal) => (LOOPBACK.test(to.host) ? null : route(to, signal));
+}
+
+const LOOPBACK = /^(localhost|127(\.\d+){3}|::1)$/;
+
+/** Says at the start of a service whether the environment names a proxy. Never logs its password. */
+export function logEnvironmentProxy(environment: Environment, log: Log): void {
+  const proxy = proxyOfEnvironment(environment, (variable) =>
+    log.warn({}, `${variable} is ignored: a proxy must be http://host:port, vsock://cid:port or unix:/path`),
+  );
+  if (proxy === null) return;
+  const address = { ...proxy.address, authorization: undefined };
+  log.info({ proxy: address }, 'outbound HTTPS goes through a proxy, except to the hosts in NO_PROXY');
+}

@@ -1,0 +1,140 @@
+// Requests whose caller needs the connection itself: RA-TLS judges its certificate and binds evidence to its session.
+// They use node:http, so an agent gets its keys without loading undici.
+import { once } from 'node:events';
+import { request as httpRequest } from 'node:http';
+import { connect as netConnect, isIP, type Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
+import { type ConnectionOptions, connect as tlsConnect, TLSSocket } from 'node:tls';
+import { urlToHttpOptions } from 'node:url';
+import { retryAfterMs } from '../../lib/encoding/retry-after.js';
+import { boundedBytes } from './bounded-body.js';
+import { defaultRoute } from './route.js';
+import { destinationOf, EACH_ADDRESS } from './transport.js';
+
+export interface UnpooledRequest {
+  /** Sent with POST; null for GET. */
+  readonly body: string | null;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly maxBytes: number;
+  /** Has the deadline. */
+  readonly signal: AbortSignal;
+}
+
+export interface UnpooledResponse {
+  readonly status: number;
+  readonly body: Buffer;
+  /** From `Retry-After`, if the server sent it. */
+  readonly retryAfterMs?: number;
+  /** The header `Date`, if the server sent it. */
+  readonly date?: string;
+}
+
+/** The TLS option for SNI, by which gateways route. RFC 6066 allows neither an IP address nor a trailing dot. */
+export function serverName(host: string): { readonly servername?: string } {
+  return isIP(host) === 0 ? { servername: host.replace(/\.$/, '') } : {};
+}
+
+/**
+ * One request on the given connection.
+ * @throws BodyTooLarge, errors of the connection
+ */
+export function requestOver(
+  connection: Duplex,
+  url: URL,
+  { body, headers, maxBytes, signal }: UnpooledRequest,
+): Promise<UnpooledResponse> {
+  return new Promise((resolve, reject) => {
+    const { path, auth } = urlToHttpOptions(url);
+    const request = httpRequest({
+      createConnection: () => connection,
+      method: body === null ? 'GET' : 'POST',
+      path,
+      auth,
+      headers: { Host: url.host, ...headers },
+      signal,
+    });
+    // There is no other event when the server changes to another protocol.
+    const closed = (): void => reject(new Error('the connection ended'));
+    request.on('error', reject).once('close', closed);
+    request.once('response', (response) => {
+      request.off('close', closed);
+      const { 'retry-after': after = '', date = '' } = response.headers;
+      const pause = retryAfterMs({ 'retry-after': after, date });
+      const head = { status: response.statusCode ?? 0, ...(pause === null ? {} : { retryAfterMs: pause }) };
+      resolve(
+        boundedBytes(response, maxBytes).then((bytes) => ({ ...head, ...(date === '' ? {} : { date }), body: bytes })),
+      );
+    });
+    request.end(body ?? '');
+  });
+}
+
+/**
+ * One request on a new connection. The server's certificate (DER; null without TLS) is returned, not verified.
+ * @param socketPath a unix socket to use in place of the URL's host
+ * @throws as `requestOver`
+ */
+export async function requestUnverified(
+  url: URL,
+  request: UnpooledRequest,
+  socketPath: string | null = null,
+): Promise<UnpooledResponse & { readonly certificate: Uint8Array | null }> {
+  const socket = await connect(url, socketPath, request.signal);
+  let certificate: Uint8Array | null = null;
+  if (socket instanceof TLSSocket)
+    socket.once('secureConnect', () => (certificate = Uint8Array.from(socket.getPeerCertificate().raw ?? [])));
+  try {
+    return { ...(await requestOver(socket, url, request)), certificate };
+  } finally {
+    socket.destroy();
+  }
+}
+
+/** The CAs and the name check that authenticate a server. */
+export type ServerAuthority = Required<Pick<ConnectionOptions, 'ca' | 'checkServerIdentity'>>;
+
+/** The server's certificate was refused, and nothing was sent. */
+export class ServerNotTrusted extends Error {}
+
+/**
+ * One request on a new connection to an https URL, which is sent only after the server's certificate has verified.
+ * @throws ServerNotTrusted; as `requestOver`
+ */
+export async function requestVerified(
+  url: URL,
+  request: UnpooledRequest,
+  authority: ServerAuthority,
+): Promise<UnpooledResponse> {
+  const socket = await connect(url, null, request.signal, authority);
+  try {
+    await once(socket, 'secureConnect', { signal: request.signal });
+    if (!(socket instanceof TLSSocket)) throw new TypeError('the URL must begin with https://');
+    if (!socket.authorized) throw new ServerNotTrusted(String(socket.authorizationError));
+    return await requestOver(socket, url, request);
+  } finally {
+    socket.destroy();
+  }
+}
+
+async function connect(
+  url: URL,
+  path: string | null,
+  signal: AbortSignal,
+  authority?: ServerAuthority,
+): Promise<Socket> {
+  if (!/^https?:$/.test(url.protocol)) throw new TypeError('the URL must begin with http:// or https://');
+  const to = destinationOf(url);
+  const tunnel = path === null ? await defaultRoute()?.(to, signal) : null;
+  const address = path === null ? { host: to.host, port: to.port, ...EACH_ADDRESS } : { path };
+  const socket =
+    to.scheme === 'http'
+      ? (tunnel ?? netConnect(address))
+      : tlsConnect({
+          ...(tunnel ? { socket: tunnel, host: to.host } : address),
+          ...serverName(to.host),
+          ...authority,
+          rejectUnauthorized: false,
+        });
+  // The request reports errors; one that comes before or after it must not end the process.
+  return socket.on('error', () => undefined);
+}

@@ -1,0 +1,8 @@
+import type { EvidenceOptions } from '../attestation/evidence/evidence-source.js';
+import { fairnessKey } from './caller/peer-key.js';
+import type { CallContext } from './method.js';
+
+/** Evidence made for a caller: it queues by the caller's fairness key, and ends with its deadline or connection. */
+export function evidenceOptions({ caller, signal, waitMs }: CallContext): EvidenceOptions {
+  return { signal, requester: { fairnessKey: fairnessKey(caller.peer), waitMs } };
+}

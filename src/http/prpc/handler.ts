@@ -1,0 +1,192 @@
+import type { DescMessage, MessageInitShape, MessageShape } from '@bufbuild/protobuf';
+import { create, toBinary } from '@bufbuild/protobuf';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
+import type { ServiceCode } from '../../lib/errors/service-error.js';
+import type { BodyLimits } from '../body.js';
+import { NO_BODY, readBody } from '../body.js';
+import type { Call } from '../call.js';
+import { headerValue } from '../exchange.js';
+import type { Exchange } from '../exchange.js';
+import type { PrpcMount } from '../handler-options.js';
+import { encodeOnce } from '../large-answers.js';
+import type { MethodBinding } from '../method.js';
+import type { Pipeline } from '../pipeline.js';
+import { decodeBody, decodeQuery } from './decode-request.js';
+import { encodePrpcErrorBinary, encodePrpcErrorJson } from './encode-error.js';
+import { asciiJsonString, encodePrpcJson } from './encode-json.js';
+import { prpcMethodName } from './method-name.js';
+import { methodTable } from './method-table.js';
+import type { PrpcEntry, PrpcStatuses, PrpcTable } from './method-table.js';
+import { encodingOf, prpcMode } from './mode.js';
+import type { PrpcEncoding, PrpcMode } from './mode.js';
+import type { Responder } from '../respond.js';
+import { checkGetBody } from '../unread-data.js';
+
+const JSON_TYPE = 'application/json';
+const BINARY_TYPE = 'application/octet-stream';
+
+/** Procedure name in audit records and metrics for calls to unknown methods; the requested name is not recorded. */
+const UNKNOWN_PROCEDURE = 'prpc/unknown';
+
+/** The prpc dialect: `<mount>/[Prefix.]Method`, JSON with hex bytes or plain protobuf (spec/prpc.md). */
+export class PrpcDoor {
+  readonly #pipeline: Pipeline;
+  readonly #responder: Responder;
+  readonly #limits: BodyLimits;
+  /** Tables by path up to the last slash (`` for the mount `/`). */
+  readonly #tables: ReadonlyMap<string, PrpcTable>;
+
+  constructor(
+    pipeline: Pipeline,
+    responder: Responder,
+    limits: BodyLimits,
+    mounts: readonly PrpcMount[],
+    bindings: readonly MethodBinding[],
+  ) {
+    this.#pipeline = pipeline;
+    this.#responder = responder;
+    this.#limits = limits;
+    this.#tables = new Map(
+      mounts.map((mount) => [mount.mount === '/' ? '' : mount.mount, methodTable(mount, bindings, limits.size)]),
+    );
+    if (this.#tables.size < mounts.length) throw new TypeError('two services are mounted on one path');
+  }
+
+  /** Answers the request if its path and verb are an RPC route here; otherwise returns false and does nothing. */
+  serve(exchange: Exchange): boolean {
+    const verb = exchange.request.method;
+    if (verb !== 'POST' && verb !== 'GET' && verb !== 'HEAD') return false;
+    const { path, query } = exchange.target;
+    const slash = path.lastIndexOf('/');
+    const table = this.#tables.get(path.slice(0, slash));
+    if (table === undefined || slash < 0) return false;
+    const name = prpcMethodName(path.slice(slash + 1), table.trimPrefix);
+    if (name === null) return false;
+    const mode = prpcMode(verb, query, headerValue(exchange.request, 'content-type'));
+    const entry = table.entries.get(name);
+    if (entry === undefined) this.#unknown(exchange, name, mode.dispatch, table.statuses);
+    else this.#call(exchange, entry, verb, mode);
+    return true;
+  }
+
+  #unknown(exchange: Exchange, name: string, encoding: PrpcEncoding, statuses: PrpcStatuses): void {
+    const call = this.#pipeline.open(UNKNOWN_PROCEDURE, 'prpc', exchange.connection, exchange.response);
+    this.#fail(exchange, call, new ServiceError('NOT_FOUND', `Service not found: ${name}`), encoding, statuses);
+  }
+
+  #call(exchange: Exchange, entry: PrpcEntry, verb: string, mode: PrpcMode): void {
+    const { request, target } = exchange;
+    const call = this.#pipeline.open(entry.procedure, 'prpc', exchange.connection, exchange.response);
+    if (entry.postOnly && verb !== 'POST') {
+      this.#fail(
+        exchange,
+        call,
+        invalidArgument(`${entry.method.name} takes POST only`),
+        mode.dispatch,
+        entry.statuses,
+      );
+      return;
+    }
+    const { fields } = entry.method.input;
+    const arrived = (body: Uint8Array): void => {
+      const encoding = encodingOf(mode, body);
+      this.#dispatch(exchange, entry, call, encoding, () => {
+        if (verb !== 'POST') {
+          const parameters = fields.map(({ name }) => name);
+          if (body.length > 0) checkGetBody(body, parameters);
+          return decodeQuery(entry, target.query);
+        }
+        const message = decodeBody(entry, mode, encoding, body);
+        entry.unread.checkPostQuery(message, target.query);
+        return message;
+      });
+    };
+    const fail = (error: unknown): void => this.#fail(exchange, call, error, mode.beforeDispatch, entry.statuses);
+    const read = (): void => {
+      if (verb !== 'POST' && fields.length === 0) arrived(NO_BODY);
+      else readBody(request, call, entry.maxBody, this.#limits, arrived, fail);
+    };
+    this.#pipeline.admit(call, read, (error, stage) => {
+      this.#fail(exchange, call, error, stage === 'evidence' ? mode.beforeDispatch : mode.dispatch, entry.statuses);
+    });
+  }
+
+  #dispatch(
+    exchange: Exchange,
+    entry: PrpcEntry,
+    call: Call,
+    encoding: PrpcEncoding,
+    decode: () => MessageShape<DescMessage>,
+  ): void {
+    this.#pipeline.perform(
+      call,
+      () => entry.handler(decode(), call),
+      null,
+      (answer) => {
+        try {
+          this.#answer(exchange, entry, call, encoding, answer);
+        } catch (error) {
+          this.#fail(exchange, call, error, encoding, entry.statuses);
+        }
+      },
+      (error) => this.#fail(exchange, call, error, encoding, entry.statuses),
+    );
+  }
+
+  #answer(
+    exchange: Exchange,
+    entry: PrpcEntry,
+    call: Call,
+    encoding: PrpcEncoding,
+    answer: MessageInitShape<DescMessage>,
+  ): void {
+    const { output } = entry.method;
+    if (entry.rawBody !== null && wantsRawBody(exchange)) {
+      const raw = entry.rawBody(create(output, answer) as never);
+      this.#pipeline.settle(call, null);
+      this.#responder.send(exchange, 200, BINARY_TYPE, raw);
+      return;
+    }
+    const more = exchange.request.method === 'POST' ? null : entry.moreForGet;
+    const body =
+      encoding === 'json'
+        ? encodeOnce(output, more === null ? 'prpc' : entry.procedure, answer, () => jsonOf(output, more, answer))
+        : encodeOnce(output, 'proto', answer, () => toBinary(output, create(output, answer)));
+    this.#pipeline.settle(call, null);
+    this.#responder.send(exchange, 200, encoding === 'json' ? JSON_TYPE : BINARY_TYPE, body);
+  }
+
+  #fail(exchange: Exchange, call: Call, error: unknown, encoding: PrpcEncoding, statuses: PrpcStatuses): void {
+    const wire = this.#pipeline.settle(call, error);
+    if (wire === null) return;
+    const status = statuses[wire.code] ?? 400;
+    if (encoding === 'json')
+      this.#responder.send(exchange, status, JSON_TYPE, encodePrpcErrorJson(wire.message, wire.code));
+    else
+      this.#responder.send(exchange, status, BINARY_TYPE, encodePrpcErrorBinary(wire.message, binaryCode(wire.code)));
+  }
+}
+
+function jsonOf(
+  output: DescMessage,
+  moreForGet: PrpcEntry['moreForGet'],
+  answer: MessageInitShape<DescMessage>,
+): string {
+  const json = encodePrpcJson(output, answer);
+  if (moreForGet === null) return json;
+  const more = Object.entries(moreForGet(create(output, answer) as never));
+  return `${json.slice(0, -1)}${more.map(([name, text]) => `,"${name}":${asciiJsonString(text)}`).join('')}}`;
+}
+
+/** An unknown method is answered in protobuf without a code, so that the bytes equal those of the existing services. */
+function binaryCode(code: ServiceCode): ServiceCode | null {
+  return code === 'NOT_FOUND' ? null : code;
+}
+
+/** True only when Accept names application/octet-stream: most clients accept anything. */
+function wantsRawBody(exchange: Exchange): boolean {
+  const accept = headerValue(exchange.request, 'accept');
+  return (
+    accept !== null && accept.split(',').some((item) => (item.split(';')[0] ?? '').trim().toLowerCase() === BINARY_TYPE)
+  );
+}

@@ -1,0 +1,38 @@
+import type { Readable } from 'node:stream';
+import type { CallContext } from '../method.js';
+
+/** A request to a documented plain URL. */
+export interface PlainRequest {
+  readonly method: string;
+  /** Path without query. */
+  readonly path: string;
+  readonly query: URLSearchParams;
+  /** As in `Exchange`. */
+  readonly scopes: ReadonlySet<string> | null;
+  readonly call: CallContext;
+}
+
+export interface PlainAnswer {
+  readonly status: number;
+  readonly contentType: string;
+  /** A stream is sent as it comes, and destroyed when the client leaves. */
+  readonly body: string | Uint8Array | Readable;
+  readonly headers?: Readonly<Record<string, string>>;
+  /** Runs once the answer has been handed to the kernel; `/finish` uses it to switch listeners after answering. */
+  readonly afterSent?: () => void;
+}
+
+/** A documented plain URL; errors thrown by `handle` go through the same error map as every other door. */
+export interface PlainRoute {
+  /** Name in the access table, audit records and metrics, e.g. `plain/GetQuote`. */
+  readonly procedure: string;
+  readonly verb: 'GET';
+  readonly path: string;
+  /** `path` ends in a slash, and one more segment follows. */
+  readonly withName?: true;
+  /** The parameters that it reads from the query. A request that has data in its body instead is refused. */
+  readonly parameters?: readonly string[];
+  /** Leaves a request to the prpc door when it returns true, e.g. for `?encoding=hex`. */
+  readonly declines?: (query: URLSearchParams) => boolean;
+  readonly handle: (request: PlainRequest) => PlainAnswer | Promise<PlainAnswer>;
+}

@@ -1,0 +1,80 @@
+import { existsSync } from 'node:fs';
+import { isJsonObject } from '../lib/encoding/json-fields.js';
+import { parseBoundedJson } from '../lib/encoding/json-limits.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
+import { networkError, TimedOut } from '../http/client/failures.js';
+import { httpPlace } from '../http/client/http-place.js';
+import type { VsockConnector } from '../http/client/transport.js';
+
+/** Bytes: an attestation in hex and the other fields of an answer. */
+const MAX_ANSWER_BYTES = 2 * 1024 * 1024;
+
+/** Milliseconds for one call. The hardware needs about a second for a quote, and a busy machine several. */
+const CALL_MS = 60_000;
+
+const SOCKETS = ['/var/run/dstack/dstack.sock', '/var/run/dstack.sock'] as const;
+
+/** Where the guest agent of this machine usually listens (spec/kms.md section 2). */
+export function defaultAgentAddress(): string {
+  return `unix:${SOCKETS.find((path) => existsSync(path)) ?? SOCKETS[0]}`;
+}
+
+/** One JSON call in the prpc dialect. @throws EvidenceSourceError */
+export type AgentCall = (
+  method: string,
+  message: Readonly<Record<string, string>>,
+  signal?: AbortSignal,
+) => Promise<Readonly<Record<string, unknown>>>;
+
+/**
+ * A guest agent at `unix:<path>`, `http://host[:port]` or `vsock://<cid>:<port>[/prefix]` (spec/prpc.md section 14).
+ * @param connectVsock null: vsock addresses are refused
+ * @throws TypeError for another kind of address
+ */
+export function createAgentCall(address: string, connectVsock: VsockConnector | null = null): AgentCall {
+  const { origin, http } = httpPlace(address, connectVsock);
+  return async (method, message, signal) => {
+    try {
+      const answer = await http.request(`${origin}/${method}?json`, {
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify(message),
+        timeoutMs: CALL_MS,
+        maxBytes: MAX_ANSWER_BYTES,
+        signals: signal === undefined ? [] : [signal],
+      });
+      return parse(method, answer.status, answer.body.toString());
+    } catch (cause) {
+      throw asSourceError(cause, address);
+    }
+  };
+}
+
+function parse(method: string, status: number, text: string): Readonly<Record<string, unknown>> {
+  let value: unknown;
+  try {
+    value = parseBoundedJson(text);
+  } catch (cause) {
+    throw new EvidenceSourceError('DEVICE_FAILED', `guest agent answered ${method} with status ${status} and no JSON`, {
+      cause,
+    });
+  }
+  if (!isJsonObject(value))
+    throw new EvidenceSourceError('DEVICE_FAILED', `guest agent answered ${method} with no object`);
+  if (value['code'] === 'RESOURCE_EXHAUSTED')
+    throw new EvidenceSourceError('DEVICE_BUSY', `the guest agent has no turn left for ${method}`);
+  if (status !== 200)
+    throw new EvidenceSourceError(
+      'DEVICE_FAILED',
+      `guest agent refused ${method}: ${String(value['error']).slice(0, 512)}`,
+    );
+  return value;
+}
+
+function asSourceError(cause: unknown, address: string): EvidenceSourceError {
+  if (cause instanceof EvidenceSourceError) return cause;
+  if (cause instanceof TimedOut)
+    return new EvidenceSourceError('DEVICE_TIMEOUT', `guest agent at ${address} did not answer in ${CALL_MS} ms`);
+  return new EvidenceSourceError('DEVICE_ABSENT', `guest agent at ${address} cannot be reached`, {
+    cause: networkError(cause),
+  });
+}

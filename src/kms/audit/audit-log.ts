@@ -1,0 +1,286 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { hex } from '../../lib/encoding/hex.js';
+import { AuditLogError } from '../../lib/errors/audit-log-error.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import type { BackupRecord } from '../backup/create-backup.js';
+import type { BackupPolicy } from '../backup/holders.js';
+import type { AuditKeys, LogCheckpoint } from '../log-checkpoint.js';
+import type { Release, ReleaseLog } from '../release-log.js';
+import { type Batch, batchAfter, CHECKPOINT_RECORDS, timeMember } from './batch.js';
+import { type ChainEnd, NO_RECORDS } from './chain.js';
+import { LastRoom } from './last-room.js';
+import type { RecordStore } from './record-store.js';
+import { releaseMembers } from './release-members.js';
+
+/** Bytes written at once, unless a single record is longer. */
+const MAX_WRITE = 256 * 1024;
+/** Milliseconds after which a checkpoint follows when there are new records. */
+const CHECKPOINT_MS = 60_000;
+/** Milliseconds between two looks at what is not in order. */
+const TEND_MS = 5_000;
+/** Milliseconds for which releases are refused at once after a failure, so that a broken disk is not tried for each. */
+const PAUSE_MS = 1_000;
+
+export interface AuditLogOptions {
+  readonly store: RecordStore;
+  readonly keys: AuditKeys;
+  /** secp256k1 root public key, hex. */
+  readonly root: string;
+  /** Recorded at every start; null or missing when backups are off. */
+  readonly backup?: BackupPolicy | null;
+  /** Recorded at every start: the logs of other root epochs in this directory, so that none can vanish unnoticed. */
+  readonly otherLogs?: readonly { readonly epoch: number; readonly log: string }[];
+  readonly random: (length: number) => Uint8Array;
+  readonly log: ProcessLog;
+}
+
+/** The part of the process's logger that is used here. */
+export interface ProcessLog {
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+  error(fields: object, message: string): void;
+}
+
+interface Waiting {
+  /** Members of the record, JSON without braces. */
+  readonly members: string;
+  /** True when a checkpoint must follow in the same write. */
+  readonly sign?: boolean;
+  readonly done: () => void;
+  readonly failed: (error: unknown) => void;
+}
+
+/**
+ * The hash-chained log of everything released. Records that come while others are being written are written together
+ * after them, so a burst of callers shares one sync.
+ */
+export class AuditLog implements ReleaseLog {
+  readonly #options: AuditLogOptions;
+  #waiting: Waiting[] = [];
+  #writing: Promise<void> | null = null;
+  /** Name of the log; "" until it was opened. */
+  #name = '';
+  #end: ChainEnd = NO_RECORDS;
+  /** Members of the record that says how the log was found; null once it is written. */
+  #start: string | null = null;
+  #failure: { readonly error: unknown; readonly at: number } | null = null;
+  #nextProblem: string | null = null;
+  #freeBytes: number | null = null;
+  readonly #lastRoom = new LastRoom();
+  /** The last one written. */
+  #checkpoint: LogCheckpoint | null = null;
+  #signedAt = 0;
+  #mustSign = false;
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(options: AuditLogOptions) {
+    this.#options = options;
+  }
+
+  /** Opens the log. When that fails, it is said, and tried again while the KMS runs. */
+  async start(): Promise<void> {
+    this.#timer = setInterval(() => this.#tend(), TEND_MS).unref();
+    await this.#sign();
+    this.#tend();
+  }
+
+  append(release: Release): Promise<void> {
+    return this.#append(releaseMembers(release, this.#options.keys), release.admission.bootInfo.appId);
+  }
+
+  appendBackup(peer: string, backup: BackupRecord): Promise<void> {
+    return this.#append({ release: 'CreateBackup', peer, backup }, '');
+  }
+
+  #append(record: object, appId: string): Promise<void> {
+    const failure = this.#failure;
+    if (failure !== null && performance.now() - failure.at < PAUSE_MS) return Promise.reject(refusal(failure.error));
+    const members = `${timeMember()},${JSON.stringify(record).slice(1, -1)}`;
+    if (this.#nextProblem !== null && !this.#lastRoom.admits(appId, members.length, this.#options.store.room))
+      return Promise.reject(
+        new ServiceError('RESOURCE_EXHAUSTED', 'the disk of the audit log is full, and what is left is for others'),
+      );
+    return new Promise((done, failed) => {
+      this.#waiting.push({ members, done, failed });
+      this.#writing ??= this.#writeAll();
+    });
+  }
+
+  /** Records an act of the KMS itself. Resolves when it is on the disk with a signature. */
+  appendSigned(record: object): Promise<void> {
+    const members = `${timeMember()},${JSON.stringify(record).slice(1, -1)}`;
+    return new Promise((done, failed) => {
+      this.#waiting.push({ members, sign: true, done, failed });
+      this.#writing ??= this.#writeAll();
+    });
+  }
+
+  /** Signed position of the log; null until it could be written. */
+  get checkpoint(): LogCheckpoint | null {
+    return this.#checkpoint;
+  }
+
+  /** Why nothing can be recorded now, and so nothing released; null when all is well. */
+  get problem(): string | null {
+    return this.#failure === null ? null : messageChain(this.#failure.error);
+  }
+
+  /** Why the next file cannot be allocated: releases will stop when the current one is full. */
+  get nextProblem(): string | null {
+    return this.#nextProblem;
+  }
+
+  /** Bytes left on the disk of the log, some seconds ago; null when that is not known. */
+  get freeBytes(): number | null {
+    return this.#freeBytes;
+  }
+
+  get count(): number {
+    return this.#end.count;
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.#timer);
+    if (this.#failure === null && this.#hasUnsigned) await this.#sign();
+    await this.#writing;
+    await this.#options.store.close();
+  }
+
+  /** True when there are records after the last checkpoint, which is itself a record. */
+  get #hasUnsigned(): boolean {
+    return this.#end.count > (this.#checkpoint?.count ?? 0) + 1;
+  }
+
+  async #sign(): Promise<void> {
+    this.#mustSign = true;
+    this.#writing ??= this.#writeAll();
+    await this.#writing;
+  }
+
+  /** Never rejects. */
+  async #writeAll(): Promise<void> {
+    while (this.#waiting.length > 0 || this.#mustSign) {
+      // Calls that arrived together reach the log in the same turn of the event loop.
+      await nextTurn();
+      const batch = this.#take();
+      this.#mustSign ||= batch.some(({ sign }) => sign === true);
+      try {
+        await this.#write(batch.map(({ members }) => members));
+        for (const { done } of batch) done();
+      } catch (error) {
+        this.#note(error);
+        for (const { failed } of [...batch, ...this.#waiting.splice(0)]) failed(refusal(error));
+        this.#mustSign = false;
+      }
+    }
+    this.#writing = null;
+  }
+
+  #take(): readonly Waiting[] {
+    let bytes = 0;
+    const first = this.#waiting.findIndex(({ members }) => (bytes += members.length) > MAX_WRITE);
+    return this.#waiting.splice(0, first === -1 ? this.#waiting.length : Math.max(1, first));
+  }
+
+  async #write(records: readonly string[]): Promise<void> {
+    const { store, log } = this.#options;
+    if (this.#name === '') await this.#open();
+    let batch = this.#batch(records);
+    const isFull = store.room <= 0 || (!store.isFresh && batch.bytes.length > store.room);
+    if (isFull) {
+      await store.startNext(this.#end);
+      batch = this.#batch(records);
+    }
+    await store.write(batch.bytes);
+    if (isFull) void this.#prepareNext();
+    this.#end = batch.end;
+    this.#start = null;
+    if (batch.checkpoint !== null) {
+      this.#checkpoint = batch.checkpoint;
+      this.#signedAt = performance.now();
+      this.#mustSign = false;
+    }
+    if (this.#failure !== null) log.info({}, 'the audit log can be written again, and keys are released');
+    this.#failure = null;
+  }
+
+  async #open(): Promise<void> {
+    const { store, log, random, otherLogs = [] } = this.#options;
+    const { log: name, end, cut, isDamaged } = await store.open();
+    let kept = '';
+    if (isDamaged) {
+      kept = await store.keepDamaged().catch(() => 'nowhere: it could not be copied');
+      log.error(
+        { records: end.count, cut, kept },
+        'the audit log is damaged after its last good record, and goes on there',
+      );
+    } else if (cut > 0)
+      log.warn(
+        { records: end.count, cut },
+        'the last write of the audit log was interrupted; what there is of it is cut off',
+      );
+    this.#start = `${timeMember()},"event":"start"${cut === 0 ? '' : `,"cut":${cut}`}${kept === '' ? '' : `,"kept":${JSON.stringify(kept)}`}`;
+    if (this.#options.backup) this.#start += `,"backup":${JSON.stringify(this.#options.backup)}`;
+    if (otherLogs.length > 0) this.#start += `,"otherLogs":${JSON.stringify(otherLogs)}`;
+    this.#end = end;
+    this.#name = name ?? hex(random(16));
+  }
+
+  #batch(records: readonly string[]): Batch {
+    const { store, keys, root } = this.#options;
+    const content = {
+      log: this.#name,
+      root,
+      isFirst: store.isFresh,
+      records: this.#start === null ? records : [this.#start, ...records],
+      signFrom: this.#mustSign || this.#checkpoint === null ? 0 : this.#checkpoint.count + CHECKPOINT_RECORDS + 1,
+    };
+    return batchAfter(this.#end, content, keys);
+  }
+
+  /** A checkpoint that is due, or another try after a failure; and the next file. */
+  #tend(): void {
+    if (this.#failure !== null || (this.#hasUnsigned && performance.now() - this.#signedAt >= CHECKPOINT_MS))
+      void this.#sign();
+    if (this.#name !== '') void this.#prepareNext();
+    void this.#options.store.freeBytes?.().then(
+      (bytes) => (this.#freeBytes = bytes),
+      () => (this.#freeBytes = null),
+    );
+  }
+
+  async #prepareNext(): Promise<void> {
+    const { store, log } = this.#options;
+    try {
+      await store.prepareNext();
+      if (this.#nextProblem !== null) log.info({}, 'the next file of the audit log is allocated');
+      this.#nextProblem = null;
+      this.#lastRoom.reset();
+    } catch (error) {
+      const text = messageChain(error);
+      if (this.#nextProblem === null)
+        log.error(
+          { error: text, roomBytes: store.room },
+          'the next file of the audit log cannot be allocated: no key is released any more when the current one is full',
+        );
+      this.#nextProblem = text;
+    }
+  }
+
+  #note(error: unknown): void {
+    if (this.#failure === null)
+      this.#options.log.error(
+        { error: messageChain(error) },
+        'the audit log cannot be written: no key and no certificate leaves this KMS until it can',
+      );
+    this.#failure = { error, at: performance.now() };
+  }
+}
+
+function refusal(error: unknown): ServiceError {
+  const cause = new AuditLogError('AUDIT_LOG_UNWRITABLE', 'no record', { cause: error });
+  return new ServiceError('NOT_READY', 'the audit log cannot be written, and nothing is released without a record', {
+    cause,
+  });
+}

@@ -1,0 +1,57 @@
+import type { AuditKeys, LogCheckpoint } from '../log-checkpoint.js';
+import { type ChainEnd, recordLine } from './chain.js';
+import { checkpointJson } from './read-checkpoint.js';
+import { FORMAT_VERSION, type SegmentHeader } from './segment.js';
+
+/** Records after which a checkpoint follows. */
+export const CHECKPOINT_RECORDS = 1_000;
+
+/** Lines for one write, and where the log stands after it. */
+export interface Batch {
+  readonly bytes: Buffer;
+  readonly end: ChainEnd;
+  /** null when it contains none. */
+  readonly checkpoint: LogCheckpoint | null;
+}
+
+export interface BatchContent {
+  readonly log: string;
+  readonly root: string;
+  /** True to begin with the header of a file. */
+  readonly isFirst: boolean;
+  /** Members of each record, JSON without braces. */
+  readonly records: readonly string[];
+  /** Number of records from which on a checkpoint follows. */
+  readonly signFrom: number;
+}
+
+/** Makes the lines that follow `start`. */
+export function batchAfter(
+  start: ChainEnd,
+  { log, root, isFirst, records, signFrom }: BatchContent,
+  keys: AuditKeys,
+): Batch {
+  const lines: string[] = [];
+  let end = start;
+  const add = (members: string): void => {
+    const next = recordLine(end, members);
+    lines.push(next.line);
+    end = next.end;
+  };
+  if (isFirst) {
+    const header: SegmentHeader = { log, previous: end.head, root };
+    add(`${timeMember()},"segment":${JSON.stringify({ version: FORMAT_VERSION, ...header })}`);
+  }
+  for (const record of records) add(record);
+  let checkpoint: LogCheckpoint | null = null;
+  if (end.count >= signFrom) {
+    checkpoint = keys.sign({ log, ...end, time: Math.floor(Date.now() / 1000) });
+    add(`${timeMember()},"checkpoint":${JSON.stringify(checkpointJson(checkpoint))}`);
+  }
+  return { bytes: Buffer.from(`${lines.join('\n')}\n`, 'utf8'), end, checkpoint };
+}
+
+/** When a record was asked for, as a member of it. */
+export function timeMember(): string {
+  return `"time":"${new Date().toISOString()}"`;
+}

@@ -1,0 +1,19 @@
+import { gauge, type Metric } from '../../lib/metrics/metric.js';
+import type { AuditLog } from './audit-log.js';
+
+export function auditMetrics(audit: AuditLog): readonly Metric[] {
+  return [
+    gauge('dstack_kms_audit_records', 'Records in the audit log of this KMS.', audit.count),
+    gauge(
+      'dstack_kms_audit_writable',
+      '1 when the audit log can be written; 0 when nothing is released because it cannot.',
+      audit.problem === null ? 1 : 0,
+    ),
+    gauge(
+      'dstack_kms_audit_next_allocated',
+      '1 when the next file of the audit log has its disk space; 0 when releases stop once the current one is full.',
+      audit.nextProblem === null ? 1 : 0,
+    ),
+    gauge('dstack_kms_audit_disk_free_bytes', 'Bytes left on the disk of the audit log.', audit.freeBytes),
+  ];
+}

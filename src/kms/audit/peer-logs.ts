@@ -1,0 +1,220 @@
+import { messageChain } from '../../lib/errors/base.js';
+import { isSignedBy, type LogCheckpoint } from '../log-checkpoint.js';
+import { gauge, type Metric } from '../../lib/metrics/metric.js';
+import type { ProcessLog } from './audit-log.js';
+import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.js';
+import { type PeerPlace, ReplacedLogs, type Replacement } from './replaced-logs.js';
+
+/** Milliseconds between two rounds. */
+const ROUND_MS = 60_000;
+/** Further questions to a URL that shows a new log, to find out whether the previous one is still behind it. */
+const PROBES = 20;
+
+export interface PeerLogsOptions {
+  /** URLs of KMSs. */
+  readonly peers: readonly string[];
+  /** secp256k1 root public key of this KMS and its peers, hex. */
+  readonly root: string;
+  /** The checkpoint that a KMS shows now; null when it has none. */
+  readonly ask: (url: string, signal: AbortSignal) => Promise<LogCheckpoint | null>;
+  /** Where the checkpoints survive a restart. */
+  readonly memory: CheckpointMemory;
+  /** Logs of other root epochs that were found broken or replaced. A rotation clears no alarm. */
+  readonly brokenEarlier?: readonly string[];
+  /** Name of the log of this KMS, which a URL may lead to as well. */
+  readonly ownLog?: () => string | undefined;
+  /** True where replicas have no audit directory, and so begin a log at every start. */
+  readonly logsAreTemporary?: boolean;
+  readonly log: ProcessLog;
+}
+
+export interface KnownLogs {
+  /** The last position of each log, or that from which it went back. */
+  readonly checkpoints: readonly LogCheckpoint[];
+  /** Names of logs that went back. */
+  readonly broken: readonly string[];
+  readonly places?: readonly PeerPlace[];
+  readonly replaced?: readonly Replacement[];
+  /** The last position of each log that replaced another. */
+  readonly successors?: readonly LogCheckpoint[];
+}
+
+export interface CheckpointMemory {
+  load(): Promise<KnownLogs>;
+  save(known: KnownLogs): Promise<void>;
+}
+
+/**
+ * Keeps the last checkpoint of the audit log of every peer, so that a peer whose log was cut, rewritten or removed is found out.
+ * Answers need no verified connection: only the holders of the root can sign a checkpoint.
+ */
+export class PeerLogs {
+  readonly #options: PeerLogsOptions;
+  /** By name of the log, the one changed last at the end. */
+  readonly #known = new Map<string, LogCheckpoint>();
+  /** Logs that went back. Their checkpoints are evidence, so nothing replaces them. */
+  readonly #broken = new Set<string>();
+  readonly #replaced = new ReplacedLogs();
+  readonly #stopped = new AbortController();
+  #timer: NodeJS.Timeout | undefined;
+
+  constructor(options: PeerLogsOptions) {
+    this.#options = options;
+  }
+
+  async start(): Promise<void> {
+    const { peers, memory, log, root } = this.#options;
+    if (peers.length === 0) return;
+    try {
+      const { checkpoints, broken, places = [], replaced = [], successors = [] } = await memory.load();
+      for (const checkpoint of [...checkpoints, ...successors])
+        if (isSignedBy(root, checkpoint)) this.#known.set(checkpoint.log, checkpoint);
+      for (const name of broken) if (this.#known.has(name)) this.#broken.add(name);
+      const isKnown = (entry: { readonly log: string }): boolean => this.#known.has(entry.log);
+      this.#replaced.load(
+        places.filter(({ url }) => peers.includes(url)),
+        replaced.filter(isKnown),
+      );
+    } catch (error) {
+      log.warn({ error: messageChain(error) }, 'the last positions of the audit logs of other KMSs cannot be read');
+    }
+    this.#timer = setInterval(() => void this.look(), ROUND_MS).unref();
+    void this.look();
+  }
+
+  /** Without the logs that replaced another: a checkpoint of one would confirm that it is whole. */
+  get checkpoints(): readonly LogCheckpoint[] {
+    return [...this.#known.values()].filter(({ log }) => !this.#replaced.isSuccessor(log));
+  }
+
+  metrics(): readonly Metric[] {
+    return [
+      gauge(
+        'dstack_kms_peer_audit_logs_broken',
+        'Audit logs of other KMSs that have lost records which they had before.',
+        new Set([
+          ...(this.#options.brokenEarlier ?? []),
+          ...this.#broken,
+          ...this.#replaced.replacements.map(({ log }) => log),
+        ]).size,
+      ),
+    ];
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    this.#stopped.abort();
+  }
+
+  /** Asks every peer once. Never rejects. */
+  async look(): Promise<void> {
+    const { peers, ask, log, memory, root } = this.#options;
+    // A KMS may have several names here, and answers overtake each other: one is old only if more was known before asking.
+    const before = new Map(this.#known);
+    const news = await Promise.all(
+      peers.map(async (url) => {
+        try {
+          const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(ROUND_MS / 2)]);
+          const checkpoint = await ask(url, signal);
+          if (checkpoint === null) return false;
+          if (!isSignedBy(root, checkpoint)) {
+            log.warn(
+              { peer: url },
+              `${url} shows an audit checkpoint that no KMS of this root has signed; it may serve another root epoch`,
+            );
+            return false;
+          }
+          const kept = before.get(checkpoint.log);
+          const hasMoved = await this.#follow(url, checkpoint, kept, signal);
+          return this.#compare(url, checkpoint, kept) || hasMoved;
+        } catch (error) {
+          if (!this.#stopped.signal.aborted)
+            log.info({ peer: url, error: messageChain(error) }, `the audit log of ${url} cannot be watched now`);
+          return false;
+        }
+      }),
+    );
+    if (!news.includes(true)) return;
+    const known = {
+      checkpoints: this.checkpoints,
+      broken: [...this.#broken],
+      places: this.#replaced.places,
+      replaced: this.#replaced.replacements,
+      successors: [...this.#known.values()].filter((checkpoint) => this.#replaced.isSuccessor(checkpoint.log)),
+    };
+    await memory.save(known).catch((error: unknown) => {
+      log.warn({ error: messageChain(error) }, 'the positions of the audit logs of other KMSs are kept in memory only');
+    });
+  }
+
+  /**
+   * True when there is something new to keep.
+   * @param kept position of the same log that was known before `url` was asked
+   */
+  #compare(url: string, seen: LogCheckpoint, kept: LogCheckpoint | undefined): boolean {
+    const { log } = this.#options;
+    const latest = this.#known.get(seen.log);
+    if (this.#broken.has(seen.log) || (kept?.count === seen.count && kept.head === seen.head)) return false;
+    if (kept !== undefined && seen.count <= kept.count) {
+      this.#broken.add(seen.log);
+      log.error(
+        { peer: url, log: seen.log, kept: kept.count, keptTime: kept.time, shown: seen.count, shownTime: seen.time },
+        `the audit log of ${url} was cut or rewritten: it had ${kept.count} records and now shows ${seen.count}`,
+      );
+      return true;
+    }
+    if (latest !== undefined && seen.count <= latest.count) return false;
+    this.#keep(seen);
+    return true;
+  }
+
+  /** Notes which log `url` leads to. True when there is something new to keep. */
+  async #follow(
+    url: string,
+    seen: LogCheckpoint,
+    kept: LogCheckpoint | undefined,
+    signal: AbortSignal,
+  ): Promise<boolean> {
+    const { log, ownLog, logsAreTemporary = false } = this.#options;
+    // An old answer that somebody repeats does not bring a log back.
+    if (kept !== undefined && seen.count < kept.count) return false;
+    const place = this.#replaced.at(url);
+    const previous = place === undefined ? undefined : this.#known.get(place.log);
+    if (
+      place === undefined ||
+      previous === undefined ||
+      previous.log === seen.log ||
+      (place.isShared && kept !== undefined)
+    )
+      return this.#replaced.shows(url, seen.log, false);
+    const fields = { peer: url, before: previous.log, now: seen.log };
+    const isBack = this.#replaced.isReplaced(seen.log) || [previous.log, seen.log].includes(ownLog?.() ?? '');
+    const isShared = isBack || (await this.#stillShows(url, previous, signal));
+    const text = `${url} has begun another audit log; the last one had ${previous.count} records`;
+    if (isShared) log.info(fields, `${url} also leads to another replica, with an audit log of its own`);
+    else if (this.#stopped.signal.aborted) return false;
+    else if (place.isShared || logsAreTemporary) log.warn(fields, text);
+    else {
+      this.#replaced.replace(previous.log, seen.log);
+      log.error(fields, text);
+    }
+    return this.#replaced.shows(url, seen.log, isShared);
+  }
+
+  /** Behind a load balancer, a new log is that of another replica as long as the previous one is still shown. */
+  async #stillShows(url: string, previous: LogCheckpoint, signal: AbortSignal): Promise<boolean> {
+    const { ask, root } = this.#options;
+    for (let probe = 0; probe < PROBES && !signal.aborted; probe++) {
+      const seen = await ask(url, signal).catch(() => null);
+      if (seen?.log === previous.log && seen.count >= previous.count && isSignedBy(root, seen)) return true;
+    }
+    return false;
+  }
+
+  #keep(checkpoint: LogCheckpoint): void {
+    this.#known.delete(checkpoint.log);
+    this.#known.set(checkpoint.log, checkpoint);
+    const oldest = [...this.#known.keys()].find((name) => !this.#broken.has(name) && !this.#replaced.isReplaced(name));
+    if (this.#known.size > MAX_PEER_CHECKPOINTS && oldest !== undefined) this.#known.delete(oldest);
+  }
+}

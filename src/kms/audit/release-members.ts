@@ -1,0 +1,46 @@
+import { encodeAttestation } from '../../attestation/wire/decode.js';
+import { stripForCertificate } from '../../attestation/wire/strip.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import type { AuditKeys } from '../log-checkpoint.js';
+import type { Release } from '../release-log.js';
+
+/** Once for each connection: a caller's evidence does not change. */
+const evidenceDigest = perObject(({ attestation }: VerifiedAttestation) => ({
+  text: hex(sha256(encodeAttestation(stripForCertificate(attestation)))),
+}));
+
+/** What the log says about a release. No key, no secret. */
+export function releaseMembers(
+  { method, peer, verified, admission, keyName, certificate }: Release,
+  keys: AuditKeys,
+): object {
+  const { bootInfo, imageChecked, unchecked, policyVersion, keyEpochs } = admission;
+  const { teeVariant, appId, instanceId, deviceId, osImageHash, composeHash, mrAggregated, mrSystem } = bootInfo;
+  const { platform } = verified;
+  return {
+    release: method,
+    peer,
+    appId,
+    instanceId,
+    deviceId,
+    composeHash,
+    osImageHash,
+    imageChecked,
+    unchecked,
+    mrAggregated,
+    mrSystem,
+    teeVariant,
+    // AWS states no status; "UpToDate" only stands in for one before policies.
+    tcbStatus: platform.kind === 'aws-nitro-tpm' ? '' : bootInfo.tcbStatus,
+    advisoryIds: bootInfo.advisoryIds,
+    ...(platform.kind === 'sev-snp' ? { revocationChecked: platform.revocationChecked } : {}),
+    evidence: evidenceDigest(verified).text,
+    policy: policyVersion,
+    ...(keyEpochs.rootEpoch === 0 && keyEpochs.appEpoch === 0 ? {} : keyEpochs),
+    ...(keyName === undefined ? {} : { key: keys.nameTag(appId, keyName), keyVersion: 1 }),
+    ...(certificate === undefined ? {} : { certificate: { ...certificate, appId: undefined, instanceId: undefined } }),
+  };
+}

@@ -1,0 +1,118 @@
+import { constants } from 'node:fs';
+import { open, unlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import { messageChain } from '../../lib/errors/base.js';
+import type { Log } from '../../lib/log/log.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
+import { CLOCK_FILE, recordTimes, RetentionClock } from './retention-clock.js';
+import { headerOf, type LogRecord, parseRecord } from './segment.js';
+import { segmentNames } from './segment-files.js';
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
+/** Hours between two time records. A recent one keeps its file from expiring when a clock that is behind dates the rest. */
+const TIME_RECORD_HOURS = 6;
+/** Bytes: more than the first record of a file has. */
+const HEADER_BYTES = 1024;
+
+/** What a retention record says: the KMS deleted all records up to `through`, written before `before` (ISO 8601). */
+export interface Expiry {
+  readonly through: number;
+  readonly before: string;
+}
+
+export interface RetentionOptions {
+  readonly directory: string;
+  readonly days: number;
+  readonly audit: { appendSigned(record: object): Promise<void> };
+  readonly log: Log;
+}
+
+/** null for any other record. */
+export function expiryIn({ event, through, before }: LogRecord): Expiry | null {
+  return event === 'retention' && typeof through === 'number' && typeof before === 'string'
+    ? { through, before }
+    : null;
+}
+
+/**
+ * Deletes expired files now and every hour. Without `days` it only keeps the time, so that a clock that is wrong when
+ * retention is turned on deletes nothing. Returns a function that stops it.
+ */
+export function startRetention(
+  { days, ...options }: Omit<RetentionOptions, 'days'> & { readonly days: number | null },
+  monotonicMs: () => number = () => performance.now(),
+): () => Promise<void> {
+  const { directory, log } = options;
+  const clock = new RetentionClock(directory, monotonicMs);
+  let wasBehind = false;
+  let hours = 0;
+  const expire = async (): Promise<void> => {
+    const wallMs = Date.now();
+    const nowMs = await clock.read(wallMs);
+    if (days === null) return clock.save().catch(() => undefined);
+    const isBehind = wallMs - nowMs > DAY_MS;
+    if (isBehind && !wasBehind)
+      log.warn(
+        { clock: new Date(wallMs).toISOString(), used: new Date(nowMs).toISOString() },
+        `the clock has jumped or the KMS was stopped for long, and audit retention does not count that time; if the clock is right, see ${CLOCK_FILE} in the guide to the audit log`,
+      );
+    wasBehind = isBehind;
+    // Deleting comes first, since it makes room on a full disk.
+    await deleteExpired({ ...options, days }, nowMs, wallMs).finally(() => clock.save());
+    if (++hours % TIME_RECORD_HOURS === 0) await options.audit.appendSigned({ event: 'time' });
+  };
+  let running = Promise.resolve();
+  const run = (): void => {
+    running = running.then(expire).catch((error: unknown) => {
+      if (days !== null) log.warn({ error: messageChain(error) }, 'expired audit files were not deleted');
+    });
+  };
+  run();
+  const timer = setInterval(run, HOUR_MS).unref();
+  return () => {
+    clearInterval(timer);
+    return running;
+  };
+}
+
+/**
+ * A file has expired when all its records, and the start of the next file, are from before the cutoff. The deletion is
+ * recorded and signed first, and goes oldest first, so the log verifies wherever it is interrupted.
+ * @param wallMs the machine's clock. A record dated after it was written under a wrong one, and keeps no file.
+ */
+export async function deleteExpired(
+  { directory, days, audit, log }: RetentionOptions,
+  nowMs: number,
+  wallMs = nowMs,
+): Promise<void> {
+  const cutoffMs = nowMs - days * DAY_MS;
+  const before = new Date(cutoffMs).toISOString();
+  const names = await segmentNames(directory);
+  let [files, through] = [0, 0];
+  for (const name of names.slice(1)) {
+    const start = await startOf(join(directory, name));
+    // The newest file is empty until its first write.
+    if (start === null && name !== names.at(-1)) log.warn({ file: name }, 'audit retention stops at a damaged file');
+    if (start === null || start.time >= before) break;
+    // The next file may have been begun under a clock that was behind.
+    if ((await recordTimes(directory, names[files] ?? '')).some((ms) => ms >= cutoffMs && ms <= wallMs)) break;
+    [files, through] = [files + 1, start.n - 1];
+  }
+  if (files === 0) return;
+  await audit.appendSigned({ event: 'retention', days, through, before });
+  const disk = new DurableFiles();
+  for (const name of names.slice(0, files)) {
+    await unlink(join(directory, name));
+    await disk.syncDirectory(directory);
+  }
+  log.info({ files, through, before }, 'deleted expired audit files');
+}
+
+async function startOf(path: string): Promise<{ readonly n: number; readonly time: string } | null> {
+  const file = await open(path, constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK);
+  const { buffer } = await file.read(Buffer.alloc(HEADER_BYTES)).finally(() => file.close());
+  const record = parseRecord(buffer.toString('utf8').split('\n')[0] ?? '') ?? {};
+  const { n, time } = record;
+  return headerOf(record) !== null && typeof n === 'number' && typeof time === 'string' ? { n, time } : null;
+}

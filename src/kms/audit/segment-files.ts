@@ -1,0 +1,224 @@
+import { type BigIntStats, constants, type Stats } from 'node:fs';
+import { copyFile, type FileHandle, lstat, mkdir, open, readdir, stat, statfs } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { readWholeFile } from '../../lib/files/read-file.js';
+import type { LockFile } from '../store/directory-lock.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
+import { type ChainEnd, NO_RECORDS } from './chain.js';
+import type { FoundLog, RecordStore } from './record-store.js';
+import { readSegment, unknownVersion } from './segment.js';
+
+/** `audit-<number of the first record>.jsonl`, so that names sort like the records. */
+const SEGMENT = /^audit-(\d{15})\.jsonl$/;
+/** The next file of the log, all zeros. */
+const NEXT = 'next';
+/** Bytes of the largest file read. */
+export const MAX_SEGMENT = 128 * 1024 * 1024;
+const ZEROS = Buffer.alloc(1024 * 1024);
+/** Milliseconds to wait for another process that writes here. */
+const LOCK = { pollIntervalMs: 20, deadlineMs: 1_000 };
+
+export interface SegmentFilesOptions {
+  readonly directory: string;
+  /** Size of each file. */
+  readonly segmentBytes: number;
+  readonly lockFile: LockFile;
+  /** Told the name of the open file when it had been removed or replaced, and is back. */
+  readonly putBack?: (name: string) => void;
+  /** Opens a file for writing; tests pass one that fails. */
+  readonly openFile?: (path: string, flags: number, mode: number) => Promise<FileHandle>;
+}
+
+/** Names of the files of a log, oldest first. */
+export async function segmentNames(directory: string): Promise<readonly string[]> {
+  return (await readdir(directory)).filter((name) => SEGMENT.test(name)).toSorted();
+}
+
+/**
+ * A log in files of one size, whose blocks are allocated before they are needed: records overwrite zeros. So a full disk
+ * stops the log only when this file and the next are full.
+ */
+export class SegmentFiles implements RecordStore {
+  readonly #options: Required<SegmentFilesOptions>;
+  readonly #files = new DurableFiles();
+  #lock: { release(): void } | null = null;
+  #name = '';
+  #file: FileHandle | null = null;
+  /** Device and inode of the open file. */
+  #identity = '';
+  #size = 0;
+  /** Where the next record goes. */
+  #at = 0;
+  /** End of what a failed or interrupted write may have left behind `#at`. */
+  #writtenTo = 0;
+  #preparing: Promise<void> | null = null;
+
+  constructor(options: SegmentFilesOptions) {
+    // The lock needs a whole path.
+    this.#options = { openFile: open, putBack: () => undefined, ...options, directory: resolve(options.directory) };
+  }
+
+  get isFresh(): boolean {
+    return this.#at === 0;
+  }
+
+  get room(): number {
+    return this.#size - this.#at;
+  }
+
+  async open(): Promise<FoundLog> {
+    await this.#enter();
+    const names = await segmentNames(this.#options.directory);
+    this.#name = '';
+    let found: FoundLog = { log: null, end: NO_RECORDS, cut: 0, isDamaged: false };
+    for (const name of names.toReversed()) {
+      const bytes = await readWholeFile(this.#path(name), MAX_SEGMENT, { noLink: true });
+      const { segment, length, leftover, isDamaged } = readSegment(bytes, (record) => {
+        const unknown = unknownVersion(record);
+        if (unknown !== null) throw new Error(`${name} cannot be continued: ${unknown}`);
+      });
+      if (this.#name === '') {
+        found = { ...found, cut: leftover, isDamaged };
+        [this.#name, this.#size, this.#at, this.#writtenTo] = [name, bytes.length, length, length + leftover];
+      }
+      if (segment !== null) return { ...found, log: segment.header.log, end: segment.end };
+    }
+    return found;
+  }
+
+  async keepDamaged(): Promise<string> {
+    const copy = `${this.#name}.damaged-${this.#at}`;
+    await copyFile(this.#path(this.#name), this.#path(copy));
+    return copy;
+  }
+
+  async write(records: Buffer): Promise<void> {
+    const file = await this.#fileInPlace();
+    const end = this.#at + records.length;
+    const leftover = Math.max(0, this.#writtenTo - end);
+    this.#writtenTo = Math.max(this.#writtenTo, end);
+    try {
+      await writeAll(file, leftover === 0 ? records : Buffer.concat([records, Buffer.alloc(leftover)]), this.#at);
+    } catch (error) {
+      await this.#closeFile();
+      throw error;
+    }
+    this.#at = end;
+    this.#writtenTo = end;
+  }
+
+  async startNext(end: ChainEnd): Promise<void> {
+    if (this.#name !== '') await this.#fileInPlace();
+    await this.prepareNext();
+    const name = `audit-${String(end.count + 1).padStart(15, '0')}.jsonl`;
+    const { directory } = this.#options;
+    if (this.#name !== '') await this.#finish();
+    await this.#files.rename(this.#path(NEXT), this.#path(name), [directory]);
+    [this.#name, this.#size, this.#at, this.#writtenTo] = [name, this.#options.segmentBytes, 0, 0];
+  }
+
+  prepareNext(): Promise<void> {
+    this.#preparing ??= this.#allocate().finally(() => {
+      this.#preparing = null;
+    });
+    return this.#preparing;
+  }
+
+  async freeBytes(): Promise<number> {
+    const { bavail, bsize, blocks } = await statfs(this.#options.directory);
+    if (blocks === 0) throw new Error('the file system does not tell its size');
+    return bavail * bsize;
+  }
+
+  async close(): Promise<void> {
+    await this.#preparing?.catch(() => undefined);
+    await this.#closeFile();
+    this.#lock?.release();
+    this.#lock = null;
+  }
+
+  async #allocate(): Promise<void> {
+    const { segmentBytes, openFile } = this.#options;
+    const path = this.#path(NEXT);
+    const found = await stat(path).catch((): Pick<Stats, 'size'> => ({ size: 0 }));
+    if (found.size === segmentBytes) return;
+    const file = await openFile(path, constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW, 0o600);
+    try {
+      await file.truncate(0);
+      for (let at = 0; at < segmentBytes; at += ZEROS.length)
+        await writeAll(file, ZEROS.subarray(0, segmentBytes - at), at);
+      await file.datasync();
+    } catch (error) {
+      // A part of it would only keep the disk full.
+      await file.truncate(0).catch(() => undefined);
+      throw error;
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** Cuts the current file behind its last record. */
+  async #finish(): Promise<void> {
+    await (await this.#fileInPlace()).truncate(this.#at);
+    this.#size = this.#at;
+    await this.#closeFile();
+  }
+
+  async #enter(): Promise<void> {
+    const { directory, lockFile } = this.#options;
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    // A new directory has to outlive a power failure like what is written into it.
+    await this.#files.syncDirectory(dirname(directory));
+    this.#lock ??= await lockFile({ path: join(directory, '.lock'), ...LOCK });
+  }
+
+  /** A file that was removed, moved or replaced still takes writes, and nobody would ever read them. */
+  async #fileInPlace(): Promise<FileHandle> {
+    const path = this.#path(this.#name);
+    if (this.#file !== null) {
+      const found = await lstat(path, { bigint: true }).catch(() => null);
+      if (found !== null && identityOf(found) === this.#identity) return this.#file;
+      await this.#putBack(this.#file, path);
+    }
+    const file = (this.#file = await this.#options.openFile(path, SYNCED, 0o600));
+    this.#identity = identityOf(await file.stat({ bigint: true }));
+    return file;
+  }
+
+  /** After a failure the file stays open, since its records may be nowhere else. */
+  async #putBack(file: FileHandle, path: string): Promise<void> {
+    const content = Buffer.alloc(Math.max(this.#size, this.#at));
+    const { bytesRead } = await file.read(content, 0, this.#at, 0);
+    if (bytesRead < this.#at) throw new Error(`${this.#name} was moved and cut short while it was open`);
+    // The lock may have gone with the folder.
+    this.#lock?.release();
+    this.#lock = null;
+    await this.#enter();
+    await this.#files.replace(path, content, 0o600);
+    this.#writtenTo = this.#at;
+    await this.#closeFile();
+    this.#options.putBack(this.#name);
+  }
+
+  async #closeFile(): Promise<void> {
+    const file = this.#file;
+    this.#file = null;
+    await file?.close().catch(() => undefined);
+  }
+
+  #path(name: string): string {
+    return join(this.#options.directory, name);
+  }
+}
+
+/** Every write returns when its data are on the disk, like write(2) and fdatasync(2). */
+const SYNCED = constants.O_RDWR | constants.O_DSYNC | constants.O_NOFOLLOW;
+
+const identityOf = ({ dev, ino }: BigIntStats): string => `${dev} ${ino}`;
+
+async function writeAll(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
+  for (let done = 0; done < bytes.length;) {
+    const { bytesWritten } = await file.write(bytes, done, bytes.length - done, position + done);
+    done += bytesWritten;
+  }
+}

@@ -1,0 +1,125 @@
+import { join, resolve } from 'node:path';
+import { z } from 'zod';
+import { type AdminTls, adminTlsOf, adminTlsTable } from './admin-tls.js';
+import { foldListeners } from './kms-listeners.js';
+import { parseConfig } from '../../lib/config/load-file.js';
+import {
+  checkProxyProtocol,
+  type ProxyProtocolConfig,
+  proxyProtocolKeys,
+  proxyProtocolOf,
+} from '../../daemon/config/proxy-protocol-config.js';
+import { hexTextOrBlank, pathOrBlank, pathValue, listenHost } from '../../lib/config/values.js';
+
+/** How administrators reach the KMS. */
+export interface AdminConfig {
+  /** Unix socket; its permissions are the credential. null for none. */
+  readonly socket: string | null;
+  /** TCP listener for existing tools; null when it is switched off. */
+  readonly tcp: AdminTcpConfig | null;
+}
+
+export interface AdminTcpConfig extends ProxyProtocolConfig {
+  readonly address: string;
+  readonly port: number;
+  /** null without a token. */
+  readonly token: string | null;
+  /** SHA-256 of a token, lower-case hex; null without. */
+  readonly tokenHash: string | null;
+  /** null for plain HTTP. */
+  readonly tls: AdminTls | null;
+  /** False to open the port with the main listener, as upstream dstack does. */
+  readonly openBeforeKeys: boolean;
+  /** Users with bcrypt hashes; null without. */
+  readonly htpasswdFile: string | null;
+}
+
+/** `core.cert_dir` of the KMS. */
+export const certDirKey = pathValue.default('/etc/kms/certs');
+const adminSocketKey = pathOrBlank.optional();
+
+/** What `sha256sum` prints for a variable that was not set. */
+const SHA256_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
+
+/** `core.admin` of the KMS (spec/kms.md section 18). */
+export const adminTable = z
+  .strictObject({
+    socket: adminSocketKey,
+    enabled: z.boolean().default(false),
+    address: listenHost.default('127.0.0.1'),
+    port: z.number().int().min(0).max(65_535).default(8001),
+    auth_token: z.string().default(''),
+    auth_token_hash: hexTextOrBlank(32)
+      .refine((hash) => hash !== SHA256_OF_NOTHING, 'is the hash of an empty token')
+      .default(''),
+    tls: adminTlsTable.optional(),
+    open_before_keys: z.boolean().optional(),
+    htpasswd_file: pathOrBlank.default(''),
+    insecure_no_auth: z.boolean().default(false),
+    ...proxyProtocolKeys,
+  })
+  .superRefine(checkProxyProtocol);
+
+type Environment = Readonly<Record<string, string | undefined>>;
+
+export function adminOf(raw: z.infer<typeof adminTable>, certDir: string, environment: Environment): AdminConfig {
+  const { socket, enabled, address, port } = raw;
+  const tls = adminTlsOf(raw.tls, certDir);
+  return {
+    socket: socketOf(socket, certDir),
+    tcp: enabled
+      ? {
+          address,
+          port,
+          token: tokenOf(raw.auth_token, environment),
+          tokenHash: raw.auth_token_hash || null,
+          tls,
+          openBeforeKeys: raw.open_before_keys ?? tls === null,
+          htpasswdFile: raw.htpasswd_file === '' ? null : raw.htpasswd_file,
+          ...proxyProtocolOf(raw),
+        }
+      : null,
+  };
+}
+
+/** The first that is not empty; white space around a token is that of its file. */
+function tokenOf(configured: string, environment: Environment): string | null {
+  const candidates = [configured, environment['DSTACK_KMS_ADMIN_TOKEN'], environment['ADMIN_API_TOKEN']];
+  return candidates.map((text) => text?.trim() ?? '').find((text) => text !== '') ?? null;
+}
+
+const socketPlace = z.object({
+  core: z.object({ cert_dir: certDirKey, admin: z.object({ socket: adminSocketKey }).prefault({}) }).prefault({}),
+});
+
+/**
+ * Where the socket is, for commands: they need neither a valid configuration nor its secrets.
+ * @throws ConfigError CONFIG_INVALID
+ */
+export function adminSocketOf(value: unknown, source: string): string | null {
+  const { cert_dir: certDir, admin } = parseConfig(socketPlace, foldListeners(value, source).value, source).core;
+  return socketOf(admin.socket, certDir);
+}
+
+/** In the key directory by default: whoever may open it there could read the keys too. */
+function socketOf(socket: string | undefined, certDir: string): string | null {
+  return socket === '' ? null : resolve(socket ?? join(certDir, 'admin.sock'));
+}
+
+/** True when whoever reaches the port is an administrator. */
+export function isOpenToAll({ token, tokenHash, htpasswdFile }: AdminTcpConfig): boolean {
+  return token === null && tokenHash === null && htpasswdFile === null;
+}
+
+/** An open port must be asked for by name. */
+export function adminProblem({ tcp }: AdminConfig, insecureNoAuth: boolean): string | null {
+  if (tcp?.tls === 'rpc' && tcp.openBeforeKeys)
+    return 'core.admin.open_before_keys: there is no RPC certificate before the keys; name other files in core.admin.tls';
+  if (tcp === null || insecureNoAuth || !isOpenToAll(tcp)) return null;
+  return 'core.admin.enabled: admin API is enabled but neither auth_token nor htpasswd_file is configured; set one, or auth_token_hash, or insecure_no_auth = true, or use the unix socket, which needs neither';
+}
+
+/** True when replicas can get the root keys on the admin port: it asks for a token, and shows the attested certificate. */
+export function hasTokenHandover({ tcp }: AdminConfig): boolean {
+  return tcp?.tls === 'rpc' && (tcp.token !== null || tcp.tokenHash !== null);
+}

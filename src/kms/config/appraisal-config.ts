@@ -1,0 +1,42 @@
+import { z } from 'zod';
+import { TCB_STATUSES } from '../../attestation/dcap/tcb-status.js';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
+import { enumValue, hexText } from '../../lib/config/values.js';
+
+const list = z.array(hexText(32)).max(65_536).nullable().default(null);
+const status = enumValue(TCB_STATUSES).refine((text) => text !== 'Revoked', 'Revoked is never accepted');
+const advisory = z.string().min(1).max(64);
+
+/** `core.appraisal`: requirements for genuine evidence, checked before the release policy is asked. */
+export const appraisalTable = z.strictObject({
+  accepted_tcb_statuses: z.union([z.literal('any'), z.array(status).max(8)]).default(['UpToDate']),
+  tcb_grace_period: z
+    .number()
+    .int()
+    .min(0)
+    .max(366 * 86_400)
+    .default(0),
+  accepted_advisory_ids: z.union([z.literal('any'), z.array(advisory).max(1024)]).default([]),
+  minimum_tcb_evaluation_number: z.number().int().min(0).max(0xffff_ffff).default(0),
+  measurements: z
+    .strictObject({ os_image_hash: list, mr_system: list, mr_aggregated: list, device_id: list })
+    .prefault({}),
+});
+
+/** The policy that the table describes. Debug mode cannot be allowed. */
+export function appraisalPolicyOf(raw: z.infer<typeof appraisalTable>): AppraisalPolicy {
+  const { accepted_tcb_statuses: statuses, measurements } = raw;
+  return {
+    acceptedTcbStatuses: statuses === 'any' ? TCB_STATUSES.filter((text) => text !== 'Revoked') : statuses,
+    tcbGraceSeconds: raw.tcb_grace_period,
+    acceptedAdvisoryIds: raw.accepted_advisory_ids,
+    minimumTcbEvaluationNumber: raw.minimum_tcb_evaluation_number,
+    measurements: {
+      osImageHash: measurements.os_image_hash,
+      mrSystem: measurements.mr_system,
+      mrAggregated: measurements.mr_aggregated,
+      deviceId: measurements.device_id,
+    },
+    insecureAllowDebug: false,
+  };
+}

@@ -1,0 +1,148 @@
+import { z } from 'zod';
+import { duration } from '../../lib/config/duration.js';
+import { enumValue, hexText } from '../../lib/config/values.js';
+
+/** Stands for a provider's key in its URL or headers. */
+export const KEY_MARK = '{key}';
+
+/** A provider's key that is not measured, and the measured headers that carry it. */
+export interface ProviderKey {
+  readonly source: { readonly variable: string } | { readonly file: string };
+  readonly headers: Readonly<Record<string, string>>;
+}
+
+/** Where and how the policy contracts are read (spec/chain.md section 1). */
+export interface ChainConfig {
+  /** Paths and queries may hold access keys: show only origins. */
+  readonly rpcUrls: readonly string[];
+  /** By entry of `rpcUrls`, for those that have one. */
+  readonly providerKeys: ReadonlyMap<string, ProviderKey>;
+  readonly kmsContract: `0x${string}`;
+  readonly chainId: number;
+  readonly quorum: number;
+  readonly blockTag: 'finalized' | 'safe' | 'latest';
+  readonly confirmations: number;
+  readonly maxBlockAgeSeconds: number;
+  readonly timeoutMs: number;
+  /** Missing to follow the generation of the contract. */
+  readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
+}
+
+/** Headers that carry a credential. With others, a key could choose the server or the chain. */
+const KEY_HEADER = /^(authorization|([a-z\d]+-)*[a-z\d]*(key|token|auth))$/i;
+
+const providerTable = z.strictObject({
+  url: z.string(),
+  key_env: z
+    .string()
+    .regex(/^[A-Za-z_]\w*$/, 'must be the name of a variable')
+    .optional(),
+  key_file: z.string().startsWith('/', 'must be an absolute path').optional(),
+  headers: z.record(z.string(), z.string().regex(/^[ -~]*$/, 'must be printable ASCII')).optional(),
+});
+type Provider = string | z.infer<typeof providerTable>;
+
+/** `core.auth_api.chain` of the KMS. */
+export const chainTable = z
+  .strictObject({
+    rpc_urls: z
+      .array(z.union([z.string(), providerTable], 'must be a URL, or a table with url and key_env or key_file'))
+      .min(1)
+      .max(16),
+    kms_contract: hexText(20),
+    chain_id: z.int().min(1),
+    quorum: z.int().optional(),
+    block_tag: enumValue(['finalized', 'safe', 'latest']).default('finalized'),
+    confirmations: z.int().min(0).default(0),
+    max_block_age: duration.default(300),
+    timeout: duration.default(5),
+    nitro_device_id: enumValue(['auto', 'pcr4', 'legacy']).default('auto'),
+    insecure_allow_http: z.boolean().default(false),
+  })
+  .superRefine(({ rpc_urls: providers, quorum, insecure_allow_http: allowsHttp }, context) => {
+    const urls = providers.map(urlOf);
+    const message = urlMistake(urls, allowsHttp) ?? providers.map(keyMistake).find((text) => text !== null);
+    if (message !== undefined) context.addIssue({ code: 'custom', path: ['rpc_urls'], message });
+    if (quorum !== undefined && (quorum < majority(urls) || quorum > urls.length))
+      context.addIssue({
+        code: 'custom',
+        path: ['quorum'],
+        message: `must be more than half of the endpoints: from ${majority(urls)} to ${urls.length}`,
+      });
+  });
+
+export function chainOf(raw: z.infer<typeof chainTable>): ChainConfig {
+  return {
+    rpcUrls: raw.rpc_urls.map(urlOf),
+    providerKeys: new Map(
+      raw.rpc_urls
+        .filter((provider) => typeof provider !== 'string')
+        .map(({ url, key_env: variable = '', key_file: file, headers = {} }) => [
+          url,
+          { source: file === undefined ? { variable } : { file }, headers },
+        ]),
+    ),
+    kmsContract: `0x${raw.kms_contract}`,
+    chainId: raw.chain_id,
+    quorum: raw.quorum ?? majority(raw.rpc_urls),
+    blockTag: raw.block_tag,
+    confirmations: raw.confirmations,
+    maxBlockAgeSeconds: raw.max_block_age,
+    timeoutMs: Math.round(raw.timeout * 1000),
+    nitroDeviceId: raw.nitro_device_id === 'auto' ? undefined : raw.nitro_device_id,
+  };
+}
+
+/** One line without secrets. */
+export function describeChain({ chainId, kmsContract, quorum, rpcUrls }: ChainConfig): string {
+  return `chain ${chainId}, contract ${kmsContract}, ${quorum} of ${rpcUrls.map((url) => new URL(url).origin).join(', ')}`;
+}
+
+/** True when requests to `url` leave this machine unencrypted. */
+export function isOpenToOthers(url: string): boolean {
+  const { protocol, hostname } = new URL(url);
+  return protocol === 'http:' && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
+}
+
+function urlOf(provider: Provider): string {
+  return typeof provider === 'string' ? provider : provider.url;
+}
+
+function majority(urls: readonly unknown[]): number {
+  return Math.floor(urls.length / 2) + 1;
+}
+
+function urlMistake(urls: readonly string[], allowsHttp: boolean): string | null {
+  const origins = new Set<string>();
+  for (const [index, url] of urls.entries()) {
+    if (!URL.canParse(url) || !/^https?:$/.test(new URL(url).protocol)) return `entry ${index + 1} is not an https URL`;
+    // The first endpoint would get the access keys of the others as its path.
+    if (/[,\s]https?:\/\//i.test(url.trim())) return `entry ${index + 1} holds several URLs; give each its own entry`;
+    const { origin } = new URL(url);
+    if (isOpenToOthers(url) && !allowsHttp)
+      return `${origin} is plain http, so anybody on the path can forge its answers; use https or set insecure_allow_http`;
+    if (origins.has(origin)) return `${origin} is listed twice; a provider has one vote`;
+    origins.add(origin);
+  }
+  return null;
+}
+
+/** A key is not measured, so it must have no say in who is asked. */
+function keyMistake(provider: Provider, index: number): string | null {
+  if (typeof provider === 'string') return null;
+  const { url, key_env: variable, key_file: file, headers = {} } = provider;
+  const entry = `entry ${index + 1}`;
+  if (variable === undefined && file === undefined) return `${entry} has neither key_env nor key_file`;
+  if (variable !== undefined && file !== undefined) return `${entry} has both key_env and key_file`;
+  if (![url, ...Object.values(headers)].some((text) => text.includes(KEY_MARK)))
+    return `${entry} has a key, but no ${KEY_MARK} in its url or headers`;
+  if (!Object.keys(headers).every((name) => KEY_HEADER.test(name)))
+    return `${entry}: a header must be authorization, or end in key, token or auth`;
+  const [one, other] = ['a', 'b'].map((key) => {
+    const filled = URL.parse(url.replaceAll(KEY_MARK, key));
+    return filled && [filled.origin, filled.username, filled.password, filled.hash].join(' ');
+  });
+  return one === other && !/%.?\{key\}/.test(url)
+    ? null
+    : `${entry}: ${KEY_MARK} may stand only in the path, the query or a header`;
+}

@@ -1,0 +1,258 @@
+import { z } from 'zod';
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
+import type { QuoteLimits } from '../../attester/quote-admission.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { appraisalPolicyOf, appraisalTable } from './appraisal-config.js';
+import { attestationTable, type TrustConfig, trustOf } from '../../verifier/config/attestation-config.js';
+import { type AdminConfig, adminOf, adminProblem, adminTable, certDirKey, hasTokenHandover } from './admin-config.js';
+import { type AuditConfig, auditOf, auditTable } from './audit-config.js';
+import { type AuthApiConfig, authApiOf, authApiTable } from './auth-api-config.js';
+import { type BackupConfig, backupTable } from './backup-config.js';
+import { type ConfigDocument, readConfigFiles } from '../../lib/config/config-files.js';
+import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-queue-config.js';
+import { type ImageConfig, imageOf, imageTable } from './image-config.js';
+import { type KmsEvidenceConfig, kmsEvidenceOf, kmsEvidenceTable } from './kms-evidence-config.js';
+import { foldListeners } from './kms-listeners.js';
+import { parseConfig } from '../../lib/config/load-file.js';
+import { valueAt } from '../../lib/config/merge.js';
+import { type OnboardConfig, onboardOf, onboardTable } from './onboard-config.js';
+import { type RpcConfig, rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
+import { ignored } from '../../lib/config/unsupported.js';
+import { hexText, pathOrBlank, pathValue } from '../../lib/config/values.js';
+import { type Profile, profileKeys, profileOf } from '../../daemon/config/weakness.js';
+import { keysWithoutEffect } from './without-effect.js';
+import { type KmsIdentityConfig, kmsIdentityTable } from '../../daemon/config/identity-config.js';
+import { type ReadOnlyConfig, readOnlyOf, readOnlyTable } from './read-only-config.js';
+
+/** The checked configuration of the KMS; the names of durations end in their unit. */
+export interface KmsConfig {
+  readonly profile: Profile;
+  readonly rpc: RpcConfig;
+  readonly onboard: OnboardConfig;
+  readonly certDir: string;
+  /** Directory of the root keys; null if they are in `certDir`. */
+  readonly keyringDir: string | null;
+  /** False to keep the keys in memory only, and to get them from a KMS of `join` at every start. */
+  readonly persist: boolean;
+  /** secp256k1 root public keys, 33 bytes in lower-case hex. This KMS must have one of them; null for any. */
+  readonly expectedRoots: readonly string[] | null;
+  /** KMSs to get the keys from, https URLs in the order they are tried; empty to wait for the operator. */
+  readonly join: readonly string[];
+  /** File with a launch ticket for them; null for none. */
+  readonly joinTicketFile: string | null;
+  /** File with their admin token, if `join` names admin listeners; null otherwise. */
+  readonly joinTokenFile: string | null;
+  /** False to hand over root keys on the admin port only. */
+  readonly publicHandover: boolean;
+  /** When other KMSs get the root keys: whenever the policy allows it, only in a window opened for it, or never. */
+  readonly handover: 'policy' | 'window' | 'off';
+  readonly siteName: string;
+  /** Host names and IP addresses that no application gets a certificate for, besides those of this KMS. */
+  readonly reservedNames: readonly string[];
+  readonly enforceSelfAuthorization: boolean;
+  readonly attestRpcCert: boolean;
+  readonly image: ImageConfig;
+  /** True to release keys to SEV-SNP callers. */
+  readonly sevSnpKeyRelease: boolean;
+  readonly nitroEnclaveKeyRelease: boolean;
+  readonly nitroTpmKeyRelease: boolean;
+  readonly metricsEnabled: boolean;
+  readonly admin: AdminConfig;
+  /** null when it is switched off. */
+  readonly readOnly: ReadOnlyConfig | null;
+  readonly audit: AuditConfig;
+  /** null when backups are off. */
+  readonly backup: BackupConfig | null;
+  readonly authApi: AuthApiConfig;
+  readonly attestation: TrustConfig;
+  readonly appraisal: AppraisalPolicy;
+  readonly evidence: KmsEvidenceConfig;
+  /** Limits of the queue for that evidence. */
+  readonly evidenceQueue: QuoteLimits;
+  readonly callerEvidenceMaxAgeSeconds: number;
+  /** Keys that were set but have no effect, each with an explanation. */
+  readonly withoutEffect: readonly string[];
+  /** Release keys only to callers that proved themselves on the same connection. */
+  readonly requireSessionBinding: boolean;
+  readonly identity: KmsIdentityConfig;
+}
+
+const rootPublicKey = hexText(33).refine((key) => /^0[23]/.test(key), 'must be a compressed secp256k1 public key');
+
+const kmsUrl = z
+  .url({ protocol: /^https$/, error: 'must be an https URL' })
+  .refine((url) => !URL.canParse(url) || new URL(url).username + new URL(url).password === '', {
+    error: 'must have no user or password',
+  });
+
+const core = z.strictObject({
+  ...profileKeys,
+  cert_dir: certDirKey,
+  keyring_dir: pathValue.nullable().default(null),
+  persist: z.boolean().default(true),
+  expected_root: z
+    .preprocess(
+      (value) => (typeof value === 'string' ? [value] : value),
+      z.array(rootPublicKey).min(1).max(8).nullable(),
+    )
+    .default(null),
+  join: z.array(kmsUrl).max(16).default([]),
+  join_ticket_file: pathOrBlank.default(''),
+  join_token_file: pathOrBlank.default(''),
+  handover: z.enum(['policy', 'window', 'off']).optional(),
+  subject_postfix: ignored,
+  site_name: z.string().default(''),
+  reserved_names: z.array(z.string().min(1).max(253)).max(64).default([]),
+  enforce_self_authorization: z.boolean().default(true),
+  attest_rpc_cert: z.boolean().default(true),
+  sev_snp_key_release: z.boolean().default(false),
+  // Upstream dstack 0.6 defaults to false. Here that would cut off the enclaves of existing deployments.
+  nitro_enclave_key_release: z.boolean().default(true),
+  aws_nitro_tpm_key_release: z.boolean().default(false),
+  attestation: attestationTable.prefault({}),
+  appraisal: appraisalTable.prefault({}),
+  image: imageTable.prefault({}),
+  metrics: z.strictObject({ enabled: z.boolean().default(true) }).prefault({}),
+  admin: adminTable.prefault({}),
+  read_only: readOnlyTable.prefault({}),
+  audit: auditTable(kmsUrl).prefault({}),
+  backup: backupTable.optional(),
+  auth_api: authApiTable.prefault({}),
+  onboard: onboardTable.prefault({}),
+  evidence: kmsEvidenceTable.prefault({}),
+  evidence_queue: evidenceQueueTable.prefault({}),
+  identity: kmsIdentityTable.prefault({}),
+  require_session_binding: z.boolean().default(false),
+  caller_evidence_max_age: z.number().int().min(1).max(86_400).default(600),
+  // Names from an earlier generation of the KMS.
+  pccs_url: ignored,
+  admin_token_hash: ignored,
+});
+
+/** Every table with an interface of its own has a file of its own, named for it. */
+const schema = z
+  .strictObject({
+    // The existing KMS never applied this table either (spec/kms.md section 2).
+    default: ignored,
+    limits: ignored,
+    rpc: rpcTable.prefault({}),
+    core: core.prefault({}),
+  })
+  .superRefine((value, context) => {
+    for (const message of tlsFileProblems(value.rpc, value.core.cert_dir))
+      context.addIssue({ code: 'custom', message });
+    for (const message of joinProblems(value.core))
+      context.addIssue({ code: 'custom', path: ['core', 'join'], message });
+    if (!value.core.persist && value.core.join.length === 0)
+      context.addIssue({
+        code: 'custom',
+        path: ['core', 'persist'],
+        message: 'needs core.join: keys that no other KMS has would be lost when this process ends',
+      });
+  });
+
+/** @throws ConfigError CONFIG_INVALID */
+function handoverOf(
+  { handover, onboard }: z.infer<typeof core>,
+  admin: AdminConfig,
+  hasListeners: boolean,
+  source: string,
+): Pick<KmsConfig, 'handover' | 'publicHandover'> {
+  const { public_key_handover: isPublic } = onboard;
+  const byToken = hasTokenHandover(admin);
+  if (handover === 'off' ? isPublic === true : handover !== undefined && isPublic === false && !byToken)
+    throw new ConfigError(
+      'CONFIG_INVALID',
+      `${source}: core.handover: contradicts core.onboard.public_key_handover = ${isPublic}; keep one`,
+    );
+  // The versions of upstream dstack that have `[listeners]` hand over no root keys on the public port by default.
+  const publicHandover = isPublic ?? (!hasListeners || (handover !== undefined && !byToken));
+  return { publicHandover, handover: handover ?? (publicHandover || byToken ? 'policy' : 'off') };
+}
+
+function joinProblems({ join, expected_root: root, onboard }: z.infer<typeof core>): string[] {
+  if (join.length === 0) return [];
+  const problems = [
+    [root === null, 'needs core.expected_root: a genuine KMS may have the keys of another root'],
+    [onboard.auto_bootstrap_domain === '', 'needs core.onboard.auto_bootstrap_domain, the name of this KMS'],
+    [!onboard.enabled, 'needs core.onboard.enabled = true'],
+  ] as const;
+  return problems.flatMap(([applies, text]) => (applies ? [text] : []));
+}
+
+/** Read in this order before the file of `--config`; later files win key by key (spec/kms.md section 2). */
+const DEFAULT_FILES = ['/etc/kms/kms.toml', '/etc/kms/kms.json', './kms.toml', './kms.json'] as const;
+
+/** The smallest useful configuration, next to a guest agent. */
+export const SMALLEST_KMS_CONFIG = `[core]
+cert_dir = "/etc/kms/certs"
+auth_api = { type = "file", file = { path = "/etc/kms/policy.json" } }
+image = { known_measurements = "/etc/kms/images.json" }
+`;
+
+/**
+ * Reads the default files that exist, then `file`. Fails without any: an unconfigured KMS would serve whoever comes
+ * first.
+ * @throws ConfigError CONFIG_MISSING, CONFIG_UNREADABLE, CONFIG_MALFORMED
+ */
+export function readKmsConfig(file: string | null): ConfigDocument {
+  const document = readConfigFiles(file, DEFAULT_FILES);
+  if (document.files.length > 0) return document;
+  const places = `give a file with --config, or write one of ${DEFAULT_FILES.join(', ')}`;
+  throw new ConfigError(
+    'CONFIG_MISSING',
+    `the KMS has no configuration: ${places}. The least that is useful:\n\n${SMALLEST_KMS_CONFIG}\ndocs/reference/kms-configuration.md has every key.`,
+  );
+}
+
+/**
+ * Checks a configuration value that was read from `source`.
+ * @throws ConfigError CONFIG_INVALID naming every offending key
+ */
+export function parseKmsConfig(
+  value: unknown,
+  source: string,
+  environment: Readonly<Record<string, string | undefined>> = {},
+): KmsConfig {
+  const folded = foldListeners(value, source);
+  const { rpc, core: raw } = parseConfig(schema, folded.value, source, folded.asWritten);
+  const admin = adminOf(raw.admin, raw.cert_dir, environment);
+  const problem = adminProblem(admin, raw.admin.insecure_no_auth);
+  if (problem !== null) throw new ConfigError('CONFIG_INVALID', `${source}: ${folded.asWritten(problem)}`);
+  return {
+    profile: profileOf(raw),
+    rpc: rpcOf(rpc),
+    onboard: onboardOf(raw.onboard),
+    certDir: raw.cert_dir,
+    keyringDir: raw.keyring_dir,
+    persist: raw.persist,
+    expectedRoots: raw.expected_root,
+    join: raw.join,
+    joinTicketFile: raw.join_ticket_file || null,
+    joinTokenFile: raw.join_token_file || null,
+    ...handoverOf(raw, admin, valueAt(value, 'listeners') !== undefined, source),
+    siteName: raw.site_name,
+    reservedNames: raw.reserved_names,
+    enforceSelfAuthorization: raw.enforce_self_authorization,
+    attestRpcCert: raw.attest_rpc_cert,
+    image: imageOf(raw.image),
+    sevSnpKeyRelease: raw.sev_snp_key_release,
+    nitroEnclaveKeyRelease: raw.nitro_enclave_key_release,
+    nitroTpmKeyRelease: raw.aws_nitro_tpm_key_release,
+    metricsEnabled: raw.metrics.enabled,
+    admin,
+    readOnly: readOnlyOf(raw.read_only, raw.cert_dir),
+    // Admin listeners have no GetMeta.
+    audit: auditOf(raw.audit, raw.join_token_file === '' ? raw.join : []),
+    backup: raw.backup ?? null,
+    authApi: authApiOf(raw.auth_api),
+    attestation: trustOf(raw.attestation),
+    appraisal: appraisalPolicyOf(raw.appraisal),
+    evidence: kmsEvidenceOf(raw.evidence, environment['DSTACK_AGENT_ADDRESS'] ?? ''),
+    evidenceQueue: quoteLimitsOf(raw.evidence_queue),
+    callerEvidenceMaxAgeSeconds: raw.caller_evidence_max_age,
+    identity: raw.identity,
+    requireSessionBinding: raw.require_session_binding,
+    withoutEffect: [...keysWithoutEffect(value), ...folded.withoutEffect],
+  };
+}

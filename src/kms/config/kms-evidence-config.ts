@@ -1,0 +1,60 @@
+import { z } from 'zod';
+import { hexTextOrBlank, pathOrBlank } from '../../lib/config/values.js';
+
+/** Source of the KMS's own evidence. */
+export type KmsEvidenceConfig =
+  /** A guest agent, as the existing KMS does; null address: the usual sockets. */
+  | { readonly source: 'agent'; readonly address: string | null }
+  /** The device of this machine; an enclave is told its application id, 40 hex digits or "" for none. */
+  | { readonly source: 'device'; readonly appId: string }
+  /** The development platform, from a file of 64 hex digits; `appId` as above, "" for a fixed one. */
+  | {
+      readonly source: 'development';
+      readonly seedFile: string;
+      readonly appId: string;
+      /** Applications get certificates for the domain of the KMS too. */
+      readonly shareDomain?: true;
+    };
+
+/** `core.evidence` of the KMS. */
+export const kmsEvidenceTable = z
+  .strictObject({
+    source: z.enum(['agent', 'device', 'development']).default('agent'),
+    agent_address: z.string().default(''),
+    seed_file: pathOrBlank.default(''),
+    insecure_share_domain: z.boolean().default(false),
+    app_id: hexTextOrBlank(20).default(''),
+  })
+  .superRefine(({ source, seed_file: seedFile, insecure_share_domain: shareDomain }, context) => {
+    if (source !== 'development' && shareDomain)
+      context.addIssue({
+        code: 'custom',
+        path: ['insecure_share_domain'],
+        message: 'needs core.evidence.source = "development"',
+      });
+    if (source === 'development' && seedFile === '')
+      context.addIssue({
+        code: 'custom',
+        path: ['seed_file'],
+        message: 'needed by core.evidence.source = "development"',
+      });
+  });
+
+/** @param agentAddress replaces the one of the file; "" for none */
+export function kmsEvidenceOf(raw: z.infer<typeof kmsEvidenceTable>, agentAddress: string): KmsEvidenceConfig {
+  switch (raw.source) {
+    case 'agent': {
+      const address = agentAddress !== '' ? agentAddress : raw.agent_address;
+      return { source: 'agent', address: address === '' ? null : address };
+    }
+    case 'device':
+      return { source: 'device', appId: raw.app_id };
+    case 'development':
+      return {
+        source: 'development',
+        seedFile: raw.seed_file,
+        ...(raw.insecure_share_domain ? { shareDomain: true } : {}),
+        appId: raw.app_id,
+      };
+  }
+}

@@ -1,0 +1,187 @@
+import { TCB_STATUSES } from '../../attestation/dcap/tcb-status.js';
+import { SHARED_ENCLAVE_DEVICE_ID } from '../../attestation/evidence/legacy-device-id.js';
+import { isOpenToAll } from './admin-config.js';
+import { isOpenToOthers } from './chain-config.js';
+import type { KmsConfig } from './kms-config.js';
+import {
+  assertAccepted,
+  type Catalogue,
+  isLoopback,
+  type Profile,
+  protects,
+  trustsEverybody,
+  type Weakness,
+  weaknessesOf,
+} from '../../daemon/config/weakness.js';
+
+/** Characters. Guesses are not slowed, so a token must be too long to guess. */
+const MIN_TOKEN = 20;
+
+/** AMD's revocation list is needed for a release, and not only used when it is there. */
+export const requiresSnpRevocationList = (profile: Profile): boolean => protects(profile, 'snp-revocation-optional');
+
+/** The policy can raise the KMS's own SEV-SNP minimum, but not lower it. */
+export const hasSnpFloor = (profile: Profile): boolean => protects(profile, 'snp-minimum-lowerable');
+
+export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
+  'no-session-binding': {
+    applies: (kms) => !kms.requireSessionBinding,
+    says: "whoever steals an application's attested TLS key can fetch its keys for ever",
+    remedy: 'set core.require_session_binding = true, which upstream clients cannot meet',
+  },
+  'unpinned-root': {
+    applies: (kms) => kms.expectedRoots === null,
+    says: 'a lost disk can lead to a new root, and to other keys for every application',
+    remedy: 'set core.expected_root',
+  },
+  'open-onboard': {
+    applies: ({ onboard }) => onboard.enabled && !isLoopback(onboard.address),
+    says: 'while this KMS has no keys, whoever reaches Onboard can set it up',
+    remedy: 'set core.onboard.address to loopback, or core.onboard.enabled = false if it has keys and no core.join',
+  },
+  'open-handover': {
+    applies: (kms) => kms.handover === 'policy' && kms.publicHandover,
+    says: 'the policy alone can have the root keys handed to another machine, at any time',
+    remedy: 'set core.handover = "window", or core.onboard.public_key_handover = false',
+  },
+  'no-self-authorization': {
+    applies: (kms) => !kms.enforceSelfAuthorization,
+    says: 'this KMS serves applications whether the policy allows it or not',
+    remedy: 'set core.enforce_self_authorization = true',
+  },
+  'unattested-certificate': {
+    applies: (kms) => !kms.attestRpcCert,
+    says: 'clients cannot tell this KMS from any other process',
+    remedy: 'set core.attest_rpc_cert = true',
+  },
+  'unverified-images': {
+    applies: (kms) => !kms.image.verify,
+    says: 'a machine can claim any OS image, and with its own any application',
+    remedy: 'set core.image.verify = true',
+  },
+  'unchecked-acpi-tables': {
+    applies: (kms) => kms.image.insecureAnyAcpiTables.length > 0,
+    says: 'hosts choose code that machines with the listed images run',
+    remedy: 'empty core.image.insecure_allow_any_acpi_tables',
+  },
+  'any-tcb-status': {
+    applies: ({ appraisal }) =>
+      TCB_STATUSES.every((one) => one === 'Revoked' || appraisal.acceptedTcbStatuses.includes(one)),
+    says: 'firmware of any age is left to the policy',
+    remedy: 'list only the statuses that you need in core.appraisal.accepted_tcb_statuses',
+  },
+  'any-advisory': {
+    applies: (kms) => kms.appraisal.acceptedAdvisoryIds === 'any',
+    says: 'known vulnerabilities of the platform are left to the policy',
+    remedy: 'list advisories by name in core.appraisal.accepted_advisory_ids',
+  },
+  'shared-enclave-device': {
+    applies: (kms) => kms.appraisal.measurements.deviceId?.includes(SHARED_ENCLAVE_DEVICE_ID) === true,
+    says: 'the device id that all Nitro Enclaves shared before dstack 0.6 allows any parent instance',
+    remedy: 'list SHA-256(PCR4) of each in core.appraisal.measurements.device_id',
+  },
+  'simulated-evidence': {
+    applies: (kms) => kms.attestation.insecureAllowExternalTrustAnchors || kms.evidence.source === 'development',
+    says: 'evidence need not come from hardware',
+    remedy: 'remove core.attestation.insecure_allow_external_trust_anchors and core.evidence.source = "development"',
+  },
+  'snp-no-minimum': {
+    applies: (kms) => kms.sevSnpKeyRelease && kms.attestation.sevSnpTcbRequirements === null,
+    says: 'SEV-SNP firmware of any age is accepted, unless the policy has a minimum',
+    remedy: 'set core.attestation.sev_snp_tcb_requirements_file',
+  },
+  'snp-minimum-void': {
+    applies: (kms) => kms.sevSnpKeyRelease && kms.appraisal.acceptedTcbStatuses.includes('OutOfDate'),
+    says: 'SEV-SNP firmware however far below the minimum is left to the policy',
+    remedy: 'take OutOfDate out of core.appraisal.accepted_tcb_statuses, and give Intel machines a tcb_grace_period',
+  },
+  'snp-minimum-lowerable': {
+    applies: (kms) =>
+      kms.sevSnpKeyRelease && kms.attestation.sevSnpTcbRequirements !== null && !hasSnpFloor(kms.profile),
+    says: "a lower SEV-SNP minimum in the policy replaces this KMS's own",
+    remedy: 'set core.profile = "strict", under which the higher one holds',
+  },
+  'snp-revocation-optional': {
+    applies: (kms) => kms.sevSnpKeyRelease && !requiresSnpRevocationList(kms.profile),
+    says: "whoever withholds AMD's revocation list skips that check",
+    remedy: 'set core.profile = "strict", under which SEV-SNP machines wait for the list',
+  },
+  'nitro-tpm': {
+    applies: (kms) => kms.nitroTpmKeyRelease,
+    says: "every application that allows such an image gets its keys on EC2 instances, whose memory AWS's hypervisor can read",
+    remedy: 'set core.aws_nitro_tpm_key_release = false',
+  },
+  'development-policy': {
+    applies: (kms) => kms.authApi.type === 'dev',
+    says: 'every genuine caller gets keys',
+    remedy: 'set another core.auth_api.type',
+  },
+  'plain-http-policy': {
+    applies: ({ authApi: api }) =>
+      (api.type === 'webhook' ? [api.url] : api.type === 'chain' ? api.rpcUrls : []).some(isOpenToOthers),
+    says: 'the policy is asked over plain http, so whoever is on the path can forge its answers',
+    remedy: 'use https in core.auth_api',
+  },
+  'single-chain-endpoint': {
+    applies: ({ authApi: api }) => api.type === 'chain' && api.quorum === 1,
+    says: 'one provider alone decides who gets keys',
+    remedy: 'list three independent ones in core.auth_api.chain.rpc_urls',
+  },
+  'open-admin': {
+    applies: ({ admin: { tcp } }) => tcp !== null && isOpenToAll(tcp),
+    says: 'whoever reaches the admin port is an administrator',
+    remedy: 'set core.admin.auth_token_hash in place of core.admin.insecure_no_auth',
+  },
+  'plain-http-admin': {
+    applies: ({ admin: { tcp } }) => tcp !== null && tcp.tls === null && !isLoopback(tcp.address),
+    says: 'credentials for the admin port cross the network in clear',
+    remedy: 'set core.admin.tls, or core.admin.address to loopback',
+  },
+  'short-admin-token': {
+    applies: ({ admin: { tcp } }) => (tcp?.token?.length ?? MIN_TOKEN) < MIN_TOKEN,
+    says: 'the admin token can be guessed',
+    remedy: `use ${MIN_TOKEN} random characters or more, as from \`openssl rand -hex 32\``,
+  },
+  'second-admin-token': {
+    applies: ({ admin: { tcp } }) => tcp !== null && tcp.token !== null && tcp.tokenHash !== null,
+    says: 'another token opens the admin port beside that of core.admin.auth_token_hash',
+    remedy: 'remove core.admin.auth_token, and start the KMS without DSTACK_KMS_ADMIN_TOKEN and ADMIN_API_TOKEN',
+  },
+  'any-proxy': {
+    applies: ({ rpc, onboard, admin }) => [rpc, onboard.enabled ? onboard : null, admin.tcp].some(trustsEverybody),
+    says: 'any client chooses its address in the audit log, and its share of the limits',
+    remedy: "list only your proxies in the listener's trusted_proxies",
+  },
+  'unreserved-names': {
+    applies: (kms) => kms.reservedNames.length === 0,
+    says: 'an application can get a certificate for the name of another replica',
+    remedy: 'list the names of all replicas in core.reserved_names',
+  },
+  'unwatched-audit-log': {
+    applies: (kms) => kms.audit.peers.length === 0,
+    says: "this KMS would not notice if another replica's audit log were cut or replaced",
+    remedy: 'list the other replicas in core.audit.peers',
+  },
+  'unsynced-audit-log': {
+    applies: (kms) => kms.audit.directory === '',
+    says: 'a key can leave before its record is on any disk',
+    remedy: 'give core.audit.directory a folder',
+  },
+  'no-collateral-cache': {
+    applies: ({ attestation }) => attestation.collateralFile === null && attestation.collateralCache.directory === null,
+    says: "after a restart during a vendor's outage, this KMS can verify no machine",
+    remedy: 'set core.attestation.collateral_cache_dir',
+  },
+  'separate-tls-key': {
+    applies: (kms) => kms.persist && kms.keyringDir !== null,
+    says: 'core.cert_dir holds the TLS key of the first root, with which a server passes for this KMS',
+    remedy: 'protect that folder like core.keyring_dir, and accept this',
+  },
+};
+
+export const kmsWeaknesses = (kms: KmsConfig): Weakness[] => weaknessesOf(KMS_WEAKNESSES, kms, kms.profile);
+
+/** @throws ConfigError CONFIG_INVALID */
+export function assertKmsProfile(kms: KmsConfig): void {
+  assertAccepted(KMS_WEAKNESSES, kmsWeaknesses(kms), kms.profile, 'core');
+}

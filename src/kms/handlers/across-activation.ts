@@ -1,0 +1,46 @@
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import type { MethodBinding } from '../../http/method.js';
+
+/**
+ * Hides the activation of a root from callers. The returned function takes the methods of each new set of roots. A call
+ * that the policy stops because its root has just been retired has released nothing, and runs again with the newest set.
+ */
+export function acrossActivation(): (bindings: readonly MethodBinding[]) => readonly MethodBinding[] {
+  let newest: readonly MethodBinding[] = [];
+  return (bindings) => {
+    newest = bindings;
+    return bindings.map((binding) => ({
+      ...binding,
+      async handler(request, call) {
+        try {
+          return await binding.handler(request, call);
+        } catch (error) {
+          const successor = newest.find(({ method }) => method === binding.method) ?? binding;
+          if (successor === binding || !isOtherRoot(error)) throw error;
+          return successor.handler(request, call);
+        }
+      },
+    }));
+  };
+}
+
+/** The same for methods that look up the newest set themselves, with `current`. */
+export function retriedAfterActivation(binding: MethodBinding, current: () => object): MethodBinding {
+  return {
+    ...binding,
+    async handler(request, call) {
+      const before = current();
+      try {
+        return await binding.handler(request, call);
+      } catch (error) {
+        if (current() === before || !isOtherRoot(error)) throw error;
+        return binding.handler(request, call);
+      }
+    },
+  };
+}
+
+function isOtherRoot(error: unknown): boolean {
+  if (error instanceof PolicyError && error.code === 'EPOCH_NOT_HELD') return true;
+  return error instanceof Error && isOtherRoot(error.cause);
+}

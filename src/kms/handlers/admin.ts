@@ -1,0 +1,173 @@
+import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { peerText } from '../../http/caller/caller.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+import { healthRoute } from '../../http/rest/health-route.js';
+import { type ClearableImages, clearImageCache } from '../clear-image-cache.js';
+import type { MadeBackup } from '../backup/create-backup.js';
+import type { Handover } from '../handover.js';
+import type { RefusalList } from '../refusals/refusal-list.js';
+import type { ReadinessReport } from '../readiness/readiness.js';
+import { refusalsResponse } from './refusals-response.js';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import type { RootRotation } from '../epochs/root-rotation.js';
+import { type HandoverDependencies, handoverRows } from './handover.js';
+import { explainJoin, explainStore } from './onboard-errors.js';
+
+/** What has changed in the files that can be read again. */
+export interface ReloadReport {
+  readonly changes: readonly string[];
+  readonly needRestart: readonly string[];
+  readonly problems: readonly string[];
+}
+
+export interface KmsStatus extends ReadinessReport {
+  readonly life: string;
+  readonly version: string;
+  readonly weaknesses: { id: string; says: string; remedy: string; accepted: boolean }[];
+  /** secp256k1 root public key; null while there are no root keys. */
+  readonly rootPublicKey: Uint8Array | null;
+}
+
+/** What administrators use of a KMS in normal mode. */
+export interface ServingKms {
+  readonly rotation: RootRotation;
+  /** Those of the root that is current now. */
+  readonly decisions: () => HandoverDependencies;
+  readonly createBackup: (peer: string) => Promise<MadeBackup>;
+}
+
+export interface AdminDependencies {
+  readonly status: () => Promise<KmsStatus>;
+  readonly reload: () => ReloadReport;
+  /** Takes the KMS out of service, or puts it back. */
+  readonly setInService: (inService: boolean) => void;
+  readonly handover: Handover;
+  /** @throws ServiceError before there are keys */
+  readonly serving: () => ServingKms;
+  readonly refusals: RefusalList;
+  /** null when no OS images are verified. */
+  readonly images: ClearableImages | null;
+}
+
+/** Whoever gets to a row is an administrator: the listener has asked for the credential. */
+export function adminService({
+  status,
+  reload,
+  setInService,
+  handover,
+  refusals,
+  images,
+  serving,
+}: AdminDependencies): Served {
+  return rpcs(
+    Admin,
+    {
+      clearImageCache: anonymous(
+        async (request) => {
+          await clearImageCache(request, images);
+          return {};
+        },
+        { postOnly: true },
+      ),
+
+      getStatus: anonymous(async () => {
+        const { checks, rootPublicKey, ...rest } = await status();
+        return {
+          ...rest,
+          checks: [...checks],
+          k256Pubkey: rootPublicKey ?? new Uint8Array(),
+          handover: handover.mode,
+          handoverSecondsLeft: Math.ceil(handover.secondsLeft),
+        };
+      }),
+
+      reload: anonymous(
+        async () => {
+          const { changes, needRestart, problems } = reload();
+          // Before there are keys, nothing has been served.
+          const epochProblems = await Promise.resolve()
+            .then(() => serving().rotation.fileSetbacks())
+            .catch(() => []);
+          return {
+            changes: [...changes],
+            needRestart: [...needRestart],
+            problems: [...problems],
+            epochProblems: [...epochProblems],
+          };
+        },
+        { postOnly: true },
+      ),
+
+      drain: anonymous(
+        ({ undo }) => {
+          setInService(undo);
+          return {};
+        },
+        { postOnly: true },
+      ),
+
+      createBackup: anonymous((_, { caller }) => serving().createBackup(peerText(caller.peer)), {
+        postOnly: true,
+      }),
+
+      listRootEpochs: anonymous(() => serving().rotation.report()),
+
+      createRootEpoch: anonymous(
+        async ({ replace }) => {
+          const { rotation } = serving();
+          await rotation.create(replace).catch(explainStore);
+          return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      fetchRootEpochs: anonymous(
+        async ({ sourceUrl, sourceToken: token, launchTicket }, { signal }) => {
+          const { rotation } = serving();
+          await rotation
+            .fetch({ sourceUrl, token, launchTicket, signal })
+            .catch((error: unknown) => explainJoin(error, 'Failed to fetch roots'));
+          return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      discardRootEpoch: anonymous(
+        async () => {
+          const { rotation } = serving();
+          await rotation.discard().catch(explainStore);
+          return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      rollBackEpoch: anonymous(
+        async ({ rootEpoch, appId, appEpoch }, { caller }) => {
+          const { rotation } = serving();
+          const peer = peerText(caller.peer);
+          if (rootEpoch !== undefined && appId.length === 0 && appEpoch === undefined)
+            await rotation.rollBack(null, rootEpoch, peer);
+          else if (rootEpoch === undefined && appId.length === 20 && appEpoch !== undefined)
+            await rotation.rollBack(hex(appId), appEpoch, peer);
+          else throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
+          return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      ...handoverRows('admin', () => serving().decisions()),
+
+      listRefusals: anonymous(() => refusalsResponse(refusals.entries)),
+
+      setHandoverWindow: anonymous(
+        ({ seconds }) => {
+          handover.setWindow(seconds);
+          return {};
+        },
+        { postOnly: true },
+      ),
+    },
+    [healthRoute()],
+  );
+}

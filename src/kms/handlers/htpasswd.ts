@@ -1,0 +1,58 @@
+import { createRequire } from 'node:module';
+import { Worker } from 'node:worker_threads';
+import type { PasswordCheck } from '../../http/caller/admin-credentials.js';
+import { readConfiguredFile } from '../../lib/config/load-file.js';
+import { decodeText } from '../../lib/encoding/text.js';
+import { tryRead } from '../../lib/errors/format-error.js';
+
+const MAX_FILE_BYTES = 256 * 1024;
+/** Passwords that wait for their check; anybody who reaches the port can send them. */
+const MAX_WAITING = 8;
+/** Compared for users that do not exist, so that the time taken does not tell who does. */
+const NOBODY = '$2b$10$7uWdBgV0BQV4qiwdaZj9ueMIoq92VC0Saw4gLfRMZxgSMK4kVRkfO';
+
+/** On a thread of its own, since one comparison takes a good part of a second. */
+const COMPARE = `
+const { parentPort, workerData } = require('node:worker_threads');
+const { compareSync } = require(workerData.library);
+parentPort.postMessage(compareSync(workerData.password, workerData.hash));
+`;
+const library = createRequire(import.meta.url).resolve('bcryptjs');
+
+/**
+ * Checks passwords against an htpasswd file with bcrypt hashes, one at a time. The file is read for each, so that
+ * changes count at once.
+ * @throws ConfigError when there is no such file
+ */
+export function htpasswdCheck(path: string): PasswordCheck {
+  const hashOf = (user: string): string | undefined =>
+    readUsers(path)
+      .split('\n')
+      .map((line) => /^([^:]*):(\$2[aby]\$\d\d\$[./\w]{53})\s*$/.exec(line))
+      .find((entry) => entry?.[1] === user)?.[2];
+  hashOf('');
+  let waiting = 0;
+  let last: Promise<unknown> = Promise.resolve();
+  return async (user, password) => {
+    if (waiting >= MAX_WAITING) return false;
+    const hash = hashOf(user);
+    waiting++;
+    const checked = last.then(() => compare(password, hash ?? NOBODY)).finally(() => waiting--);
+    last = checked.catch(() => undefined);
+    return (await checked) && hash !== undefined;
+  };
+}
+
+/** One name or comment in another encoding must not lock out the other users. */
+function readUsers(path: string): string {
+  const bytes = readConfiguredFile(path, MAX_FILE_BYTES);
+  const text = tryRead(() => decodeText(bytes));
+  return typeof text === 'string' ? text : bytes.toString('utf8');
+}
+
+function compare(password: string, hash: string): Promise<boolean> {
+  const worker = new Worker(COMPARE, { eval: true, workerData: { library, password, hash }, env: {}, execArgv: [] });
+  return new Promise((resolve, reject) => {
+    worker.once('message', resolve).once('error', reject);
+  });
+}

@@ -1,0 +1,22 @@
+import type { PlainRoute } from '../../http/rest/plain-route.js';
+import { jsonAnswer } from '../../http/rest/json-answer.js';
+import type { ReadinessReport } from '../readiness/readiness.js';
+
+/**
+ * `GET /ready`: whether load balancers should send callers here, 200 or 503, and what is not well (spec/kms.md section
+ * 19). For anybody, so without details.
+ */
+export function readyUrl(report: () => Promise<ReadinessReport>): PlainRoute {
+  return {
+    procedure: 'plain/ready',
+    verb: 'GET',
+    path: '/ready',
+    async handle() {
+      const { ready, checks } = await report();
+      const told = checks.map(({ name, status, reason }) =>
+        reason === '' ? { name, status } : { name, status, reason },
+      );
+      return { ...jsonAnswer({ ready, checks: told }), status: ready ? 200 : 503 };
+    },
+  };
+}

@@ -1,0 +1,79 @@
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { createGunzip } from 'node:zlib';
+import { notVerifiable } from '../../attestation/launch/refusals.js';
+import type { TdxImage } from '../../attestation/launch/tdx-document.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { FileError } from '../../lib/files/read-file.js';
+import { HttpClient } from '../../http/client/client.js';
+import { UnwantedStatus } from '../../http/client/failures.js';
+import { ImageFolder } from './image-folder.js';
+import { unpack } from './unpack.js';
+
+/** Milliseconds for which the server may be silent. The KMS also has a deadline for the whole download. */
+const RESPONSE_MS = 300_000;
+
+/** An image to measure, and where it is or comes from. */
+export interface ImageJob {
+  /** 32 bytes, lower-case hex. */
+  readonly osImageHash: string;
+  /** Bytes. */
+  readonly memorySize: number;
+  /** Folder in which the image is kept. */
+  readonly folder: string;
+  /** URL of the archive; null when nothing may be fetched. */
+  readonly url: string | null;
+}
+
+/**
+ * Measures the image in `folder`. If there is none, or not the right one, fetches it first. The folder is replaced at
+ * once, and only by an image that was measured. Files are not synced: they are compared with the hash at each use.
+ * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; UnwantedStatus; errors of network and file system
+ */
+export async function measureImage(job: ImageJob): Promise<TdxImage> {
+  const { osImageHash, memorySize, folder, url } = job;
+  const measure = async (path: string): Promise<TdxImage> =>
+    (await ImageFolder.open(path)).tdxImage(osImageHash, memorySize);
+  try {
+    return await measure(folder);
+  } catch (error) {
+    const isAbsent = error instanceof FileError && error.code === 'FILE_ABSENT';
+    if (!isAbsent && !(error instanceof AppraisalError)) throw error;
+    if (url === null) throw isAbsent ? notVerifiable('its files are not at hand, and no URL of them is set') : error;
+  }
+  // Also left by a process that was killed.
+  const incoming = `${folder}.new`;
+  await rm(incoming, { recursive: true, force: true });
+  await mkdir(incoming, { recursive: true, mode: 0o700 });
+  try {
+    await fetchArchive(url, incoming);
+    const image = await measure(incoming).catch((error: unknown) => {
+      throw error instanceof FileError ? notVerifiable('the archive is not one of an OS image', error) : error;
+    });
+    await keepBootFiles(incoming);
+    await rm(folder, { recursive: true, force: true });
+    await rename(incoming, folder);
+    return image;
+  } finally {
+    await rm(incoming, { recursive: true, force: true });
+  }
+}
+
+async function fetchArchive(url: string, folder: string): Promise<void> {
+  const { status, body } = await new HttpClient().download(url, { timeoutMs: RESPONSE_MS });
+  if (status !== 200) {
+    body.destroy();
+    throw new UnwantedStatus(status);
+  }
+  const files = (archive: AsyncIterable<Uint8Array>): Promise<void> => unpack(archive, folder);
+  await pipeline(body, createGunzip({ chunkSize: 2 ** 20 }), files).catch((error: unknown) => {
+    const isCompression = error instanceof Error && 'code' in error && String(error.code).startsWith('Z_');
+    throw isCompression ? notVerifiable('the archive is not compressed with gzip, or damaged', error) : error;
+  });
+}
+
+async function keepBootFiles(folder: string): Promise<void> {
+  const used = await (await ImageFolder.open(folder)).bootFiles();
+  for (const name of await readdir(folder)) if (!used.includes(name)) await rm(join(folder, name));
+}

@@ -1,0 +1,133 @@
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { TdxImage } from '../../attestation/launch/tdx-document.js';
+import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+import { placeOf } from '../../http/client/failures.js';
+import { measureOnThread } from './image-thread.js';
+
+/** Stands for the hash of the image in a download URL. */
+export const HASH_PLACEHOLDER = '{OS_IMAGE_HASH}';
+
+/** Images that are measured at the same time. */
+const MAX_AT_ONCE = 4;
+/** Milliseconds for which a failure is the answer to further questions about the image. */
+const REST_MS = 15_000;
+
+export interface ImageCacheOptions {
+  /** Images are kept in its folder `images`, named by their hash. */
+  readonly directory: string;
+  /** URL with `{OS_IMAGE_HASH}` of a gzipped tar archive; null to use only what is in the directory. */
+  readonly downloadUrl: string | null;
+  /** Milliseconds to fetch and measure an image. */
+  readonly timeoutMs: number;
+  /** Part of a logger. */
+  readonly log: {
+    info(fields: object, message: string): void;
+    warn(fields: object, message: string): void;
+  };
+  /** Monotonic clock, milliseconds. */
+  readonly now: () => number;
+}
+
+/**
+ * OS images by their files, which are fetched when first needed (spec/image-measurement.md section 3.1). The files are
+ * kept on disk, what they measure in memory. Ask only for images that the policy allows: each costs a download.
+ */
+export class ImageCache implements ImageSource {
+  readonly #options: ImageCacheOptions;
+  /** By hash and memory size. */
+  readonly #measured = new BoundedMap<TdxImage>({ capacity: 256, maxKeyLength: 96 });
+  /** The latest question about each image that is being measured. */
+  readonly #running = new Map<string, Promise<TdxImage>>();
+  readonly #failed = new BoundedMap<{ readonly error: unknown; readonly at: number }>({
+    capacity: 256,
+    maxKeyLength: 96,
+  });
+  /** The end of every measurement that runs. */
+  readonly #busy = new Set<Promise<void>>();
+  readonly #closing = new AbortController();
+
+  constructor(options: ImageCacheOptions) {
+    this.#options = options;
+  }
+
+  async tdxImage(osImageHash: string, memorySize: number): Promise<TdxImage> {
+    const key = `${osImageHash} ${memorySize}`;
+    const known = this.#measured.get(key);
+    if (known !== undefined) return known;
+    // One after the other for each image: the first question fetches it, the others find it there.
+    const answer = (this.#running.get(osImageHash) ?? Promise.resolve())
+      .catch(() => undefined)
+      .then(() => this.#measured.get(key) ?? this.#measure(osImageHash, memorySize, key));
+    this.#running.set(osImageHash, answer);
+    try {
+      return await answer;
+    } finally {
+      if (this.#running.get(osImageHash) === answer) this.#running.delete(osImageHash);
+    }
+  }
+
+  /** Ends what is being measured. */
+  close(): void {
+    this.#closing.abort();
+  }
+
+  /**
+   * Forgets an image, or all, on disk and in memory.
+   * @param osImageHash 32 bytes of hex, or `all`
+   * @throws ServiceError INVALID_ARGUMENT; errors of the file system
+   */
+  async clear(osImageHash: string): Promise<void> {
+    const hash = osImageHash.toLowerCase();
+    if (hash !== 'all' && !/^[0-9a-f]{64}$/.test(hash))
+      throw invalidArgument('the image hash is neither 32 bytes of hex nor "all"');
+    this.forgetMeasurements();
+    const images = join(this.#options.directory, 'images');
+    await rm(hash === 'all' ? images : join(images, hash), { recursive: true, force: true });
+  }
+
+  /** Forgets what the images measure, which is soon computed again from their files. */
+  forgetMeasurements(): void {
+    this.#measured.clear();
+    this.#failed.clear();
+  }
+
+  async #measure(osImageHash: string, memorySize: number, key: string): Promise<TdxImage> {
+    const { directory, downloadUrl, timeoutMs, log, now } = this.#options;
+    const failure = this.#failed.get(key);
+    if (failure !== undefined && now() - failure.at < REST_MS) throw failure.error;
+    const url = downloadUrl?.replaceAll(HASH_PLACEHOLDER, osImageHash) ?? null;
+    const folder = join(directory, 'images', osImageHash);
+    const fields = { osImageHash, folder, url: url === null ? null : placeOf(url) };
+    try {
+      const job = { osImageHash, memorySize, folder, url };
+      const image = await this.#inTurn(() => measureOnThread(job, timeoutMs, this.#closing.signal));
+      log.info(fields, 'OS image measured');
+      this.#measured.set(key, image);
+      return image;
+    } catch (error) {
+      log.warn({ ...fields, error: messageChain(error) }, 'OS image cannot be measured');
+      this.#failed.set(key, { error, at: now() });
+      throw error;
+    }
+  }
+
+  /** Runs `work` as soon as fewer than MAX_AT_ONCE others run. */
+  async #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    while (this.#busy.size >= MAX_AT_ONCE) await Promise.race(this.#busy);
+    const result = work();
+    const end = result.then(
+      () => undefined,
+      () => undefined,
+    );
+    this.#busy.add(end);
+    try {
+      return await result;
+    } finally {
+      this.#busy.delete(end);
+    }
+  }
+}

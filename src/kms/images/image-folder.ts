@@ -1,0 +1,159 @@
+import { createHash } from 'node:crypto';
+import { open } from 'node:fs/promises';
+import { join } from 'node:path';
+import { snpImageOfFiles } from '../../attestation/launch/image-files/snp-image.js';
+import { tdxImageOfFiles } from '../../attestation/launch/image-files/tdx-image.js';
+import { isListed, listedHash } from '../../attestation/launch/published-document.js';
+import { notVerifiable, otherImage } from '../../attestation/launch/refusals.js';
+import { parseSnpImage, SNP_DOCUMENT, type SnpImage } from '../../attestation/launch/snp-document.js';
+import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
+import type { TdxImage } from '../../attestation/launch/tdx-document.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { readWholeFile } from '../../lib/files/read-file.js';
+
+export const CHECKSUM_FILE = 'sha256sum.txt';
+const METADATA_FILE = 'metadata.json';
+const MAX_TEXT_BYTES = 64 * 1024;
+/** Firmware has a few megabytes, a kernel tens of them. */
+const MAX_BOOT_FILE_BYTES = 2 ** 28;
+/** The one order of boot events that is known. */
+const FIRMWARE_LAYOUT = 'pre202505';
+
+/** What `metadata.json` says about the age of an image. */
+export interface ImageRelease {
+  /** Release of dstack, such as 0.5.5; "" when the image does not say. */
+  readonly version: string;
+  readonly isKernelNormalized: boolean;
+}
+
+/**
+ * An unpacked OS image. Each file is compared with the list of checksums whose hash is that of the image, so it does not
+ * matter where the folder comes from.
+ */
+export class ImageFolder implements ImageSource {
+  /** Of the image: 32 bytes, lower-case hex. */
+  readonly hash: string;
+  readonly #path: string;
+  readonly #checksums: Uint8Array;
+
+  private constructor(path: string, checksums: Uint8Array) {
+    this.#path = path;
+    this.#checksums = checksums;
+    this.hash = hex(sha256(checksums));
+  }
+
+  /** @throws FileError without a list of checksums in it */
+  static async open(path: string): Promise<ImageFolder> {
+    return new ImageFolder(path, await readWholeFile(join(path, CHECKSUM_FILE), MAX_TEXT_BYTES));
+  }
+
+  /** @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; FileError */
+  async tdxImage(osImageHash: string, memorySize: number): Promise<TdxImage> {
+    if (osImageHash !== this.hash) throw otherImage(`the files are those of image ${this.hash}, not ${osImageHash}`);
+    const metadata = await this.#metadata();
+    if ((metadata.optionalString('ovmf_variant') ?? FIRMWARE_LAYOUT) !== FIRMWARE_LAYOUT)
+      throw metadata.refusal('ovmf_variant', `is not ${FIRMWARE_LAYOUT}`);
+    const initrd = await this.#digests(metadata.string('initrd'));
+    const files = {
+      firmware: await this.#file(metadata.string('bios')),
+      kernel: await this.#file(metadata.string('kernel')),
+      initrd,
+      commandLine: metadata.string('cmdline'),
+      isKernelNormalized: metadata.boolean('kernel_header_normalized', false),
+    };
+    return tdxImageOfFiles(files, memorySize);
+  }
+
+  /**
+   * Released images leave their SEV firmware out of the checksums: the listed document covers it. An unlisted file is
+   * never read.
+   * @throws as `tdxImage`
+   */
+  async snpImage(): Promise<SnpImage> {
+    const metadata = await this.#metadata();
+    const firmware = metadata.optionalString('bios-sev') ?? metadata.string('bios');
+    const kernel = await this.#file(metadata.string('kernel'));
+    const { sha256: initrd } = await this.#digests(metadata.string('initrd'));
+    const commandLine = metadata.string('cmdline');
+    if (isListed(this.#checksums, firmware) || !isListed(this.#checksums, SNP_DOCUMENT))
+      return snpImageOfFiles({ firmware: await this.#file(firmware), kernel, initrd, commandLine });
+    const image = parseSnpImage(await this.#file(SNP_DOCUMENT, MAX_TEXT_BYTES));
+    if (
+      !equalBytes(image.kernel, sha256(kernel)) ||
+      !equalBytes(image.initrd, initrd) ||
+      image.commandLine !== commandLine.trim()
+    )
+      throw otherImage(`${SNP_DOCUMENT} describes another kernel, initrd or command line than the image has`);
+    return image;
+  }
+
+  async release(): Promise<ImageRelease> {
+    const metadata = await this.#metadata();
+    return {
+      version: metadata.optionalString('version') ?? '',
+      isKernelNormalized: metadata.boolean('kernel_header_normalized', false),
+    };
+  }
+
+  /** Names of the files that measurements are computed from. */
+  async bootFiles(): Promise<readonly string[]> {
+    const metadata = await this.#metadata();
+    const named = ['bios', 'bios-sev', 'kernel', 'initrd'].flatMap((key) => metadata.optionalString(key) ?? []);
+    return [CHECKSUM_FILE, METADATA_FILE, ...named];
+  }
+
+  async #metadata(): Promise<JsonFields> {
+    const text = Buffer.from(await this.#file(METADATA_FILE, MAX_TEXT_BYTES)).toString('utf8');
+    return JsonFields.parse(text, METADATA_FILE, null, (detail, options) => notVerifiable(detail, options?.cause));
+  }
+
+  async #file(name: string, maxBytes = MAX_BOOT_FILE_BYTES): Promise<Uint8Array> {
+    const expected = listedHash(this.#checksums, name);
+    const content = await readWholeFile(this.#placeOf(name), maxBytes).catch(missing(name));
+    if (hex(sha256(content)) !== expected) throw notListed(name);
+    return content;
+  }
+
+  /** Of a file that is too large to be held in memory. */
+  async #digests(name: string): Promise<{ size: number; sha256: Uint8Array; sha384: Uint8Array }> {
+    const expected = listedHash(this.#checksums, name);
+    const [short, long] = [createHash('sha256'), createHash('sha384')];
+    let size = 0;
+    const file = await open(this.#placeOf(name)).catch(missing(name));
+    for await (const chunk of file.createReadStream({ highWaterMark: 2 ** 20 })) {
+      const bytes = chunk as Buffer;
+      size += bytes.length;
+      short.update(bytes);
+      long.update(bytes);
+    }
+    const found = { size, sha256: new Uint8Array(short.digest()), sha384: new Uint8Array(long.digest()) };
+    if (hex(found.sha256) !== expected) throw notListed(name);
+    return found;
+  }
+
+  #placeOf(name: string): string {
+    if (!isFileName(name)) throw notVerifiable(`${METADATA_FILE} names a file outside of the image`);
+    return join(this.#path, name);
+  }
+}
+
+/** True for a plain name: no folder, and nothing hidden. */
+export function isFileName(name: string): boolean {
+  return /^\w[\w.+-]{0,127}$/.test(name);
+}
+
+/** Handler for the error of a file that cannot be opened. */
+function missing(name: string): (error: unknown) => never {
+  return (error) => {
+    const isAbsent =
+      error instanceof Error && 'code' in error && ['ENOENT', 'FILE_ABSENT'].includes(String(error.code));
+    throw isAbsent ? notVerifiable(`the image has no ${name}`, error) : error;
+  };
+}
+
+function notListed(name: string): Error {
+  return otherImage(`${name} is not the file that ${CHECKSUM_FILE} lists`);
+}

@@ -1,0 +1,21 @@
+// A thread that measures one OS image, and fetches it if necessary.
+import { parentPort, workerData } from 'node:worker_threads';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { NoAnswer, UnwantedStatus } from '../../http/client/failures.js';
+import { type ImageJob, measureImage } from './fetch-image.js';
+import type { JobResult } from './image-thread.js';
+
+function failure(error: unknown): JobResult {
+  const detail = messageChain(error);
+  if (error instanceof AppraisalError) return { kind: 'refused', code: error.code, reason: detail };
+  if (error instanceof UnwantedStatus) return { kind: 'failed', reason: `the image server answered ${error.status}` };
+  const reason = error instanceof NoAnswer ? 'the image server does not answer' : 'downloading or storing it failed';
+  return { kind: 'failed', reason, detail };
+}
+
+const result = await measureImage(workerData as ImageJob).then(
+  (image): JobResult => ({ kind: 'measured', image }),
+  failure,
+);
+parentPort?.postMessage(result);

@@ -1,0 +1,144 @@
+import type { ChainConfig } from '../../config/chain-config.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '../../app-authorizer.js';
+import { SYSTEM_TIMING } from '../../../lib/async/timing.js';
+import { chainAdvice } from './advice.js';
+import type { ChainSurroundings, View } from './chain.js';
+import type { Endpoint } from './endpoint.js';
+import { PublicAnswers } from './public-answers.js';
+import type { Question } from './questions.js';
+import type * as Reader from './reader.js';
+import type { ChainReview } from './review.js';
+
+/** `info`, `appEpoch` and `assertUsable` decide no release, so they are answered as by `forAnybody`. */
+export interface ChainPolicy extends AppAuthorizer {
+  /** The same policy with older answers at a bounded cost. Ask it about no machine but this KMS. */
+  readonly forAnybody: AppAuthorizer;
+  /** @throws PolicyError BACKEND_CHAIN_UNAVAILABLE when nothing can be decided */
+  assertUsable(): Promise<void>;
+  /** @throws as `assertUsable` */
+  review(): Promise<ChainReview>;
+  endpoints(): readonly Endpoint[];
+  close(): Promise<void>;
+}
+
+export interface ChainPolicyOptions extends ChainSurroundings {
+  /** 1 where all callers have one address. Otherwise senders share the questions about epochs of applications. */
+  readonly peerShare?: number;
+}
+
+type Read<T> = (reader: typeof Reader, view: View) => Promise<T>;
+
+/** One way of reading the chain. */
+interface Source {
+  ask<T>(key: string, read: Read<T>, isGood?: (answer: T) => boolean): Promise<T>;
+  /** Told what the blocks say of the roots. */
+  sawRoots(roots: CurrentRoot | undefined, view: View): void;
+}
+
+/** Decides by the DstackKms contract (spec/chain.md). The ABI library is loaded by this call, not with this module. */
+export function createChainPolicy(
+  config: ChainConfig,
+  { peerShare = 0.25, ...surroundings }: ChainPolicyOptions = {},
+): ChainPolicy {
+  let endpoints: readonly Endpoint[] = [];
+  let publicAnswers: PublicAnswers | undefined;
+  const { timing = SYSTEM_TIMING } = surroundings;
+  const loaded = import('./reader.js').then((reader) => {
+    const chain = new reader.Chain(config, surroundings);
+    endpoints = chain.quorum.endpoints;
+    publicAnswers = new PublicAnswers(chain.withAllowances(), () => timing.now(), peerShare < 1);
+    return { reader, chain, publicAnswers };
+  });
+  let publicRoots: string | undefined;
+  const older: Source = {
+    ask: (key, read, isGood) =>
+      loaded.then((all) => all.publicAnswers.get(key, (view) => read(all.reader, view), isGood)),
+    sawRoots: (roots) => void (publicRoots = textOf(roots)),
+  };
+  const fresh: Source = {
+    ask: (key, read) =>
+      loaded.then(({ reader, chain }) => chain.with((view) => view.answers.get(key, () => read(reader, view)))),
+    sawRoots(roots, view) {
+      // The KMS now serves by these roots, and would take older answers for a disagreement with its policy.
+      if (publicRoots !== undefined && publicRoots !== textOf(roots)) {
+        publicRoots = textOf(roots);
+        publicAnswers?.follow(view);
+      }
+    },
+  };
+  const advice = new WeakMap<Error, PolicyAdvice>();
+  const common: Pick<AppAuthorizer, 'development' | 'appEpoch' | 'info' | 'advise'> = {
+    development: false,
+    appEpoch: (appId, sender) =>
+      loaded.then(({ reader, publicAnswers: answers }) =>
+        answers.aboutApp(
+          appId,
+          sender,
+          async (view) => (await reader.generationAt(view, view.confirmed)).rootCount > 0,
+          (view) => reader.appEpoch(view, appId),
+        ),
+      ),
+    info: () => older.ask('info', ({ publicInfo }, view) => publicInfo(view)),
+    advise: (_as, _info, refusal) => advice.get(refusal) ?? { reasons: [], changes: [], allowsImage: false },
+  };
+  return {
+    ...common,
+    ...decisions(config, fresh, advice),
+    forAnybody: { ...common, ...decisions(config, older, advice) },
+    assertUsable: () =>
+      older.ask('usable', async ({ verifyContract, generationAt }, view) => {
+        await Promise.all([verifyContract(view), generationAt(view, view.head)]);
+      }),
+    review: () => loaded.then(({ reader, chain }) => reader.reviewChain(chain)),
+    endpoints: () => endpoints,
+    close: () => loaded.then(({ chain }) => chain.close()),
+  };
+}
+
+function decisions(
+  config: ChainConfig,
+  { ask, sawRoots }: Source,
+  advice: WeakMap<Error, PolicyAdvice>,
+): Omit<AppAuthorizer, 'development' | 'appEpoch' | 'info' | 'advise'> {
+  const authorize = async (question: Question): Promise<Authorization> => {
+    const verdict = await ask(
+      JSON.stringify(question),
+      async ({ decide }, view) => {
+        const found = await decide(view, question);
+        if (found.isAllowed) sawRoots(found.authorization.epochs, view);
+        return found;
+      },
+      ({ isAllowed }) => isAllowed,
+    );
+    if (verdict.isAllowed) return verdict.authorization;
+    const refusal = new PolicyError('NOT_REGISTERED', verdict.reason || 'refused without a reason');
+    advice.set(refusal, chainAdvice(refusal, question, verdict));
+    throw refusal;
+  };
+  const root = (): Promise<CurrentRoot | undefined> =>
+    ask('root', async ({ currentRoot }, view) => {
+      const found = await currentRoot(view);
+      sawRoots(found, view);
+      return found;
+    });
+  let isLegacy = config.nitroDeviceId === 'legacy';
+  return {
+    authorizeApp: (info, operation, wanted) => authorize({ as: 'app', info, operation, wanted }),
+    authorizeKms: (info, operation, wanted) => authorize({ as: 'kms', info, operation, wanted }),
+    currentRoot: root,
+    unconfirmedRoot: () => ask('root at the head', ({ currentRoot }, view) => currentRoot(view, view.head)),
+    hasEpochs: () => root().then(Boolean, () => false),
+    sevSnpTcbRequirements: () => ask('minimum', ({ snpMinimum }, view) => snpMinimum(view)),
+    async usesLegacyDeviceIds() {
+      isLegacy = await ask('legacy', async ({ usesLegacyDeviceIds, generationAt }, view) =>
+        usesLegacyDeviceIds(view, await generationAt(view, view.confirmed)),
+      ).catch(() => isLegacy);
+      return isLegacy;
+    },
+  };
+}
+
+function textOf(roots: CurrentRoot | undefined): string {
+  return `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`;
+}

@@ -1,0 +1,127 @@
+import { ServiceError } from '../../../lib/errors/service-error.js';
+import { type Allowance, PLACES, WINDOW_MS } from './allowance.js';
+import type { Chain, View } from './chain.js';
+
+/** Milliseconds for which blocks are used: normally, after a failure or a refusal, and for a new application. */
+const REUSE_MS = { good: 20_000, bad: 5_000, app: 1_000 };
+/** Requests that must remain for applications, if newer blocks are read for one of them. */
+const APP_RESERVE = 3;
+
+/** One pair of blocks, and all that was asked about it. Failures are kept too. */
+interface Reading {
+  readonly at: number;
+  readonly view: Promise<View>;
+  readonly answers: Map<string, Promise<unknown>>;
+  /** For each endpoint: its requests before this reading. */
+  readonly spentBefore: readonly number[];
+  appRequests: number;
+  isBad: boolean;
+}
+
+type Read<T> = (view: View) => Promise<T>;
+
+/**
+ * Answers for probes and for calls that anybody may make, within each endpoint's allowance (spec/chain.md section 2.5).
+ * No release depends on them.
+ */
+export class PublicAnswers {
+  readonly #chain: Chain;
+  readonly #now: () => number;
+  readonly #isShared: boolean;
+  #reading: Reading | null = null;
+  /** Requests about applications that may still be sent. */
+  #promised = 0;
+  #askers: { readonly sender: string; readonly at: number }[] = [];
+
+  /** @param chain one with allowances. @param isShared false where all callers have one address */
+  constructor(chain: Chain, now: () => number, isShared: boolean) {
+    this.#chain = chain;
+    this.#now = now;
+    this.#isShared = isShared;
+  }
+
+  /**
+   * @param question one of a few that no caller can vary
+   * @param isGood false for an answer that should be asked for again soon
+   */
+  get<T>(question: string, read: Read<T>, isGood: (answer: T) => boolean = () => true): Promise<T> {
+    const reading = this.#current();
+    return kept(reading, question, async (view) => {
+      try {
+        const answer = await read(view);
+        reading.isBad ||= !isGood(answer);
+        return answer;
+      } catch (error) {
+        reading.isBad = true;
+        throw error;
+      }
+    });
+  }
+
+  /**
+   * An answer about any application, from what the other questions leave of the allowance.
+   * @param isNeeded false where the contract has the same answer for all
+   * @throws ServiceError RESOURCE_EXHAUSTED, too
+   */
+  async aboutApp<T>(appId: string, sender: string, isNeeded: Read<boolean>, read: Read<T>): Promise<T> {
+    const reading = this.#current(true);
+    const view = await reading.view;
+    if (!(await kept(reading, 'applications differ', isNeeded))) return read(view);
+    if (reading.answers.has(appId)) return kept(reading, appId, read);
+    const cost = view.head === view.confirmed ? 1 : 2;
+    this.#admit(reading, sender, cost);
+    reading.appRequests += cost;
+    this.#promised += cost;
+    return kept(reading, appId, read).finally(() => (this.#promised -= cost));
+  }
+
+  /** Goes on with the blocks of a release, which has found other roots there. */
+  follow(view: View): void {
+    this.#begin(Promise.resolve(this.#chain.viewOf(view.head.header, view.confirmed.header)));
+  }
+
+  /** A sender gets no more than it leaves for the others. Nobody gets what overdue blocks are waiting for. */
+  #admit(reading: Reading, sender: string, cost: number): void {
+    const now = this.#now();
+    this.#askers = this.#askers.filter(({ at }) => now - at < WINDOW_MS);
+    const had = this.#isShared ? this.#askers.filter((asker) => asker.sender === sender).length : 0;
+    if (now - reading.at >= WINDOW_MS || !this.#quorumHas(({ left }) => left - this.#promised >= had + cost))
+      throw new ServiceError(
+        'RESOURCE_EXHAUSTED',
+        `the chain was asked about too many applications, or probes have used its allowance; try again in ${WINDOW_MS / 1000} s`,
+      );
+    this.#askers.push({ sender, at: now });
+  }
+
+  /** New blocks are read when they are due, and a quorum has as many requests left as the last ones took. */
+  #current(isForApp = false): Reading {
+    const reading = this.#reading;
+    if (reading === null) return this.#begin(this.#chain.findView());
+    const age = this.#now() - reading.at;
+    const affords = (more: number): boolean =>
+      this.#quorumHas(({ left, spent }, index) => {
+        const cost = spent - (reading.spentBefore[index] ?? 0) - reading.appRequests;
+        return left >= Math.min(PLACES, Math.max(1, cost)) + more;
+      });
+    const isDue = age >= (reading.isBad ? REUSE_MS.bad : REUSE_MS.good);
+    const isWanted = isForApp && age >= REUSE_MS.app;
+    return (isDue && affords(0)) || (isWanted && affords(APP_RESERVE)) ? this.#begin(this.#chain.findView()) : reading;
+  }
+
+  #begin(view: Promise<View>): Reading {
+    const spentBefore = this.#chain.allowances.map(({ spent }) => spent);
+    const reading = { at: this.#now(), view, answers: new Map(), spentBefore, appRequests: 0, isBad: false };
+    view.catch(() => (reading.isBad = true));
+    return (this.#reading = reading);
+  }
+
+  #quorumHas(enough: (allowance: Allowance, index: number) => boolean): boolean {
+    return this.#chain.allowances.filter(enough).length >= this.#chain.config.quorum;
+  }
+}
+
+function kept<T>({ answers, view }: Reading, question: string, read: Read<T>): Promise<T> {
+  const answer = (answers.get(question) as Promise<T> | undefined) ?? view.then(read);
+  answers.set(question, answer);
+  return answer;
+}

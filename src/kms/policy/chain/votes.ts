@@ -1,0 +1,97 @@
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import type { Hex } from './abi.js';
+
+/** Why an endpoint has no vote. The message never quotes the endpoint, whose texts may repeat its access key. */
+export class NoVote extends Error {
+  readonly #said: string;
+
+  constructor(message: string, said = '') {
+    super(message);
+    this.#said = said;
+  }
+
+  /** The endpoint's own text. Show it through `plainWords` only. */
+  get said(): string {
+    return this.#said;
+  }
+}
+
+/** The node does not have the block. Another node of the provider may, and this one soon. */
+export class NodeBehind extends NoVote {}
+
+// Nodes have no codes for these two, and word them differently.
+const BEHIND = /\b(header|block)\b.{0,80}\bnot found|unknown block/i;
+const STATE_LOST = /missing trie node|\bpruned|\bno state|\bstate\b.{0,90}(not available|unavailable)/i;
+
+export interface Header {
+  readonly hash: Hex;
+  readonly number: number;
+  /** Unix seconds. */
+  readonly timestamp: number;
+}
+
+export interface CallVote {
+  readonly reverted: boolean;
+  readonly data: Hex;
+}
+
+// Readers of JSON-RPC responses (spec/chain.md section 2.3). Each throws NoVote.
+
+export function readCall(response: unknown): CallVote {
+  const error = isJsonObject(response) ? response['error'] : undefined;
+  if (!isJsonObject(error) || !isRevert(error['code'], error['message']))
+    return { reverted: false, data: readBytes(response) };
+  const data = isJsonObject(error['data']) ? error['data']['data'] : error['data'];
+  return { reverted: true, data: bytes(data ?? '0x') };
+}
+
+export function readBytes(response: unknown): Hex {
+  return bytes(resultOf(response));
+}
+
+export function readQuantity(response: unknown): number {
+  return quantity(resultOf(response));
+}
+
+export function readHeader(response: unknown): Header {
+  const block = resultOf(response);
+  if (!isJsonObject(block)) throw new NodeBehind('does not have the block');
+  const hash = bytes(block['hash']);
+  if (hash.length !== 66) throw malformed();
+  return { hash, number: quantity(block['number']), timestamp: quantity(block['timestamp']) };
+}
+
+/** Nodes use the two negative codes for other failures too. */
+function isRevert(code: unknown, message: unknown): boolean {
+  return (
+    code === 3 ||
+    ((code === -32_000 || code === -32_603) && typeof message === 'string' && /\breverted\b/i.test(message))
+  );
+}
+
+export function resultOf(response: unknown): unknown {
+  if (!isJsonObject(response)) throw malformed();
+  const { error = null, result } = response;
+  if (error === null) return result;
+  if (!isJsonObject(error) || typeof error['code'] !== 'number') throw malformed();
+  const said = typeof error['message'] === 'string' ? error['message'].slice(0, 512) : '';
+  const text = `JSON-RPC error ${error['code']}`;
+  if (STATE_LOST.test(said))
+    throw new NoVote(`${text}: it no longer has the state of this block; use an archive endpoint`, said);
+  throw new (BEHIND.test(said) ? NodeBehind : NoVote)(text, said);
+}
+
+function bytes(value: unknown): Hex {
+  if (typeof value !== 'string' || value.length % 2 !== 0 || !/^0x[\da-f]*$/i.test(value)) throw malformed();
+  return value.toLowerCase() as Hex;
+}
+
+function quantity(value: unknown): number {
+  if (typeof value !== 'string' || !/^0x[\da-f]+$/i.test(value) || !Number.isSafeInteger(Number(value)))
+    throw malformed();
+  return Number(value);
+}
+
+function malformed(): NoVote {
+  return new NoVote('malformed answer');
+}

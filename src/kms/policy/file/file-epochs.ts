@@ -1,0 +1,55 @@
+import { perObject } from '../../../lib/async/per-object.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import type { CurrentEpochs, WantedEpochs } from '../../app-authorizer.js';
+import { rootEpochHash } from '../../keyring.js';
+import type { AppRules, GeneralRules } from './policy-format.js';
+
+type RootEpochs = Omit<CurrentEpochs, 'appEpoch'>;
+
+/** The root keys that a policy file registers (spec/epochs.md section 8.1); undefined when it lists none. */
+export function registeredRoots(general: GeneralRules): RootEpochs | undefined {
+  return general.rootEpochs.length === 0 ? undefined : hashedRoots(general);
+}
+
+const hashedRoots = perObject(({ rootEpochs, currentRootEpoch }: GeneralRules): RootEpochs => {
+  const roots = rootEpochs.map(({ caPubkey, k256Pubkey }) => ({
+    rootCaKey: { spki: Buffer.from(caPubkey, 'hex') },
+    k256: { publicKey: Buffer.from(k256Pubkey, 'hex') },
+  }));
+  return {
+    rootEpoch: currentRootEpoch,
+    rootEpochHash: rootEpochHash(roots.slice(0, currentRootEpoch + 1)),
+    latestRootEpoch: roots.length - 1,
+    latestRootEpochHash: rootEpochHash(roots),
+  };
+});
+
+/** The current epoch of each application whose entry is well-formed. */
+export const appEpochsOf = perObject(
+  (apps: ReadonlyMap<string, AppRules | string>): ReadonlyMap<string, number> =>
+    new Map(
+      [...apps].flatMap(([id, entry]) => (typeof entry === 'string' ? [] : [[id, entry.currentAppEpoch] as const])),
+    ),
+);
+
+/**
+ * The epochs that come with a positive decision.
+ * @param entry undefined for a KMS
+ * @throws PolicyError NOT_REGISTERED
+ */
+export function epochsOf(
+  general: GeneralRules,
+  entry: AppRules | undefined,
+  wanted: WantedEpochs,
+): { readonly epochs?: CurrentEpochs } {
+  const roots = registeredRoots(general);
+  const appEpoch = entry?.currentAppEpoch ?? 0;
+  if (roots === undefined) {
+    if (appEpoch > 0) throw new PolicyError('NOT_REGISTERED', 'Root epoch not registered');
+    return {};
+  }
+  // A KMS may take a pending root. Applications are held to the current one at admission.
+  if (entry === undefined && (wanted.rootEpoch ?? 0) > roots.latestRootEpoch)
+    throw new PolicyError('NOT_REGISTERED', 'Requested root epoch is not registered');
+  return { epochs: { ...roots, appEpoch } };
+}

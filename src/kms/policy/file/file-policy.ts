@@ -1,0 +1,140 @@
+import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
+import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import type {
+  AppAuthorizer,
+  Authorization,
+  CurrentRoot,
+  KeyNames,
+  KmsOperation,
+  PolicyAdvice,
+  WantedEpochs,
+} from '../../app-authorizer.js';
+import { appEpochsOf, epochsOf, registeredRoots } from './file-epochs.js';
+import { allowsImage, appObjections, kmsObjections } from './file-objections.js';
+import { uncontestedNames } from './identity-names.js';
+import type { AppRules, PolicyParts } from './policy-format.js';
+import type { WatchedJsonFile } from './watched-json-file.js';
+
+/**
+ * Release policy from a JSON file, read again whenever it changes. A refused caller gets the first reason, the operator
+ * all of them.
+ */
+export class FilePolicy implements AppAuthorizer, KeyNames {
+  readonly development = false;
+  readonly #file: WatchedJsonFile<PolicyParts>;
+
+  constructor(file: WatchedJsonFile<PolicyParts>) {
+    this.#file = file;
+  }
+
+  authorizeApp(info: BootInfo): Promise<Authorization> {
+    return this.#authorize('app', info);
+  }
+
+  authorizeKms(info: BootInfo, _operation?: KmsOperation, wanted?: WantedEpochs): Promise<Authorization> {
+    return this.#authorize('kms', info, wanted);
+  }
+
+  async appEpoch(appId: string): Promise<number> {
+    return wellFormed(this.#part('apps').get(appId))?.currentAppEpoch ?? 0;
+  }
+
+  async currentRoot(): Promise<CurrentRoot | undefined> {
+    return registeredRoots(this.#part('general'));
+  }
+
+  listedAppEpochs(): ReadonlyMap<string, number> | undefined {
+    try {
+      return appEpochsOf(this.#part('apps'));
+    } catch {
+      // An unusable file has a readiness check of its own.
+      return undefined;
+    }
+  }
+
+  hasEpochs(): Promise<boolean> {
+    return this.currentRoot().then(Boolean, () => false);
+  }
+
+  async sevSnpTcbRequirements(): Promise<SnpTcbRequirements> {
+    return this.#part('general').sevSnpTcbRequirements;
+  }
+
+  /** @throws PolicyError BACKEND_… */
+  advise(as: 'app' | 'kms', info: BootInfo): PolicyAdvice {
+    const { objections, imageAllowed } = this.#judge(as, info);
+    return {
+      reasons: objections.map(({ error }) => error),
+      changes: objections.flatMap(({ change }) => (change === null ? [] : [change])),
+      allowsImage: imageAllowed,
+    };
+  }
+
+  async info() {
+    const general = this.#part('general');
+    const { gatewayAppId, kmsContractAddr, chainId, appImplementation } = general;
+    return {
+      gatewayAppId,
+      kmsContractAddress: kmsContractAddr,
+      chainId: BigInt(chainId),
+      appImplementation,
+      ethRpcUrl: null,
+      rootEpoch: registeredRoots(general)?.rootEpoch ?? null,
+    };
+  }
+
+  async exists(appId: string, name: string): Promise<boolean> {
+    const declared = wellFormed(this.#part('apps').get(appId))?.declaredKeys ?? null;
+    return declared === null || declared.includes(name);
+  }
+
+  #part<Name extends keyof PolicyParts>(name: Name): NonNullable<PolicyParts[Name]> {
+    const part = this.#file.read()[name];
+    if (part === null) throw this.#file.problem;
+    return part;
+  }
+
+  async #authorize(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs = {}): Promise<Authorization> {
+    const { general, entry, objections, identityNames = [] } = this.#judge(as, info);
+    const [first] = objections;
+    if (first !== undefined) throw first.error;
+    return {
+      gatewayAppId: general.gatewayAppId,
+      policyVersion: this.#file.sha256,
+      ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
+      ...(identityNames.length === 0 ? {} : { identityNames }),
+      ...epochsOf(general, entry, wanted),
+    };
+  }
+
+  #judge(as: 'app' | 'kms', info: BootInfo) {
+    const { general, statuses, kms, apps } = this.#file.read();
+    if (general === null || (statuses === null && info.tcbStatus !== '')) throw this.#file.problem;
+    const rules = { ...general, allowedTcbStatuses: [...(statuses ?? [])] };
+    if (as === 'kms') {
+      if (kms === null) throw this.#file.problem;
+      return {
+        general,
+        objections: kmsObjections(info, rules, kms),
+        imageAllowed: allowsImage(info, general),
+      };
+    }
+    if (apps === null) throw this.#file.problem;
+    const entry = wellFormed(apps.get(info.appId));
+    return {
+      general,
+      entry,
+      identityNames: uncontestedNames(apps, entry?.identityNames ?? []),
+      objections: appObjections(info, rules, entry),
+      imageAllowed: allowsImage(info, general, entry),
+    };
+  }
+}
+
+/** Throws for a malformed entry, which neither allows nor denies. */
+function wellFormed(entry: AppRules | string | undefined): AppRules | undefined {
+  if (typeof entry === 'string')
+    throw new PolicyError('BACKEND_ANSWER_INVALID', `malformed entry of the policy file: ${entry}`);
+  return entry;
+}

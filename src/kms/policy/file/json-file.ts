@@ -1,0 +1,34 @@
+import { sha256 } from '../../../lib/crypto/sha256.js';
+import { hex } from '../../../lib/encoding/hex.js';
+import { type DuplicateKey, readJson } from '../../../lib/encoding/json.js';
+import { FormatError } from '../../../lib/errors/format-error.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { FileError, readWholeFileSync } from '../../../lib/files/read-file.js';
+import { duplicateProblem } from './json-problems.js';
+
+const MAX_BYTES = 16 * 1024 * 1024;
+
+export interface JsonFile {
+  readonly json: unknown;
+  readonly sha256: string;
+  /** Keys repeated with different values. `json` has the last, which must not be relied on. */
+  readonly conflicts: readonly DuplicateKey[];
+  /** Describes each key repeated with the same value: a mistake, but not an ambiguous one. */
+  readonly repetitions: readonly string[];
+}
+
+/** @throws PolicyError BACKEND_UNAVAILABLE (cannot be read, over 16 MiB), BACKEND_ANSWER_INVALID (no JSON) */
+export function readJsonFile(path: string): JsonFile {
+  try {
+    const bytes = readWholeFileSync(path, MAX_BYTES);
+    const duplicates: DuplicateKey[] = [];
+    const json = readJson(bytes, (key) => duplicates.push(key));
+    const conflicts = duplicates.filter((key) => !key.isSameValue);
+    const repetitions = duplicates.filter((key) => key.isSameValue).map(duplicateProblem);
+    return { json, sha256: hex(sha256(bytes)), conflicts, repetitions };
+  } catch (cause) {
+    if (cause instanceof FileError) throw new PolicyError('BACKEND_UNAVAILABLE', cause.message, { cause: cause.cause });
+    if (cause instanceof FormatError) throw new PolicyError('BACKEND_ANSWER_INVALID', `${path} ${cause.message}`);
+    throw cause;
+  }
+}

@@ -1,0 +1,219 @@
+import { z } from 'zod';
+import { DRIVER_VERSION, VBIOS_VERSION } from '../../../attestation/gpu/versions.js';
+import { readSnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
+import { identityNames } from '../../../daemon/config/identity-config.js';
+import { hexValue } from '../../../lib/config/values.js';
+import { sha256 } from '../../../lib/crypto/sha256.js';
+import { hex as bytesToHex } from '../../../lib/encoding/hex.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
+import { contestedNameProblems, noteMalformedEntry } from './identity-names.js';
+import { duplicateProblem, problemsOf } from './json-problems.js';
+import { deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
+import type { Format } from './watched-json-file.js';
+
+const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
+/** Hex with or without 0x in either case, compared without and in lower case. */
+const hex = z
+  .string()
+  .regex(/^(0x)?[0-9a-f]*$/i, 'must be hex')
+  .transform(plainHex);
+const hexList = z.array(hex).max(65_536).default([]);
+/**
+ * Lists written for the existing KMS name SEV-SNP machines by the whole chip id, 64 bytes, and not by its hash
+ * (spec/kms.md section 11.2).
+ */
+const device = hex.transform((id) => (id.length === 128 ? bytesToHex(sha256(Buffer.from(id, 'hex'))) : id));
+
+/**
+ * Replaces a malformed hash in a shared list. It matches nothing, and it keeps a list of devices from becoming empty,
+ * which would allow any device.
+ */
+const NO_HASH = 'malformed';
+const orNoHash = (element: z.ZodType<string>) =>
+  z
+    .array(element.or(z.unknown().transform(() => NO_HASH)))
+    .max(65_536)
+    .default([]);
+const sharedHexList = orNoHash(hex);
+const allowAnyDevice = z
+  .boolean()
+  .optional()
+  .transform((flag) => flag ?? null);
+const epoch = z.int().min(0).max(0xffff_ffff).default(0);
+const publicKey = hexValue(1, 1024).transform(bytesToHex);
+const snpTcbRequirements = z.unknown().transform((json, context) => {
+  const list = tryRead(() => readSnpTcbRequirements(json));
+  if (!(list instanceof FormatError)) return list;
+  context.addIssue({ code: 'custom', message: list.message });
+  return z.NEVER;
+});
+
+const app = z.strictObject({
+  composeHashes: hexList,
+  devices: z.array(device).max(65_536).default([]),
+  allowAnyDevice,
+  currentAppEpoch: epoch,
+  /** OS images that this application may run on, besides those allowed for everybody. */
+  osImages: hexList,
+  /** Hashes of launch tickets, of which a machine must present one; absent: none is needed. */
+  launchTickets: z.array(hex).max(65_536).nullable().default(null),
+  /** GPUs that a machine must have measured before it asks for keys; 0 for none. */
+  minimumGpus: z.number().int().min(0).max(64).default(0),
+  /** Lowest versions of every one of them; absent: any. */
+  minimumGpuDriver: z.string().regex(DRIVER_VERSION.form, 'must be like 550.90.07').nullable().default(null),
+  minimumGpuVbios: z.string().regex(VBIOS_VERSION.form, 'must be like 96.00.9F.00.01').nullable().default(null),
+  /** A key that left the machine, such as that of an RA-TLS certificate, then gets nothing. */
+  requireSessionBinding: z.boolean().nullable().default(null),
+  identityNames: identityNames.default([]),
+  /** The only key names this application has; absent: any well-formed name. */
+  declaredKeys: z.array(z.string()).max(65_536).nullable().default(null),
+});
+const kms = z.strictObject({
+  mrAggregated: sharedHexList,
+  devices: orNoHash(device),
+  allowAnyDevice,
+});
+const general = z
+  .strictObject({
+    gatewayAppId: z.string().default(''),
+    kmsContractAddr: z.string().default(''),
+    chainId: z.number().int().min(0).default(0),
+    appImplementation: z.string().default(''),
+    osImages: sharedHexList,
+    allowedTcbStatuses: z.array(z.string()).default(['UpToDate']),
+    allowedAdvisoryIds: z.array(z.string()).default([]),
+    sevSnpTcbRequirements: snpTcbRequirements.nullable().default(null),
+    rootEpochs: z
+      .array(z.strictObject({ caPubkey: publicKey, k256Pubkey: publicKey }))
+      .max(1024)
+      .default([]),
+    currentRootEpoch: epoch,
+  })
+  .refine(({ rootEpochs, currentRootEpoch }) => currentRootEpoch === 0 || currentRootEpoch < rootEpochs.length, {
+    path: ['currentRootEpoch'],
+    message: 'must be the index of an entry of rootEpochs',
+  });
+
+export type GeneralRules = z.infer<typeof general>;
+export type KmsRules = z.infer<typeof kms>;
+export type AppRules = z.infer<typeof app>;
+
+export type PolicyParts = {
+  /** Rules for every application and KMS. */
+  readonly general: GeneralRules | null;
+  /**
+   * `allowedTcbStatuses`; null when it has nothing but mistakes. As a part of its own it gets the grace period without
+   * holding back other changes, or stopping platforms that have no status.
+   */
+  readonly statuses: readonly string[] | null;
+  readonly kms: KmsRules | null;
+  /** By application id, lower-case hex. A malformed entry is a text that describes the mistake. */
+  readonly apps: ReadonlyMap<string, AppRules | string> | null;
+};
+
+const NOTHING: PolicyParts = { general: null, statuses: null, kms: null, apps: null };
+
+/**
+ * The auth-simple format (spec/kms.md section 16.3) with `osImages`, `launchTickets`, `minimumGpu…` and `declaredKeys` of
+ * an application added. Unknown keys are errors, not ignored: a mistyped `devices` would allow any. An application's entry
+ * is accepted or refused as a whole, and does not affect others.
+ */
+export const POLICY_FORMAT: Format<PolicyParts> = {
+  name: 'policy file',
+  nothing: NOTHING,
+  understand(json, conflicts = []) {
+    if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
+    const { kms: kmsJson = {}, apps: appsJson = {}, ...generalJson } = json;
+    const [generalRules, kmsRules] = [general.safeParse(generalJson), kms.safeParse(kmsJson)];
+    const ofApps = conflicts.filter(({ path }) => path[0] === 'apps' && path.length > 1);
+    const ofParts = conflicts.filter((key) => !ofApps.includes(key));
+    const ambiguous = new Set(ofParts.map(({ path: [top] }) => (top === 'apps' || top === 'kms' ? top : 'general')));
+    const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
+    for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
+    for (const [name, entry] of Object.entries(isJsonObject(appsJson) ? appsJson : {}))
+      if (apps !== null && typeof apps.get(plainHex(name)) === 'string')
+        noteMalformedEntry(apps, plainHex(name), entry);
+    const shared = ambiguous.has('general') ? null : (generalRules.data ?? null);
+    const parts: PolicyParts = {
+      general: shared,
+      statuses: shared && usableStatuses(shared.allowedTcbStatuses),
+      kms: ambiguous.has('kms') ? null : (kmsRules.data ?? null),
+      apps,
+    };
+    return {
+      parts,
+      problems: [
+        ...ofParts.map(duplicateProblem),
+        ...problemsOf(generalRules.error, ''),
+        ...problemsOf(kmsRules.error, 'kms'),
+        ...(isJsonObject(appsJson) ? [] : ['apps: must be an object']),
+        ...problemsIn(parts),
+      ],
+      warnings: [...warningsAbout(parts)],
+    };
+  },
+  *lines({ general: generalRules, statuses, kms: kmsRules, apps }) {
+    yield* linesOf('', { ...generalRules, allowedTcbStatuses: statuses });
+    yield* linesOf('kms.', kmsRules ?? {});
+    for (const [id, entry] of apps ?? []) {
+      yield `apps.${id}`;
+      if (typeof entry === 'string') continue;
+      if (entry.declaredKeys !== null) yield `apps.${id}.declaredKeys`;
+      if (entry.launchTickets !== null) yield `apps.${id}.launchTickets`;
+      yield* linesOf(`apps.${id}.`, entry);
+    }
+  },
+};
+
+function appEntries(json: Readonly<Record<string, unknown>>): Map<string, AppRules | string> {
+  const entries = new Map<string, AppRules | string>();
+  for (const [name, value] of Object.entries(json)) {
+    const id = plainHex(name);
+    entries.set(id, entries.has(id) ? `apps.${name}: must not be there twice` : appEntry(name, id, value));
+  }
+  return entries;
+}
+
+function appEntry(name: string, id: string, value: unknown): AppRules | string {
+  if (!/^[0-9a-f]{40}$/.test(id)) return `apps.${name}: must be named by 20 bytes of hex`;
+  const result = app.safeParse(value);
+  return result.success ? result.data : problemsOf(result.error, `apps.${name}`).join('; ');
+}
+
+function usableStatuses(statuses: readonly string[]): readonly string[] | null {
+  return statuses.length > 0 && statusProblems(statuses).length === statuses.length ? null : statuses;
+}
+
+function* problemsIn(parts: PolicyParts): Iterable<string> {
+  if (parts.apps !== null) yield* contestedNameProblems(parts.apps);
+  yield* statusProblems(parts.general?.allowedTcbStatuses ?? []);
+  yield* hashProblems('', { osImages: parts.general?.osImages });
+  yield* hashProblems('kms.', { mrAggregated: parts.kms?.mrAggregated, devices: parts.kms?.devices });
+  for (const [id, entry] of parts.apps ?? []) {
+    if (typeof entry === 'string') {
+      yield entry;
+      continue;
+    }
+    const { composeHashes, devices, osImages, launchTickets, currentAppEpoch } = entry;
+    yield* hashProblems(`apps.${id}.`, { composeHashes, devices, osImages, launchTickets });
+    if (currentAppEpoch > 0 && parts.general?.rootEpochs.length === 0)
+      yield `apps.${id}.currentAppEpoch: needs the root keys of the KMS in rootEpochs`;
+  }
+}
+
+function* warningsAbout(parts: PolicyParts): Iterable<string> {
+  if (parts.kms !== null && parts.kms.mrAggregated.length > 0) yield* deviceWarnings('kms', parts.kms);
+  for (const [id, entry] of parts.apps ?? [])
+    if (typeof entry !== 'string' && entry.composeHashes.length > 0) yield* deviceWarnings(`apps.${id}`, entry);
+}
+
+/** Yields one line for each list element and for each other value that is set. */
+function* linesOf(prefix: string, rules: object): Iterable<string> {
+  for (const [key, value] of Object.entries(rules) as [string, unknown][]) {
+    if (Array.isArray(value))
+      for (const element of value)
+        yield `${prefix}${key} ${typeof element === 'string' ? element : JSON.stringify(element)}`;
+    else if (value !== null && value !== '' && value !== 0) yield `${prefix}${key} ${String(value)}`;
+  }
+}

@@ -1,0 +1,47 @@
+import { TCB_STATUSES } from '../../../attestation/dcap/tcb-status.js';
+import {
+  SHARED_ENCLAVE_DEVICE_ID,
+  SHARED_ENCLAVE_DEVICE_WARNING,
+} from '../../../attestation/evidence/legacy-device-id.js';
+import { readEnum } from '../../../lib/encoding/enum.js';
+import { readHex } from '../../../lib/encoding/hex.js';
+import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
+
+// Mistakes and surprises in a policy file that leave the rest of their entry in force.
+
+export interface DeviceRules {
+  readonly devices: readonly string[];
+  /** null when the entry does not have the flag. */
+  readonly allowAnyDevice: boolean | null;
+}
+
+/** Names each element of the lists that is not a SHA-256 hash in hex. */
+export function hashProblems(
+  prefix: string,
+  lists: Readonly<Record<string, readonly string[] | null | undefined>>,
+): string[] {
+  return Object.entries(lists).flatMap(([name, list]) =>
+    elementProblems(prefix + name, list ?? [], (hash) => readHex(hash, 32)),
+  );
+}
+
+/** Files written for upstream dstack list "" for platforms without a status. */
+export function statusProblems(statuses: readonly string[]): string[] {
+  return elementProblems('allowedTcbStatuses', statuses, (status) => status === '' || readEnum(status, TCB_STATUSES));
+}
+
+/** dstack 0.5 and 0.6 disagree about an entry without devices, so the operator is told which meaning it has. */
+export function deviceWarnings(place: string, { devices, allowAnyDevice }: DeviceRules): string[] {
+  if (devices.includes(SHARED_ENCLAVE_DEVICE_ID)) return [`${place}: ${SHARED_ENCLAVE_DEVICE_WARNING}`];
+  if (allowAnyDevice === true || devices.length > 0) return [];
+  return allowAnyDevice === false
+    ? [`${place}: denies every device, since it lists none and allowAnyDevice is false`]
+    : [`${place}: allows any device, since it lists none and has no allowAnyDevice; set that to true or false`];
+}
+
+function elementProblems(path: string, list: readonly string[], read: (element: string) => unknown): string[] {
+  return list.flatMap((element, index) => {
+    const result = tryRead(() => read(element));
+    return result instanceof FormatError ? [`${path}.${index}: ${result.message}`] : [];
+  });
+}

@@ -1,0 +1,226 @@
+import { statSync } from 'node:fs';
+import type { DuplicateKey } from '../../../lib/encoding/json.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { versionOf } from '../../../lib/files/bounded-file.js';
+import { changedLines } from './changed-lines.js';
+import { readJsonFile } from './json-file.js';
+
+/** Milliseconds between two reminders that a file cannot be used. */
+const REMIND_MS = 60_000;
+/** Problems named in one log line. */
+const MAX_PROBLEMS = 16;
+
+/** Content of a file, in parts that are read independently. A part that could not be read is null. */
+export type Parts = Readonly<Record<string, object | null>>;
+
+export interface Format<T extends Parts> {
+  /** Name of the file in the log. */
+  readonly name: string;
+  /** Every part null. */
+  readonly nothing: T;
+  /**
+   * Reads the parts. `problems` lists everything malformed with its path in the file, also inside parts that were read.
+   * `warnings` lists what is valid but may not be meant.
+   * @param conflicts keys that the file has twice, with different values
+   */
+  understand(
+    json: unknown,
+    conflicts?: readonly DuplicateKey[],
+  ): { readonly parts: T; readonly problems: readonly string[]; readonly warnings?: readonly string[] };
+  /** Every setting of the parts, one line each, for the log of changes. */
+  lines(parts: T): Iterable<string>;
+}
+
+/** Part of a logger. */
+export interface FileLog {
+  info(fields: object, message: string): void;
+  warn(fields: object, message: string): void;
+}
+
+/** What happened to a file since somebody last asked. */
+export interface FileNews {
+  /** Changed entries, `+` or `-` first. */
+  readonly changes: readonly string[];
+  /** Why the file, or a part of it, cannot be used; null when all is well. */
+  readonly problem: string | null;
+}
+
+export interface WatchedFileOptions {
+  readonly path: string;
+  /** Milliseconds for which the last valid content stays in force once it is gone or malformed. */
+  readonly graceMs: number;
+  readonly log: FileLog;
+  /** Monotonic clock, milliseconds. */
+  readonly now: () => number;
+}
+
+/**
+ * A JSON file that an operator edits while the service runs, checked for changes before every decision. New content is
+ * in force at once. When a part is missing or malformed, e.g. half written, its last valid version stays in force for
+ * `graceMs` at most: a withdrawn permission must not live on in memory.
+ */
+export class WatchedJsonFile<T extends Parts> {
+  readonly #options: WatchedFileOptions;
+  readonly #format: Format<T>;
+  /** Version of the content last read; null forces another read. */
+  #version: string | null = null;
+  /** Of the content last understood, lower-case hex. */
+  #sha256 = '';
+  /** Parts as the file has them now. */
+  #present: T;
+  /** The last valid version of each part. */
+  #last: T;
+  /** `#last` as it was when `news` was last called. */
+  #told: T;
+  #problem: PolicyError | null = null;
+  /** Parts missing from the file, and since when. */
+  readonly #missing = new Map<string, number>();
+  #remindAt = 0;
+  #warnings: ReadonlySet<string> = new Set();
+
+  constructor(options: WatchedFileOptions, format: Format<T>) {
+    this.#options = options;
+    this.#format = format;
+    this.#present = format.nothing;
+    this.#last = format.nothing;
+    this.#told = format.nothing;
+  }
+
+  /**
+   * The parts in force. A part is null when it was never valid, or has been missing for too long; `problem` says why.
+   */
+  read(): T {
+    this.check();
+    if (this.#missing.size === 0) return this.#present;
+    const { now, graceMs } = this.#options;
+    const inForce = Object.entries(this.#present).map(([name, part]) => {
+      const since = this.#missing.get(name);
+      return [name, since !== undefined && now() - since < graceMs ? this.#last[name] : part];
+    });
+    return Object.fromEntries(inForce) as T;
+  }
+
+  /** SHA-256 of the file as it was last understood, lower-case hex. */
+  get sha256(): string {
+    return this.#sha256;
+  }
+
+  /**
+   * Why a part is null: BACKEND_UNAVAILABLE (the file cannot be read), BACKEND_ANSWER_INVALID (its content is
+   * malformed).
+   */
+  get problem(): PolicyError {
+    return this.#problem ?? new PolicyError('BACKEND_UNAVAILABLE', `${this.#options.path} was not read`);
+  }
+
+  /** Seconds since the first part went missing; 0 when none is. */
+  get missingSeconds(): number {
+    return this.#missing.size === 0 ? 0 : (this.#options.now() - Math.min(...this.#missing.values())) / 1000;
+  }
+
+  /** Reads the file if it has changed, and logs what is new about it. */
+  check(): void {
+    const version = this.#versionNow();
+    if (version === null || version !== this.#version) this.#load(version);
+    if (this.#missing.size > 0 && this.#options.now() >= this.#remindAt) this.#remind();
+  }
+
+  /** Reads the file now. Tells what has changed since the last call, also what a decision has noticed in between. */
+  news(): FileNews {
+    this.check();
+    const changes = changedLines(this.#format.lines(this.#told), this.#format.lines(this.#last)).map(
+      (line) => `${this.#format.name}: ${line}`,
+    );
+    this.#told = this.#last;
+    return { changes, problem: this.#problem === null ? null : messageChain(this.#problem) };
+  }
+
+  /** null when stat(2) fails. */
+  #versionNow(): string | null {
+    try {
+      const found = statSync(this.#options.path, { throwIfNoEntry: false });
+      return found === undefined ? 'absent' : versionOf(found);
+    } catch {
+      return null;
+    }
+  }
+
+  #load(version: string | null): void {
+    const { path } = this.#options;
+    const before = this.#problem?.message;
+    this.#version = version;
+    try {
+      const { json, sha256, conflicts, repetitions } = readJsonFile(path);
+      const { parts, problems, warnings = [] } = this.#format.understand(json, conflicts);
+      this.#warn([...repetitions, ...warnings]);
+      this.#sha256 = sha256;
+      this.#problem =
+        problems.length === 0
+          ? null
+          : new PolicyError('BACKEND_ANSWER_INVALID', `${path}: ${problems.slice(0, MAX_PROBLEMS).join('; ')}`);
+      this.#replace(parts);
+    } catch (cause) {
+      this.#problem =
+        cause instanceof PolicyError
+          ? cause
+          : new PolicyError('BACKEND_ANSWER_INVALID', `${path} cannot be understood`, { cause });
+      this.#present = this.#format.nothing;
+      // An unreadable file may become readable without a change of its version.
+      if (this.#problem.code === 'BACKEND_UNAVAILABLE' && version !== 'absent') this.#version = null;
+    }
+    this.#note(this.#problem !== null && this.#problem.message !== before);
+  }
+
+  /** Logs the warnings that the previous content did not have. */
+  #warn(warnings: readonly string[]): void {
+    const { log, path } = this.#options;
+    const added = warnings.filter((warning) => !this.#warnings.has(warning));
+    this.#warnings = new Set(warnings);
+    if (added.length > 0)
+      log.warn(
+        { path, count: added.length, warnings: added.slice(0, MAX_PROBLEMS) },
+        `entries of the ${this.#format.name} need attention`,
+      );
+  }
+
+  #replace(parts: T): void {
+    const { log, path } = this.#options;
+    const old = this.#last;
+    this.#present = parts;
+    this.#last = Object.fromEntries(Object.entries(parts).map(([name, part]) => [name, part ?? old[name]])) as T;
+    const changes = changedLines(this.#format.lines(old), this.#format.lines(this.#last));
+    if (changes.length > 0) log.info({ path, changes }, `the ${this.#format.name} has changed`);
+  }
+
+  /** Records since when each part is missing, and logs problems that are new. */
+  #note(isNews: boolean): void {
+    const { log, path, now } = this.#options;
+    const wasComplete = this.#missing.size === 0;
+    for (const [name, part] of Object.entries(this.#present)) {
+      if (part !== null) this.#missing.delete(name);
+      else if (!this.#missing.has(name)) this.#missing.set(name, now());
+    }
+    if (this.#missing.size > 0) {
+      if (isNews) this.#remindAt = now();
+      return;
+    }
+    if (!wasComplete) log.info({ path }, `the ${this.#format.name} can be used again`);
+    if (isNews)
+      log.warn(
+        { path, error: this.#problem?.message },
+        `entries of the ${this.#format.name} are malformed and allow nothing`,
+      );
+  }
+
+  #remind(): void {
+    const { log, path, now, graceMs } = this.#options;
+    const left = Math.min(
+      ...[...this.#missing].map(([name, since]) => (this.#last[name] === null ? 0 : since + graceMs - now())),
+    );
+    this.#remindAt = now() + (left > 0 ? Math.min(left, REMIND_MS) : REMIND_MS);
+    const consequence =
+      left > 0 ? `what it said last stays in force for ${Math.ceil(left / 1000)} s` : 'what depends on it is refused';
+    log.warn({ path, error: messageChain(this.#problem) }, `the ${this.#format.name} cannot be used: ${consequence}`);
+  }
+}

@@ -1,0 +1,176 @@
+import type { AuthApiConfig } from '../config/auth-api-config.js';
+import { hasSnpFloor } from '../config/weaknesses.js';
+import type { KmsConfig } from '../config/kms-config.js';
+import { Recent } from '../../lib/async/recent.js';
+import { PUBLIC_ANSWER_MS } from '../self-authorization.js';
+import { withLocalSnpMinimum } from '../snp-minimum.js';
+import { ANY_KEY_NAME, type AppAuthorizer, type KeyNames } from '../app-authorizer.js';
+import type { ImageRules } from '../../attestation/appraisal/known-images.js';
+import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
+import { gauge, type Metric } from '../../lib/metrics/metric.js';
+import { ImageCache } from '../images/image-cache.js';
+import { chainMetrics, startChainPolicy } from './chain/start.js';
+import { createDevPolicy } from './dev-policy.js';
+import { FilePolicy } from './file/file-policy.js';
+import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from './file/known-images-file.js';
+import { POLICY_FORMAT } from './file/policy-format.js';
+import { type FileNews, type Format, type Parts, WatchedJsonFile } from './file/watched-json-file.js';
+import { probeWebhook } from './webhook/probe-webhook.js';
+import type { WebhookGeneration } from './webhook/webhook-generation.js';
+import { createWebhookPolicy } from './webhook/webhook-policy.js';
+import type { Log } from '../../lib/log/log.js';
+
+/** Milliseconds between two checks of the policy files while nobody requests keys. */
+const LOOK_MS = 5_000;
+/** Seconds the last valid list of known images stays in force when its file becomes unusable. */
+const IMAGES_GRACE_SECONDS = 600;
+
+/** The policy of a KMS: release decisions, key names and known images, with the files they are read from. */
+export interface KmsPolicy {
+  readonly authorizer: AppAuthorizer;
+  /** For probes and calls that anybody may make, where each question costs money. Never for a release. */
+  readonly forAnybody?: AppAuthorizer;
+  readonly names: KeyNames;
+  /** null when image verification is switched off. */
+  readonly images: ImageRules | null;
+  /** null when image verification is switched off. */
+  readonly imageCache: ImageCache | null;
+  /** Reads changed files at once, and tells what has changed since the last call. Never throws. */
+  reload(): readonly FileNews[];
+  /** @throws PolicyError when the policy can decide about nobody */
+  assertUsable(): Promise<void>;
+  metrics(): readonly Metric[];
+  /** Stops the periodic checks, after which files are read only for a decision, and downloads of images. */
+  close(): void;
+}
+
+/** Logged with the first decision, and when the policy service was replaced. */
+const CALLS: Readonly<Record<WebhookGeneration, string>> = {
+  authorize: 'the policy service decides by authorizeApp and authorizeKms, with launch tickets',
+  bootAuth: 'the policy service decides by bootAuth, as those before dstack 0.6.4 do',
+};
+
+type Watch = <T extends Parts>(path: string, graceSeconds: number, format: Format<T>) => WatchedJsonFile<T>;
+
+/** @param version for the User-Agent of webhook requests */
+export function createKmsPolicy(
+  { attestation, authApi, image, profile, rpc, sevSnpKeyRelease }: KmsConfig,
+  version: string,
+  log: Log,
+): KmsPolicy {
+  const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'news'>[] = [];
+  const now = (): number => performance.now();
+  const watch: Watch = (path, graceSeconds, format) => {
+    const file = new WatchedJsonFile({ path, graceMs: graceSeconds * 1000, log, now }, format);
+    files.push(file);
+    return file;
+  };
+  const imageCache = image.verify ? imageCacheOf(image, { log, now }) : null;
+  const deciding = whoDecides(authApi, rpc.peerShare, { version, watch, log });
+  const policy = {
+    ...deciding,
+    authorizer: withLocalSnpMinimum(
+      deciding.authorizer,
+      attestation.sevSnpTcbRequirements,
+      (text) => log.warn({}, text),
+      hasSnpFloor(profile),
+    ),
+    ...(deciding.forAnybody && {
+      forAnybody: withLocalSnpMinimum(
+        deciding.forAnybody,
+        attestation.sevSnpTcbRequirements,
+        () => undefined,
+        hasSnpFloor(profile),
+      ),
+    }),
+    images: imageCache === null ? null : imageRules(image, imageCache, watch),
+    imageCache,
+  };
+  const reload = (): readonly FileNews[] => files.map((file) => file.news());
+  reload();
+  // Asking logs the warning about a missing minimum. A policy service is asked with the first such machine.
+  if (sevSnpKeyRelease && authApi.type !== 'webhook')
+    policy.authorizer.sevSnpTcbRequirements?.().catch(() => undefined);
+  const timer = setInterval(() => files.forEach((file) => file.check()), LOOK_MS).unref();
+  return {
+    ...policy,
+    reload,
+    metrics: () => [unusableFor(files.map((file) => file.missingSeconds)), ...(deciding.metrics?.() ?? [])],
+    close: () => {
+      clearInterval(timer);
+      deciding.close?.();
+      imageCache?.close();
+    },
+  };
+}
+
+function whoDecides(
+  config: AuthApiConfig,
+  peerShare: number,
+  { version, watch, log }: { readonly version: string; readonly watch: Watch; readonly log: Log },
+): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> &
+  Partial<Pick<KmsPolicy, 'forAnybody' | 'metrics' | 'close'>> {
+  switch (config.type) {
+    case 'webhook': {
+      const probe = new Recent(() => probeWebhook(config.url), { maxAgeMs: PUBLIC_ANSWER_MS });
+      return {
+        authorizer: createWebhookPolicy({
+          ...config,
+          version,
+          peerShare,
+          onGeneration: (generation) => log.info({ generation }, CALLS[generation]),
+        }),
+        names: ANY_KEY_NAME,
+        assertUsable: () => probe.get(),
+      };
+    }
+    case 'chain': {
+      const chain = startChainPolicy(config, peerShare, log);
+      return {
+        authorizer: chain,
+        forAnybody: chain.forAnybody,
+        names: ANY_KEY_NAME,
+        assertUsable: () => chain.assertUsable(),
+        metrics: () => chainMetrics(chain),
+        close: () => void chain.close(),
+      };
+    }
+    case 'dev':
+      return {
+        authorizer: createDevPolicy(config.gatewayAppId),
+        names: ANY_KEY_NAME,
+        assertUsable: async () => undefined,
+      };
+    case 'file': {
+      const file = new FilePolicy(watch(config.path, config.gracePeriodSeconds, POLICY_FORMAT));
+      return { authorizer: file, names: file, assertUsable: async () => void (await file.info()) };
+    }
+  }
+}
+
+function imageCacheOf(
+  { cacheDir: directory, downloadUrl, downloadTimeoutSeconds }: KmsConfig['image'],
+  surroundings: { readonly log: Log; readonly now: () => number },
+): ImageCache {
+  return new ImageCache({ directory, downloadUrl, timeoutMs: downloadTimeoutSeconds * 1000, ...surroundings });
+}
+
+function imageRules(
+  { knownMeasurements, gcpFirmware, insecureAnyAcpiTables }: KmsConfig['image'],
+  files: ImageSource,
+  watch: Watch,
+): ImageRules {
+  const known =
+    knownMeasurements === null
+      ? NO_KNOWN_IMAGES
+      : new KnownImagesFile(watch(knownMeasurements, IMAGES_GRACE_SECONDS, IMAGES_FORMAT));
+  return { known, gcpFirmware, files, insecureAnyAcpiTables: new Set(insecureAnyAcpiTables) };
+}
+
+function unusableFor(seconds: readonly number[]): Metric {
+  return gauge(
+    'dstack_kms_policy_unusable_seconds',
+    'Seconds for which a file that releases depend on could not be used.',
+    Math.max(0, ...seconds),
+  );
+}

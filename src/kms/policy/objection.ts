@@ -1,0 +1,10 @@
+import type { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import type { PolicyError } from '../../lib/errors/policy-error.js';
+import type { PolicyChange } from '../app-authorizer.js';
+
+/** A reason why a policy file does not allow a machine. */
+export interface Objection {
+  readonly error: AppraisalError | PolicyError;
+  /** The entry that would allow it; null when there is none, or another objection has it. */
+  readonly change: PolicyChange | null;
+}

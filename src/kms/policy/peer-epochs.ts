@@ -1,0 +1,222 @@
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { oneAtATime } from '../../lib/async/one-at-a-time.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import type { EpochWitnesses } from '../epochs/epoch-guard.js';
+import type { Keyring } from '../keyring.js';
+import type { Log } from '../../lib/log/log.js';
+import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
+import { verifySealingKey } from '../../client/sealing-key.js';
+
+/** Milliseconds for all questions to one peer. An administrator may be waiting. */
+const PATIENCE_MS = 5_000;
+/** Milliseconds for which a release waits for the peers, and for which their answer is used again. */
+const RELEASE = { patience: 1_000, reuse: 1_000 };
+/** Applications that are compared in one round. */
+const APPS_PER_ROUND = 8;
+const MAX_ROOTS = 1000;
+const K256_KEY = /^[0-9a-f]{66}$/;
+
+export interface PeerEpochsOptions {
+  /** URLs of KMSs. */
+  readonly peers: readonly string[];
+  /** Makes a public call. The connection proves nothing. */
+  readonly ask: (
+    url: string,
+    method: string,
+    body: Record<string, unknown>,
+    signal: AbortSignal,
+  ) => Promise<JsonFields>;
+  readonly keyring: () => Keyring;
+  /** The applications to compare, in turn. */
+  readonly appIds: () => Iterable<string>;
+  /** As this KMS would answer. */
+  readonly appEpoch: (appId: string) => Promise<number>;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  readonly log: Log;
+}
+
+type Ask = (method: string, body?: Record<string, unknown>) => Promise<JsonFields>;
+
+interface Finding {
+  readonly text: string;
+  /** False for what is wrong only once this KMS makes a root. */
+  readonly isProblem: boolean;
+  /** True when the peer has served the epoch after the current one of this KMS. */
+  readonly usesNextEpoch: boolean;
+}
+
+const disagreement = (text: string, usesNextEpoch = false): Finding => ({
+  text: `${text}: give every replica the same policy, and confirm a rollback on each`,
+  isProblem: true,
+  usesNextEpoch,
+});
+
+/**
+ * Finds replicas that serve other epochs than this one. Another root is never more than a warning: whoever has a leaked
+ * one could otherwise take every replica out of service.
+ */
+export class PeerEpochs implements EpochWitnesses {
+  readonly #options: PeerEpochsOptions;
+  readonly #stopped = new AbortController();
+  readonly #alone = oneAtATime();
+  /** The round in which each application was last found in agreement; -1 after a difference. */
+  readonly #compared = new Map<string, number>();
+  readonly #highest = new BoundedMap<{ at: number; epoch: Promise<number> }>({ capacity: 4096, maxKeyLength: 40 });
+  /** By application and peer, the last epoch above 0 that was shown. A peer that fails takes nothing back. */
+  readonly #shown = new Map<string, Map<string, number>>();
+  #round = 0;
+  #silent: readonly string[] = [];
+  /** With the epoch of this KMS at the time. */
+  #found: { readonly rootEpoch: number; readonly findings: readonly Finding[] } = { rootEpoch: 0, findings: [] };
+
+  constructor(options: PeerEpochsOptions) {
+    this.#options = options;
+  }
+
+  /** As of the last `look`. */
+  get problems(): readonly string[] {
+    return this.#findings.filter(({ isProblem }) => isProblem).map(({ text }) => text);
+  }
+
+  /** The peers that gave no answer in the last `look`. */
+  get silent(): readonly string[] {
+    return this.#silent;
+  }
+
+  /** Why a new root would give the next epoch a second key; null if no peer says so. */
+  get nextEpochInUse(): string | null {
+    return this.#findings.find(({ usesNextEpoch }) => usesNextEpoch)?.text ?? null;
+  }
+
+  /** Asks every peer once. Never rejects: one that gives no answer disagrees with nobody. */
+  look(): Promise<void> {
+    return this.#alone(async () => {
+      const { peers, log } = this.#options;
+      if (peers.length === 0) return;
+      const keyring = this.#options.keyring();
+      const apps = this.#nextApps();
+      const found = await Promise.all(peers.map((url) => this.#compare(url, keyring, apps).catch(() => null)));
+      const known = this.problems;
+      this.#silent = peers.filter((_, at) => found[at] === null);
+      this.#found = { rootEpoch: keyring.currentEpoch, findings: found.flatMap((each) => each ?? []) };
+      for (const text of this.problems) if (!known.includes(text)) log.warn({}, text);
+    });
+  }
+
+  async mention(appId: string): Promise<void> {
+    await this.#askAbout(appId, this.#options.peers, PATIENCE_MS);
+  }
+
+  highest(appId: string): Promise<number> {
+    const at = performance.now();
+    const kept = this.#highest.get(appId);
+    if (kept !== undefined && at - kept.at < RELEASE.reuse) return kept.epoch;
+    // A peer that is gone must not slow every release.
+    const peers = this.#options.peers.filter((url) => !this.#silent.includes(url));
+    const epoch = this.#askAbout(appId, peers, RELEASE.patience);
+    this.#highest.set(appId, { at, epoch });
+    return epoch;
+  }
+
+  close(): void {
+    this.#stopped.abort();
+  }
+
+  async #askAbout(appId: string, peers: readonly string[], patienceMs: number): Promise<number> {
+    const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(patienceMs)]);
+    const askOne = async (url: string): Promise<void> => {
+      const ask: Ask = (method, body = {}) => this.#options.ask(url, method, body, signal);
+      const epoch = await this.#appEpochOf(ask, this.#options.keyring(), appId);
+      const shown = this.#shown.get(appId) ?? new Map<string, number>();
+      if (epoch > 0 || shown.has(url)) this.#shown.set(appId, shown.set(url, epoch));
+    };
+    await Promise.allSettled(peers.map(askOne));
+    return Math.max(0, ...(this.#shown.get(appId)?.values() ?? []));
+  }
+
+  /** The root signs the epoch with an application's public key. */
+  async #appEpochOf(ask: Ask, { current }: Keyring, appId: string): Promise<number> {
+    const answer = await ask('GetSealedEnvPubKey', { app_id: appId });
+    const request = { appId: Buffer.from(appId, 'hex'), legacy: false, now: this.#options.clock() };
+    return verifySealingKey(answer, current.k256.publicKey, request).epochs?.appEpoch ?? 0;
+  }
+
+  get #findings(): readonly Finding[] {
+    return this.#found.rootEpoch === this.#options.keyring().currentEpoch ? this.#found.findings : [];
+  }
+
+  /** Those that differed come first, then those that were never compared. */
+  #nextApps(): readonly string[] {
+    const last = (appId: string): number => this.#compared.get(appId) ?? 0;
+    const apps = [...this.#options.appIds()].toSorted((a, b) => last(a) - last(b)).slice(0, APPS_PER_ROUND);
+    this.#round++;
+    for (const appId of apps) this.#compared.set(appId, this.#round);
+    return apps;
+  }
+
+  async #compare(url: string, keyring: Keyring, apps: readonly string[]): Promise<readonly Finding[]> {
+    const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(PATIENCE_MS)]);
+    const ask: Ask = (method, body = {}) => this.#options.ask(url, method, body, signal);
+    const { currentEpoch: own, current } = keyring;
+    const isOwn = (roots: readonly string[], epoch: number): boolean =>
+      roots[epoch] === hex(keyring.at(epoch).k256.publicKey);
+    let { roots, later } = await rootsOf(ask);
+    if (!isOwn(roots, 0)) return [];
+    let links: readonly string[] | null = [];
+    if (roots.length - 1 !== own) {
+      // This call also makes an idle peer ask its policy, and activate a root that has just become current.
+      links = await ask('GetTempCaCert').then(
+        (answer) => answer.strings('root_links', MAX_ROOT_LINKS, 'optional'),
+        () => null,
+      );
+      ({ roots, later } = await rootsOf(ask));
+    }
+    const theirs = roots.length - 1;
+    const common = Math.min(own, theirs);
+    if (!isOwn(roots, common)) return [disagreement(`${url} has another root for epoch ${common} than this KMS`)];
+    if (theirs === own)
+      return [...afterRollback(url, later[0], keyring), ...(await this.#compareApps(url, ask, keyring, apps))];
+    // A peer whose policy has gone back refuses that call.
+    const isAhead =
+      links === null || !equalBytes(followRootLinks(current.rootCaKey.spki, links), current.rootCaKey.spki);
+    // Link certificates reach only so far back.
+    if (theirs > own && !isAhead && theirs - own <= MAX_ROOT_LINKS) return [];
+    return [disagreement(`${url} serves root epoch ${theirs}, and this KMS epoch ${own}`, theirs > own)];
+  }
+
+  async #compareApps(url: string, ask: Ask, keyring: Keyring, apps: readonly string[]): Promise<readonly Finding[]> {
+    const { appEpoch } = this.#options;
+    const problems: Finding[] = [];
+    for (const appId of apps) {
+      try {
+        const theirs = await this.#appEpochOf(ask, keyring, appId);
+        const own = await appEpoch(appId);
+        if (theirs === own) continue;
+        this.#compared.set(appId, -1);
+        problems.push(disagreement(`${url} serves app epoch ${theirs} of ${appId}, and this KMS epoch ${own}`));
+      } catch {
+        // The peer is older than this call, or does not know the application.
+      }
+    }
+    return problems;
+  }
+}
+
+/** @param served the root that the peer served as the next epoch before it went back, hex */
+function afterRollback(url: string, served: string | undefined, { epochs, currentEpoch }: Keyring): readonly Finding[] {
+  if (served === undefined) return [];
+  const pending = epochs[currentEpoch + 1];
+  const text = `${url} has served root ${served} as epoch ${currentEpoch + 1}: register that one, and fetch it`;
+  return [{ text, isProblem: pending !== undefined && hex(pending.k256.publicKey) !== served, usesNextEpoch: true }];
+}
+
+/** The secp256k1 roots up to the current one, and those after it that were served; hex. */
+async function rootsOf(ask: Ask): Promise<{ roots: readonly string[]; later: readonly string[] }> {
+  const meta = await ask('GetMeta');
+  const keys = (name: string): string[] =>
+    meta.strings(name, MAX_ROOTS, 'optional').filter((key) => K256_KEY.test(key));
+  return { roots: [...keys('earlier_k256_pubkeys'), meta.string('k256_pubkey')], later: keys('later_k256_pubkeys') };
+}

@@ -1,0 +1,153 @@
+import type { KmsConfig } from '../config/kms-config.js';
+import { messageChain } from '../../lib/errors/base.js';
+import type { AppAuthorizer, CurrentRoot } from '../app-authorizer.js';
+import { registeredRival, registryProblem } from '../epochs/epoch-report.js';
+import type { LiveKeyring } from '../epochs/live-keyring.js';
+import type { RootRotation } from '../epochs/root-rotation.js';
+import type { ServedEpochs } from '../epochs/served-epochs.js';
+import type { Problem, Readiness } from '../readiness/readiness.js';
+import type { Log } from '../../lib/log/log.js';
+import { gauge, type Metric } from '../../lib/metrics/metric.js';
+import { joinCredentials } from '../roots/join-credentials.js';
+import { backoff, SYSTEM_TIMING } from '../../lib/async/timing.js';
+
+/** Milliseconds between questions to the policy during a rotation. At other times none are added. */
+const POLL_MS = 2_000;
+/** Milliseconds between two rounds through `core.join`. */
+const FETCH_PAUSE = { first: 2_000, most: 30_000 };
+
+export interface FollowerServices {
+  readonly config: Pick<KmsConfig, 'join' | 'joinTicketFile' | 'joinTokenFile'>;
+  readonly policy: { readonly authorizer: AppAuthorizer };
+  readonly served: ServedEpochs;
+  readonly readiness: Readiness;
+  readonly log: Log;
+}
+
+/** Keeps a KMS in step with its policy: gets registered roots from `replaced/` or `core.join`, and activates the current one. */
+export class RootFollower {
+  readonly #live: LiveKeyring;
+  readonly #rotation: RootRotation;
+  readonly #services: FollowerServices;
+  readonly #stopped = new AbortController();
+  #timer: NodeJS.Timeout | undefined;
+  #registry: CurrentRoot | undefined;
+  #hasAnswer = false;
+  /** Chain hash of the last root that was looked for in `replaced/`. */
+  #sought = '';
+  #activating: Promise<void> | null = null;
+  #fetching: Promise<void> | null = null;
+
+  constructor(live: LiveKeyring, rotation: RootRotation, services: FollowerServices) {
+    this.#live = live;
+    this.#rotation = rotation;
+    this.#services = services;
+  }
+
+  /** The registered roots, by the latest answer of the policy; undefined before the first, and where there are none. */
+  get registry(): CurrentRoot | undefined {
+    return this.#registry;
+  }
+
+  /** An idle KMS must notice an activation too: clients of the new root cannot even connect to it before. */
+  start(): void {
+    this.#timer = setInterval(() => void this.#poll(), POLL_MS).unref();
+  }
+
+  /** Takes what an answer of the policy says of the roots. Resolves when an activation that is due has been tried. */
+  readonly observe = (registry: CurrentRoot | undefined): Promise<void> | void => {
+    const { config, served, readiness, log } = this.#services;
+    const { keyring } = this.#live;
+    const isFirst = registry === undefined ? !this.#hasAnswer && served.rootEpoch > 0 : this.#registry === undefined;
+    if (isFirst) readiness.set('root epochs', () => this.#problem());
+    this.#hasAnswer = true;
+    if (registry === undefined) return void (this.#registry = undefined);
+    // An answer that names only the current root does not withdraw a pending one.
+    if (registry.latestRootEpoch !== undefined || registry.rootEpochHash !== this.#registry?.rootEpochHash)
+      this.#registry = registry;
+    const missing = registeredRival(registry, served) === null ? keyring.missing(registry) : null;
+    if (missing === null) this.#sought = '';
+    else if (this.#fetching === null && (config.join.length > 0 || missing.hash !== this.#sought)) {
+      this.#sought = missing.hash;
+      this.#fetching = this.#fetch().finally(() => (this.#fetching = null));
+    }
+    if (!keyring.isOutdated(registry) || served.setback(registry.rootEpoch) !== null) return undefined;
+    this.#activating ??= this.#live
+      .activate(registry)
+      .catch((error: unknown) => log.error({ error: messageChain(error) }, 'the new root cannot be activated'))
+      .finally(() => (this.#activating = null));
+    return this.#activating;
+  };
+
+  metrics(): readonly Metric[] {
+    const { keyring } = this.#live;
+    const isMissing = keyring.missing(this.#registry) !== null;
+    return [
+      gauge('dstack_kms_root_epoch', 'The root epoch that this KMS serves.', keyring.currentEpoch),
+      gauge('dstack_kms_root_epoch_missing', '1 while this KMS lacks a registered root.', Number(isMissing)),
+    ];
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.#timer);
+    this.#stopped.abort();
+    await this.#live.close();
+  }
+
+  async #poll(): Promise<void> {
+    const { keyring } = this.#live;
+    if (keyring.epochs.length === keyring.currentEpoch + 1 && this.#problem()?.status !== 'failed') return;
+    // An outage of the policy has a readiness check of its own.
+    const registry = await this.#services.policy.authorizer.currentRoot?.().catch(() => undefined);
+    // A policy service names only the current root here; what a decision said of later ones still holds.
+    if (
+      registry !== undefined &&
+      (keyring.isOutdated(registry) || registry.rootEpochHash !== this.#registry?.rootEpochHash)
+    )
+      await this.observe(registry);
+  }
+
+  async #fetch(): Promise<void> {
+    const { config, log } = this.#services;
+    const { signal } = this.#stopped;
+    await this.#recover();
+    for (let round = 1; config.join.length > 0; round++) {
+      for (const sourceUrl of config.join) {
+        const missing = this.#live.keyring.missing(this.#registry);
+        if (missing === null || signal.aborted) return;
+        try {
+          return await this.#rotation.fetch({
+            sourceUrl,
+            ...joinCredentials(config),
+            rootEpochHash: missing.hash,
+            signal,
+          });
+        } catch (error) {
+          log.warn({ sourceUrl, error: messageChain(error) }, `cannot fetch root epoch ${missing.epoch}`);
+        }
+      }
+      await SYSTEM_TIMING.sleep(backoff(round, FETCH_PAUSE, SYSTEM_TIMING.random), signal).catch(() => undefined);
+    }
+  }
+
+  async #recover(): Promise<void> {
+    try {
+      await this.#rotation.recover(this.#registry);
+      if (this.#registry !== undefined) await this.#live.activate(this.#registry);
+    } catch (error) {
+      this.#services.log.warn({ error: messageChain(error) }, 'a root that was set aside cannot be brought back');
+    }
+  }
+
+  #problem(): Problem | null {
+    const { keyring } = this.#live;
+    const { served } = this.#services;
+    const detail = this.#hasAnswer ? registryProblem(keyring, this.#registry, served) : null;
+    if (detail === null) return null;
+    if ((this.#registry?.rootEpoch ?? 0) < served.rootEpoch)
+      return { status: 'failed', reason: 'the policy went back to a retired root', detail };
+    return keyring.hashAt(keyring.currentEpoch) === this.#registry?.rootEpochHash
+      ? { status: 'warning', reason: 'the next root is not held yet', detail }
+      : { status: 'failed', reason: 'the current root is not served', detail };
+  }
+}

@@ -1,0 +1,27 @@
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { HttpClient } from '../../../http/client/client.js';
+import { webhookAddress } from './webhook-address.js';
+
+const PROBE_MS = 5_000;
+const MAX_ANSWER_BYTES = 64 * 1024;
+
+/**
+ * Whether a policy service is there, without a question about anybody. Any status below 500 will do: only decisions are
+ * part of every service's API.
+ * @throws PolicyError BACKEND_UNAVAILABLE
+ */
+export async function probeWebhook(url: string): Promise<void> {
+  const address = webhookAddress(url);
+  const unavailable = (cause: unknown): PolicyError =>
+    new PolicyError('BACKEND_UNAVAILABLE', `no answer of the auth api ${address.place('')}`, { cause });
+  const { status } = await new HttpClient()
+    .request(address.url(''), {
+      maxBytes: MAX_ANSWER_BYTES,
+      timeoutMs: PROBE_MS,
+      mayRepeat: () => false,
+    })
+    .catch((cause: unknown) => {
+      throw unavailable(cause);
+    });
+  if (status >= 500) throw unavailable(new Error(`it answered ${status}`));
+}

@@ -1,0 +1,93 @@
+import { z } from 'zod';
+import { type BootInfo, bootInfoJson } from '../../../attestation/evidence/boot-info.js';
+import { identityNames } from '../../../daemon/config/identity-config.js';
+import { hexText } from '../../../lib/config/values.js';
+import type { AppOperation, Authorization, CurrentEpochs, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
+
+/** The answer to either generation of calls. */
+export interface Decision extends Pick<Authorization, 'requireSessionBinding' | 'identityNames'> {
+  readonly isAllowed: boolean;
+  readonly gatewayAppId: string;
+  readonly reason: string;
+  readonly epochs?: CurrentEpochs;
+}
+
+/** How one generation of auth services is asked for a decision. */
+export interface DecisionCall {
+  readonly path: string;
+  readonly body: string;
+  readonly answer: z.ZodType<Decision>;
+}
+
+const epoch = z.int().min(0).max(0xffff_ffff);
+const hash = hexText(32);
+/** Members that a service may add to either answer; those of upstream dstack send none. */
+const extensions = { requireSessionBinding: z.boolean().optional(), identityNames: identityNames.optional() };
+
+export const bootAuthAnswer: z.ZodType<Decision> = z.object({
+  isAllowed: z.boolean(),
+  gatewayAppId: z.string(),
+  reason: z.string(),
+  ...extensions,
+});
+export const authorizeAnswer: z.ZodType<Decision> = z
+  .object({
+    authorized: z.boolean(),
+    rejectionReason: z.string(),
+    gatewayAppId: z.string(),
+    currentRootEpoch: epoch,
+    currentAppEpoch: epoch,
+    currentRootEpochHash: hash,
+    latestRootEpoch: epoch,
+    latestRootEpochHash: hash,
+    ...extensions,
+  })
+  .transform((answer) => ({
+    isAllowed: answer.authorized,
+    gatewayAppId: answer.gatewayAppId,
+    reason: answer.rejectionReason,
+    requireSessionBinding: answer.requireSessionBinding,
+    identityNames: answer.identityNames,
+    epochs: {
+      rootEpoch: answer.currentRootEpoch,
+      rootEpochHash: answer.currentRootEpochHash,
+      latestRootEpoch: answer.latestRootEpoch,
+      latestRootEpochHash: answer.latestRootEpochHash,
+      appEpoch: answer.currentAppEpoch,
+    },
+  }));
+
+/** The calls of auth services before dstack 0.6.4 (spec/kms.md section 15). */
+export function bootAuthCall(as: 'app' | 'kms', info: BootInfo): DecisionCall {
+  return { path: `bootAuth/${as}`, body: JSON.stringify(bootInfoJson(info)), answer: bootAuthAnswer };
+}
+
+/** The calls since then (spec/epochs.md section 8). No policy service is told about GPUs. */
+export function authorizeCall(
+  as: 'app' | 'kms',
+  { gpus: _gpus, legacyDeviceId: _legacyDeviceId, ...info }: BootInfo,
+  operation: AppOperation | KmsOperation,
+  { rootEpoch, appEpoch }: WantedEpochs = {},
+): DecisionCall {
+  return {
+    path: as === 'app' ? 'authorizeApp' : 'authorizeKms',
+    body: JSON.stringify({
+      ...info,
+      operation,
+      requestedAppEpoch: appEpoch ?? undefined,
+      requestedRootEpoch: rootEpoch ?? undefined,
+    }),
+    answer: authorizeAnswer,
+  };
+}
+
+/** The answer about the generation of an application's keys. */
+export const appEpochAnswer = z.object({ currentAppEpoch: epoch });
+
+/** A service's description of itself has the current root, if one is registered. */
+export const currentRootAnswer = z
+  .object({ rootEpoch: epoch.nullable().default(null), rootEpochHash: hash.nullable().default(null) })
+  .refine(({ rootEpoch, rootEpochHash }) => (rootEpoch === null) === (rootEpochHash === null))
+  .transform(({ rootEpoch, rootEpochHash }) =>
+    rootEpoch === null || rootEpochHash === null ? undefined : { rootEpoch, rootEpochHash },
+  );

@@ -1,0 +1,139 @@
+import { z } from 'zod';
+import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
+import type { AppAuthorizer, AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
+import { boundedAppEpochs } from '../app-epochs.js';
+import { isChainOutage } from './chain-outage.js';
+import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
+import { SharedQuestions } from './shared-questions.js';
+import { appEpochAnswer, authorizeCall, bootAuthCall, currentRootAnswer } from './webhook-calls.js';
+import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
+import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
+import { publishedSnpMinimum } from './webhook-snp-minimum.js';
+
+const DEFAULT_TIMEOUT_MS = 10_000;
+
+const about = z.object({
+  status: z.string(),
+  kmsContractAddr: z.string(),
+  gatewayAppId: z.string(),
+  chainId: z.number().int().min(0).max(Number.MAX_SAFE_INTEGER),
+  appImplementation: z.string(),
+  ethRpcUrl: z.string().nullish(),
+  rootEpoch: z.int().min(0).nullish(),
+  authApiInfo: z
+    .union([z.string(), z.looseObject({}).transform((info) => JSON.stringify(info))])
+    .optional()
+    .catch(undefined),
+});
+
+export interface WebhookOptions {
+  /** `core.auth_api.webhook.url`. */
+  readonly url: string;
+  /** For the User-Agent header. */
+  readonly version: string;
+  /** By which calls it is asked (`core.auth_api.webhook.calls`); "auto", the default, to find out. */
+  readonly calls?: 'auto' | WebhookGeneration;
+  /** The device id that it gets for Nitro Enclaves; by default the legacy one unless it has the newer calls. */
+  readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
+  /** Told which calls decide, at the first decision and after a change. */
+  readonly onGeneration?: (generation: WebhookGeneration) => void;
+  /** Part of the questions about epochs of applications that one sender may cause (default a quarter). */
+  readonly peerShare?: number;
+  /** Milliseconds for a whole exchange (default 10 s). */
+  readonly timeoutMs?: number;
+  /** Milliseconds, by default a monotonic clock. */
+  readonly now?: () => number;
+}
+
+/**
+ * Asks an auth API for each decision (spec/kms.md section 15, spec/epochs.md section 8). No redirects, no
+ * caching, and any failure is a refusal. Identical requests are sent one at a time.
+ */
+export function createWebhookPolicy({
+  url,
+  version,
+  calls = 'auto',
+  nitroDeviceId,
+  onGeneration = () => undefined,
+  timeoutMs = DEFAULT_TIMEOUT_MS,
+  peerShare = 0.25,
+  now,
+}: WebhookOptions): AppAuthorizer {
+  const exchange = createWebhookExchange(url, version, timeoutMs);
+  const questions = new SharedQuestions();
+  const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
+  const generation = async (): Promise<WebhookGeneration> => (calls === 'auto' ? generations.current() : calls);
+  const hasNewerCalls = (): boolean => calls === 'authorize' || generations.hasNewerCalls;
+  const isLegacy = (): boolean => (nitroDeviceId === undefined ? !hasNewerCalls() : nitroDeviceId === 'legacy');
+  const sent = (info: BootInfo): BootInfo => (isLegacy() ? withLegacyDeviceId(info) : info);
+  const refused = new WeakMap<Error, RefusedEpochs>();
+  const decide = async (
+    as: 'app' | 'kms',
+    info: BootInfo,
+    operation: AppOperation | KmsOperation,
+    wanted?: WantedEpochs,
+  ): Promise<Authorization> => {
+    // A bootstrap needs no registered roots, and the older calls refuse it where tickets are required.
+    const isNewer = (await generation()) === 'authorize' || (operation === 'kms_bootstrap' && hasNewerCalls());
+    const {
+      path,
+      body,
+      answer: schema,
+    } = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
+    const answer = await questions.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
+    const { isAllowed, gatewayAppId, reason, epochs, requireSessionBinding, identityNames } = answer;
+    if (isAllowed)
+      return { gatewayAppId, requireSessionBinding, identityNames, ...(epochs === undefined ? {} : { epochs }) };
+    if (isChainOutage(answer)) throw chainOutage(reason);
+    const refusal = new PolicyError('NOT_REGISTERED', reason);
+    refused.set(refusal, { current: epochs, wanted });
+    throw refusal;
+  };
+  const askAbout = (appId: string): ReturnType<typeof exchange> => {
+    const path = `app/0x${appId}`;
+    return questions.ask(path, () => exchange(path, null));
+  };
+  const askAppEpoch = async (appId: string): Promise<number> => {
+    const answer = await askAbout(appId);
+    // Services with a file know those in it only.
+    return answer.status === 404 ? 0 : answer.read(appEpochAnswer).currentAppEpoch;
+  };
+  const appEpoch = boundedAppEpochs(askAppEpoch, peerShare, now);
+  return {
+    development: false,
+    authorizeApp: (...question) => decide('app', ...question),
+    authorizeKms: (...question) => decide('kms', ...question),
+    appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
+    hasDropped: async (appId) => (await askAbout(appId)).status === 404,
+    currentRoot: async () =>
+      (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootAnswer),
+    hasEpochs: async () => (calls === 'auto' ? generations.known : calls) === 'authorize',
+    sevSnpTcbRequirements: publishedSnpMinimum(exchange, now),
+    async usesLegacyDeviceIds() {
+      // A service that does not answer counts as what it was last found to be.
+      await generation().catch(() => undefined);
+      return isLegacy();
+    },
+    advise: (as, info, refusal) =>
+      contractAdvice(as, sent(info), refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
+    async info() {
+      const answer = await questions.ask('', async () => (await exchange('', null)).read(about));
+      return {
+        gatewayAppId: answer.gatewayAppId,
+        kmsContractAddress: answer.kmsContractAddr,
+        chainId: BigInt(answer.chainId),
+        appImplementation: answer.appImplementation,
+        ethRpcUrl: answer.ethRpcUrl || null,
+        rootEpoch: answer.rootEpoch ?? null,
+        authApiInfo: answer.authApiInfo,
+      };
+    },
+  };
+}
+
+/** The text is that of the existing services. The cause is for the log, without URLs: they may hold an access key. */
+function chainOutage(reason: string): PolicyError {
+  const cause = new Error(reason.slice(0, MAX_QUOTED).replaceAll(/\b(https?|wss?):\/\/\S*/g, '[url]'));
+  return new PolicyError('BACKEND_CHAIN_UNAVAILABLE', 'authorization backend unavailable', { cause });
+}

@@ -1,0 +1,106 @@
+import { randomP256Key } from '../../lib/crypto/p256.js';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
+import { isSecp256k1Scalar } from '../../lib/crypto/secp256k1.js';
+import { K256Key } from '../../lib/crypto/sign-message.js';
+import { issueRootCa, issueTempCa } from '../../lib/x509/profiles.js';
+import { bootstrapInfoJson, type BootstrapInfo } from '../bootstrap-info.js';
+import type { StoredKeySet, StoredRoot } from '../key-store.js';
+import type { OwnEvidence } from '../own-evidence.js';
+import type { RootEpoch, RootKeys } from '../root-keys.js';
+import { makeRpcCertificate } from '../rpc-certificate.js';
+import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
+import { certificatePem } from '../../lib/x509/pem.js';
+import { defaultValidity } from '../../lib/x509/validity.js';
+import { encodeAttestation } from '../../attestation/wire/decode.js';
+import { bootstrapReportData } from '../../lib/crypto/report-data.js';
+import { asNewest } from '../epochs/stored-roots.js';
+
+const MAX_DRAWS = 8;
+
+/**
+ * New root keys with their certificates (spec/kms.md section 7, step 5).
+ * @param random returns the requested number of bytes from the operating system's random source
+ * @param now unix seconds
+ * @throws KeyMaterialError PRIVATE_KEY_INVALID when `random` is broken
+ */
+export function generateRootKeys(random: (length: number) => Uint8Array, now: number): RootKeys {
+  const keys = {
+    tmpCaKey: randomP256Key(random),
+    rootCaKey: randomP256Key(random),
+    rpcKey: randomP256Key(random),
+    k256: randomK256Key(random),
+  };
+  return certifiedRootKeys(keys, now);
+}
+
+/** Adds new certificates of both CAs to the keys of a KMS. @param now unix seconds */
+export function certifiedRootKeys(keys: Omit<RootKeys, 'tmpCa' | 'rootCa'>, now: number): RootKeys {
+  const tmpCa = certificatePem(issueTempCa(keys.tmpCaKey, defaultValidity(now)));
+  return { ...keys, ...certifiedRoot(keys, now), tmpCa: loadCertificateAuthority(tmpCa, keys.tmpCaKey) };
+}
+
+export type UncertifiedRoot = Omit<RootEpoch, 'rootCa'>;
+
+/** Adds a new certificate to the root keys of an epoch. @param now unix seconds */
+export function certifiedRoot({ rootCaKey, k256, attestation }: UncertifiedRoot, now: number): RootEpoch {
+  const rootCa = certificatePem(issueRootCa(rootCaKey, defaultValidity(now)));
+  return { rootCaKey, k256, attestation, rootCa: loadCertificateAuthority(rootCa, rootCaKey) };
+}
+
+/** The root of a later epoch, with evidence for whoever registers it (spec/epochs.md section 4). @throws EvidenceSourceError */
+export async function generateNextRoot(
+  evidence: OwnEvidence,
+  random: (length: number) => Uint8Array,
+  now: number,
+): Promise<RootEpoch & { readonly attestation: Uint8Array }> {
+  const root = certifiedRoot({ rootCaKey: randomP256Key(random), k256: randomK256Key(random) }, now);
+  const reportData = bootstrapReportData(root.rootCaKey.spki, root.k256.publicKey);
+  return { ...root, attestation: encodeAttestation(await evidence.attest(reportData)) };
+}
+
+/** Draws again when a value is outside the group; eight such values in a row mean a broken source. */
+function randomK256Key(random: (length: number) => Uint8Array): K256Key {
+  let scalar = random(32);
+  for (let draws = 1; draws < MAX_DRAWS && !isSecp256k1Scalar(scalar); draws++) scalar = random(32);
+  return new K256Key(scalar);
+}
+
+export interface KeySetOptions {
+  readonly domain: string;
+  /** Evidence for the TLS certificate; null for one without attestation. */
+  readonly evidence: OwnEvidence | null;
+  /** null for all but an interactive bootstrap. */
+  readonly info: BootstrapInfo | null;
+  /** Roots from before rotations, from epoch 0 on; missing for none. */
+  readonly earlier?: readonly RootEpoch[];
+  /** Unix seconds. */
+  readonly now: number;
+}
+
+/** The files to store for `keys`. @throws EvidenceSourceError */
+export async function storedKeySet(
+  keys: RootKeys,
+  { domain, evidence, info, earlier = [], now }: KeySetOptions,
+): Promise<StoredKeySet> {
+  // No later root certifies a stored key: see `serveRoots`.
+  const { rootCa } = earlier[0] ?? keys;
+  return {
+    ...asNewest(storedRoot(keys)),
+    tmpCaKey: p256KeyToPem(keys.tmpCaKey),
+    tmpCaCert: keys.tmpCa.certificatePem,
+    rpcKey: p256KeyToPem(keys.rpcKey),
+    rpcCert: await makeRpcCertificate({ domain, key: keys.rpcKey, rootCa, evidence, now }),
+    earlierRoots: earlier.map(storedRoot),
+    rpcDomain: domain,
+    ...(info === null ? {} : { bootstrapInfo: bootstrapInfoJson(info) }),
+  };
+}
+
+export function storedRoot({ rootCaKey, rootCa, k256, attestation }: RootEpoch): StoredRoot {
+  return {
+    rootCaKey: p256KeyToPem(rootCaKey),
+    rootCaCert: rootCa.certificatePem,
+    rootK256Key: k256.scalar,
+    ...(attestation === undefined ? {} : { attestation }),
+  };
+}

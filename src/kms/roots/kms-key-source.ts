@@ -1,0 +1,104 @@
+import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
+import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
+import { KmsClientError } from '../../lib/errors/kms-client-error.js';
+import type { KeySource, KeySourceTarget } from './key-source.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import { type ClientCertificateOptions, makeClientCertificate, readTempCa } from '../../client/temp-ca-certificate.js';
+import { createKmsCall, type KmsCall, type KmsCallSession } from '../../client/kms-call.js';
+import { KmsReplicas } from '../../client/kms-replicas.js';
+import { checkAttestedKms } from '../../client/kms-server-trust.js';
+
+/** Milliseconds for one call to `KeySource`. */
+const TOTAL_TIMEOUT_MS = 60_000;
+/** As many as the key directory may have. */
+const MAX_EPOCHS = 1000;
+
+export interface KmsKeySourceOptions extends ClientCertificateOptions {
+  readonly verifier: AttestationVerifier;
+  readonly appraisal: AppraisalPolicy;
+  /** True to take keys on a bound session only; otherwise sessions are bound where the source knows how. */
+  readonly requireSessionBinding: boolean;
+}
+
+/**
+ * Asks a KMS, ours or an existing one, for its root keys over RA-TLS (spec/kms.md section 8). Its certificate chain and
+ * host name prove nothing before its root is known: it is trusted for its evidence, which is judged on every connection.
+ */
+export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
+  const open = ({ url, admit, signal, launchTicket = '', token, rootEpochHash }: KeySourceTarget): Opened => {
+    const timeout = AbortSignal.timeout(TOTAL_TIMEOUT_MS);
+    const trust: KmsCallSession['trust'] = {
+      rootPem: null,
+      check: async (certificate) => {
+        const verified = await checkAttestedKms(certificate, options);
+        await admit(verified);
+        return verified;
+      },
+    };
+    const balancer = new KmsReplicas([{ url, client: createKmsCall({ ...options, url }) }]);
+    return {
+      call: (method, body, session, until) => balancer.ask((call) => call(method, body, session, until), until),
+      // Admin ports of upstream dstack and of 0.2 answer nothing without the token, and anybody can pose as one of those.
+      anonymous: { trust, client: null, bind: false, token, tokenAfterProof: options.requireSessionBinding },
+      // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
+      request: { vm_config: '', launch_ticket: launchTicket || undefined, root_epoch_hash: rootEpochHash },
+      signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),
+    };
+  };
+  return {
+    async publicRoot(target) {
+      const { call, anonymous, signal } = open(target);
+      return (await call('GetMeta', {}, anonymous, signal)).hex('k256_pubkey', 33);
+    },
+    async rootKeys(target) {
+      const opened = open(target);
+      const { call, anonymous, signal } = opened;
+      const tempCa = target.token ? null : readTempCa(await call('GetTempCaCert', {}, anonymous, signal));
+      const client = await makeClientCertificate(tempCa, options);
+      const answer = await getKmsKey(opened, { ...anonymous, client }, options.requireSessionBinding);
+      const roots = answer.objects('keys', MAX_EPOCHS);
+      if (roots.length === 0) throw answer.refusal('keys', 'is empty');
+      const servedHashes = answer.strings('served_root_hashes', MAX_EPOCHS, 'optional');
+      if (!servedHashes.every((hash) => /^[0-9a-f]{64}$/.test(hash)))
+        throw answer.refusal('served_root_hashes', 'holds something other than hashes');
+      return {
+        servedHashes,
+        tempCaKey: answer.string('temp_ca_key'),
+        roots: roots.map((root) => ({
+          caKey: root.string('ca_key'),
+          k256Key: root.hex('k256_key', 32),
+          attestation: root.optionalString('attestation') ? root.hex('attestation', null) : undefined,
+        })),
+        tempCaCert: tempCa?.tempCaCert ?? null,
+        rootCaCert: tempCa?.caCert ?? null,
+      };
+    },
+  };
+}
+
+interface Opened {
+  readonly call: KmsCall;
+  readonly anonymous: KmsCallSession;
+  readonly request: Readonly<Record<string, unknown>>;
+  readonly signal: AbortSignal;
+}
+
+/** On a bound session; on an unbound one where the source does not know such sessions and none is required. */
+async function getKmsKey(
+  { call, request, signal }: Opened,
+  session: KmsCallSession,
+  requireSessionBinding: boolean,
+): Promise<JsonFields> {
+  const method = session.token ? 'Admin.GetKmsKey' : 'GetKmsKey';
+  try {
+    return await call(method, request, { ...session, bind: true }, signal);
+  } catch (error) {
+    if (requireSessionBinding || !isWithoutCodes(error)) throw error;
+    return call(method, request, session, signal);
+  }
+}
+
+/** Only an existing KMS refuses without a code; it knows no session binding. */
+function isWithoutCodes(error: unknown): boolean {
+  return error instanceof KmsClientError && error.code === 'KMS_REFUSED' && error.kmsCode === null;
+}

@@ -1,0 +1,137 @@
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import { type P256Key, randomP256Key } from '../../lib/crypto/p256.js';
+import { p256KeyFromPem } from '../../lib/crypto/p256-pem.js';
+import { K256Key } from '../../lib/crypto/sign-message.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { DstackError } from '../../lib/errors/base.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { KmsClientError } from '../../lib/errors/kms-client-error.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import { withContext } from '../../lib/errors/with-context.js';
+import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
+import { admit, type Admission, type AdmissionRules } from '../admit.js';
+import { isDenial } from '../denial.js';
+import { NOTHING_SERVED, type ServedRecord } from '../epochs/served-epochs.js';
+import { assertRegistered } from '../keyring.js';
+import type { RootEpoch, RootKeys } from '../root-keys.js';
+import type { HandedKeys, KeySource, KeySourceTarget } from './key-source.js';
+import { certifiedRoot, certifiedRootKeys, type UncertifiedRoot } from './generate-keys.js';
+
+export interface ReceiveKeysRequest extends Omit<KeySourceTarget, 'url' | 'admit'> {
+  readonly sourceUrl: string;
+  /** secp256k1 root public keys, lower-case hex; null to accept the one that the source publishes. */
+  readonly expectedRoots: readonly string[] | null;
+}
+
+export interface ReceiveKeysDependencies {
+  readonly source: KeySource;
+  readonly rules: AdmissionRules;
+  readonly random: (length: number) => Uint8Array;
+  /** Unix seconds. */
+  readonly now: number;
+}
+
+/** The keys of another KMS, with a TLS key of our own. */
+export interface ReceivedKeys {
+  /** With the newest root. */
+  readonly keys: RootKeys;
+  /** The roots before it, from epoch 0 on. */
+  readonly earlier: readonly RootEpoch[];
+  /** What the policy has registered; undefined where it knows no epochs. */
+  readonly registry: Admission['epochs'];
+  /** The source's record of served root epochs after a rollback; null if it had none. */
+  readonly served: ServedRecord | null;
+}
+
+/**
+ * Fetches the root keys from another KMS (spec/kms.md section 8, spec/epochs.md section 12). The source passes the checks
+ * that a replica has to pass there, on every connection. The keys must be those of the expected root, and the registered
+ * ones: a genuine KMS may have others.
+ * @throws AppraisalError, PolicyError, VerificationError when the source is refused, or its keys are; KmsClientError;
+ *   EvidenceSourceError
+ */
+export async function receiveRootKeys(
+  { sourceUrl, expectedRoots, ...presented }: ReceiveKeysRequest,
+  { source, rules, random, now }: ReceiveKeysDependencies,
+): Promise<ReceivedKeys> {
+  const judge = (verified: VerifiedAttestation, rootEpoch: number | null): Promise<Admission> => {
+    const wanted = { epochs: { rootEpoch }, operation: 'kms_export_keys' } as const;
+    return admit({ verified, vmConfig: '', view: 'runtime', ...wanted }, rules).catch(refuseSource);
+  };
+  const judged: VerifiedAttestation[] = [];
+  const target: KeySourceTarget = {
+    ...presented,
+    url: sourceUrl,
+    admit: async (verified) => {
+      await judge(verified, null);
+      judged.push(verified);
+    },
+  };
+  // An admin listener has no GetMeta.
+  const expected = expectedRoots ?? (presented.token ? null : [hex(await source.publicRoot(target))]);
+  const handed = await source.rootKeys(target);
+  const { tmpCaKey, roots, newest } = readKeys(handed);
+  const found = roots.map(({ k256 }) => hex(k256.publicKey));
+  if (expected !== null && !found.some((root) => expected.includes(root)))
+    throw new KmsClientError(
+      'KMS_NOT_TRUSTED',
+      `the source has keys of root ${found.join(', ')}, not of ${expected.join(' or ')}`,
+    );
+  const sender = judged.at(-1);
+  if (sender === undefined) throw new KmsClientError('KMS_NOT_TRUSTED', 'the source was never judged');
+  // Only now is it known which keys it has: it may be allowed the current ones, and not those that will follow them.
+  const { epochs } = await judge(sender, roots.length - 1);
+  assertRegistered(roots, epochs);
+  return {
+    keys: certifiedRootKeys({ ...newest, tmpCaKey, rpcKey: randomP256Key(random) }, now),
+    earlier: roots.slice(0, -1).map((root) => certifiedRoot(root, now)),
+    registry: epochs,
+    served: servedBySource(handed.servedHashes ?? [], epochs),
+  };
+}
+
+function servedBySource(rootHashes: readonly string[], registry: Admission['epochs']): ServedRecord | null {
+  if (registry === undefined) return null;
+  const { rootEpoch, rootEpochHash } = registry;
+  const isAhead = rootHashes.length > rootEpoch + 1 && rootHashes[rootEpoch] === rootEpochHash;
+  return isAhead ? { ...NOTHING_SERVED, rootEpoch, rootHashes } : null;
+}
+
+function refuseSource(error: unknown): never {
+  if (error instanceof PolicyError && !isDenial(error))
+    throw new ServiceError('INTERNAL_ERROR', 'the policy gave no decision about the source KMS', { cause: error });
+  throw withContext(error, 'Source KMS is not allowed for onboarding');
+}
+
+interface ReadKeys {
+  readonly tmpCaKey: P256Key;
+  /** By epoch, from 0 on. */
+  readonly roots: readonly UncertifiedRoot[];
+  readonly newest: UncertifiedRoot;
+}
+
+/** Reads the keys, and checks those of both CAs against the certificates that the source publishes. */
+function readKeys({ tempCaKey, tempCaCert, rootCaCert, roots: handed }: HandedKeys): ReadKeys {
+  try {
+    const tmpCaKey = p256KeyFromPem(tempCaKey);
+    if (tempCaCert !== null) loadCertificateAuthority(tempCaCert, tmpCaKey);
+    const roots = handed.map(({ caKey, k256Key, attestation }) => ({
+      attestation,
+      rootCaKey: p256KeyFromPem(caKey),
+      k256: new K256Key(k256Key),
+    }));
+    const [published] = rootCaCert === null ? [] : parsePemChain(rootCaCert, 1);
+    const spki = rootCaCert === null ? null : parseCertificate(published ?? new Uint8Array()).spki;
+    const newest = roots.at(-1);
+    if (newest === undefined || !roots.some(({ rootCaKey }) => spki === null || equalBytes(rootCaKey.spki, spki)))
+      throw new ConfigError('CONFIG_INVALID', 'no key is that of the CA certificate');
+    return { tmpCaKey, roots, newest };
+  } catch (cause) {
+    if (!(cause instanceof DstackError)) throw cause;
+    throw new KmsClientError('KMS_ANSWER_INVALID', 'the keys of the source do not match its certificates', { cause });
+  }
+}

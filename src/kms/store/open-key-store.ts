@@ -1,0 +1,56 @@
+import type { KmsConfig } from '../config/kms-config.js';
+import { NativeModuleError } from '../../lib/errors/native-module-error.js';
+import type { KeyStore } from '../key-store.js';
+import { pinnedKeyStore } from '../pinned-key-store.js';
+import { loadNative } from '../../native/loader.js';
+import { createDiskKeyStore } from './disk-key-store.js';
+import type { LockFile } from './directory-lock.js';
+import { createKeyringStore } from './keyring-store.js';
+import { createMemoryKeyStore } from './memory-key-store.js';
+import type { Log } from '../../lib/log/log.js';
+
+/** Longer than a stopping KMS takes to finish its calls. */
+const WAIT_MS = 15_000;
+
+export interface KeyStoreInputs {
+  /** Replaces the key directory. */
+  readonly keyStore: KeyStore | undefined;
+  /** Milliseconds to wait for another process to release the key directory. */
+  readonly waitMs: number | undefined;
+  readonly clock: () => number;
+  readonly log: Log;
+}
+
+/** Where the keys are, for the log. */
+export function placeOfKeys({ certDir, keyringDir, persist }: KmsConfig): string {
+  return persist ? (keyringDir ?? certDir) : 'memory';
+}
+
+/** Opens the configured key directory, or a store in memory, restricted to the configured roots. */
+export function openKeyStore(
+  { certDir, keyringDir, onboard, persist, expectedRoots, evidence }: KmsConfig,
+  { keyStore, waitMs = WAIT_MS, clock, log }: KeyStoreInputs,
+): KeyStore {
+  const warn = (text: string): void => log.warn({ directory: keyringDir ?? certDir }, text);
+  const lockFile = evidence.source === 'development' ? lockIfPossible : lock;
+  const options = { lockFile, waitMs, warn, clock, domain: onboard.autoBootstrapDomain };
+  const onDisk = (): KeyStore =>
+    keyringDir === null ? createDiskKeyStore(certDir, options) : createKeyringStore({ keyringDir, certDir }, options);
+  const store = keyStore ?? (persist ? onDisk() : createMemoryKeyStore());
+  return expectedRoots === null ? store : pinnedKeyStore(store, expectedRoots);
+}
+
+const lock: LockFile = async (request) => loadNative().lockFile(request);
+
+/**
+ * Without the native addon, which is missed loudly at start, nothing is locked. For keys of the development platform,
+ * which protect nothing, and for the audit log, without which no key could be released.
+ */
+export const lockIfPossible: LockFile = async (request) => {
+  try {
+    return await lock(request);
+  } catch (error) {
+    if (error instanceof NativeModuleError) return { release: () => undefined };
+    throw error;
+  }
+};

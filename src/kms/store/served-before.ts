@@ -1,0 +1,36 @@
+import type { KmsConfig } from '../config/kms-config.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { KeyStoreError } from '../../lib/errors/key-store-error.js';
+import { ServedEpochs } from '../epochs/served-epochs.js';
+import { hashesOf, type PublicRoots } from '../keyring.js';
+import { activatedRoots } from '../audit/epoch-log-files.js';
+import { readServedRecord, servedRecordStore } from './served-epochs-file.js';
+
+/**
+ * What the KMS of this configuration has served, by its record and by its audit logs. Changes nothing.
+ * @param roots those that it holds
+ * @throws KeyStoreError STORE_MALFORMED
+ */
+export async function servedBefore(
+  config: KmsConfig,
+  roots: readonly PublicRoots[],
+  warn: (text: string) => void,
+): Promise<ServedEpochs> {
+  const found = await readServedRecord(config);
+  const served = new ServedEpochs(found.record, await servedRecordStore(config, found));
+  const hashes = hashesOf(roots);
+  if (served.rivalry(hashes, 0) !== null)
+    throw new KeyStoreError(
+      'STORE_MALFORMED',
+      `${found.path} is the record of other root keys: mount the volume with those, or remove the file if they are given up`,
+    );
+  const damage = served.damage(hashes, roots.length - 1);
+  if (damage !== null) throw new KeyStoreError('STORE_MALFORMED', damage);
+  for (const [epoch, root] of await activatedRoots(config)) {
+    const held = roots[epoch];
+    if (held !== undefined && hex(held.k256.publicKey) === root) served.adopt(hashes, epoch);
+    else if (epoch > served.highestRootEpoch)
+      warn(`by its audit log this KMS has served root ${root} as epoch ${epoch}, and it does not hold that root now`);
+  }
+  return served;
+}

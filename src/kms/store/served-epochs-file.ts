@@ -1,0 +1,127 @@
+import { mkdir, rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { KmsConfig } from '../config/kms-config.js';
+import { KeyStoreError } from '../../lib/errors/key-store-error.js';
+import { FileError, readWholeFile } from '../../lib/files/read-file.js';
+import { whyUnwritable } from '../../lib/files/why-unwritable.js';
+import { NOTHING_SERVED, type ServedRecord, type ServedRecordStore } from '../epochs/served-epochs.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
+
+export const SERVED_FILE = 'served-epochs.json';
+/** Zeros, which are deleted to make room for the record on a full disk. */
+const RESERVE = '.served-epochs.reserve';
+/** Bytes that the record may grow by while a reserve waits. */
+const GROWTH = 64 * 1024;
+const VERSION = 1;
+/** Enough for a million applications. */
+const MAX_BYTES = 64 * 1024 * 1024;
+
+const epoch = z.int().min(0).max(0xffff_ffff);
+const content = z
+  .object({
+    revision: z.int().min(1),
+    rootEpoch: epoch,
+    rootHashes: z.array(z.string().regex(/^[0-9a-f]{64}$/)).min(1),
+    appEpochs: z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch),
+  })
+  .refine(({ rootEpoch, rootHashes }) => rootEpoch < rootHashes.length);
+
+export type ServedPlaces = Pick<KmsConfig, 'certDir' | 'keyringDir' | 'persist'> & {
+  readonly audit: Pick<KmsConfig['audit'], 'directory'>;
+};
+
+export interface FoundRecord {
+  readonly record: ServedRecord;
+  /** Counts the writes, and tells the newer of two files. */
+  readonly revision: number;
+  /** null without a file. */
+  readonly path: string | null;
+}
+
+/** The key directory; for one that is read-only or in memory, the directory that is named for the audit log. */
+function foldersOf({ certDir, keyringDir, persist, audit }: ServedPlaces): readonly string[] {
+  return [...(persist ? [keyringDir ?? certDir] : []), ...(audit.directory ? [audit.directory] : [])];
+}
+
+/** Changes nothing. @throws KeyStoreError STORE_MALFORMED */
+export async function readServedRecord(places: ServedPlaces): Promise<FoundRecord> {
+  const none: FoundRecord = { record: NOTHING_SERVED, revision: 0, path: null };
+  const found = await Promise.all(
+    foldersOf(places).map(async (folder) => (await read(join(folder, SERVED_FILE))) ?? none),
+  );
+  return found.reduce((newest, each) => (each.revision > newest.revision ? each : newest), none);
+}
+
+async function read(path: string): Promise<FoundRecord | null> {
+  const unusable = (reason: string, cause?: unknown): KeyStoreError =>
+    new KeyStoreError(
+      'STORE_MALFORMED',
+      `${path} ${reason}. It holds no key, and without it the KMS forgets which epochs it has served`,
+      { cause },
+    );
+  let json: unknown;
+  try {
+    json = JSON.parse(String(await readWholeFile(path, MAX_BYTES)));
+  } catch (cause) {
+    // A folder that cannot be entered has been reported as such, and holds nothing that this KMS wrote.
+    if (cause instanceof FileError && (await stat(path).catch(() => null)) === null && !isIoError(cause.cause))
+      return null;
+    throw unusable('cannot be read', cause);
+  }
+  const version = z.object({ version: z.int() }).safeParse(json).data?.version;
+  if (version !== undefined && version !== VERSION)
+    throw unusable(`has format version ${version}, and this release reads only version ${VERSION}`);
+  const { data } = content.safeParse(json);
+  if (data === undefined || version === undefined) throw unusable('is damaged');
+  const { revision, rootEpoch, rootHashes, appEpochs } = data;
+  return { record: { rootEpoch, rootHashes, appEpochs: new Map(Object.entries(appEpochs)) }, revision, path };
+}
+
+function isIoError(error: unknown): boolean {
+  return error instanceof Error && !['ENOENT', 'ENOTDIR', 'EACCES'].includes(String(Reflect.get(error, 'code')));
+}
+
+/** The store in the first folder that can be written, at each write. Its file appears with the first epoch after 0. */
+export async function servedRecordStore(
+  places: ServedPlaces,
+  found: FoundRecord,
+  files = new DurableFiles(),
+): Promise<ServedRecordStore> {
+  let { revision } = found;
+  const stores: ServedRecordStore[] = [];
+  for (const folder of foldersOf(places))
+    if ((await whyUnwritable(folder)) === null) stores.push(fileStore(folder, () => ++revision, files));
+  const nothing = async (): Promise<void> => undefined;
+  const [first = { path: null, save: nothing, reserve: nothing, release: nothing }, second] = stores;
+  if (second === undefined) return first;
+  return { ...first, save: (record) => first.save(record).catch(() => second.save(record)) };
+}
+
+function fileStore(folder: string, nextRevision: () => number, files: DurableFiles): ServedRecordStore {
+  const [path, reserve] = [join(folder, SERVED_FILE), join(folder, RESERVE)];
+  const sizeOf = async (file: string): Promise<number> => (await stat(file).catch(() => null))?.size ?? 0;
+  const release = (): Promise<void> => rm(reserve, { force: true });
+  return {
+    path,
+    async save({ rootEpoch, rootHashes, appEpochs }) {
+      const json = {
+        version: VERSION,
+        revision: nextRevision(),
+        rootEpoch,
+        rootHashes,
+        appEpochs: Object.fromEntries(appEpochs),
+      };
+      const write = (): Promise<void> => files.replace(path, `${JSON.stringify(json)}\n`, 0o644);
+      await mkdir(folder, { recursive: true, mode: 0o700 });
+      await write().catch(() => release().then(write));
+    },
+    async reserve() {
+      const size = await sizeOf(path);
+      if ((await sizeOf(reserve)) > size + GROWTH / 2) return;
+      await mkdir(folder, { recursive: true, mode: 0o700 });
+      await files.replace(reserve, Buffer.alloc(size + GROWTH), 0o644);
+    },
+    release,
+  };
+}

@@ -1,0 +1,70 @@
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
+import {
+  type BootInfo,
+  shownBootInfo,
+  tcbStatusForPolicy,
+  withLegacyDeviceId,
+} from '../attestation/evidence/boot-info.js';
+import { rawLegacyDeviceId } from '../attestation/evidence/legacy-device-id.js';
+import { rawDeviceId } from '../attestation/evidence/measurements.js';
+import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
+import { withContext } from '../lib/errors/with-context.js';
+import type { AppAuthorizer, AuthorizerInfo } from '../kms/app-authorizer.js';
+import { type OwnEvidence, OWN_VIEW, verifyOwnEvidence } from '../kms/own-evidence.js';
+import { againstSnpMinimum } from '../kms/snp-minimum.js';
+
+/** Measurements of this machine, for an operator to compare with expected values before it may hold root keys. */
+export interface AttestationInfo {
+  /** The exact BootInfo sent to the policy. */
+  readonly bootInfo: BootInfo;
+  /** The value whose hash is the device id. */
+  readonly rawDeviceId: Uint8Array;
+  readonly siteName: string;
+  /** "" when the policy has none or does not answer. */
+  readonly ethRpcUrl: string;
+  readonly kmsContractAddress: string;
+}
+
+export interface AttestationInfoDependencies {
+  readonly evidence: OwnEvidence;
+  readonly verifier: AttestationVerifier;
+  readonly authorizer: AppAuthorizer;
+  readonly siteName: string;
+}
+
+/**
+ * Onboard.GetAttestationInfo (spec/kms.md section 8), from fresh and verified evidence of this machine.
+ * @throws EvidenceSourceError, VerificationError, AppraisalError, CollateralError
+ */
+export async function attestationInfo(dependencies: AttestationInfoDependencies): Promise<AttestationInfo> {
+  const verified = await verifyOwnEvidence(dependencies.evidence, dependencies.verifier).catch((error: unknown) => {
+    throw withContext(error, 'Failed to verify attestation');
+  });
+  return describeMachine(verified, dependencies);
+}
+
+/** The same from evidence that was verified before. */
+export async function describeMachine(
+  verified: VerifiedAttestation,
+  { authorizer, siteName }: Pick<AttestationInfoDependencies, 'authorizer' | 'siteName'>,
+): Promise<AttestationInfo> {
+  const policy = await policyInfo(authorizer);
+  // The first policy is written from this answer, so there may be none to ask yet.
+  const tcbStatus = tcbStatusForPolicy(await againstSnpMinimum(verified, authorizer).catch(() => verified));
+  const info = { ...shownBootInfo(verified, OWN_VIEW), tcbStatus };
+  // The operator registers what is shown here, so it must be the id that the policy is asked with.
+  const legacy = rawLegacyDeviceId(verified.platform);
+  const isLegacy = legacy !== undefined && (await authorizer.usesLegacyDeviceIds?.()) === true;
+  return {
+    bootInfo: isLegacy ? withLegacyDeviceId(info) : info,
+    rawDeviceId: isLegacy ? legacy : rawDeviceId(verified.platform),
+    siteName,
+    ethRpcUrl: policy?.ethRpcUrl ?? '',
+    kmsContractAddress: policy?.kmsContractAddress ?? '',
+  };
+}
+
+/** This information is a convenience, so the answer must not fail without it. */
+async function policyInfo(authorizer: AppAuthorizer): Promise<AuthorizerInfo | null> {
+  return authorizer.info().catch(() => null);
+}

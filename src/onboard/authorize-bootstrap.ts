@@ -1,0 +1,64 @@
+import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
+import { PolicyError } from '../lib/errors/policy-error.js';
+import { ServiceError } from '../lib/errors/service-error.js';
+import { withContext } from '../lib/errors/with-context.js';
+import type { AdmissionRules } from '../kms/admit.js';
+import type { AppAuthorizer } from '../kms/app-authorizer.js';
+import { isDenial } from '../kms/denial.js';
+import { OWN_VIEW, type OwnEvidence, ownBootInfo, verifyOwnEvidence } from '../kms/own-evidence.js';
+
+/**
+ * Onboard is plain HTTP: an attacker on the path may have shown the operator another machine's values. Once registered,
+ * they would let that machine have the root keys.
+ */
+const REGISTERED_BEFORE =
+  'Register only what you computed from image and compose file, and remove whatever else was registered for this KMS: it lets another machine have the root keys';
+
+/**
+ * Checks with the policy that this machine may hold root keys, using fresh evidence (spec/kms.md section 7, step 4).
+ * @param refusal outermost text of every refusal
+ * @throws AppraisalError, PolicyError NOT_REGISTERED for a clear no; ServiceError INTERNAL_ERROR when there was no
+ *   decision
+ */
+export async function authorizeBootstrap(
+  refusal: string,
+  {
+    evidence,
+    verifier,
+    appraisal,
+    authorizer,
+    refused,
+  }: {
+    readonly evidence: OwnEvidence;
+    readonly verifier: AttestationVerifier;
+    readonly appraisal: AppraisalPolicy;
+    readonly authorizer: AppAuthorizer;
+    readonly refused?: AdmissionRules['refused'];
+  },
+): Promise<void> {
+  const { verified, info } = await verifyOwnEvidence(evidence, verifier)
+    .then(async (own) => ({ verified: own, info: await ownBootInfo(own, appraisal, authorizer) }))
+    .catch((cause: unknown) => {
+      throw undecided(`${refusal}: failed to build local KMS boot info`, cause);
+    });
+  try {
+    await authorizer.authorizeKms(info, 'kms_bootstrap');
+  } catch (cause) {
+    if (isDenial(cause))
+      refused?.({ verified, vmConfig: '', view: OWN_VIEW.view, operation: 'kms_bootstrap' }, info, cause);
+    throw isDenial(cause)
+      ? withContext(withContext(advised(cause), 'boot denied'), refusal)
+      : undecided(`${refusal}: failed to call KMS auth check`, cause);
+  }
+}
+
+function advised(denial: unknown): unknown {
+  return denial instanceof PolicyError
+    ? new PolicyError(denial.code, `${denial.message}. ${REGISTERED_BEFORE}`, { cause: denial.cause })
+    : denial;
+}
+
+function undecided(message: string, cause: unknown): ServiceError {
+  return new ServiceError('INTERNAL_ERROR', message, { cause });
+}

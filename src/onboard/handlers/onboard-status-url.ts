@@ -1,0 +1,67 @@
+import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
+import { hex } from '../../lib/encoding/hex.js';
+import type { PlainRoute } from '../../http/rest/plain-route.js';
+import { caFingerprint } from '../../kms/bootstrap-info.js';
+import type { AttestationInfo } from '../attestation-info.js';
+import type { MadeKeys, Onboarding } from '../onboarding.js';
+import type { Progress } from '../progress.js';
+import { jsonAnswer } from '../../http/rest/json-answer.js';
+
+export interface OnboardStatusOptions {
+  readonly onboarding: Pick<Onboarding, 'made' | 'noNewRoot'>;
+  readonly getProgress: () => Promise<Progress>;
+  readonly siteName: string;
+  /** Where the KMS will listen; null for the port of Onboard. */
+  readonly kmsPort: number | null;
+}
+
+/** `GET /status.json`: all that the Onboard page shows. It changes nothing. */
+export function onboardStatusUrl({ onboarding, getProgress, siteName, kmsPort }: OnboardStatusOptions): PlainRoute {
+  return {
+    procedure: 'plain/onboard-status',
+    verb: 'GET',
+    path: '/status.json',
+    async handle() {
+      const { machine, registration } = await getProgress();
+      return jsonAnswer({
+        site_name: siteName,
+        machine: machine === null ? null : machineJson(machine),
+        registration,
+        no_new_root: onboarding.noNewRoot,
+        keys: onboarding.made === null ? null : keysJson(onboarding.made),
+        kms_port: kmsPort,
+      });
+    },
+  };
+}
+
+function machineJson({ bootInfo, ethRpcUrl, kmsContractAddress }: AttestationInfo): Readonly<Record<string, unknown>> {
+  return {
+    platform: PLATFORM_NAMES[bootInfo.teeVariant],
+    tee_variant: bootInfo.teeVariant,
+    mr_aggregated: bootInfo.mrAggregated,
+    os_image_hash: bootInfo.osImageHash,
+    device_id: bootInfo.deviceId,
+    tcb_status: bootInfo.tcbStatus,
+    advisory_ids: bootInfo.advisoryIds,
+    app_id: bootInfo.appId,
+    compose_hash: bootInfo.composeHash,
+    instance_id: bootInfo.instanceId,
+    mr_system: bootInfo.mrSystem,
+    eth_rpc_url: ethRpcUrl,
+    kms_contract_address: kmsContractAddress,
+  };
+}
+
+function keysJson({ domain, k256PublicKey, info }: MadeKeys): Readonly<Record<string, unknown>> {
+  return info === null
+    ? { domain, k256_pubkey: hex(k256PublicKey) }
+    : {
+        domain,
+        k256_pubkey: hex(k256PublicKey),
+        measurement: hex(info.measurement),
+        ca_fingerprint: hex(caFingerprint(info)),
+        ca_pubkey: hex(info.caPublicKey),
+        attestation: hex(info.attestation),
+      };
+}

@@ -1,0 +1,131 @@
+import type { MessageInitShape } from '@bufbuild/protobuf';
+import { type AttestationInfoResponseSchema, Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
+import type { BrowserRules } from '../../http/browser-door.js';
+import { healthRoute } from '../../http/rest/health-route.js';
+import { type AttestationInfo, type AttestationInfoDependencies, attestationInfo } from '../attestation-info.js';
+import { MAX_BACKUP_BYTES } from '../../kms/backup/backup-file.js';
+import type { Restore } from '../../kms/backup/restore.js';
+import type { Onboarding } from '../onboarding.js';
+import { bootstrapResponse } from '../../kms/handlers/bootstrap-response.js';
+import { evidenceOptions } from '../../http/evidence-options.js';
+import { finishUrl } from './finish-url.js';
+import { readyUrl } from '../../kms/handlers/ready-url.js';
+import type { ReadinessReport } from '../../kms/readiness/readiness.js';
+import { explainJoin, explainStore } from '../../kms/handlers/onboard-errors.js';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import type { PrpcMount } from '../../http/handler-options.js';
+
+export const ONBOARD_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Onboard.', service: Onboard }];
+
+export interface OnboardDependencies {
+  readonly onboarding: Onboarding;
+  readonly restore: Restore;
+  readonly info: AttestationInfoDependencies;
+  /** Ends onboarding once all answers in progress, the one to Finish included, have been delivered. */
+  readonly requestSwitch: () => void;
+  readonly readiness: () => Promise<ReadinessReport>;
+}
+
+/**
+ * There is no authentication before there are keys (spec/kms.md section 8): the listener belongs on a private network.
+ */
+export function onboardService({ onboarding, restore, info, requestSwitch, readiness }: OnboardDependencies): Served {
+  return rpcs(
+    Onboard,
+    {
+      bootstrap: anonymous(
+        async ({ domain }) => bootstrapResponse(await onboarding.bootstrap(domain).catch(explainStore)),
+        { postOnly: true },
+      ),
+
+      onboard: anonymous(
+        async ({ sourceUrl, domain, sourceToken, rotate, launchTicket, expectedK256Pubkey }, { signal }) => {
+          const request = {
+            sourceUrl,
+            domain,
+            token: sourceToken,
+            rotate,
+            expectedRoot: expectedK256Pubkey,
+            launchTicket,
+            signal,
+          };
+          await onboarding.join(request).catch(explainJoin);
+          return storedKeys(onboarding);
+        },
+        { postOnly: true },
+      ),
+
+      getAttestationInfo: anonymous(async () => attestationInfoResponse(await attestationInfo(info))),
+
+      getRestoreKey: anonymous(({ challenge }, call) => restore.attestedKey(challenge, evidenceOptions(call))),
+
+      submitShare: anonymous(
+        ({ backup, encryptedShare }) => restore.submit(backup, encryptedShare).catch(explainStore),
+        { postOnly: true, maxBody: MAX_BACKUP_BYTES },
+      ),
+
+      getSetupStatus: anonymous(async () => ({
+        provisioned: onboarding.made !== null,
+        ...storedKeys(onboarding),
+        ready: await onboarding.isServable(),
+      })),
+
+      finish: anonymous(() => {
+        onboarding.assertFinishable();
+        requestSwitch();
+        return {};
+      }),
+    },
+    [finishUrl(onboarding, requestSwitch), healthRoute(), readyUrl(readiness)],
+  );
+}
+
+/**
+ * A browser may act for the operator, never for a page of another site. A request that does not say which page sent it
+ * gets only what changes nothing.
+ * @param pagePaths the page and its files
+ */
+export function onboardBrowsers(allowedHosts: readonly string[], pagePaths: readonly string[]): BrowserRules {
+  return {
+    hosts: allowedHosts,
+    openPaths: [...pagePaths, '/health', '/ready', '/openapi.json'],
+    hostAdvice:
+      'browsers are not served under this name: open this address by its IP address, as localhost, or by a name listed in core.onboard.allowed_hosts',
+  };
+}
+
+function storedKeys({ made }: Onboarding): Record<'k256Pubkey' | 'caPubkey' | 'attestation', Uint8Array> {
+  const none = new Uint8Array();
+  return {
+    k256Pubkey: made?.k256PublicKey ?? none,
+    caPubkey: made?.info?.caPublicKey ?? none,
+    attestation: made?.info?.attestation ?? none,
+  };
+}
+
+function attestationInfoResponse({
+  bootInfo,
+  rawDeviceId,
+  ...rest
+}: AttestationInfo): MessageInitShape<typeof AttestationInfoResponseSchema> {
+  return {
+    ...rest,
+    teeVariant: bootInfo.teeVariant,
+    attestationMode: bootInfo.teeVariant,
+    deviceId: bytes(bootInfo.deviceId),
+    ppid: rawDeviceId,
+    mrAggregated: bytes(bootInfo.mrAggregated),
+    osImageHash: bytes(bootInfo.osImageHash),
+    mrSystem: bytes(bootInfo.mrSystem),
+    appId: bytes(bootInfo.appId),
+    composeHash: bytes(bootInfo.composeHash),
+    instanceId: bytes(bootInfo.instanceId),
+    keyProviderInfo: bytes(bootInfo.keyProviderInfo),
+    tcbStatus: bootInfo.tcbStatus,
+    advisoryIds: [...bootInfo.advisoryIds],
+  };
+}
+
+function bytes(hex: string): Uint8Array {
+  return Uint8Array.from(Buffer.from(hex, 'hex'));
+}

@@ -1,0 +1,42 @@
+import type { KmsConfig } from '../kms/config/kms-config.js';
+import { messageChain } from '../lib/errors/base.js';
+import type { Onboarding } from './onboarding.js';
+import { backoff, SYSTEM_TIMING, type Timing } from '../lib/async/timing.js';
+import { type CredentialFiles, joinCredentials } from '../kms/roots/join-credentials.js';
+import type { Log } from '../lib/log/log.js';
+
+/** Milliseconds between two rounds through `core.join`. */
+const PAUSE = { first: 2_000, most: 60_000 };
+
+export interface JoinInTurnOptions {
+  readonly log: Log;
+  readonly signal: AbortSignal;
+  readonly timing?: Timing;
+}
+
+/**
+ * Tries the KMSs of `core.join` in turn until this one has keys, whoever brought them, or `signal` aborts. Never
+ * rejects.
+ */
+export async function joinInTurn(
+  onboarding: Pick<Onboarding, 'join' | 'made'>,
+  { join, onboard, ...files }: Pick<KmsConfig, 'join' | 'onboard'> & CredentialFiles,
+  { log, signal, timing = SYSTEM_TIMING }: JoinInTurnOptions,
+): Promise<void> {
+  const isDone = (): boolean => onboarding.made !== null || signal.aborted;
+  for (let round = 1; !isDone(); round++) {
+    for (const sourceUrl of join) {
+      if (isDone()) return;
+      log.info({ sourceUrl }, `joining ${sourceUrl}`);
+      const request = { sourceUrl, domain: onboard.autoBootstrapDomain, expectedRoot: new Uint8Array(), signal };
+      const attempt = async (): Promise<unknown> => onboarding.join({ ...request, ...joinCredentials(files) });
+      await attempt().catch((error: unknown) => {
+        if (!isDone()) log.warn({ sourceUrl }, `cannot join ${sourceUrl}: ${messageChain(error)}`);
+      });
+    }
+    if (isDone()) return;
+    const pause = backoff(round, PAUSE, timing.random);
+    log.info({}, `no KMS of core.join gave its keys; next attempt in ${Math.ceil(pause / 1000)} s`);
+    await timing.sleep(pause, signal).catch(() => undefined);
+  }
+}

@@ -1,0 +1,273 @@
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
+import { encodeAttestation } from '../attestation/wire/decode.js';
+import { randomP256Key } from '../lib/crypto/p256.js';
+import { bootstrapReportData } from '../lib/crypto/report-data.js';
+import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
+import type { AdmissionRules } from '../kms/admit.js';
+import type { BackedUpKeys } from '../kms/backup/seal.js';
+import { aggregatedMeasurement, type BootstrapInfo } from '../kms/bootstrap-info.js';
+import type { KeyStore, StoredKeySet } from '../kms/key-store.js';
+import type { OwnEvidence } from '../kms/own-evidence.js';
+import type { RootKeys } from '../kms/root-keys.js';
+import { authorizeBootstrap } from './authorize-bootstrap.js';
+import { checkDomain } from '../kms/roots/domain.js';
+import {
+  certifiedRoot,
+  certifiedRootKeys,
+  generateNextRoot,
+  generateRootKeys,
+  storedKeySet,
+} from '../kms/roots/generate-keys.js';
+import type { KeySource } from '../kms/roots/key-source.js';
+import { type ReceivedKeys, receiveRootKeys } from '../kms/roots/receive-keys.js';
+import { checkSourceToken, checkSourceUrl, rootsToExpect } from '../kms/roots/join-request.js';
+import { nextEpoch } from '../kms/epochs/next-epoch.js';
+import type { ServedRecord } from '../kms/epochs/served-epochs.js';
+import { loadRoots } from '../kms/epochs/served-roots.js';
+import { rootEpochHash } from '../kms/keyring.js';
+
+export interface OnboardingOptions extends AdmissionRules {
+  /** Empty when onboarding starts. */
+  readonly store: KeyStore;
+  readonly evidence: OwnEvidence;
+  readonly verifier: AttestationVerifier;
+  /** KMSs that may be joined. */
+  readonly source: KeySource;
+  readonly enforceSelfAuthorization: boolean;
+  readonly attestRpcCert: boolean;
+  /** False when the store is in memory. */
+  readonly persist?: boolean;
+  /** The reason this KMS never creates root keys; null when it may. */
+  readonly noNewRoot: string | null;
+  /** secp256k1 root public keys, lower-case hex. Only their keys are accepted from another KMS; null for any. */
+  readonly expectedRoots: readonly string[] | null;
+  /** Called with the root public key, 33 bytes, as soon as the keys are stored. */
+  readonly onStored: (publicKey: Uint8Array, from: KeyOrigin) => void;
+  /** Keeps what the source of the stored keys has served. Never rejects. */
+  readonly remember?: (served: ServedRecord) => Promise<void>;
+  readonly random: (length: number) => Uint8Array;
+  /** Unix seconds. */
+  readonly clock: () => number;
+}
+
+/** The root keys that are stored, for whoever asks again. */
+export interface MadeKeys {
+  readonly domain: string;
+  /** secp256k1 root public key, 33 bytes. */
+  readonly k256PublicKey: Uint8Array;
+  /** null after an automatic bootstrap, and after joining another KMS without a rotation. */
+  readonly info: BootstrapInfo | null;
+}
+
+/** "new", the URL of the KMS that had the keys, or the backup. */
+export type KeyOrigin = 'new' | { readonly sourceUrl: string } | { readonly backupId: string };
+
+export interface JoinRequest {
+  /** https, with or without a trailing `/prpc`. */
+  readonly sourceUrl: string;
+  readonly domain: string;
+  /** secp256k1 root public key, 33 bytes; empty for any that the configuration allows. */
+  readonly expectedRoot: Uint8Array;
+  /** For a source whose policy asks for one; "" or missing for none. */
+  readonly launchTicket?: string;
+  /** Token of the admin listener at `sourceUrl`; "" or missing for the main listener. */
+  readonly token?: string;
+  /** True to create the root of the next epoch too. */
+  readonly rotate?: boolean;
+  readonly signal?: AbortSignal;
+}
+
+/**
+ * The first life of a KMS: it creates root keys, or receives those of another KMS, once. One attempt runs at a time. It
+ * succeeded if the store holds the complete set of keys.
+ */
+export class Onboarding {
+  readonly #options: OnboardingOptions;
+  /** Serializes attempts: settles with the previous one. */
+  #turn: Promise<unknown> = Promise.resolve();
+  #made: MadeKeys | null = null;
+
+  constructor(options: OnboardingOptions) {
+    this.#options = options;
+  }
+
+  /** null as long as the store has no keys. */
+  get made(): MadeKeys | null {
+    return this.#made;
+  }
+
+  /** The reason this KMS never creates root keys; null when it may. */
+  get noNewRoot(): string | null {
+    return this.#options.noNewRoot;
+  }
+
+  /**
+   * Creates and stores new root keys, with an attestation for whoever registers them (spec/kms.md section 7).
+   * @throws ServiceError INVALID_ARGUMENT (domain; bootstrapped already; no new root allowed), MEASUREMENT_NOT_FOUND or
+   *   INTERNAL_ERROR in the context "KMS is not allowed to bootstrap"; EvidenceSourceError; KeyStoreError
+   */
+  async bootstrap(domain: string): Promise<BootstrapInfo> {
+    checkDomain(domain);
+    return this.#alone(() => this.#create(domain, 'KMS is not allowed to bootstrap', (keys) => this.#attestKeys(keys)));
+  }
+
+  /**
+   * Bootstrap from the configuration. It returns no answer, so only the TLS certificate is attested.
+   * @throws as `bootstrap`
+   */
+  async autoBootstrap(domain: string): Promise<void> {
+    checkDomain(domain);
+    await this.#alone(() => this.#create(domain, 'KMS is not allowed to auto-bootstrap', async () => null));
+  }
+
+  /**
+   * Becomes a replica of another KMS (spec/kms.md section 8).
+   * @returns the secp256k1 root public key, 33 bytes
+   * @throws ServiceError INVALID_ARGUMENT; KeyStoreError; as `receiveRootKeys`
+   */
+  async join({
+    sourceUrl,
+    domain,
+    expectedRoot,
+    launchTicket,
+    token = '',
+    rotate,
+    signal,
+  }: JoinRequest): Promise<Uint8Array> {
+    checkDomain(domain);
+    checkSourceUrl(sourceUrl);
+    checkSourceToken(token);
+    const { expectedRoots } = this.#options;
+    const wanted = {
+      sourceUrl,
+      expectedRoots: rootsToExpect(expectedRoot, expectedRoots),
+      launchTicket,
+      token,
+      signal,
+    };
+    return this.#alone(async () => {
+      if (this.#made !== null) throw invalidArgument('KMS has already been onboarded');
+      const { source, evidence, attestRpcCert, random, clock } = this.#options;
+      const now = clock();
+      const received = await receiveRootKeys(wanted, { source, rules: this.#options, random, now });
+      const { keys, earlier, info } = rotate ? await this.#rotated(received) : { ...received, info: null };
+      const own = attestRpcCert ? evidence : null;
+      const stored = await storedKeySet(keys, { domain, evidence: own, info, earlier, now });
+      await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info }, { sourceUrl });
+      if (received.served !== null) await this.#options.remember?.(received.served);
+      return keys.k256.publicKey;
+    });
+  }
+
+  /** Stores the keys of a backup that `Restore` has verified. @throws ServiceError INVALID_ARGUMENT; KeyStoreError */
+  restore(
+    { tmpCaKey, roots }: BackedUpKeys,
+    { backupId, domain }: { readonly backupId: string; readonly domain: string },
+  ): Promise<void> {
+    return this.#alone(async () => {
+      if (this.#made !== null) throw invalidArgument('this KMS already has root keys');
+      const { evidence, attestRpcCert, random, clock } = this.#options;
+      const [now, newest] = [clock(), roots.at(-1)];
+      if (newest === undefined) throw new TypeError('a backup has at least one root');
+      const keys = certifiedRootKeys({ ...newest, tmpCaKey, rpcKey: randomP256Key(random) }, now);
+      const earlier = roots.slice(0, -1).map((root) => certifiedRoot(root, now));
+      const stored = await storedKeySet(keys, {
+        domain,
+        evidence: attestRpcCert ? evidence : null,
+        info: null,
+        earlier,
+        now,
+      });
+      await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info: null }, { backupId });
+    });
+  }
+
+  /** @throws ServiceError NOT_READY before there are keys */
+  assertFinishable(): void {
+    if (this.#made === null)
+      throw new ServiceError('NOT_READY', 'KMS has no keys yet: call Bootstrap or Onboard first');
+  }
+
+  /** True when the policy accepts the stored roots, so that the KMS can serve them. Never rejects. */
+  async isServable(): Promise<boolean> {
+    if (this.#made === null) return false;
+    const { store, authorizer } = this.#options;
+    try {
+      const [roots, wanted] = [loadRoots(await store.load()), await authorizer.currentRoot?.()];
+      if (wanted === undefined) return roots.length === 1;
+      return rootEpochHash(roots.slice(0, wanted.rootEpoch + 1)) === wanted.rootEpochHash;
+    } catch {
+      return false;
+    }
+  }
+
+  async #rotated(received: ReceivedKeys): Promise<ReceivedKeys & { readonly info: BootstrapInfo }> {
+    const { keys, earlier, registry, served } = received;
+    const { evidence, persist = true, random, clock } = this.#options;
+    const epoch = nextEpoch(registry, persist);
+    if (served !== null)
+      throw invalidArgument(
+        `the source has served root epoch ${epoch}, and an epoch never names a second key: activate that root again before you rotate`,
+      );
+    const root = await generateNextRoot(evidence, random, clock());
+    const { rootCaKey, k256, attestation } = root;
+    const info = {
+      caPublicKey: rootCaKey.spki,
+      k256PublicKey: k256.publicKey,
+      attestation,
+      measurement: aggregatedMeasurement(attestation),
+    };
+    return { ...received, keys: { ...keys, ...root }, earlier: [...earlier, keys].slice(0, epoch), info };
+  }
+
+  async #create<T extends BootstrapInfo | null>(
+    domain: string,
+    refusal: string,
+    attest: (keys: RootKeys) => Promise<T>,
+  ): Promise<T> {
+    const { evidence, attestRpcCert, enforceSelfAuthorization, noNewRoot, random, clock } = this.#options;
+    if (this.#made !== null) throw invalidArgument('KMS has already been bootstrapped');
+    if (noNewRoot !== null) throw invalidArgument(noNewRoot);
+    if (enforceSelfAuthorization) await authorizeBootstrap(refusal, this.#options);
+    const now = clock();
+    const keys = generateRootKeys(random, now);
+    const info = await attest(keys);
+    const stored = await storedKeySet(keys, { domain, evidence: attestRpcCert ? evidence : null, info, now });
+    await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info }, 'new');
+    return info;
+  }
+
+  /** After an error the store decides whether it has taken the keys: it may have failed after writing them. */
+  async #keep(stored: StoredKeySet, made: MadeKeys, origin: KeyOrigin): Promise<void> {
+    const { store, onStored } = this.#options;
+    const kept = (): void => {
+      this.#made = made;
+      onStored(made.k256PublicKey, origin);
+    };
+    try {
+      await store.create(stored);
+    } catch (error) {
+      if ((await store.state().catch(() => 'empty')) === 'complete') kept();
+      throw error;
+    }
+    kept();
+  }
+
+  async #attestKeys({ rootCaKey, k256 }: RootKeys): Promise<BootstrapInfo> {
+    const attestation = encodeAttestation(
+      await this.#options.evidence.attest(bootstrapReportData(rootCaKey.spki, k256.publicKey)),
+    );
+    return {
+      caPublicKey: rootCaKey.spki,
+      k256PublicKey: k256.publicKey,
+      attestation,
+      measurement: aggregatedMeasurement(attestation),
+    };
+  }
+
+  #alone<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#turn.then(work);
+    this.#turn = result.catch(() => undefined);
+    return result;
+  }
+}

@@ -1,0 +1,64 @@
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+
+/** Milliseconds that a verification waits for a revocation list, which it can do without. */
+const PATIENCE_MS = 3_000;
+/** Seconds for which a list is not asked for again after a failure. */
+const REST_SECONDS = 60;
+
+/**
+ * Asks key services in order until one delivers.
+ * @param url a request to the first service
+ * @param services base URLs, up to and including `/vcek/v1`
+ * @throws CollateralError of the first service
+ */
+export async function fromAnyKeyService<T>(
+  url: string,
+  services: readonly string[],
+  get: (url: string) => Promise<T>,
+): Promise<T> {
+  const [, vlek, question = ''] = /(\/vlek\/v1)?(\/[^/]+\/[^/]+)$/.exec(url) ?? [];
+  const others = services
+    .slice(1)
+    .map((base) => base.replace(/\/+$/, '').replace(/\/vcek\/v1$/, (vcek) => vlek ?? vcek) + question);
+  let failure: CollateralError | undefined;
+  for (const candidate of [url, ...others]) {
+    try {
+      return await get(candidate);
+    } catch (error) {
+      if (!(error instanceof CollateralError)) throw error;
+      failure ??= error;
+    }
+  }
+  throw failure;
+}
+
+/** Keeps a missing revocation list from slowing every verification at a site that cannot reach AMD. */
+export class OptionalLookups {
+  readonly #clock: () => number;
+  /** By question: at most two for each product line. */
+  readonly #failedAt = new Map<string, number>();
+
+  /** @param clock unix seconds */
+  constructor(clock: () => number) {
+    this.#clock = clock;
+  }
+
+  /** A lookup that takes too long goes on, for the next caller. @throws CollateralError */
+  async attempt<T>(question: string, lookUp: () => Promise<T>): Promise<T> {
+    if (Math.abs(this.#clock() - (this.#failedAt.get(question) ?? -Infinity)) < REST_SECONDS) throw unavailable();
+    let timer: NodeJS.Timeout | undefined;
+    const late = new Promise<never>((_, reject) => void (timer = setTimeout(() => reject(unavailable()), PATIENCE_MS)));
+    try {
+      return await Promise.race([lookUp(), late]);
+    } catch (error) {
+      this.#failedAt.set(question, this.#clock());
+      throw error;
+    } finally {
+      clearTimeout(timer);
+    }
+  }
+}
+
+function unavailable(): CollateralError {
+  return new CollateralError('COLLATERAL_UNAVAILABLE', "AMD's revocation list was not delivered in time");
+}

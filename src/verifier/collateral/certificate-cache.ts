@@ -1,0 +1,242 @@
+import {
+  type CertificateFetcher,
+  type CertificateSourceKind,
+  isOfKeyService,
+  isRevocationList,
+} from '../../attestation/certificate-fetcher.js';
+import { isListed } from '../../attestation/host-list.js';
+import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { HttpClient } from '../../http/client/client.js';
+import { placeOf } from '../../http/client/failures.js';
+import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
+import { fromAnyKeyService, OptionalLookups } from './amd-lookups.js';
+import { CertificateClient } from './certificate-client.js';
+import { CertificateMetrics } from './certificate-metrics.js';
+import { type CertificateStore, questionOf } from './certificate-store.js';
+import { validityOf } from './certificate-validity.js';
+import { type Answer, StoredAnswers } from './stored-answers.js';
+
+/** Answers kept. The machines of one site need a handful, and one more for each AMD chip. */
+const KEPT = { capacity: 256, maxKeyLength: 2_200 };
+/** Bytes of answers not yet verified: anybody can cause more of them. */
+const MAX_UNVERIFIED_BYTES = 32 * 1024 * 1024;
+/**
+ * Seconds for which an unverified answer is reused, and between attempts to renew one while its host does not deliver.
+ */
+const SHORT_SECONDS = 60;
+/** Seconds after which a verified answer is fetched again. Revocations should arrive within the hour. */
+const RENEW_SECONDS: Readonly<Record<CertificateSourceKind, number>> = {
+  certificate: 86_400,
+  crl: 3_600,
+  'amd-chain': 86_400,
+  'amd-vcek': 7 * 86_400,
+  'amd-crl': 3_600,
+};
+const DEFAULT_REQUEST_MS = 10_000;
+/** Less than the minute after which a verification and its client give up. */
+const DEFAULT_WAIT_MS = 45_000;
+/** Seconds that a lookup may go on without a caller, and for which its answer is then kept. */
+const UNATTENDED_SECONDS = 360;
+
+export interface CertificateCacheOptions {
+  readonly http?: HttpClient;
+  /** Milliseconds that a caller waits for a host that limits the request rate (default 45 s). */
+  readonly waitMs?: number;
+  /** True in services: a lookup stays in the host's queue after its caller has given up, for the next caller. */
+  readonly finishLookups?: boolean;
+  /** AMD's key service, and those that are asked in order when it does not deliver. */
+  readonly amdKdsUrls?: readonly string[] | undefined;
+  /** As `isListed` takes them. */
+  readonly hosts: readonly string[];
+  /** Unix seconds. */
+  readonly clock: () => number;
+  /** Milliseconds for one request (default 10 s). */
+  readonly requestMs?: number;
+  readonly timing?: Timing;
+  /** Aborts requests in flight. */
+  readonly signal?: AbortSignal;
+  /** Keeps verified answers for the next start; null for memory only. */
+  readonly store?: CertificateStore | null;
+  /** Answers that an operator imported. Read again, if changed, whenever a host does not deliver. */
+  readonly imports?: CertificateStore | null;
+  /** Called with the errors of either store. */
+  readonly warn?: (error: unknown) => void;
+  /** Counts requests and answers. */
+  readonly metrics?: CertificateMetrics;
+  /** Part of the lookups that one stranger may use (default a quarter). */
+  readonly peerShare?: number;
+}
+
+/**
+ * Fetches certificates and revocation lists over HTTP, from configured hosts only and without redirects. Verified
+ * answers are kept, and renewed after some time. The old answer serves as long as it is valid: until the new one is
+ * verified, and while the host does not deliver. Calls for the same URL share one request.
+ */
+export class CertificateCache implements CertificateFetcher {
+  readonly #hosts: readonly string[];
+  readonly #amdKdsUrls: readonly string[];
+  /** null in commands, which wait for AMD's revocation list as for any answer. */
+  readonly #optional: OptionalLookups | null;
+  readonly #clock: () => number;
+  readonly #timing: Timing;
+  readonly #waitMs: number;
+  readonly #lookupMs: number;
+  readonly #metrics: CertificateMetrics;
+  readonly #client: CertificateClient;
+  readonly #stored: StoredAnswers;
+  readonly #verified: RenewingCache<Answer>;
+  readonly #unverified: RenewingCache<Answer>;
+
+  constructor({
+    hosts,
+    amdKdsUrls = [],
+    clock,
+    requestMs = DEFAULT_REQUEST_MS,
+    timing = SYSTEM_TIMING,
+    signal = new AbortController().signal,
+    store = null,
+    imports = null,
+    warn = () => undefined,
+    metrics = new CertificateMetrics(),
+    peerShare = 0.25,
+    http = new HttpClient(),
+    waitMs = DEFAULT_WAIT_MS,
+    finishLookups = false,
+  }: CertificateCacheOptions) {
+    this.#hosts = hosts;
+    this.#amdKdsUrls = amdKdsUrls;
+    this.#optional = finishLookups ? new OptionalLookups(clock) : null;
+    this.#clock = clock;
+    this.#timing = timing;
+    this.#waitMs = waitMs;
+    this.#lookupMs = finishLookups ? UNATTENDED_SECONDS * 1000 : waitMs;
+    this.#metrics = metrics;
+    this.#client = new CertificateClient({ clock, timing, requestMs, signal, peerShare, metrics, http });
+    this.#stored = new StoredAnswers({ store, imports, warn });
+    const endsAt = ({ validity }: Answer): number => validity.endsAt;
+    this.#verified = new RenewingCache({ ...KEPT, clock, endsAt });
+    this.#unverified = new RenewingCache({ ...KEPT, clock, endsAt });
+  }
+
+  /** Loads the stored answers. They serve while a host does not deliver, as long as they are valid. Never rejects. */
+  start(): Promise<void> {
+    return this.#stored.load();
+  }
+
+  /** Resolves when all verified answers are on disk. */
+  close(): Promise<void> {
+    return this.#stored.written;
+  }
+
+  allows(url: string): boolean {
+    const isAllowed = isListed(url, this.#hosts);
+    if (!isAllowed) this.#metrics.refused.add();
+    return isAllowed;
+  }
+
+  async fetch(url: string, kind: CertificateSourceKind, sender: string | null = null): Promise<Uint8Array> {
+    if (!isOfKeyService(kind) && !this.allows(url))
+      throw new CollateralError('COLLATERAL_UNAVAILABLE', 'a certificate names a host that is not configured');
+    const key = questionOf({ url, kind });
+    const verified = this.#verified.get(key);
+    const usable = verified?.isValid === true ? verified : null;
+    const fresh = [this.#unverified.get(key), usable].find((entry) => entry?.isValid === true && !entry.isDue);
+    if (fresh) {
+      this.#metrics.cached.add({ kind });
+      return fresh.value.body;
+    }
+    try {
+      // A renewal is not charged to the sender: other callers may depend on the answer.
+      // Nor is AMD's list, or a sender could avoid it by using up its share.
+      const payer = usable === null && kind !== 'amd-crl' ? sender : null;
+      const read = (body: Uint8Array): Answer => this.#accept(key, { url, kind, body });
+      const lookUp = (): Promise<Answer> =>
+        this.#unverified.lookUp(key, async () => {
+          // Nobody waits out a rate limit while an earlier answer is still valid.
+          const earlier = usable?.value ?? (await this.#stored.find(key));
+          const canFallBack = earlier !== null && this.#clock() <= earlier.validity.endsAt;
+          const get = (from: string): Promise<Answer> =>
+            this.#client.get(from, kind, payer, canFallBack ? 0 : this.#lookupMs, read);
+          return isOfKeyService(kind) ? fromAnyKeyService(url, this.#amdKdsUrls, get) : get(url);
+        });
+      if (kind === 'amd-crl' && this.#optional !== null) return (await this.#optional.attempt(key, lookUp)).body;
+      return (await this.#inTime(lookUp(), key, url)).body;
+    } catch (error) {
+      if (!(error instanceof CollateralError)) throw error;
+      const instead = await this.#insteadOfHost(key, usable);
+      if (instead === null) throw error;
+      this.#metrics.stale.add({ kind });
+      return instead.body;
+    }
+  }
+
+  judge(url: string, kind: CertificateSourceKind, verified: boolean): void {
+    const key = questionOf({ url, kind });
+    const answer = this.#unverified.get(key)?.value;
+    if (answer === undefined) return;
+    this.#unverified.delete(key);
+    const isFromDisk = this.#stored.holds(key, answer);
+    if (!verified) {
+      if (!isFromDisk) this.#metrics.failures.add({ kind, code: 'COLLATERAL_REJECTED' });
+      this.#verified.get(key)?.renewIn(SHORT_SECONDS);
+    } else if (isFromDisk) {
+      this.#verified.set(key, answer, SHORT_SECONDS);
+    } else {
+      this.#verified.set(key, answer, RENEW_SECONDS[kind] * (0.8 + 0.2 * this.#timing.random()));
+      const newestFirst = this.#verified.entries().toReversed();
+      this.#stored.save(
+        newestFirst.map(([, { value }]) => value),
+        key,
+      );
+    }
+  }
+
+  /** Fails after the caller's time. The lookup goes on, and its answer is kept until the caller can be expected back. */
+  #inTime(lookup: Promise<Answer>, key: string, url: string): Promise<Answer> {
+    return new Promise((resolve, reject) => {
+      const timer = setTimeout(() => {
+        reject(
+          new CollateralError('COLLATERAL_UNAVAILABLE', `${placeOf(url)} limits the request rate; try again later`),
+        );
+        lookup.then(() => this.#unverified.get(key)?.renewIn(UNATTENDED_SECONDS)).catch(() => undefined);
+      }, this.#waitMs);
+      lookup.finally(() => clearTimeout(timer)).then(resolve, reject);
+    });
+  }
+
+  /** The answer used when the host does not deliver: the verified one, or a newer one from disk. */
+  async #insteadOfHost(key: string, usable: Renewable<Answer> | null): Promise<Answer | null> {
+    const stored = await this.#stored.find(key);
+    usable?.renewIn(SHORT_SECONDS);
+    const known = usable?.value ?? null;
+    if (stored === null || this.#clock() > stored.validity.endsAt) return known;
+    if (known !== null && stored.validity.issuedAt <= known.validity.issuedAt) return known;
+    this.#keepUnverified(key, stored);
+    return stored;
+  }
+
+  /** Takes an answer of a host, which the caller has yet to verify. */
+  #accept(key: string, { url, kind, body }: Omit<Answer, 'validity'>): Answer {
+    const validity = validityOf(body, kind, url);
+    const refused = (what: string): CollateralError =>
+      new CollateralError('COLLATERAL_REJECTED', `${placeOf(url)} answered with ${what}`);
+    if (isRevocationList(kind) && this.#clock() > validity.endsAt) throw refused('a revocation list that has expired');
+    // An attacker on the network could otherwise undo a revocation.
+    if (isRevocationList(kind) && validity.issuedAt < (this.#verified.get(key)?.value.validity.issuedAt ?? 0))
+      throw refused('an older revocation list than before');
+    const answer = { url, kind, body, validity };
+    this.#keepUnverified(key, answer);
+    return answer;
+  }
+
+  /** Drops the oldest ones if there are too many bytes of them. */
+  #keepUnverified(key: string, answer: Answer): void {
+    this.#unverified.set(key, answer, SHORT_SECONDS);
+    let bytes = 0;
+    for (const [other, { value }] of this.#unverified.entries().toReversed()) {
+      bytes += value.body.length;
+      if (bytes > MAX_UNVERIFIED_BYTES) this.#unverified.delete(other);
+    }
+  }
+}

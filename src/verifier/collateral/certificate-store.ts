@@ -1,0 +1,83 @@
+import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
+import { isOfKeyService, type CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
+import { MAX_RECORDING_LENGTH, parseRecording, recordingJson, targetOf } from '../../attestation/recording.js';
+import { fileVersion, readFileBounded } from '../../lib/files/bounded-file.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
+
+export interface StoredAnswer {
+  readonly url: string;
+  readonly kind: CertificateSourceKind;
+  readonly body: Uint8Array;
+}
+
+/** Stores answers on disk that were verified once. Whoever reads them must verify them again. */
+export interface CertificateStore {
+  /** Change token of the file; "" if there is none. */
+  version(): Promise<string>;
+  /** @throws CollateralError COLLATERAL_ANSWER_INVALID for a file that is no recording */
+  load(): Promise<readonly StoredAnswer[]>;
+  /** Saves the answers, the most important first; those that do not fit are left out. Replaces the file atomically. */
+  save(answers: readonly StoredAnswer[]): Promise<void>;
+}
+
+/**
+ * Files in the directory of `createCollateralDirectory`. Only the service writes the first, only
+ * `dstack collateral import` the second.
+ */
+export const PUBLISHED_FILE = 'published.json';
+export const IMPORTED_FILE = 'imported.json';
+/** Bytes of all bodies. In base64 they stay well below the largest recording. */
+export const MAX_STORED_BYTES = 8 << 20;
+const KIND_HEADER = 'Published-Kind';
+const KINDS: ReadonlySet<string> = new Set<CertificateSourceKind>([
+  'certificate',
+  'crl',
+  'amd-chain',
+  'amd-vcek',
+  'amd-crl',
+]);
+
+/**
+ * Cache key, equal for answers to the same question. The host does not count for AMD's answers: only the service that
+ * the operator configured is asked for them.
+ * @throws TypeError for one of AMD's kinds whose `url` is none of AMD's
+ */
+export function questionOf({ url, kind }: Omit<StoredAnswer, 'body'>): string {
+  return `${kind} ${isOfKeyService(kind) ? targetOf(url) : url}`;
+}
+
+/** Stores answers in `directory`, in a file of recorded HTTP answers. */
+export function createCertificateStore(
+  directory: string,
+  file: typeof PUBLISHED_FILE | typeof IMPORTED_FILE,
+): CertificateStore {
+  const path = join(directory, file);
+  return {
+    version: () => fileVersion(path),
+    async load() {
+      const text = await readFileBounded(path, MAX_RECORDING_LENGTH);
+      return text === null
+        ? []
+        : parseRecording(text.toString('utf8')).flatMap(({ url, headers, body }) =>
+            isKind(headers[KIND_HEADER]) ? [{ url, kind: headers[KIND_HEADER], body }] : [],
+          );
+    },
+    async save(answers) {
+      let bytes = 0;
+      const fitting = answers.filter(({ body }) => (bytes += body.length) <= MAX_STORED_BYTES);
+      await mkdir(directory, { recursive: true, mode: 0o700 });
+      const recorded = fitting.map(({ url, kind, body }) => ({
+        url,
+        status: 200,
+        headers: { [KIND_HEADER]: kind },
+        body,
+      }));
+      await new DurableFiles().replace(path, recordingJson(recorded), 0o644);
+    },
+  };
+}
+
+function isKind(text: string | undefined): text is CertificateSourceKind {
+  return text !== undefined && KINDS.has(text);
+}

@@ -1,0 +1,49 @@
+import { type CertificateSourceKind, isRevocationList } from '../../attestation/certificate-fetcher.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
+import { parseCrl } from '../../lib/x509/crl.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
+import { placeOf } from '../../http/client/failures.js';
+
+const MAX_CHAIN = 8;
+
+/** How long an answer may be used. */
+export interface Validity {
+  /** When a revocation list was issued, or from when on a certificate is valid, unix seconds. */
+  readonly issuedAt: number;
+  /** Last unix second at which the answer may be used: the end of its own validity. There is no maximum age. */
+  readonly endsAt: number;
+}
+
+/**
+ * Reads the validity that an answer states. Verifies nothing.
+ * @throws CollateralError COLLATERAL_ANSWER_INVALID for an answer that is not of its kind
+ */
+export function validityOf(body: Uint8Array, kind: CertificateSourceKind, url: string): Validity {
+  try {
+    if (isRevocationList(kind)) {
+      const { thisUpdate, nextUpdate } = parseCrl(body);
+      return { issuedAt: thisUpdate, endsAt: nextUpdate - 1 };
+    }
+    const { notBefore, notAfter } = certificateIn(body, kind);
+    return { issuedAt: notBefore, endsAt: notAfter };
+  } catch (cause) {
+    if (cause instanceof VerificationError)
+      throw new CollateralError('COLLATERAL_ANSWER_INVALID', `${placeOf(url)} did not answer with a ${kind}`, {
+        cause,
+      });
+    throw cause;
+  }
+}
+
+/**
+ * The certificate in an answer: of a chain the first one. Those above it must be well-formed too.
+ * @throws VerificationError
+ */
+export function certificateIn(body: Uint8Array, kind: Exclude<CertificateSourceKind, 'crl' | 'amd-crl'>): Certificate {
+  const [first = new Uint8Array(), ...rest] =
+    kind === 'amd-chain' ? parsePemChain(Buffer.from(body).toString('latin1'), MAX_CHAIN) : [body];
+  rest.forEach((der) => parseCertificate(der));
+  return parseCertificate(first);
+}

@@ -1,0 +1,61 @@
+import { NoAnswer } from '../../http/client/failures.js';
+import { backoff, type BackoffRange, type Timing } from '../../lib/async/timing.js';
+
+/** Consecutive calls without an answer after which an address is no longer called. */
+const FAILURES = 2;
+/** Milliseconds until it is called again, longer after each failure. */
+const REST: BackoffRange = { first: 5_000, most: 60_000 };
+
+/**
+ * Circuit breaker for one address. An address that did not answer lately would cost every caller its full deadline, so
+ * it is not called for a while; then a single call tests it. Only missing answers open the circuit. Error responses do
+ * not, since a caller could provoke them.
+ */
+export class Circuit {
+  readonly #timing: Timing;
+  #failures = 0;
+  #restsUntil = 0;
+  #probing = false;
+
+  constructor(timing: Timing) {
+    this.#timing = timing;
+  }
+
+  /** True when the address may be called now, with `call`. */
+  admits(): boolean {
+    if (this.#failures < FAILURES) return true;
+    if (this.#probing || this.#timing.now() < this.#restsUntil) return false;
+    this.#probing = true;
+    return true;
+  }
+
+  /** Makes a call that was admitted, and records whether an answer came: none did when it fails with `NoAnswer`. */
+  async call<T>(request: () => Promise<T>): Promise<T> {
+    try {
+      const result = await request();
+      this.#answered();
+      return result;
+    } catch (error) {
+      if (isSilence(error)) this.#silent();
+      else this.#answered();
+      throw error;
+    }
+  }
+
+  #answered(): void {
+    this.#failures = 0;
+    this.#probing = false;
+  }
+
+  #silent(): void {
+    this.#failures++;
+    this.#probing = false;
+    if (this.#failures >= FAILURES)
+      this.#restsUntil = this.#timing.now() + backoff(this.#failures - FAILURES + 1, REST, () => this.#timing.random());
+  }
+}
+
+/** The request may have wrapped the error in its own. */
+function isSilence(error: unknown): boolean {
+  return error instanceof NoAnswer || (error instanceof Error && error.cause instanceof NoAnswer);
+}

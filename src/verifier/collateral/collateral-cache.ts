@@ -1,0 +1,215 @@
+import {
+  type CollateralGetter,
+  collateralKey,
+  collateralRequestFromKey,
+  type CollateralRequest,
+  type QuoteCollateral,
+} from '../../attestation/collateral.js';
+import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
+import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import type { CollateralSource } from './collateral-source.js';
+import { StoredCollateral, type StoredCollateralOptions } from './stored-collateral.js';
+import { backoff, type BackoffRange } from '../../lib/async/timing.js';
+
+/** Kinds of platform kept. Anybody who has a genuine quote can add one. */
+const KEPT = { capacity: 64, maxKeyLength: 64 };
+/** Kinds of platform fetched at the same time. Anybody can ask for any. */
+const MAX_PENDING = 16;
+/** Milliseconds between checks for entries due for a refresh. */
+const TICK_MS = 30_000;
+/** Seconds, at most, until collateral from disk, whose age is unknown, is fetched again. */
+const AFTER_DISK_SECONDS = 60;
+/** Seconds between attempts to refresh while no service delivers. */
+const RETRY: BackoffRange = { first: 60, most: 3_600 };
+
+export interface CollateralCacheOptions extends StoredCollateralOptions {
+  /** Delivers only what it has checked. */
+  readonly source: CollateralSource;
+  /** Unix seconds. */
+  readonly clock: () => number;
+  /** At least 0, less than 1. */
+  readonly random: () => number;
+  /**
+   * Seconds after which collateral is fetched again although it is still valid: revocations should not take a month to
+   * arrive.
+   */
+  readonly refreshSeconds: number;
+}
+
+/** Values for the metrics. */
+export interface CacheState {
+  readonly entries: number;
+  /** Seconds since the oldest entry was confirmed, and until the first one ends; null when there is none. */
+  readonly oldestSeconds: number | null;
+  readonly firstEndSeconds: number | null;
+  /** When Intel issued the newest TCB info of the entries, unix seconds; 0 without any. */
+  readonly issuedAt: number;
+}
+
+/**
+ * Caches collateral per kind of platform, in memory and on disk, until a part of it expires. Long before that it is
+ * refreshed, requested or not. It is kept until collateral at least as new is accepted in its place: services that are
+ * unreachable, lie or lag behind must not stop a KMS. Calls for the same collateral share one fetch.
+ */
+export class CollateralCache implements CollateralGetter {
+  readonly #options: CollateralCacheOptions;
+  readonly #cache: RenewingCache<AcceptedCollateral>;
+  readonly #stored: StoredCollateral;
+  #timer: NodeJS.Timeout | null = null;
+  #refreshing: Promise<void> | null = null;
+
+  constructor(options: CollateralCacheOptions) {
+    this.#options = options;
+    this.#cache = new RenewingCache({ ...KEPT, clock: options.clock, endsAt: ({ validUntil }) => validUntil });
+    this.#stored = new StoredCollateral(options);
+  }
+
+  /** @throws CollateralError, and whatever `genuine` throws */
+  async getCollateral(wanted: CollateralRequest, genuine?: () => void): Promise<QuoteCollateral> {
+    const key = collateralKey(wanted);
+    const known = this.#cache.get(key);
+    if (known?.isValid === true) return known.value.collateral;
+    genuine?.();
+    const found = await this.#lookUp(
+      key,
+      async () => (await this.#fromDisk(key, wanted)) ?? (await this.#fetch(key, wanted)),
+    );
+    return found.collateral;
+  }
+
+  /** Loads collateral from disk and starts to refresh it regularly, until `close`. */
+  async start(): Promise<void> {
+    for (const key of await this.#stored.keys()) {
+      const wanted = collateralRequestFromKey(key);
+      if (wanted !== null) await this.#fromDisk(key, wanted);
+    }
+    this.#timer = setInterval(() => void this.refreshDue(), TICK_MS).unref();
+  }
+
+  /** Resolves when everything accepted so far is on disk. */
+  async close(): Promise<void> {
+    if (this.#timer !== null) clearInterval(this.#timer);
+    await this.#stored.written;
+  }
+
+  /** Fetches whatever is due, one after another. Never rejects. */
+  refreshDue(): Promise<void> {
+    this.#refreshing ??= this.#refresh().finally(() => (this.#refreshing = null));
+    return this.#refreshing;
+  }
+
+  /** Fetches everything anew, for a source that is known to have changed. Never rejects. */
+  async refreshAll(): Promise<void> {
+    await this.#refreshing;
+    for (const [, entry] of this.#cache.entries()) entry.renewIn(0);
+    await this.refreshDue();
+  }
+
+  async #refresh(): Promise<void> {
+    for (const [key, entry] of this.#cache.entries()) {
+      const wanted = collateralRequestFromKey(key);
+      if (wanted === null || !entry.isDue) continue;
+      await this.#lookUp(key, () => this.#fetch(key, wanted)).catch((error: unknown) =>
+        this.#refreshFailed(key, wanted, entry, error),
+      );
+    }
+  }
+
+  get state(): CacheState {
+    const now = this.#options.clock();
+    const entries = this.#cache.entries().map(([, entry]) => entry);
+    const least = (values: readonly number[]): number | null => (values.length === 0 ? null : Math.min(...values));
+    const oldest = least(entries.map(({ keptAt }) => keptAt));
+    const firstEnd = least(entries.map(({ value }) => value.validUntil));
+    return {
+      entries: entries.length,
+      oldestSeconds: oldest === null ? null : Math.max(0, now - oldest),
+      firstEndSeconds: firstEnd === null ? null : firstEnd - now,
+      issuedAt: Math.max(0, ...entries.map(({ value }) => value.tcbInfo.issueDate)),
+    };
+  }
+
+  /** Highest TCB recovery number (`tcbEvaluationDataNumber`) of the entries; 0 without any. */
+  get recovery(): number {
+    return Math.max(0, ...this.#cache.entries().map(([, { value }]) => value.tcbInfo.tcbEvaluationDataNumber));
+  }
+
+  #lookUp(key: string, obtain: () => Promise<AcceptedCollateral>): Promise<AcceptedCollateral> {
+    return this.#cache.lookUp(key, async () => {
+      if (this.#cache.lookups >= MAX_PENDING)
+        throw new CollateralError(
+          'COLLATERAL_UNAVAILABLE',
+          `collateral of ${MAX_PENDING} kinds of platform is being fetched already`,
+        );
+      return obtain();
+    });
+  }
+
+  async #fetch(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral> {
+    return this.#take(key, await this.#options.source.fetch(wanted), true);
+  }
+
+  /** null when there is none on disk, or none still valid. */
+  async #fromDisk(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral | null> {
+    const stored = await this.#stored.read(key, wanted);
+    return stored === null ? null : this.#take(key, stored, false);
+  }
+
+  /**
+   * Replaces the entry, unless that is newer and still valid.
+   * @returns the collateral then in use
+   */
+  #take(key: string, accepted: AcceptedCollateral, fetched: boolean): AcceptedCollateral {
+    const known = this.#cache.get(key);
+    const keeps = known?.isValid === true && isOlder(accepted, known.value);
+    const kept = keeps ? known.value : accepted;
+    this.#cache.set(key, kept, fetched ? this.#interval(kept) : AFTER_DISK_SECONDS * this.#options.random());
+    if (fetched && !keeps) this.#stored.write(key, accepted);
+    return kept;
+  }
+
+  /**
+   * Seconds until the next refresh: at most half of the remaining validity, so that there is time for many attempts.
+   */
+  #interval({ validUntil }: AcceptedCollateral): number {
+    const { clock, random, refreshSeconds } = this.#options;
+    return Math.min(refreshSeconds, (validUntil - clock()) / 2) * (0.8 + 0.2 * random());
+  }
+
+  async #refreshFailed(
+    key: string,
+    wanted: CollateralRequest,
+    entry: Renewable<AcceptedCollateral>,
+    error: unknown,
+  ): Promise<void> {
+    this.#options.warn('collateral could not be refreshed', key, error);
+    entry.failures++;
+    entry.renewIn(backoff(entry.failures, RETRY, this.#options.random));
+    if (this.#isRevoked(entry.value, wanted, error)) {
+      // A genuine list revokes the signer of the cached collateral: better to have none.
+      await this.#stored.remove(key);
+      this.#cache.delete(key);
+      return;
+    }
+    // On a site without a network, an operator may have put newer collateral on disk.
+    const stored = await this.#stored.read(key, wanted);
+    if (stored !== null && isOlder(entry.value, stored)) this.#take(key, stored, false);
+  }
+
+  /**
+   * True when the list that revokes the signer of the fetched collateral also revokes that of the cached one, which may
+   * differ.
+   */
+  #isRevoked({ collateral }: AcceptedCollateral, wanted: CollateralRequest, error: unknown): boolean {
+    const rootCaCrl = error instanceof CollateralError ? error.revokedBy : null;
+    if (rootCaCrl === null) return false;
+    try {
+      this.#options.accept({ ...collateral, rootCaCrl }, wanted);
+      return false;
+    } catch (verdict) {
+      if (verdict instanceof CollateralError) return verdict.revokedBy !== null;
+      throw verdict;
+    }
+  }
+}

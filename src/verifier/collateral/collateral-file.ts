@@ -1,0 +1,89 @@
+import { statSync } from 'node:fs';
+import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
+import type { CollateralGetter } from '../../attestation/collateral.js';
+import { recordedSources, type Sources } from '../../attestation/sources.js';
+import { readConfiguredText } from '../../lib/config/load-file.js';
+import { DstackError } from '../../lib/errors/base.js';
+import { versionOf } from '../../lib/files/bounded-file.js';
+
+export const MAX_FILE_BYTES = 24 * 1024 * 1024;
+
+/**
+ * `collateral_file`: read at start, so that mistakes show at once, and again on any lookup after the file has changed.
+ * A new version that is unusable is ignored, with a warning.
+ */
+export class CollateralFile implements Sources {
+  readonly #path: string;
+  readonly #warn: (path: string, error: unknown) => void;
+  #version: string;
+  #sources: Sources;
+  #edition = 0;
+
+  /** @throws ConfigError, CollateralError for a file that holds no collateral */
+  constructor(path: string, warn: (path: string, error: unknown) => void) {
+    this.#path = path;
+    this.#warn = warn;
+    this.#version = this.#versionNow();
+    this.#sources = this.#read();
+  }
+
+  /** Changes whenever the file has new, usable content. */
+  get edition(): number {
+    this.#look();
+    return this.#edition;
+  }
+
+  readonly collateral: CollateralGetter = {
+    getCollateral: async (wanted) => this.#look().collateral.getCollateral(wanted),
+  };
+
+  readonly certificates: CertificateFetcher = {
+    allows: (url) => this.#look().certificates.allows(url),
+    fetch: async (url, kind) => this.#look().certificates.fetch(url, kind),
+  };
+
+  #look(): Sources {
+    const version = this.#versionNow();
+    if (version === this.#version) return this.#sources;
+    this.#version = version;
+    try {
+      this.#sources = this.#read();
+      this.#edition++;
+    } catch (error) {
+      if (!(error instanceof DstackError)) throw error;
+      this.#warn(this.#path, error);
+    }
+    return this.#sources;
+  }
+
+  #versionNow(): string {
+    const found = statSync(this.#path, { throwIfNoEntry: false });
+    return found === undefined ? '' : versionOf(found);
+  }
+
+  #read(): Sources {
+    return recordedSources(readConfiguredText(this.#path, MAX_FILE_BYTES));
+  }
+}
+
+/**
+ * Wraps the cache `kept`. When the file has changed, everything cached is fetched anew before the next answer.
+ * @param refresh resolves when everything was fetched anew; never rejects
+ */
+export function followingFile(
+  file: CollateralFile,
+  kept: CollateralGetter,
+  refresh: () => Promise<void>,
+): CollateralGetter {
+  let seen = file.edition;
+  let refreshed = Promise.resolve();
+  return {
+    async getCollateral(wanted, genuine) {
+      const { edition } = file;
+      if (edition !== seen) refreshed = refresh();
+      seen = edition;
+      await refreshed;
+      return kept.getCollateral(wanted, genuine);
+    },
+  };
+}

@@ -1,0 +1,60 @@
+import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
+import { type PccsGet, requestCollateral } from '../../attestation/dcap/ask-pccs.js';
+import { isSuccess } from '../../attestation/dcap/pccs-answers.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { BodyTooLarge } from '../../http/client/bounded-body.js';
+import type { HttpClient, HttpRequest } from '../../http/client/client.js';
+import { NoAnswer, placeOf, UnwantedStatus } from '../../http/client/failures.js';
+
+/** Bytes of one answer; the largest list of PCK certificates Intel ever revoked takes some hundred KiB. */
+const MAX_BODY_BYTES = 8 * 1024 * 1024;
+
+export interface EndpointOptions {
+  readonly http: HttpClient;
+  /** Milliseconds to wait for a service that limits the request rate. */
+  readonly waitMs: number;
+  /** Milliseconds one request may take. */
+  readonly requestMs: number;
+  readonly signal: AbortSignal;
+}
+
+/**
+ * The four answers of one PCCS or of Intel, put together (spec/attestation.md section 6.6). Nothing is verified. When
+ * one request fails the others are given up.
+ * @param url as configured, with or without the API's path
+ * @throws CollateralError COLLATERAL_UNAVAILABLE, its cause NoAnswer or UnwantedStatus; COLLATERAL_ANSWER_INVALID
+ */
+export async function askPccs(
+  url: string,
+  wanted: CollateralRequest,
+  { http, waitMs, requestMs, signal }: EndpointOptions,
+): Promise<QuoteCollateral> {
+  const failed = new AbortController();
+  try {
+    return await requestCollateral(
+      url,
+      wanted,
+      getter(http, { timeoutMs: requestMs, signals: [signal, failed.signal], rateLimit: { waitMs } }),
+    );
+  } catch (error) {
+    failed.abort();
+    throw error;
+  }
+}
+
+function getter(http: HttpClient, options: HttpRequest): PccsGet {
+  return async (url, { mayBeMissing }) => {
+    try {
+      const answer = await http.request(url, { ...options, maxBytes: MAX_BODY_BYTES });
+      if (isSuccess(answer) || (mayBeMissing && answer.status !== 429))
+        return { ...answer, body: new Uint8Array(answer.body) };
+      throw new UnwantedStatus(answer.status);
+    } catch (cause) {
+      if (cause instanceof BodyTooLarge)
+        throw new CollateralError('COLLATERAL_ANSWER_INVALID', `collateral service ${placeOf(url)}`, { cause });
+      if (cause instanceof NoAnswer || cause instanceof UnwantedStatus)
+        throw new CollateralError('COLLATERAL_UNAVAILABLE', `collateral service ${placeOf(url)}`, { cause });
+      throw cause;
+    }
+  };
+}

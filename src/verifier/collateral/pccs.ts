@@ -1,0 +1,157 @@
+import type { CollateralRequest } from '../../attestation/collateral.js';
+import type { AcceptedCollateral } from '../../attestation/dcap/accept-collateral.js';
+import { type CollateralCode, CollateralError } from '../../lib/errors/collateral-error.js';
+import { Circuit } from './circuit.js';
+import type { AcceptCollateral, CollateralSource } from './collateral-source.js';
+import { HttpClient } from '../../http/client/client.js';
+import { NoAnswer, UnwantedStatus } from '../../http/client/failures.js';
+import { askPccs } from './pccs-endpoint.js';
+import { backoff, type BackoffRange, SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
+
+const DEFAULT_REQUEST_MS = 10_000;
+/** Times every address is tried for one call. */
+const ROUNDS = 2;
+/** Milliseconds between them. */
+const PAUSE: BackoffRange = { first: 500, most: 5_000 };
+/** Milliseconds that one call may wait out `Retry-After`, for all addresses together. */
+const RATE_LIMIT_MS = 30_000;
+
+export interface PccsOptions {
+  readonly http?: HttpClient;
+  /** Base addresses, asked in order until one delivers what is accepted. */
+  readonly urls: readonly string[];
+  readonly accept: AcceptCollateral;
+  /** Milliseconds for one request (default 10 s). */
+  readonly requestMs?: number;
+  readonly timing?: Timing;
+  /** Aborts requests in flight. */
+  readonly signal?: AbortSignal;
+  /** Called with the outcome of each request; `endpoint` is the index in `urls`, `error` null on success. */
+  readonly observe?: (endpoint: number, error: CollateralError | null) => void;
+}
+
+/**
+ * Fetches collateral from a PCCS or from Intel, anew on each call (spec/attestation.md section 6.6). When `accept`
+ * refuses an answer, the next address is asked. Addresses that do not answer are skipped for some seconds; when that is
+ * all of them the call fails at once.
+ * @throws CollateralError from `fetch`: the gravest failure met
+ */
+export function createPccs({
+  urls,
+  accept,
+  requestMs = DEFAULT_REQUEST_MS,
+  timing = SYSTEM_TIMING,
+  signal = new AbortController().signal,
+  http = new HttpClient(),
+  observe = () => undefined,
+}: PccsOptions): CollateralSource {
+  if (urls.length === 0) throw new TypeError('at least one PCCS address is needed');
+  const endpoints = urls.map(
+    (url, index) =>
+      new Endpoint(
+        async (wanted, waitMs) => accept(await askPccs(url, wanted, { http, waitMs, requestMs, signal }), wanted),
+        new Circuit(timing),
+        (error) => observe(index, error),
+      ),
+  );
+  return {
+    async fetch(wanted) {
+      const failures: CollateralError[] = [];
+      for (let round = 1; round <= ROUNDS && !signal.aborted; round++) {
+        // Another address is better than waiting for one that limits the request rate.
+        const waitMs = round === 1 ? 0 : RATE_LIMIT_MS / endpoints.length;
+        const outcome = await inOrder(endpoints, wanted, waitMs, failures);
+        if (outcome !== null) return outcome;
+        if (round === ROUNDS || !failures.slice(-endpoints.length).some(mayPass)) break;
+        await timing
+          .sleep(
+            backoff(round, PAUSE, () => timing.random()),
+            signal,
+          )
+          .catch(() => undefined);
+      }
+      throw (
+        gravest(failures) ??
+        new CollateralError(
+          'COLLATERAL_UNAVAILABLE',
+          'no collateral service answered lately; they are left alone for some seconds',
+        )
+      );
+    },
+  };
+}
+
+class Endpoint {
+  readonly #ask: (wanted: CollateralRequest, waitMs: number) => Promise<AcceptedCollateral>;
+  readonly #circuit: Circuit;
+  readonly #observe: (error: CollateralError | null) => void;
+
+  constructor(
+    ask: (wanted: CollateralRequest, waitMs: number) => Promise<AcceptedCollateral>,
+    circuit: Circuit,
+    observe: (error: CollateralError | null) => void,
+  ) {
+    this.#ask = ask;
+    this.#circuit = circuit;
+    this.#observe = observe;
+  }
+
+  /**
+   * null when the address is skipped.
+   * @throws CollateralError
+   */
+  async fetch(wanted: CollateralRequest, waitMs: number): Promise<AcceptedCollateral | null> {
+    if (!this.#circuit.admits()) return null;
+    try {
+      const accepted = await this.#circuit.call(() => this.#ask(wanted, waitMs));
+      this.#observe(null);
+      return accepted;
+    } catch (error) {
+      if (error instanceof CollateralError) this.#observe(error);
+      throw error;
+    }
+  }
+}
+
+async function inOrder(
+  endpoints: readonly Endpoint[],
+  wanted: CollateralRequest,
+  waitMs: number,
+  failures: CollateralError[],
+): Promise<AcceptedCollateral | null> {
+  for (const endpoint of endpoints) {
+    try {
+      const accepted = await endpoint.fetch(wanted, waitMs);
+      if (accepted !== null) return accepted;
+    } catch (error) {
+      if (!(error instanceof CollateralError)) throw error;
+      failures.push(error);
+    }
+  }
+  return null;
+}
+
+/** True when the same request may soon succeed. */
+function mayPass({ cause }: CollateralError): boolean {
+  return (
+    cause instanceof NoAnswer || (cause instanceof UnwantedStatus && (cause.status >= 500 || cause.status === 429))
+  );
+}
+
+const GRAVITY: Readonly<Record<CollateralCode, number>> = {
+  COLLATERAL_UNAVAILABLE: 0,
+  COLLATERAL_ANSWER_INVALID: 1,
+  COLLATERAL_REJECTED: 2,
+};
+
+/**
+ * The failure operators should hear of first; of equally grave ones, the last. A revocation is the gravest, since no
+ * answer of another service can undo it.
+ */
+function gravest(failures: readonly CollateralError[]): CollateralError | null {
+  const gravity = ({ code, revokedBy }: CollateralError): number => GRAVITY[code] + (revokedBy === null ? 0 : 1);
+  return failures.reduce<CollateralError | null>(
+    (worst, failure) => (worst === null || gravity(failure) >= gravity(worst) ? failure : worst),
+    null,
+  );
+}

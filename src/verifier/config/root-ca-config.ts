@@ -1,0 +1,62 @@
+import { z } from 'zod';
+import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
+import { holdsAmdRoot } from './sev-snp-config.js';
+import { pathValue } from '../../lib/config/values.js';
+
+/** Certificate files of trust anchors. null keeps the vendor's. */
+export interface RootFiles {
+  readonly tdx: string | null;
+  readonly awsNitroEnclave: string | null;
+  readonly awsNitroTpm: string | null;
+  readonly gcpTpm: string | null;
+  readonly sevSnpMilan: string | null;
+  readonly sevSnpGenoa: string | null;
+  readonly sevSnpTurin: string | null;
+}
+
+const file = pathValue.nullable().default(null);
+
+/** The `root_ca` table: `core.attestation.root_ca` of the KMS, `default.core.root_ca` of the agent. */
+export const rootCaTable = z.strictObject({
+  tdx: file,
+  aws_nitro_enclave: file,
+  gcp_tpm: file,
+  sev_snp_milan: file,
+  sev_snp_genoa: file,
+  sev_snp_turin: file,
+  aws_nitro_tpm: file,
+});
+
+/** True when a vendor's root is replaced, which `insecure_allow_external_trust_anchors` must allow. */
+export function replacesRoots(raw: z.infer<typeof rootCaTable>): boolean {
+  return Object.entries(raw).some(
+    ([key, path]) => path !== null && !(key.startsWith('sev_snp_') && holdsAmdRoot(path)),
+  );
+}
+
+export function rootFilesOf(raw: z.infer<typeof rootCaTable>): RootFiles {
+  return {
+    tdx: raw.tdx,
+    awsNitroEnclave: raw.aws_nitro_enclave,
+    awsNitroTpm: raw.aws_nitro_tpm,
+    gcpTpm: raw.gcp_tpm,
+    sevSnpMilan: raw.sev_snp_milan,
+    sevSnpGenoa: raw.sev_snp_genoa,
+    sevSnpTurin: raw.sev_snp_turin,
+  };
+}
+
+/** Base address of AMD's key service, `/vcek/v1` included, or blank. */
+export const amdKdsUrlOrBlank = z
+  .string()
+  .trim()
+  .refine(
+    (text) => text === '' || (URL.canParse(text) && /^https?:$/.test(new URL(text).protocol)),
+    'must be an http or https URL',
+  );
+
+/** One such address, or several that are tried in order; blank for AMD's own. */
+export const amdKdsUrls = z
+  .union([amdKdsUrlOrBlank, z.array(amdKdsUrlOrBlank).max(8)])
+  .default('')
+  .transform((urls) => [urls].flat().map((url) => url || DEFAULT_AMD_KDS_URL));

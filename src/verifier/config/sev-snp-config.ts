@@ -1,0 +1,40 @@
+import { amdProductOfRoot } from '../../attestation/roots/amd-roots.js';
+import { readRoot } from '../../attestation/roots/given-roots.js';
+import { readSnpTcbRequirements } from '../../attestation/sev-snp/tcb-requirements.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
+import { readPath } from '../../lib/files/path.js';
+import { readConfiguredFile } from '../../lib/config/load-file.js';
+import { textValue } from '../../lib/config/values.js';
+
+const MAX_BYTES = 256 * 1024;
+
+/** The list in the file that the setting names; null for "". Read with the configuration, so `config check` covers it. */
+export const snpTcbRequirementsFile = textValue((text) => {
+  if (text === '') return null;
+  const path = readPath(text);
+  const file = contentOf(path);
+  return readOrThrow(
+    () => readSnpTcbRequirements(readJson(file)),
+    (reason) => new FormatError(`${path} ${reason}`),
+  );
+});
+
+/** True when the file has one of AMD's own roots, so that naming it replaces nothing. */
+export function holdsAmdRoot(path: string): boolean {
+  try {
+    return amdProductOfRoot(readRoot(contentOf(path), path)) !== null;
+  } catch (error) {
+    if (error instanceof DstackError) return false;
+    throw error;
+  }
+}
+
+function contentOf(path: string): Uint8Array {
+  try {
+    return readConfiguredFile(path, MAX_BYTES);
+  } catch (error) {
+    throw error instanceof DstackError ? new FormatError(messageChain(error)) : error;
+  }
+}

@@ -1,0 +1,107 @@
+import type { MessagePort } from 'node:worker_threads';
+import type { CertificateFetcher, CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
+import {
+  type CollateralGetter,
+  collateralKey,
+  type CollateralRequest,
+  type QuoteCollateral,
+} from '../../attestation/collateral.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import type { Answer, FromThread, Question } from './messages.js';
+import { unpackError } from './packed-error.js';
+
+/** Collateral a thread keeps, one entry per kind of platform; about 100 KiB each. */
+const HELD = { capacity: 32, maxKeyLength: 64 };
+
+/**
+ * Milliseconds for which a thread uses its collateral without asking for a newer edition. The question waits for the
+ * main thread, longest when that has most to do. A changed `collateral_file` takes this long to apply.
+ */
+const CURRENT_MS = 1_000;
+
+interface Held {
+  readonly edition: number;
+  readonly collateral: QuoteCollateral;
+  /** When the main thread last confirmed the edition, monotonic milliseconds. */
+  readonly confirmedAt: number;
+}
+
+interface Waiting {
+  readonly resolve: (answer: Answer) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** Worker-side proxy: asks the main thread, which has the network and the caches, for collateral and certificates. */
+export class MainThread implements CollateralGetter, CertificateFetcher {
+  readonly #port: MessagePort;
+  readonly #waiting = new Map<number, Waiting>();
+  readonly #held = new BoundedMap<Held>(HELD);
+  #next = 0;
+
+  constructor(port: MessagePort) {
+    this.#port = port;
+  }
+
+  answered(question: number, answer: Answer): void {
+    const waiting = this.#waiting.get(question);
+    this.#waiting.delete(question);
+    if (answer.of === 'failure') waiting?.reject(unpackError(answer.error));
+    else waiting?.resolve(answer);
+  }
+
+  /**
+   * The main thread sends each edition of the collateral once. Until there is a new one, the same object is returned.
+   */
+  async getCollateral(request: CollateralRequest, genuine?: () => void): Promise<QuoteCollateral> {
+    const key = collateralKey(request);
+    const held = this.#held.get(key);
+    if (held !== undefined && performance.now() - held.confirmedAt < CURRENT_MS) return held.collateral;
+    const wanted = { of: 'collateral', request, held: held?.edition ?? null } as const;
+    let answer = await this.#ask({ ...wanted, genuine: genuine === undefined });
+    if (answer.of === 'unfetched') {
+      genuine?.();
+      answer = await this.#ask({ ...wanted, genuine: true });
+    }
+    if (answer.of !== 'collateral') throw new TypeError('another answer than was asked for');
+    const collateral = answer.collateral ?? held?.collateral;
+    if (collateral === undefined) throw new TypeError('collateral left out that is not held');
+    this.#held.set(key, { edition: answer.edition, collateral, confirmedAt: performance.now() });
+    return collateral;
+  }
+
+  /** The main thread has the configuration; it refuses the URL in `fetch`, with the same error. */
+  allows(): boolean {
+    return true;
+  }
+
+  async fetch(url: string, published: CertificateSourceKind, sender: string | null = null): Promise<Uint8Array> {
+    const answer = await this.#ask({ of: 'published', url, published, sender });
+    if (answer.of !== 'published') throw new TypeError('another answer than was asked for');
+    return answer.body;
+  }
+
+  /** The same for evidence of `sender`, whose quota pays for the requests. */
+  certificatesFor(sender: string | null): CertificateFetcher {
+    return {
+      allows: () => this.allows(),
+      fetch: (url, published) => this.fetch(url, published, sender),
+      judge: (url, published, verified) => this.judge(url, published, verified),
+    };
+  }
+
+  judge(url: string, published: CertificateSourceKind, verified: boolean): void {
+    this.#send({ kind: 'judge', url, published, verified });
+  }
+
+  #ask(about: Question): Promise<Answer> {
+    const question = this.#next++;
+    return new Promise((resolve, reject) => {
+      this.#waiting.set(question, { resolve, reject });
+      this.#send({ kind: 'question', question, about });
+    });
+  }
+
+  #send(message: FromThread): void {
+    this.#port.postMessage(message);
+  }
+}

@@ -1,0 +1,69 @@
+import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
+import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
+import type { Attestation } from '../../attestation/evidence/attestation.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import type { SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
+import type { TrustRoots } from '../../attestation/trust-roots.js';
+import type { PackedError } from './packed-error.js';
+
+/** Data a thread starts with. */
+export interface ThreadData {
+  readonly roots: TrustRoots;
+  readonly amdKdsUrl: string;
+}
+
+/** To a thread: evidence to verify as of `now` (unix seconds), and answers to its questions. */
+export type ToThread =
+  | {
+      readonly kind: 'verify';
+      readonly job: number;
+      readonly evidence: Attestation | SentEvidence;
+      readonly now: number;
+    }
+  | { readonly kind: 'answer'; readonly question: number; readonly answer: Answer };
+
+/**
+ * From a thread. `read` is the attestation in its certificate form if the thread decoded it, and null if the caller
+ * already has it.
+ */
+export type FromThread =
+  | {
+      readonly kind: 'verified';
+      readonly job: number;
+      readonly verified: Omit<VerifiedAttestation, 'attestation'>;
+      readonly read: Attestation | null;
+    }
+  | { readonly kind: 'refused'; readonly job: number; readonly error: PackedError }
+  | { readonly kind: 'question'; readonly question: number; readonly about: Question }
+  | {
+      readonly kind: 'judge';
+      readonly url: string;
+      readonly published: CertificateSourceKind;
+      readonly verified: boolean;
+    };
+
+export type Question =
+  /**
+   * `held`: edition of the collateral the thread has for this request, or null. `genuine`: the quote passed all checks
+   * that need no collateral.
+   */
+  | {
+      readonly of: 'collateral';
+      readonly request: CollateralRequest;
+      readonly held: number | null;
+      readonly genuine: boolean;
+    }
+  | {
+      readonly of: 'published';
+      readonly url: string;
+      readonly published: CertificateSourceKind;
+      readonly sender: string | null;
+    };
+
+export type Answer =
+  /** `collateral` is null when the thread holds that edition. */
+  | { readonly of: 'collateral'; readonly edition: number; readonly collateral: QuoteCollateral | null }
+  /** The collateral must be fetched. The thread first checks the quote's signatures, then asks again. */
+  | { readonly of: 'unfetched' }
+  | { readonly of: 'published'; readonly body: Uint8Array }
+  | { readonly of: 'failure'; readonly error: PackedError };

@@ -1,0 +1,40 @@
+import type { MessagePort } from 'node:worker_threads';
+import type { Attestation } from '../../attestation/evidence/attestation.js';
+import { verifyAttestation } from '../../attestation/evidence/verify.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
+import { decodeSentEvidence, isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
+import { stripForCertificate } from '../../attestation/wire/strip.js';
+import type { FromThread, ThreadData, ToThread } from './messages.js';
+import { packError } from './packed-error.js';
+import { MainThread } from './main-thread.js';
+
+/** Verifies evidence received through `port`. Collateral and certificates come through it as well. */
+export function serve(port: MessagePort, { roots, amdKdsUrl }: ThreadData): void {
+  const cache = new VerifierCache();
+  const main = new MainThread(port);
+  const send = (message: FromThread): void => port.postMessage(message);
+  port.on('message', (message: ToThread) => {
+    if (message.kind === 'answer') {
+      main.answered(message.question, message.answer);
+      return;
+    }
+    const { job, evidence, now } = message;
+    verify(evidence, now).then(
+      ({ attestation, ...verified }) =>
+        send({ kind: 'verified', job, verified, read: isSent(evidence) ? stripForCertificate(attestation) : null }),
+      (error: unknown) => send({ kind: 'refused', job, error: packError(error) }),
+    );
+  });
+  async function verify(evidence: Attestation | SentEvidence, now: number): Promise<VerifiedAttestation> {
+    const [attestation, sender] = isSent(evidence) ? [decodeSentEvidence(evidence), evidence.sender] : [evidence, null];
+    return verifyAttestation(attestation, {
+      now,
+      roots,
+      amdKdsUrl,
+      cache,
+      collateral: main,
+      certificates: main.certificatesFor(sender),
+    });
+  }
+}

@@ -1,0 +1,156 @@
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { Worker } from 'node:worker_threads';
+import type { Attestation } from '../../attestation/evidence/attestation.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
+import type { Sources } from '../../attestation/sources.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import type { Answers } from './answers.js';
+import type { Answer, FromThread, ThreadData, ToThread } from './messages.js';
+import { packError, unpackError } from './packed-error.js';
+import type { TickQueue } from '../../lib/async/tick-queue.js';
+
+/** One call on its way through a thread. */
+export interface Job {
+  readonly evidence: Attestation | SentEvidence;
+  /** Unix seconds. */
+  readonly now: number;
+  readonly resolve: (verified: VerifiedAttestation) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** Objects of the main thread that serve a verification thread. */
+export interface ThreadSurroundings {
+  readonly answers: Answers;
+  readonly sources: Sources;
+  /** Spreads the thread's messages over event-loop ticks, because a port delivers them in one burst. */
+  readonly turns: TickQueue;
+  /** Called when the thread finishes a job, waits for an answer, or ends. */
+  readonly onIdle: () => void;
+}
+
+/** A thread that needs more memory than this ends, not the whole process. Collateral has up to 8 MiB a field. */
+const RESOURCE_LIMITS = { maxOldGenerationSizeMb: 256, maxYoungGenerationSizeMb: 32 };
+
+/** A worker thread and its jobs. If the thread breaks, it ends and its jobs fail; they are not retried. */
+export class VerificationThread {
+  readonly #worker: Worker;
+  readonly #jobs = new Map<number, Job>();
+  readonly #onIdle: () => void;
+  #next = 0;
+  #questions = 0;
+  #silent = false;
+  /** False once the thread has ended or must get no more jobs. */
+  usable = true;
+
+  /**
+   * @param entry module it runs: `threadEntry()`
+   */
+  constructor(entry: string | URL, data: ThreadData, { answers, sources, turns, onIdle }: ThreadSurroundings) {
+    this.#onIdle = onIdle;
+    this.#worker = new Worker(entry, { workerData: data, resourceLimits: RESOURCE_LIMITS, execArgv: [], env: {} });
+    this.#worker.unref();
+    this.#worker.on('message', (message: FromThread) => {
+      this.#silent = false;
+      turns.add(() => this.#heard(message, answers, sources));
+    });
+    this.#worker.on('error', (error) => this.#ended(error));
+    this.#worker.on('exit', () => this.#ended(null));
+  }
+
+  get load(): number {
+    return this.#jobs.size;
+  }
+
+  /** Jobs that do not wait for an answer of the main thread. */
+  get working(): number {
+    return this.#jobs.size - this.#questions;
+  }
+
+  run(job: Job): void {
+    const id = this.#next++;
+    this.#jobs.set(id, job);
+    this.#silent = true;
+    this.#worker.ref();
+    try {
+      this.#send({ kind: 'verify', job: id, evidence: job.evidence, now: job.now });
+    } catch (error) {
+      this.#finish(id, () => job.reject(error));
+    }
+  }
+
+  /** True when the thread has this job and has sent no message since its latest job began. */
+  isStuckOn(job: Job): boolean {
+    return this.#silent && [...this.#jobs.values()].includes(job);
+  }
+
+  /** Ends it at once, whatever it is doing. */
+  async end(): Promise<void> {
+    this.usable = false;
+    await this.#worker.terminate();
+  }
+
+  #heard(message: FromThread, answers: Answers, sources: Sources): void {
+    switch (message.kind) {
+      case 'question':
+        void this.#answer(message.question, answers.to(message.about));
+        this.#onIdle();
+        return;
+      case 'judge':
+        sources.certificates.judge?.(message.url, message.published, message.verified);
+        return;
+      case 'verified':
+        return this.#finish(message.job, (job) =>
+          job.resolve({ ...message.verified, attestation: message.read ?? attestationOf(job) }),
+        );
+      case 'refused':
+        return this.#finish(message.job, (job) => job.reject(unpackError(message.error)));
+    }
+  }
+
+  async #answer(question: number, coming: Promise<Answer>): Promise<void> {
+    this.#questions++;
+    const answer = await coming;
+    this.#questions--;
+    if (!this.usable) return;
+    try {
+      this.#send({ kind: 'answer', question, answer });
+    } catch (error) {
+      this.#send({ kind: 'answer', question, answer: { of: 'failure', error: packError(error) } });
+    }
+  }
+
+  #finish(id: number, settle: (job: Job) => void): void {
+    const job = this.#jobs.get(id);
+    this.#jobs.delete(id);
+    if (this.#jobs.size === 0) this.#worker.unref();
+    if (job !== undefined) settle(job);
+    this.#onIdle();
+  }
+
+  #ended(cause: Error | null): void {
+    this.usable = false;
+    for (const job of this.#jobs.values())
+      job.reject(new ServiceError('INTERNAL_ERROR', 'the thread verifying this evidence ended', { cause }));
+    this.#jobs.clear();
+    this.#onIdle();
+  }
+
+  #send(message: ToThread): void {
+    this.#worker.postMessage(message);
+  }
+}
+
+function attestationOf({ evidence }: Job): Attestation {
+  if (isSent(evidence)) throw new TypeError('the thread kept the attestation it read');
+  return evidence;
+}
+
+/** Path of the compiled worker: beside this file in a build, else in the package's `dist`, for sources run directly. */
+export function threadEntry(): string {
+  const here = dirname(fileURLToPath(import.meta.url));
+  const beside = join(here, 'worker.js');
+  return existsSync(beside) ? beside : join(here, '../../../dist/src/verifier/pool/worker.js');
+}

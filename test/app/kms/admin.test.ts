@@ -1,0 +1,136 @@
+import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterEach, describe, expect, it } from 'vitest';
+import { createKmsApp } from '../../../src/app/kms/kms.js';
+import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
+import { callAdmin } from '../../support/kms/admin-client.js';
+import { sparePort } from '../../support/spare-port.js';
+
+const stops: (() => Promise<unknown>)[] = [];
+afterEach(async () => {
+  await Promise.all(stops.splice(0).map((stop) => stop()));
+});
+
+/** A KMS that has just made its own root keys. @param warnings receives its warnings */
+async function startKms(
+  admin: Readonly<Record<string, unknown>> = {},
+  {
+    workspace = createWorkspace(),
+    warnings = [],
+    ...core
+  }: { workspace?: Workspace; warnings?: string[]; image?: object } = {},
+): Promise<string> {
+  const note = (_fields: object, text: string): void => void warnings.push(text);
+  const app = createKmsApp(
+    configOf(workspace, {
+      ...core,
+      admin,
+      auth_api: { type: 'dev' },
+      onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
+    }),
+    { clock, log: { info: () => undefined, warn: note, error: note } },
+  );
+  stops.push(() => app.stop(500));
+  await app.start();
+  return join(workspace.keys, 'admin.sock');
+}
+
+describe('the socket of administrators', () => {
+  it('is there without a setting, for the user of the KMS alone', async () => {
+    const socket = await startKms();
+    expect(statSync(socket).mode & 0o777).toBe(0o600);
+    expect((await callAdmin(socket, 'GetStatus')).json()).toMatchObject({
+      life: 'serving',
+      version: expect.stringMatching(/^v\d/),
+      ready: true,
+    });
+  });
+
+  it('never keeps a KMS from starting', async () => {
+    const workspace = createWorkspace();
+    const warnings: string[] = [];
+    await startKms({ socket: join(workspace.directory, 'seed', 'admin.sock') }, { workspace, warnings });
+    expect(warnings).toContainEqual(expect.stringContaining('no socket for administrators'));
+  });
+});
+
+/** Of "correct horse". */
+const HASH = '$2y$05$MRzt7g0/Nft5xgsLnjpT1edtlFz751ln4nHWcT95wadOjd9yvmGuK';
+
+it('ClearImageCache deletes the images it is told to, and nothing for an unknown or malformed key', async () => {
+  const workspace = createWorkspace();
+  const images = join(workspace.directory, 'cache', 'images');
+  const [one, other] = ['ab'.repeat(32), 'cd'.repeat(32)];
+  for (const name of [one, other]) mkdirSync(join(images, name), { recursive: true });
+  const socket = await startKms({}, { workspace, image: { cache_dir: join(workspace.directory, 'cache') } });
+  const clear = async (imageHash: string, configHash = ''): Promise<unknown> =>
+    (await callAdmin(socket, 'ClearImageCache', { image_hash: imageHash, config_hash: configHash })).json();
+  expect([await clear(''), await clear('ef'), await clear('', 'all')]).toEqual([null, null, null]);
+  expect(await clear('..')).toMatchObject({ error: 'failed to clear image cache: invalid cache key' });
+  expect(await clear('', 'x')).toMatchObject({ error: 'failed to clear measurement cache: invalid cache key' });
+  expect(readdirSync(images)).toEqual([one, other]);
+  await clear(one);
+  expect(readdirSync(images)).toEqual([other]);
+  await clear('all');
+  expect(existsSync(images)).toBe(false);
+});
+
+describe('the TCP port of administrators', () => {
+  const basic = (text: string): Record<string, string> => ({
+    authorization: `Basic ${Buffer.from(text).toString('base64')}`,
+  });
+
+  it('asks for the token, in each of the forms that existing tools use', async () => {
+    const port = await sparePort();
+    await startKms({ enabled: true, port, auth_token: ' secret token\n' });
+    const status = async (headers: Record<string, string>): Promise<number> =>
+      (await callAdmin(port, 'GetStatus', {}, headers)).status;
+    expect(await status({ 'x-admin-token': 'secret token' })).toBe(200);
+    expect(await status({ authorization: 'Bearer secret token' })).toBe(200);
+    expect(await status(basic('anybody:secret token'))).toBe(200);
+    expect(await status(basic('secret token:'))).toBe(200);
+
+    expect(await status({})).toBe(401);
+    expect(await status({ 'x-admin-token': 'secret' })).toBe(401);
+    expect(await status({ authorization: 'bearer secret token' })).toBe(401);
+    expect(await status(basic('secret token:x'))).toBe(401);
+    expect(await status(basic('secret token'))).toBe(401);
+  });
+
+  it('takes the passwords of an htpasswd file, whose changes count at once', async () => {
+    const port = await sparePort();
+    const file = join(createWorkspace().directory, 'htpasswd');
+    const status = async (credentials: string): Promise<number> =>
+      (await callAdmin(port, 'GetStatus', {}, basic(credentials))).status;
+    writeFileSync(file, `ann:${HASH}\nold:$apr1$x$y\n`);
+    await startKms({ enabled: true, port, htpasswd_file: file });
+    expect(await status('ann:correct horse')).toBe(200);
+    expect(await status('ann:wrong')).toBe(401);
+    expect(await status('bob:correct horse')).toBe(401);
+    writeFileSync(file, `bob:${HASH.replace('$2y$', '$2b$')}\n`);
+    expect(await status('bob:correct horse')).toBe(200);
+    expect(await status('ann:correct horse')).toBe(401);
+  });
+
+  it('does nothing for a page of another site, whose requests carry the password that the browser knows', async () => {
+    const port = await sparePort();
+    await startKms({ enabled: true, port, auth_token: 'secret' });
+    const drain = (origin: string): Promise<number> =>
+      callAdmin(port, 'Drain', {}, { ...basic('admin:secret'), origin }).then(({ status }) => status);
+    expect(await drain('https://other.example')).toBe(403);
+    expect(await drain(`http://127.0.0.1:${port}`)).toBe(200);
+  });
+
+  it('tells nothing to others, whatever the path', async () => {
+    const port = await sparePort();
+    await startKms({ enabled: true, port, auth_token: 'secret' });
+    for (const path of ['/health', '/openapi.json', '/nowhere', '/grpc.health.v1.Health/Check']) {
+      const answer = await fetch(`http://127.0.0.1:${port}${path}`);
+      expect([answer.status, answer.headers.get('www-authenticate'), await answer.text()]).toEqual([
+        401,
+        'Basic realm="dstack-kms admin"',
+        '',
+      ]);
+    }
+  });
+});

@@ -1,0 +1,112 @@
+import { rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { stringify } from 'smol-toml';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { runChainCommand } from '../../../src/cli/chain/command.js';
+import { chainCommand } from '../../../src/cli/chain/definition.js';
+import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
+import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
+import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.js';
+import { computeKmsMeasurement } from '../../../src/cli/dev/kms-measurement.js';
+import { SILENT } from '../../../src/lib/log/log.js';
+import { runScript } from '../../support/chain/cast.js';
+import { startTestChain } from '../../support/chain/test-chain.js';
+import {
+  attestedClient,
+  clock,
+  configOf,
+  createWorkspace,
+  machineOf,
+  type TestApp,
+  testApp,
+} from '../../support/development-kms.js';
+import { portOf, startKms } from '../../support/recorded-kms.js';
+
+const SOON = { timeout: 20_000 };
+
+it.each(['old', 'epochs'] as const)(
+  'goes from an empty contract (%s) to a key by its own advice, and revokes it',
+  { timeout: 120_000 },
+  async (generation) => {
+    const node = await startTestChain(generation);
+    onTestFinished(node.stop);
+    const workspace = createWorkspace();
+    onTestFinished(() => rmSync(workspace.directory, { recursive: true }));
+    const [config, roots] = [join(workspace.directory, 'kms.toml'), join(workspace.directory, 'roots.json')];
+    const core = { auth_api: { type: 'chain', chain: node.settings } };
+    writeFileSync(config, stringify({ core: { ...workspace.core, ...core } }));
+    const advice: string[] = [];
+    const log = {
+      ...SILENT,
+      warn: (fields: object) => void advice.push(...((fields as { toRegister?: string[] }).toRegister ?? [])),
+    };
+    const { app: kms, port } = await startKms(configOf(workspace, core), { clock, log });
+    onTestFinished(() => kms.stop(500));
+
+    const advised = async (): Promise<string> => {
+      await vi.waitFor(() => expect(advice).toHaveLength(1), SOON);
+      return String(advice.pop()).replace(/.*dstack chain /, '');
+    };
+    /** Sends what the command prints, and waits the one second within which it must apply. */
+    const send = async (line: string): Promise<string> => {
+      const [action, ...args] = line.split(' ');
+      const command = chainCommand().commands.find((one) => one.name() === action);
+      expect(command?.parseOptions(args)).toEqual({ operands: [], unknown: [] });
+      const { text } = await runChainCommand(action as ChainAction, { ...command?.opts<ChainOptions>(), config }, {});
+      return delay(1000, await runScript(node, text));
+    };
+    const call = async (app: TestApp, method = 'GetAppKey') => {
+      const client = await vi.waitFor(() => attestedClient(portOf(kms), machineOf(app)), SOON);
+      return (await client.call(method, {}).finally(() => client.close())).json();
+    };
+
+    const onboard = new URL(`http://127.0.0.1:${port}`);
+    const bootstrap = () => callOnboard(onboard, 'Bootstrap', { domain: 'localhost' });
+    await expect(bootstrap()).rejects.toThrow('OS image is not allowed');
+    const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);
+    await send((await advised()).replace(/<measurement.*?>/, mrAggregated).replace(/<hash.*?>/, osImageHash));
+    writeFileSync(roots, JSON.stringify(await bootstrap()));
+    await send(`register --roots ${roots} --evidence-url https://kms.example/roots.json`);
+    await callFinish(onboard);
+
+    const app = testApp('on a chain');
+    expect(await call(app)).toMatchObject({
+      code: 'MEASUREMENT_NOT_FOUND',
+      error: expect.stringContaining('App not registered'),
+    });
+    const appId = String(/"address":"0x(\w{40})"/.exec(await send(await advised()))?.[1]);
+    const deployed = { ...app, appId: Buffer.from(appId, 'hex') };
+    expect(await call(deployed)).toHaveProperty('disk_crypt_key', expect.stringMatching(/^\w{64}$/));
+    await send(`revoke --app-id ${appId} --compose-hash ${app.composeHash.toString('hex')}`);
+    expect(await call(deployed)).toMatchObject({
+      code: 'MEASUREMENT_NOT_FOUND',
+      error: expect.stringContaining('Compose hash'),
+    });
+
+    writeFileSync(roots, JSON.stringify(await call(app, 'GetMeta')));
+    expect(await runChainCommand('check', { config, roots }, {})).toMatchObject({ status: 0 });
+    const client = await attestedClient(portOf(kms), machineOf(deployed));
+    onTestFinished(() => client.close());
+    await node.stop();
+    await delay(1000);
+    expect((await client.call('GetAppKey', {})).json()).toEqual({
+      code: 'INTERNAL_ERROR',
+      error: expect.stringContaining('could not ask the chain'),
+    });
+  },
+);
+
+it('names a wrong chain id at start and in `kms check`', async () => {
+  const node = await startTestChain();
+  onTestFinished(node.stop);
+  const config = configOf(createWorkspace(), {
+    auth_api: { type: 'chain', chain: { ...node.settings, chain_id: 8453 } },
+  });
+  const error = vi.fn<typeof SILENT.error>();
+  const { app } = await startKms(config, { clock, log: { ...SILENT, error } });
+  onTestFinished(() => app.stop(500));
+  const says = expect.stringContaining('serves chain 31337, but chain_id is 8453');
+  expect(await tryPolicy(config)).toMatchObject({ status: 'failed', says });
+  await vi.waitFor(() => expect(error).toHaveBeenCalledWith({}, says), SOON);
+});

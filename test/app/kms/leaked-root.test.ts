@@ -1,0 +1,186 @@
+// What a copy of the key directory is worth after a rotation.
+import { createPublicKey, X509Certificate } from 'node:crypto';
+import { readdirSync, readFileSync } from 'node:fs';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { afterEach, expect, it, onTestFinished } from 'vitest';
+import { createKmsApp } from '../../../src/app/kms/kms.js';
+import { evidenceInCertificate } from '../../../src/attestation/ra-tls/sent-evidence.js';
+import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
+import { sessionReportData } from '../../../src/lib/crypto/session-report-data.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { attestationIn } from '../../../src/kms/rpc-certificate.js';
+import { parseCertificate } from '../../../src/lib/x509/certificate.js';
+import { signCsr } from '../../../src/lib/x509/csr.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { configOf, NOW, testApp } from '../../support/development-kms.js';
+import { post, serving } from '../../support/kms/onboard-client.js';
+import { restart, start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.js';
+import { fileGovernance, newestRoot, pinnedClient } from '../../support/kms/rotation.js';
+import { openSession, type SessionClient } from '../../support/session-client.js';
+import { sparePort } from '../../support/spare-port.js';
+import type { ClientIdentity } from '../../support/tls-client.js';
+
+const APP = testApp('application');
+/** The application of every KMS on the development platform. */
+const KMS_APP = {
+  appId: testApp('dstack-node development KMS app id').appId,
+  composeHash: testApp('dstack-node development KMS compose file').composeHash,
+};
+const NOT_BOUND = { error: expect.stringContaining('session is not bound') };
+
+afterEach(stopAll);
+
+const copyOf = ({ workspace }: Started) => ({
+  key: readFileSync(join(workspace.keys, 'rpc.key'), 'utf8'),
+  cert: readFileSync(join(workspace.keys, 'rpc.crt'), 'utf8'),
+});
+
+/** A KMS whose TLS files were copied, and which then got a second, registered root. */
+async function leaked() {
+  const kms = await startSource({}, [APP, KMS_APP]);
+  const copy = copyOf(kms);
+  const owner = fileGovernance(kms.workspace.policyFile);
+  await owner.register(await newestRoot(kms.workspace));
+  const next = await newestRoot(kms.workspace, 'CreateRootEpoch');
+  await owner.register(next);
+  const activate = async (): Promise<void> => {
+    await owner.activate(next);
+    expect(await newestRoot(kms.workspace)).toMatchObject({ state: 'current' });
+  };
+  return { kms, copy, next, activate };
+}
+
+async function connect(port: number, identity: ClientIdentity = null): Promise<SessionClient> {
+  const session = await openSession('prpc over HTTP/1.1', port, identity);
+  onTestFinished(session.close);
+  return session;
+}
+
+const shownBy = ({ socket }: SessionClient): X509Certificate =>
+  new X509Certificate(certificatePem(socket.getPeerCertificate().raw));
+const spkiOf = (certificate: X509Certificate): string => hex(parseCertificate(certificate.raw).spki);
+
+/** A server with the TLS files of a KMS. @returns its port, and the Authorization header of each request */
+async function impostor(files: NonNullable<ClientIdentity>, status: number, body: string) {
+  const tokens: (string | undefined)[] = [];
+  const server = createServer(files, (request, response) => {
+    tokens.push(request.headers.authorization);
+    response.writeHead(status).end(body);
+  });
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
+  onTestFinished(() => void server.close().closeAllConnections());
+  return { port: (server.address() as AddressInfo).port, tokens };
+}
+
+it('the copied TLS key fetches no later root, pending or current', async () => {
+  const { kms, copy, activate } = await leaked();
+  const fetched = async (port: number) => (await (await connect(port, copy)).call('GetKmsKey')).json;
+  expect(await fetched(kms.port)).toMatchObject(NOT_BOUND);
+  await activate();
+  expect(await fetched(kms.port)).toMatchObject(NOT_BOUND);
+  expect(await fetched(await serving(await restart(kms)))).toMatchObject(NOT_BOUND);
+});
+
+it("the copied TLS key binds no session with the KMS's own answer to the challenge", async () => {
+  const { kms, copy, activate } = await leaked();
+  const reflect = async (session: SessionClient) => {
+    const nonce = (await session.call('GetSessionChallenge')).bytes('nonce');
+    const attestation = (await session.call('GetSessionEvidence', { nonce })).bytes('attestation');
+    return (await session.call('BindSession', { attestation })).json;
+  };
+  const early = await connect(kms.port, copy);
+  expect(await reflect(early)).toMatchObject({ error: expect.stringContaining('shows the TLS key of this KMS') });
+  await activate();
+  for (const session of [early, await connect(kms.port, copy)]) {
+    expect(await reflect(session)).toHaveProperty('error');
+    expect((await session.call('GetKmsKey')).json).toMatchObject(NOT_BOUND);
+  }
+});
+
+it("the copied TLS key gets no later key or certificate of the KMS's own application", async () => {
+  const { kms, copy, next, activate } = await leaked();
+  const evidence = evidenceInCertificate(new X509Certificate(copy.cert).raw, null)?.evidence;
+  const config = { organization: null, subject: 'a.example', subjectAltNames: [], notBefore: null, notAfter: null };
+  const usage = { serverAuth: true, clientAuth: true, withAttestation: false, withAppInfo: false };
+  const { attestation } = evidence as { attestation: Uint8Array };
+  const csr = signCsr(p256KeyFromPem(copy.key), { ...config, ...usage }, attestation);
+  const session = await connect(kms.port, copy);
+  const calls = [
+    ['GetAppKey', { api_version: 1 }],
+    ['GetKey', { name: 'a' }],
+    ['SignCert', { api_version: 2, ...csr }],
+  ] as const;
+  for (const [method, message] of calls) expect((await session.call(method, message)).status, method).toBe(200);
+  await activate();
+  for (const [method, message] of calls) expect((await session.call(method, message)).json).toMatchObject(NOT_BOUND);
+  expect((await session.call('GetKey', { name: 'a', root_epoch: 0 })).status).toBe(200);
+  expect(await pinnedClient(kms.port, APP, next).getKey('a')).toMatchObject({ rootEpoch: 1 });
+});
+
+it('a later root certifies only keys that are not stored, and another one at each start', async () => {
+  const { kms, copy, next, activate } = await leaked();
+  const stored = spkiOf(new X509Certificate(copy.cert));
+  const early = await connect(kms.port);
+  expect(spkiOf(shownBy(early))).toBe(stored);
+  await activate();
+
+  const nonce = new Uint8Array(32);
+  const proof = decodeAttestation((await early.call('GetSessionEvidence', { nonce })).bytes('attestation'));
+  const reportData = sessionReportData({ exporter: early.exporter, spki: Buffer.from(stored, 'hex'), nonce });
+  expect(hex(proof.stack.reportData), 'an open connection keeps its key').toBe(hex(reportData));
+
+  const activated = shownBy(await connect(kms.port));
+  const restarted = shownBy(await connect(await serving(await restart(kms))));
+  expect(new Set([stored, spkiOf(activated), spkiOf(restarted)]).size).toBe(3);
+  const kept = copyOf(kms);
+  expect([kept.key, attestationIn(kept.cert)]).toEqual([copy.key, attestationIn(copy.cert)]);
+  const root = createPublicKey({ key: Buffer.from(next.ca_pubkey, 'hex'), format: 'der', type: 'spki' });
+  expect([activated, restarted, new X509Certificate(kept.cert)].map((leaf) => leaf.verify(root))).toEqual([
+    true,
+    true,
+    false,
+  ]);
+  const keyFiles = readdirSync(kms.workspace.keys, { recursive: true, encoding: 'utf8' }).filter((name) =>
+    /(ca|rpc)\.key$/.test(name),
+  );
+  for (const name of keyFiles)
+    expect(hex(p256KeyFromPem(readFileSync(join(kms.workspace.keys, name), 'utf8')).spki)).not.toBe(spkiOf(restarted));
+});
+
+it('a renewed certificate of a later root fits the key in memory', async () => {
+  const { kms, activate } = await leaked();
+  await activate();
+  await kms.app.stop(500);
+  let now = NOW;
+  const app = createKmsApp(configOf(kms.workspace), { clock: () => now });
+  stops.push(() => app.stop(500));
+  await app.start();
+  const port = await serving(app);
+  const first = shownBy(await connect(port));
+  now += 86_401;
+  await expect
+    .poll(async () => shownBy(await connect(port)).validTo, { timeout: 20_000, interval: 300 })
+    .not.toBe(first.validTo);
+  const stored = new X509Certificate(copyOf(kms).cert);
+  expect(Date.parse(stored.validTo), 'the stored one tells the time too').toBeGreaterThan(Date.parse(first.validTo));
+});
+
+it('a joining KMS that requires bound sessions gives its token to no server with a copied TLS key', async () => {
+  const copy = copyOf(
+    await startSource({ admin: { enabled: true, port: await sparePort(), tls: {}, auth_token: 't' } }),
+  );
+  const replica = await start({ require_session_binding: true });
+  for (const [status, body, reason] of [
+    [401, '', 'wants the admin token before it has proved the session'],
+    [400, '{"error":"Service not found"}', 'Service not found'],
+    [200, '{"attestation":"00"}', 'not at the other end'],
+  ] as const) {
+    const { port, tokens } = await impostor(copy, status, body);
+    const request = { source_url: `https://localhost:${port}`, source_token: 't', domain: 'localhost' };
+    expect((await post(replica.port, 'Onboard', request)).body['error']).toContain(reason);
+    expect(tokens).toEqual([undefined]);
+  }
+});

@@ -1,0 +1,88 @@
+import { existsSync } from 'node:fs';
+import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
+import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { testApp } from '../../support/development-kms.js';
+import { Replica } from '../../support/kms/replica.js';
+import { stopAll } from '../../support/kms/replicas.js';
+import { PolicyService } from '../../support/policy-service.js';
+
+const APP = testApp('compared');
+const RECORD = ['keys', 'served-epochs.json'];
+const containing = (text: string): unknown => expect.stringContaining(text);
+
+afterEach(stopAll);
+
+/** Two replicas of one policy service, which names app epoch 1. The second has the first as its peer. */
+async function underOneService() {
+  const first = await Replica.bootstrap([APP]);
+  const [second, service] = [await first.join(), new PolicyService()];
+  Object.assign(service, { rootEpochHash: (await first.newest()).chain_hash, appEpoch: 1 });
+  first.core = { auth_api: { type: 'webhook', webhook: { url: await service.start() } } };
+  onTestFinished(() => service.stop());
+  await first.start();
+  second.core = { ...first.core, audit: { peers: [first.url] } };
+  await second.start();
+  return { first, second, service };
+}
+
+it('with a policy service, a replica refuses an app epoch that its peer has left, until the rollback there', async () => {
+  const { first, second, service } = await underOneService();
+  await first.key(APP);
+  service.appEpoch = 0;
+  const listed = () => first.epochs().then(({ problems }) => problems);
+  await expect.poll(listed, { timeout: 30_000 }).toEqual([containing('went back from app epoch 1 to 0')]);
+  await expect(second.key(APP)).rejects.toThrow('app epoch 1, which another replica has served');
+  await rollBackEpoch(first.call, { appId: hex(APP.appId), appEpoch: 0 });
+  await expect
+    .poll(() => second.key(APP).catch(String), { timeout: 30_000, interval: 500 })
+    .toMatchObject({ appEpoch: 0 });
+}, 120_000);
+
+it('with a policy service, a replica has its peer record an app epoch that it serves', async () => {
+  const { first: b, second: a, service } = await underOneService();
+  expect(await a.key(APP)).toMatchObject({ appEpoch: 1 });
+  await expect.poll(() => existsSync(b.path(...RECORD)), { timeout: 30_000 }).toBe(true);
+  service.appEpoch = 0;
+  await expect(b.key(APP)).rejects.toThrow('went back from app epoch 1 to 0');
+}, 120_000);
+
+it('a replica that was down during a rotation and its undoing says that its peer is ahead', async () => {
+  const a = await Replica.bootstrap([APP]);
+  const [yesterday, b] = [a.policy, await a.join()];
+  await b.stop();
+  await a.rotate();
+  a.policy = yesterday;
+  await expect(a.key(APP)).rejects.toThrow();
+  await b.start();
+  expect((await b.epochs()).problems).toEqual([containing('serves root epoch 1, and this KMS epoch 0')]);
+}, 120_000);
+
+it('a replica goes on refusing when the peer that is ahead gives no answer', async () => {
+  const { first, second, service } = await underOneService();
+  await first.key(APP);
+  service.appEpoch = 0;
+  await expect(second.key(APP)).rejects.toThrow('another replica has served');
+  await first.stop();
+  const real = performance.now.bind(performance);
+  vi.spyOn(performance, 'now').mockImplementation(() => real() + 10_000);
+  await expect(second.key(APP)).rejects.toThrow('another replica has served');
+}, 120_000);
+
+it('an application that a policy service has dropped is no problem, and stays on record', async () => {
+  const { first, service } = await underOneService();
+  await first.key(APP);
+  service.knowsApps = false;
+  expect((await first.epochs()).problems).toEqual([]);
+  Object.assign(service, { knowsApps: true, appEpoch: 0 });
+  await expect(first.key(APP)).rejects.toThrow('went back from app epoch 1 to 0');
+}, 120_000);
+
+it('replicas agree about an application that their policy has dropped', async () => {
+  const a = await Replica.bootstrap([APP]);
+  const b = await a.join();
+  for (const replica of [a, b]) replica.setAppEpoch(APP, 1);
+  for (const replica of [a, b]) await replica.key(APP);
+  a.policy = b.policy = JSON.stringify({ ...JSON.parse(a.policy), apps: {} });
+  expect((await b.epochs()).problems).toEqual([]);
+}, 120_000);

@@ -1,0 +1,223 @@
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { parse } from 'smol-toml';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
+import { createKmsApp } from '../../src/app/kms/kms.js';
+import { SHARED_ENCLAVE_DEVICE_ID } from '../../src/attestation/evidence/legacy-device-id.js';
+import { checkConfig } from '../../src/cli/config/check.js';
+import { checkKms } from '../../src/cli/kms/check/command.js';
+import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import { mergeDocuments } from '../../src/lib/config/merge.js';
+import { AGENT_WEAKNESSES, agentWeaknesses } from '../../src/guest-agent/config/weaknesses.js';
+import { assertKmsProfile, KMS_WEAKNESSES, kmsWeaknesses } from '../../src/kms/config/weaknesses.js';
+import { weaknessLine } from '../../src/daemon/config/weakness.js';
+import { SILENT } from '../../src/lib/log/log.js';
+import { createAgentDirectory } from '../support/agent-directory.js';
+import { dstack } from '../support/bin/run-dstack.js';
+import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
+import { blocksOf } from '../support/page.js';
+import { portOf } from '../support/recorded-kms.js';
+
+const idsOf = (weaknesses: readonly { id: string }[]): string[] => weaknesses.map(({ id }) => id);
+
+function fileOf(content: unknown): string {
+  const path = join(createWorkspace().directory, 'file.json');
+  writeFileSync(path, JSON.stringify(content));
+  return path;
+}
+
+describe('a KMS', () => {
+  const SOUND = {
+    require_session_binding: true,
+    expected_root: '02'.repeat(33),
+    onboard: { enabled: false },
+    handover: 'window',
+    reserved_names: ['kms-2.example.com'],
+    audit: { peers: ['https://kms-2.example.com'] },
+    attestation: { collateral_cache_dir: '/var/cache/kms' },
+    auth_api: { webhook: { url: 'https://policy.example.com' } },
+  };
+  const minimum = { sev_snp_tcb_requirements_file: fileOf([]) };
+  const snp = { profile: 'strict', sev_snp_key_release: true, attestation: minimum };
+  const admin = { enabled: true, auth_token: 'a'.repeat(20) };
+  const chain = { rpc_urls: ['https://a.example'], kms_contract: 'ab'.repeat(20), chain_id: 1 };
+  const CAUSES: Record<string, object> = {
+    'no-session-binding': { require_session_binding: false },
+    'unpinned-root': { expected_root: null },
+    'open-onboard': { onboard: { enabled: true } },
+    'open-handover': { handover: 'policy' },
+    'no-self-authorization': { enforce_self_authorization: false },
+    'unattested-certificate': { attest_rpc_cert: false },
+    'unverified-images': { image: { verify: false } },
+    'unchecked-acpi-tables': { image: { insecure_allow_any_acpi_tables: ['ab'.repeat(32)] } },
+    'any-tcb-status': { appraisal: { accepted_tcb_statuses: 'any' } },
+    'any-advisory': { appraisal: { accepted_advisory_ids: 'any' } },
+    'shared-enclave-device': { appraisal: { measurements: { device_id: [SHARED_ENCLAVE_DEVICE_ID] } } },
+    'simulated-evidence': { attestation: { insecure_allow_external_trust_anchors: true } },
+    'snp-no-minimum': { ...snp, attestation: {} },
+    'snp-minimum-void': { ...snp, appraisal: { accepted_tcb_statuses: ['UpToDate', 'OutOfDate'] } },
+    'snp-minimum-lowerable': { ...snp, accept: ['snp-minimum-lowerable'] },
+    'snp-revocation-optional': { ...snp, accept: ['snp-revocation-optional'] },
+    'nitro-tpm': { aws_nitro_tpm_key_release: true },
+    'development-policy': { auth_api: { type: 'dev' } },
+    'plain-http-policy': { auth_api: { webhook: { url: 'http://auth-api:8000' } } },
+    'single-chain-endpoint': { auth_api: { type: 'chain', chain } },
+    'open-admin': { admin: { enabled: true, insecure_no_auth: true } },
+    'plain-http-admin': { admin: { ...admin, address: '0.0.0.0' } },
+    'short-admin-token': { admin: { ...admin, auth_token: 'a' } },
+    'second-admin-token': { admin: { ...admin, auth_token_hash: 'ab'.repeat(32) } },
+    'any-proxy': { admin: { ...admin, proxy_protocol: true, trusted_proxies: ['10.0.0.0/8', '0.0.0.0/1'] } },
+    'unreserved-names': { reserved_names: [] },
+    'unwatched-audit-log': { audit: { peers: [] } },
+    'unsynced-audit-log': { audit: { directory: '' } },
+    'no-collateral-cache': { attestation: { collateral_cache_dir: null } },
+    'separate-tls-key': { keyring_dir: '/var/lib/roots' },
+  };
+  const kms = (core: object) => parseKmsConfig({ core: mergeDocuments(SOUND, { ...core }) }, 'test');
+
+  it.each([{}, snp, { admin }, { onboard: { enabled: true, address: '127.0.0.1' } }])('has none with %j', (core) => {
+    expect(kmsWeaknesses(kms(core))).toEqual([]);
+  });
+
+  it.each(Object.keys(KMS_WEAKNESSES))('has %s for its cause alone, and under the profile must accept it', (id) => {
+    const cause = CAUSES[id] ?? {};
+    expect(idsOf(kmsWeaknesses(kms(cause)))).toEqual([id]);
+    assertKmsProfile(kms({ ...cause, profile: 'default' }));
+    assertKmsProfile(kms({ ...cause, profile: 'strict', accept: [id] }));
+    const refusal = expect(() => assertKmsProfile(kms({ ...cause, profile: 'strict' })));
+    // The profile itself removes those that the cause has to accept.
+    if ('accept' in cause) refusal.not.toThrow();
+    else refusal.toThrow(`weakness ${id}: `);
+  });
+
+  it.each([
+    ['::ffff:0:0/96', true],
+    ['::/64', true],
+    ['::ffff:128.0.0.0/97', true],
+    ['::ffff:10.0.0.0/104', false],
+    ['fd00::/8', false],
+  ])('with the proxies %s trusts everybody: %s', (range, isWeak) => {
+    const config = kms({ admin: { ...admin, proxy_protocol: true, trusted_proxies: [range] } });
+    expect(idsOf(kmsWeaknesses(config))).toEqual(isWeak ? ['any-proxy'] : []);
+  });
+
+  it('does not start under the profile when its default audit directory cannot be written', async () => {
+    const workspace = createWorkspace();
+    const core = { profile: 'strict', accept: idsOf(kmsWeaknesses(configOf(workspace))), cert_dir: fileOf({}) };
+    await expect(createKmsApp(configOf(workspace, core)).start()).rejects.toThrow('weakness unsynced-audit-log');
+    const { json } = await checkKms(fileOf({ core: { ...workspace.core, ...core } }), {});
+    expect(json).toMatchObject({
+      weaknesses: expect.arrayContaining([expect.objectContaining({ id: 'unsynced-audit-log' })]),
+    });
+  });
+
+  it('refuses a misspelt id, with any profile', () => {
+    expect(() => assertKmsProfile(kms({ accept: ['open_admin'] }))).toThrow(/core.accept.0: .*did you mean open-admin/);
+  });
+
+  it('shows one list in its log, both checks, its status and its metrics, and starts only if all are accepted', async () => {
+    const made = createWorkspace();
+    const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
+    const workspace = { ...made, core: { ...made.core, onboard, auth_api: { type: 'dev' } } };
+    const found = kmsWeaknesses(configOf(workspace));
+    const [first = '', ...others] = idsOf(found);
+    const strict = (accept: string[]) => ({ profile: 'strict', accept });
+    const file = (more: object): string => fileOf({ core: { ...workspace.core, ...more } });
+    await expect(createKmsApp(configOf(workspace, strict(others))).start()).rejects.toThrow(`weakness ${first}: `);
+    await expect(checkConfig('kms', file(strict(others)), {})).rejects.toThrow(`weakness ${first}: `);
+    const refused = await checkKms(file(strict(others)), {});
+    expect([refused.status, refused.text[0]]).toEqual([
+      1,
+      expect.stringMatching(/failed .*list its id in core.accept$/),
+    ]);
+    for (const { text, warnings = text, json } of [
+      await checkConfig('kms', file({}), {}),
+      await checkKms(file({}), {}),
+    ]) {
+      expect(json).toMatchObject({ weaknesses: found });
+      expect(warnings).toEqual(expect.arrayContaining(found.map(weaknessLine)));
+    }
+
+    const lines = found.map((weakness) => weaknessLine({ ...weakness, accepted: true }));
+    const logged: string[] = [];
+    const log = { ...SILENT, info: (_: object, line: string) => void logged.push(line) };
+    const app = createKmsApp(configOf(workspace, strict(idsOf(found))), { clock, log });
+    onTestFinished(() => app.stop(0));
+    await app.start();
+    expect(logged).toEqual(expect.arrayContaining(lines));
+    const { stdout } = await dstack(['kms', 'status', '--config', file({})]);
+    expect(String(stdout).split('\n')).toEqual(expect.arrayContaining(lines));
+    const client = await attestedClient(portOf(app), machineOf(testApp('any')));
+    onTestFinished(() => client.close());
+    const metrics = String((await client.get('/metrics')).body);
+    expect(metrics.match(/(?<=^dstack_weakness\{id=").*(?=",accepted="true"\} 1$)/gm)).toEqual(idsOf(found));
+  }, 60_000);
+});
+
+describe('an agent', () => {
+  const pinned = { keyProvider: 'kms', keyProviderId: Uint8Array.of(1) };
+  const ids = (settings: object, compose: typeof pinned | null = pinned): string[] => {
+    const sound = { default: { core: { provisioning: { bind_session: true } } } };
+    return idsOf(agentWeaknesses(parseAgentConfig(mergeDocuments(sound, { ...settings }), 'test'), compose));
+  };
+  const provisioning = (keys: object) => ({ default: { core: { provisioning: keys } } });
+
+  it('has each for its cause alone', () => {
+    const unpinned = { ...pinned, keyProviderId: new Uint8Array() };
+    expect([
+      ids(provisioning({ bind_session: false })),
+      ids({}, unpinned),
+      ids(provisioning({ insecure_allow_unattested_kms: true })),
+      ids({ default: { core: { insecure_allow_external_trust_anchors: true } } }),
+      ids({ external: { proxy_protocol: true, trusted_proxies: ['::/0'] } }),
+      ids({ internal: { address: '0.0.0.0', port: 8091 } }),
+    ]).toEqual(Object.keys(AGENT_WEAKNESSES).map((id) => [id]));
+    expect(ids(provisioning({ insecure_allow_unpinned_kms: true }), null)).toEqual(['unpinned-kms']);
+    expect(ids(provisioning({ key_provider_id: 'ab' }), unpinned)).toEqual([]);
+    expect(ids(provisioning({ bind_session: false }), { ...unpinned, keyProvider: 'local' })).toEqual([]);
+  });
+
+  it('starts under the profile only if all are accepted', async () => {
+    const made = createAgentDirectory();
+    onTestFinished(() => made.remove());
+    const start = (accepted: string[]) => {
+      const config = made.config();
+      const app = createGuestAgentApp({ ...config, core: { ...config.core, profile: { isStrict: true, accepted } } });
+      onTestFinished(() => app.stop(0));
+      return app.start();
+    };
+    await expect(start([])).rejects.toThrow(/default.core.accept\n {2}weakness simulated-evidence/);
+    expect((await start(['simulated-evidence'])).internal).not.toBeNull();
+  });
+});
+
+it('every KMS of the guides is strict, and accepts only the weaknesses that it has', () => {
+  const files = readdirSync('docs/guides')
+    .flatMap((page) => blocksOf(`docs/guides/${page}`))
+    .filter(({ mark }) => /^kms.*\.toml$/.test(mark));
+  expect(files.length).toBeGreaterThan(0);
+  for (const { mark, text } of files) {
+    // The holders' keys are placeholders.
+    const [settings] = text.replace('<root public key>', `02${'11'.repeat(32)}`).split('[core.backup]');
+    const kms = parseKmsConfig(parse(settings as string), mark);
+    expect(kms.profile, text).toEqual({ isStrict: true, accepted: idsOf(kmsWeaknesses(kms)) });
+  }
+});
+
+it('the agent of the OS image guide has no weakness if its compose file pins the KMS', () => {
+  const { text = '' } = blocksOf('docs/guides/os-image.md').find(({ language }) => language === 'toml') ?? {};
+  const config = parseAgentConfig(parse(text), 'dstack.toml');
+  const found = (pin: number): string[] =>
+    idsOf(agentWeaknesses(config, { keyProvider: 'kms', keyProviderId: new Uint8Array(pin) }));
+  expect([config.core.profile.isStrict, found(91), found(0)]).toEqual([true, [], ['unpinned-kms']]);
+});
+
+it('the reference has every weakness, in its own words', () => {
+  const page = readFileSync('docs/reference/weaknesses.md', 'utf8').replaceAll('`', '');
+  const rows = [KMS_WEAKNESSES, AGENT_WEAKNESSES]
+    .flatMap((catalogue) => Object.entries<{ says: string; remedy: string }>(catalogue))
+    .map(([id, { says, remedy }]) => `| ${id} | ${says} | ${remedy} |`.replaceAll('`', ''));
+  expect(page.match(/^\| (?!id ).*/gm)).toEqual(rows);
+});

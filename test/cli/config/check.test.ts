@@ -1,0 +1,108 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
+import { checkConfig, type ServiceName } from '../../../src/cli/config/check.js';
+import { loadConfigFile } from '../../../src/lib/config/load-file.js';
+import { type AgentDirectory, createAgentDirectory, type DirectoryOptions } from '../../support/agent-directory.js';
+import { dstack } from '../../support/bin/run-dstack.js';
+
+function directory(options?: DirectoryOptions): AgentDirectory {
+  const made = createAgentDirectory(options);
+  onTestFinished(() => made.remove());
+  return made;
+}
+
+function file(name: string, content: string | Buffer): string {
+  const path = join(directory().path, name);
+  writeFileSync(path, content);
+  return path;
+}
+
+const check = (service: ServiceName, path: string): Promise<string> =>
+  checkConfig(service, path, {}).then(({ text }) => text.join('\n'), String);
+
+describe('config check', () => {
+  it.each<[ServiceName, string, string | RegExp]>([
+    ['kms', '[core]\n[core]', 'line 2, column 2: [core] is there twice'],
+    ['kms', '[core]\rpersist = true', 'not CR alone'],
+    ['kms', 'core.site_name = “a”', 'typographic quotes'],
+    ['kms', '[core.auth_api]\ncore.persist = true', 'belongs to the last [table]'],
+    ['kms', 'rpc.address = "127.0.0.1:8000"', 'the port belongs in rpc.port'],
+    ['kms', 'listeners.guest.address = "a:1"', 'the port belongs in listeners.guest.port'],
+    ['kms', 'core.auth_api.file.path = "p.json"', 'no effect without type = "file"'],
+    ['kms', 'core.auth_api.type = "dev"', 'would give keys to every real machine'],
+    ['kms', 'core.appraisal.accepted_tcb_statuses = ["uptodate"]', 'must be one of UpToDate, '],
+    ['kms', 'core.appraisal.accepted_tcb_statuses = "UpToDate"', 'must be "any" or a list'],
+    ['kms', 'core.attestation.urls.pccs = "pccs.example"', 'http or https URL'],
+    ['kms', 'core.attestation.collateral_file = "~/none.json"', 'cannot read /'],
+    ['kms', 'core.evidence.agent_address = "/run/a.sock"', 'unix:<path>'],
+    ['kms', 'core.onboard.auto_bootstrap_domain = "https://kms"', 'the name alone'],
+    ['kms', 'core.admin = { enabled = true, auth_token = "t", port = 8000 }', 'a port of its own'],
+    ['agent', 'default.log_level = "normal"', /^OK.*\nnot checked: the compose file/],
+    ['agent', 'default.log_level = "loud"', 'must be one of trace, '],
+    ['agent', `default.core.provisioning.app_id = "0x${'aB'.repeat(20)}"`, /^OK/],
+    ['agent', 'default.core.accepted_tcb_statuses = ["uptodate"]', 'did you mean UpToDate'],
+    ['agent', 'default.core.simulator = { enabled = false, quote_file = "q", event_log_file = "e" }', /^OK/],
+    ['agent', 'default.core.simulator = { enabled = true, quote_file = "q" }', 'simulator.attestation_file'],
+  ])('%s %j says %s', async (service, toml, expected) =>
+    expect(await check(service, file('a.toml', toml))).toMatch(expected),
+  );
+
+  it('reads text as Windows saves it, and refuses what it would garble', async () => {
+    expect(await check('kms', file('KMS.TOML', Buffer.from('\ufeff[core]\r\n', 'utf16le')))).toMatch(/^OK/);
+    expect(() => loadConfigFile(file('a.toml', Buffer.from('\na = "ü"', 'latin1')))).toThrow('not UTF-8, line 2');
+    expect(() => loadConfigFile(file('a.json', '{"a":1,"a":2}'))).toThrow('a is there twice');
+  });
+
+  it.each([
+    ['a.toml', '# Zürich\nrpc.port = 1', 'not UTF-8, line 1'],
+    ['a.json', '{"rpc":{"port":1 , "port":1}}', 'rpc.port is there twice'],
+  ])('fails for a harmless mistake in %s, which the service still reads', async (name, text, mistake) => {
+    const path = file(name, Buffer.from(text, 'latin1'));
+    expect(loadConfigFile(path)).toEqual({ rpc: { port: 1 } });
+    expect(await check('kms', path)).toContain(mistake);
+  });
+});
+
+describe('an agent that does not start fails the check', () => {
+  async function expectBothRefuse(
+    made: AgentDirectory,
+    change: Record<string, unknown>,
+    reason: string,
+  ): Promise<void> {
+    expect(await check('agent', made.configFile(change))).toContain(reason);
+    await expect(createGuestAgentApp(made.config(change)).start()).rejects.toBeInstanceOf(Error);
+  }
+
+  it.each<[string, DirectoryOptions, Record<string, unknown>]>([
+    ['no KMS is pinned', { withKeys: false, compose: { key_provider: 'kms' } }, {}],
+    ['kms_urls: needed', { withKeys: false, compose: { key_provider: 'kms', key_provider_id: 'ab' } }, {}],
+    ['keys.json does not exist', { withKeys: false }, {}],
+    ['internal.port: needed', {}, { internal: { address: '127.0.0.1' } }],
+    ['at most 65535', {}, { internal: { address: '127.0.0.1', port: 70_000 } }],
+  ])('%s', (reason, options, change) => expectBothRefuse(directory(options), change, reason));
+
+  it.each([
+    ['name is there twice', '{"name":"other",'],
+    ['byte order mark', '\ufeff{'],
+    ['line 1, column 8: trailing comma', '{"a":[1,],'],
+  ])('compose file: %s', (reason, start) => {
+    const made = directory();
+    const path = join(made.path, 'app-compose.json');
+    writeFileSync(path, start + readFileSync(path, 'utf8').slice(1));
+    return expectBothRefuse(made, {}, reason);
+  });
+});
+
+it('an agent that passes the check starts, and `key get` gives hex but no key without a name', async () => {
+  const made = directory();
+  expect(await check('agent', made.configFile())).toMatch(/^OK[^\n]*$/);
+  const app = createGuestAgentApp(made.config());
+  onTestFinished(() => app.stop(0));
+  await app.start();
+  const get = (...args: string[]) => dstack(['key', 'get', '--endpoint', made.dstackSock, ...args]);
+  expect(String((await get('a', '--hex')).stdout)).toBe(`${(await get('a')).stdout.toString('hex')}\n`);
+  expect(await get('')).toMatchObject({ status: 2, stdout: Buffer.of() });
+  expect((await get('', '--allow-empty-name')).stdout).toHaveLength(32);
+});

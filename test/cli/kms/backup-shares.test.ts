@@ -1,0 +1,82 @@
+import { randomBytes } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { expect, it, onTestFinished } from 'vitest';
+import type { CommandIo } from '../../../src/cli/command-io.js';
+import { restoreKms, type RestoreOptions } from '../../../src/cli/kms/backup/restore.js';
+import { verifyBackupFile } from '../../../src/cli/kms/backup/verify.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
+import { sealBackup } from '../../../src/kms/backup/seal.js';
+import { signBackup } from '../../../src/kms/backup/signatures.js';
+import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
+import { startFakeServer } from '../../support/http-fake.js';
+
+const vector = (name: string): string => readFileSync(new URL(`../../vectors/backup/${name}`, import.meta.url), 'utf8');
+const released = readBackup(vector('version-1.json'));
+const newRoot = () => generateRootKeys(randomBytes, 1_800_000_000);
+const [retired, current, drill] = [newRoot(), newRoot(), newRoot()];
+const seal = (...roots: (typeof drill)[]): Promise<Backup> =>
+  sealBackup({ tmpCaKey: drill.tmpCaKey, roots }, released, { random: randomBytes, now: 0 });
+const production = await seal(retired, current);
+
+/** What a holder's commands say about a file. */
+async function asHolder(file: Backup, expectedRoot: string | null = file.roots[0]?.k256Pubkey ?? '') {
+  const kms = await startFakeServer();
+  onTestFinished(kms.close);
+  kms.respond = (_, response) => void response.writeHead(400).end('{"error":"not now"}');
+  const warnings: string[] = [];
+  const io: CommandIo = {
+    readFile: async (path) => Buffer.from(path === 'key' ? vector('identities.txt') : writeBackup(file)),
+    now: () => 0,
+    out() {},
+    err: (line) => void warnings.push(line),
+  };
+  const options: RestoreOptions = {
+    backup: 'file',
+    identity: 'key',
+    ...(expectedRoot === null ? {} : { expectedRoot }),
+    measurement: '',
+    acceptTcbStatus: [],
+    acceptAdvisory: [],
+    root: [],
+    pccs: [kms.url],
+    certificateHost: [],
+    amdKds: kms.url,
+  };
+  const restore = await restoreKms(kms.url, options, io).catch(String);
+  const verify =
+    expectedRoot === null
+      ? null
+      : await verifyBackupFile('file', { expectedRoot, identity: 'key' }, io).then(({ text }) => text[0], String);
+  return { verify, restore, asked: kms.asked.length, warnings };
+}
+
+it.each([
+  ["a drill's file", drill, 2, production],
+  ["a drill's file of format 1", drill, 1, production],
+  ['a file that only a retired root has signed', retired, 2, production],
+  ['a file of format 2, from one of format 1', drill, 2, released],
+] as const)('a share is refused when it was copied into %s', async (_, root, version, { holders }) => {
+  const copied = expect.stringContaining('copied into this file from another backup');
+  const forged = signBackup({ ...(await seal(root)), version, holders }, [root.k256]);
+  expect(await asHolder(forged)).toMatchObject({ verify: copied, restore: copied, asked: 0 });
+});
+
+it('restore turns to a KMS only for the expected root, and names the root when none is expected', async () => {
+  const root = hex(current.k256.publicKey);
+  expect(await asHolder(production, root)).toMatchObject({ asked: 1, warnings: [] });
+  expect(await asHolder(production, hex(drill.k256.publicKey))).toMatchObject({
+    restore: expect.stringContaining(`is of root ${root}`),
+    asked: 0,
+  });
+  expect(await asHolder(production, null)).toMatchObject({ asked: 1, warnings: [expect.stringContaining(root)] });
+});
+
+it('format 1 opens with a warning', async () => {
+  const warning = expect.stringContaining('has format 1');
+  expect(await asHolder(released)).toMatchObject({
+    verify: expect.stringContaining('Your key opens'),
+    asked: 1,
+    warnings: [warning, warning],
+  });
+});

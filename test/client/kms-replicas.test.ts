@@ -1,0 +1,75 @@
+import { expect, it } from 'vitest';
+import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
+import { KmsReplicas } from '../../src/client/kms-replicas.js';
+
+const away = new KmsClientError('KMS_UNREACHABLE', 'away');
+const refused = (kmsCode: string | null): KmsClientError => new KmsClientError('KMS_REFUSED', 'no', { kmsCode });
+
+/** Replicas that answer with their name, or fail as `failures` says, and a list of those that were asked. */
+function replicas(failures: Record<string, Error>): { readonly asked: string[]; readonly ask: () => Promise<string> } {
+  const asked: string[] = [];
+  const all = new KmsReplicas(['a', 'b', 'c'].map((url) => ({ url, client: url })));
+  const call = async (name: string): Promise<string> => {
+    asked.push(name);
+    if (failures[name] !== undefined) throw failures[name];
+    return name;
+  };
+  return { asked, ask: () => all.ask(call) };
+}
+
+it('asks each in turn, and the one that answered last first', async () => {
+  const failures: Record<string, Error> = { a: away };
+  const { asked, ask } = replicas(failures);
+  expect([await ask(), await ask()]).toEqual(['b', 'b']);
+  failures['b'] = refused('INTERNAL_ERROR');
+  failures['c'] = refused(null);
+  delete failures['a'];
+  expect(await ask()).toBe('a');
+  expect(asked.join('')).toBe('abbbca');
+});
+
+it('asks the next one after a refusal: its policy may be newer', async () => {
+  for (const code of ['UNAUTHORIZED', 'MEASUREMENT_NOT_FOUND', 'KEY_NOT_FOUND'])
+    expect(await replicas({ a: refused(code) }).ask(), code).toBe('b');
+  const everywhere = { a: refused('MEASUREMENT_NOT_FOUND'), b: refused('UNAUTHORIZED'), c: away };
+  await expect(replicas(everywhere).ask()).rejects.toMatchObject({ kmsCode: 'MEASUREMENT_NOT_FOUND' });
+});
+
+it('asks nobody else when the request is malformed', async () => {
+  const { asked, ask } = replicas({ a: refused('INVALID_ARGUMENT') });
+  await expect(ask()).rejects.toMatchObject({ kmsCode: 'INVALID_ARGUMENT' });
+  expect(asked).toEqual(['a']);
+});
+
+it('retries transient failures, and less often until an outage of all has ended', async () => {
+  const failures: Record<string, Error> = { a: away, b: refused('INTERNAL_ERROR'), c: refused('NOT_READY') };
+  const { asked, ask } = replicas(failures);
+  const attempts = (): Promise<number> =>
+    ask()
+      .catch(() => null)
+      .then(() => asked.splice(0).length);
+  expect([await attempts(), await attempts()]).toEqual([30, 6]);
+  delete failures['a'];
+  expect(await attempts()).toBe(1);
+  failures['a'] = away;
+  expect(await attempts()).toBe(30);
+});
+
+it.each([
+  refused('MEASUREMENT_NOT_FOUND'),
+  refused('RESOURCE_EXHAUSTED'),
+  new KmsClientError('KMS_NOT_TRUSTED', 'another root'),
+  new KmsClientError('KMS_UNREACHABLE', 'late', { cause: new DOMException('', 'TimeoutError') }),
+])('does not retry after $code $kmsCode', async (error) => {
+  const { asked, ask } = replicas({ a: away, b: error, c: away });
+  await expect(ask()).rejects.toThrow(KmsClientError);
+  expect(asked.join('')).toBe('abc');
+});
+
+it('says what a KMS refused rather than that others are away', async () => {
+  await expect(replicas({ a: away, b: refused(null), c: away }).ask()).rejects.toMatchObject({ code: 'KMS_REFUSED' });
+  await expect(replicas({ a: away, b: away, c: away }).ask()).rejects.toMatchObject({
+    code: 'KMS_UNREACHABLE',
+    message: 'no KMS answered: a: away; b: away; c: away',
+  });
+});

@@ -1,0 +1,86 @@
+import { create, type DescService } from '@bufbuild/protobuf';
+import { describe, expect, it } from 'vitest';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
+import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.js';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+import { Tappd } from '../../../gen/dstack/guestagent/v1/tappd_pb.js';
+import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
+import { noGpus } from '../../../src/attester/gpu/no-gpus.js';
+import { createKeyDeriver } from '../../../src/guest-agent/derive-key.js';
+import { createDomainKeyDeriver } from '../../../src/guest-agent/domain-key.js';
+import { createMeasuredLog } from '../../../src/guest-agent/measured-log.js';
+import { createQuoter } from '../../../src/guest-agent/quote.js';
+import { createAppSigner } from '../../../src/guest-agent/sign.js';
+import { createTaggedQuoter } from '../../../src/guest-agent/tagged-quote.js';
+import { guestAgentService } from '../../../src/guest-agent/handlers/guest-agent.js';
+import { guestV1Service } from '../../../src/guest-agent/handlers/guest-v1.js';
+import type { Served } from '../../../src/http/rpcs.js';
+import { tappdService } from '../../../src/guest-agent/handlers/tappd.js';
+import { workerService } from '../../../src/guest-agent/handlers/worker.js';
+import { workerV1Service } from '../../../src/guest-agent/handlers/worker-v1.js';
+import type { CallContext } from '../../../src/http/method.js';
+import { CallScheduler } from '../../../src/lib/async/call-scheduler.js';
+import { fixtureEvidence, fixtureKeys } from '../../support/agent-fixture.js';
+
+const evidence = fixtureEvidence();
+const keys = createKeyDeriver(fixtureKeys());
+const quoter = createQuoter({ evidence, vmConfig: '', simulatorForm: true });
+const build = { version: '1.2.3', rev: 'unknown' };
+const unused = (): never => {
+  throw new Error('not called by composing');
+};
+const tlsKeys = { fresh: unused, derived: unused };
+const getInfo = unused;
+const turns = new CallScheduler();
+
+const agent = {
+  evidence,
+  keys,
+  sealing: { keys: fixtureKeys(), keysOfEpochs: unused, compose: { allowedEnvs: [] } },
+  tlsKeys,
+  quoter,
+  log: createMeasuredLog(evidence),
+  signer: createAppSigner(keys),
+  getInfo,
+  gpus: noGpus('this is a test'),
+  metrics: { text: () => '' },
+  build,
+  turns,
+};
+
+describe('the services of the agent', () => {
+  it.each<[DescService, Served, readonly string[]]>([
+    [GuestAgent, guestAgentService(agent), ['plain/GetQuote', 'plain/GetAttestation', 'plain/metrics']],
+    [DstackGuest, guestV1Service({ ...agent, domainKeys: createDomainKeyDeriver(fixtureKeys()) }), []],
+    [WorkerV1, workerV1Service({ getInfo, getHealth: unused, build }), []],
+    [Tappd, tappdService({ keys, tlsKeys, quoter: createTaggedQuoter(quoter), getInfo, build, turns }), []],
+    [
+      Worker,
+      workerService({ getInfo, attestAppKey: unused, getPage: unused, getGpuPage: unused, build }),
+      ['plain/attestation', 'plain/health'],
+    ],
+  ])(
+    '%s serves every method of the proto, and is open to whoever reaches it',
+    ({ typeName, methods }, { bindings, access }, urls) => {
+      expect(bindings).toHaveLength(methods.length);
+      expect([...access.keys()].toSorted()).toEqual(
+        [...methods.map(({ name }) => `${typeName}/${name}`), ...urls].toSorted(),
+      );
+      expect(new Set([...access.values()].map(({ kind }) => kind))).toEqual(new Set(['anonymous']));
+    },
+  );
+});
+
+it.each([true, false])('Attest hands out the GPU evidence of the boot if asked: %j', async (asked) => {
+  const record = Buffer.from('{"evidence": "\u00ff"}', 'latin1');
+  const services = { ...agent, gpus: { ...agent.gpus, bootRecord: async () => record } };
+  const { bindings } = guestV1Service({ ...services, domainKeys: createDomainKeyDeriver(fixtureKeys()) });
+  const attest = bindings.find(({ method }) => method.name === 'Attest');
+  const call = { caller: { peer: { kind: 'unix' } }, waitMs: 1000 } as unknown as CallContext;
+  const request = create(DstackGuest.method.attest.input, { includeBoottimeGpuEvidence: asked });
+  expect(await attest?.handler(request, call)).toMatchObject({
+    boottimeGpuEvidence: asked
+      ? [{ vendor: 'nvidia', format: 'nvidia-nvattest-boottime-json-v1', evidence: record }]
+      : [],
+  });
+});

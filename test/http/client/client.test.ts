@@ -1,0 +1,149 @@
+import { getEventListeners } from 'node:events';
+import { text } from 'node:stream/consumers';
+import { beforeEach, describe, expect, it } from 'vitest';
+import { publicServices } from '../../../src/attestation/public-services.js';
+import { retryAfterMs } from '../../../src/lib/encoding/retry-after.js';
+import { BodyTooLarge } from '../../../src/http/client/bounded-body.js';
+import { asFetch } from '../../../src/client/as-fetch.js';
+import { HttpClient, type HttpRequest } from '../../../src/http/client/client.js';
+import { HostBusy, NoAnswer, TimedOut } from '../../../src/http/client/failures.js';
+import { HostQueue } from '../../../src/http/client/host-queue.js';
+import { type FakeServer, startFakeServer, trickle } from '../../support/http-fake.js';
+
+let server: FakeServer;
+let http: HttpClient;
+beforeEach(async () => {
+  [server, http] = [await startFakeServer(), new HttpClient()];
+  return () => server.close();
+});
+
+const statusOf = async (request: Partial<HttpRequest> = {}): Promise<number> =>
+  (await http.request(server.url, { timeoutMs: 10_000, maxBytes: 1024, ...request })).status;
+
+/** These responses in order, then 200 with the request's body. */
+function respond(...responses: [status: number, headers?: Record<string, string>][]): void {
+  server.respond = (_request, response, body) => {
+    const [status, headers] = responses.shift() ?? [200];
+    response.writeHead(status, headers).end(body);
+  };
+}
+
+describe('limits', () => {
+  it('the deadline covers a body that never ends, and a connection that never opens', async () => {
+    let open = 0;
+    server.respond = (_request, response) => {
+      open++;
+      trickle(response.once('close', () => open--));
+    };
+    await expect(statusOf({ timeoutMs: 500 })).rejects.toThrow(TimedOut);
+    await expect.poll(() => open, { timeout: 10_000 }).toBe(0);
+    http = new HttpClient(() => new Promise(() => undefined));
+    await expect(statusOf({ timeoutMs: 100 })).rejects.toThrow(TimedOut);
+  });
+
+  it('a body is bounded', async () => {
+    respond();
+    expect(await statusOf({ body: 'x'.repeat(1024) })).toBe(200);
+    await expect(statusOf({ body: 'x'.repeat(1025) })).rejects.toThrow(BodyTooLarge);
+  });
+
+  it('a signal ends a stream', async () => {
+    server.respond = (_request, response) => trickle(response);
+    const closing = new AbortController();
+    const reading = text((await http.stream(server.url, { timeoutMs: 10_000, signals: [closing.signal] })).body);
+    closing.abort();
+    await expect(reading).rejects.toThrow(NoAnswer);
+  });
+
+  it('only downloads follow redirects, five at most', async () => {
+    server.respond = (_request, response) => void response.writeHead(302, { location: '/again' }).end();
+    expect([await statusOf(), server.asked.splice(0).length]).toEqual([302, 1]);
+    expect([(await http.download(server.url, { timeoutMs: 10_000 })).status, server.asked.length]).toEqual([302, 6]);
+  });
+});
+
+describe('Retry-After', () => {
+  const date = 'Fri, 25 Dec 2026 10:00:00 GMT';
+  it.each([
+    ['3', 3000],
+    ['Fri, 25 Dec 2026 10:00:07 GMT', 7000],
+    ['Fri, 25 Dec 2026 09:00:00 GMT', 0],
+    ['-1', null],
+    ['soon', null],
+  ])('%s is %s ms', (value, ms) => {
+    expect(retryAfterMs({ 'retry-after': value, date }, 0)).toBe(ms);
+  });
+
+  it.each<[Partial<HttpRequest>, number, string, number]>([
+    [{ mayRepeat: () => false }, 429, '0', 429],
+    [{}, 429, '0', 200],
+    [{}, 503, '0', 200],
+    [{}, 429, '', 200],
+    [{}, 503, '', 503],
+    [{}, 429, '3600', 429],
+    [{ rateLimit: { waitMs: 10_000 } }, 429, '', 200],
+    [{ rateLimit: { waitMs: 10_000 } }, 503, '', 503],
+  ])('%j after %i with "%s" gives %i, and the host stays usable', async (request, status, after, result) => {
+    respond([status, { 'retry-after': after }]);
+    expect([await statusOf(request), await statusOf()]).toEqual([result, 200]);
+  });
+
+  it('a paused host is not asked: who cannot wait fails at once, and who waits can be cancelled', async () => {
+    respond([429, { 'retry-after': '100' }]);
+    expect(await statusOf({ rateLimit: { waitMs: 0 } })).toBe(429);
+    await expect(statusOf({ rateLimit: { waitMs: 60_000 } })).rejects.toThrow(HostBusy);
+    const signal = AbortSignal.timeout(20);
+    await expect(statusOf({ rateLimit: { waitMs: 200_000 }, signals: [signal] })).rejects.toThrow('cancelled');
+    expect([server.asked.length, getEventListeners(signal, 'abort')]).toEqual([1, []]);
+  });
+
+  it('lanes take turns after a pause', async () => {
+    const [queue, order] = [new HostQueue(), [] as (string | null)[]];
+    queue.pause(500);
+    await Promise.all(
+      ['a', 'a', 'a', 'b', null, 'b'].map(async (lane) => {
+        await queue.enter({ lane, notBefore: 0, notAfter: performance.now() + 10_000, signals: [] });
+        order.push(lane);
+        queue.leave();
+      }),
+    );
+    expect(order).toEqual([null, 'a', 'b', 'a', 'b', 'a']);
+  });
+});
+
+describe("NVIDIA's services", () => {
+  const request = Uint8Array.of(1, 2, 3);
+  /** Whatever `ocspUrl` is, the request goes to the test's server. */
+  function lookUp(ocspUrl: string, nvidiaServiceKey = ''): Promise<Uint8Array> {
+    const { gpus } = publicServices((_url, options) => asFetch(http)(server.url, options), {
+      gpus: { rimUrl: '', ocspUrl },
+      nvidiaServiceKey,
+    });
+    return gpus.lookUp({ kind: 'status', request } as Parameters<typeof gpus.lookUp>[0]);
+  }
+
+  it('are asked again after a transient failure, five times at most', async () => {
+    const failures = [408, 429, 500, 502, 503, 504].map((status): [number, Record<string, string>] => [
+      status,
+      { 'retry-after': '0' },
+    ]);
+    respond(...failures.slice(1));
+    expect(await lookUp(server.url)).toEqual(request);
+    respond(...failures);
+    await expect(lookUp(server.url)).rejects.toThrow('answered 504');
+  });
+
+  it.each([
+    ['https://ocsp.ndis.nvidia.com', 'Bearer key'],
+    ['http://ocsp.ndis.nvidia.com', ''],
+    ['https://nvidia.com.example', ''],
+  ])('the service key for %s is "%s"', async (url, authorization) => {
+    server.respond = ({ headers }, response) => void response.end(headers.authorization);
+    expect(Buffer.from(await lookUp(url, 'key\n')).toString()).toBe(authorization);
+  });
+
+  it('a body beyond its limit is given up', async () => {
+    server.respond = (_request, response) => void response.end(Buffer.alloc(8 << 20));
+    await expect(lookUp(server.url)).rejects.toMatchObject({ code: 'COLLATERAL_ANSWER_INVALID' });
+  });
+});

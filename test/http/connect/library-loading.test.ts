@@ -1,0 +1,29 @@
+import { Code, createClient } from '@connectrpc/connect';
+import { createGrpcWebTransport } from '@connectrpc/connect-node';
+import { expect, it, onTestFinished } from 'vitest';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
+import type { Access } from '../../../src/http/access.js';
+import { listenTcp } from '../../../src/http/listen/tcp.js';
+import { createRequestHandler } from '../../../src/http/request-handler.js';
+import { baseUrlOf, fixture, KEY } from '../../support/http/fixture.js';
+
+/** Rules that cannot be read the first time, so that the Connect library is not ready for the first request. */
+class BrokenOnce extends Map<string, Access> {
+  #isBroken = true;
+
+  override get(procedure: string): Access | undefined {
+    if (!this.#isBroken) return super.get(procedure);
+    this.#isBroken = false;
+    throw new Error('EMFILE');
+  }
+}
+
+it('a Connect library that could not be loaded for one request is loaded for the next', async () => {
+  const { options } = fixture();
+  const handler = createRequestHandler({ ...options, access: new BrokenOnce(options.access) });
+  const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler });
+  onTestFinished(() => listener.stop(0));
+  const client = createClient(KMS, createGrpcWebTransport({ httpVersion: '2', baseUrl: baseUrlOf(listener) }));
+  await expect(client.getKey({ name: 'a' })).rejects.toMatchObject({ code: Code.Unavailable });
+  expect(Buffer.from((await client.getKey({ name: 'a' })).key)).toEqual(KEY);
+});

@@ -1,0 +1,37 @@
+import type { DescService } from '@bufbuild/protobuf';
+import { describe, expect, it } from 'vitest';
+import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
+import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
+import { type KmsDependencies, kmsService } from '../../../src/kms/handlers/kms.js';
+import { type OnboardDependencies, onboardService } from '../../../src/onboard/handlers/onboard.js';
+
+const methods = (service: DescService): string[] =>
+  service.methods.map((method) => `${service.typeName}/${method.name}`);
+const named = (names: readonly string[]): string[] => names.map((name) => `dstack.kms.v1.KMS/${name}`);
+
+describe('the KMS', () => {
+  const { access, releasing } = kmsService({} as KmsDependencies, { text: () => '' });
+
+  it('has a rule for every method of the proto and for its URLs', () => {
+    expect([...access.keys()].sort()).toEqual([...methods(KMS), 'plain/health', 'plain/metrics', 'plain/ready'].sort());
+  });
+
+  it('lets nobody without evidence at a key', () => {
+    const attested = [...access].filter(([, { kind }]) => kind === 'attested').map(([procedure]) => procedure);
+    expect(attested.sort()).toEqual(named(['BindSession', 'GetAppKey', 'GetKey', 'GetKmsKey', 'GetSessionChallenge']));
+  });
+
+  it('counts as attestation requests what gives away keys and certificates', () => {
+    expect([...releasing].sort()).toEqual(named(['GetAppKey', 'GetKey', 'GetKmsKey', 'IssueSvid', 'SignCert']));
+  });
+});
+
+describe('Onboard', () => {
+  it('has a rule for every method of the proto and for its URLs', () => {
+    const { bindings, access } = onboardService({ info: { siteName: '' } } as OnboardDependencies);
+    expect([...access.keys()].sort()).toEqual(
+      [...methods(Onboard), 'plain/finish', 'plain/health', 'plain/ready'].sort(),
+    );
+    expect(bindings).toHaveLength(Onboard.methods.length);
+  });
+});

@@ -1,0 +1,161 @@
+import { mkdtempSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { describe, expect, it } from 'vitest';
+import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
+import { tryPolicy } from '../../../../src/cli/kms/check/policy.js';
+import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
+import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
+import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
+import { WatchedJsonFile } from '../../../../src/kms/policy/file/watched-json-file.js';
+
+const [APP, HASH, GRACE_MS] = ['ab'.repeat(20), 'c0'.repeat(32), 1000];
+const machine: BootInfo = {
+  teeVariant: 'dstack-tdx',
+  mrAggregated: HASH,
+  osImageHash: HASH,
+  mrSystem: HASH,
+  appId: APP,
+  composeHash: HASH,
+  instanceId: '',
+  deviceId: HASH,
+  keyProviderInfo: '',
+  tcbStatus: 'UpToDate',
+  advisoryIds: [],
+};
+const entry = { composeHashes: [HASH], allowAnyDevice: true };
+const valid = { osImages: [HASH], kms: { mrAggregated: [HASH], allowAnyDevice: true }, apps: { [APP]: entry } };
+const withApp = (more: object) => ({ ...valid, apps: { [APP]: { ...entry, ...more } } });
+const inserted = (before: string, member: string) =>
+  Buffer.from(JSON.stringify(valid).replace(before, `${member},${before}`));
+
+function load(first: object) {
+  const path = join(mkdtempSync(join(tmpdir(), 'policy-')), 'policy.json');
+  const write = (content: object) => writeFileSync(path, Buffer.isBuffer(content) ? content : JSON.stringify(content));
+  const [warnings, clock] = [[] as string[], { now: 0 }];
+  const log = { info: () => undefined, warn: (fields: object) => void warnings.push(JSON.stringify(fields)) };
+  const file = new WatchedJsonFile({ path, graceMs: GRACE_MS, log, now: () => clock.now }, POLICY_FORMAT);
+  write(first);
+  file.check();
+  const policy = new FilePolicy(file);
+  const check = () => tryPolicy(parseKmsConfig({ core: { auth_api: { type: 'file', file: { path } } } }, 'test', {}));
+  const outcome = (info = machine) =>
+    policy.authorizeApp(info).then(
+      () => 'allowed',
+      (error: { code: string }) => error.code,
+    );
+  return { policy, write, warnings, clock, check, outcome };
+}
+
+describe('the service and `kms check`', () => {
+  it.each<[string, object, string, string, string]>([
+    [
+      'no devices and allowAnyDevice false',
+      withApp({ allowAnyDevice: false }),
+      'NOT_REGISTERED',
+      'warning',
+      'denies every device',
+    ],
+    ['no devices and no flag', withApp({ allowAnyDevice: undefined }), 'allowed', 'warning', 'allows any device'],
+    [
+      'a short hash',
+      withApp({ composeHashes: [HASH, HASH.slice(1)] }),
+      'allowed',
+      'failed',
+      'composeHashes.1: must be hex of 32 bytes: it has 63 digits, not 64',
+    ],
+    ['an empty hash', { ...valid, osImages: ['', HASH] }, 'allowed', 'failed', 'osImages.0: must be hex'],
+    [
+      'one misspelt status of two',
+      { ...valid, allowedTcbStatuses: ['UpToDate', 'outofdate'] },
+      'allowed',
+      'failed',
+      'did you mean OutOfDate',
+    ],
+    [
+      'an application twice',
+      inserted(`"${APP}"`, `"${APP}":{}`),
+      'BACKEND_ANSWER_INVALID',
+      'failed',
+      `apps.${APP}: must not be there twice`,
+    ],
+    [
+      'a list twice',
+      inserted('"composeHashes"', '"composeHashes":[]'),
+      'BACKEND_ANSWER_INVALID',
+      'failed',
+      'composeHashes: must not be there twice',
+    ],
+    [
+      'apps twice',
+      inserted('"apps"', '"apps":{}'),
+      'BACKEND_ANSWER_INVALID',
+      'failed',
+      'apps: must not be there twice',
+    ],
+    [
+      'osImages twice',
+      inserted('"osImages"', '"osImages":[]'),
+      'BACKEND_ANSWER_INVALID',
+      'failed',
+      'osImages: must not be there twice',
+    ],
+    [
+      'a key twice with one value',
+      inserted('"osImages"', `"osImages":["${HASH}"]`),
+      'allowed',
+      'failed',
+      'osImages: must not be there twice',
+    ],
+    [
+      'an application epoch without roots',
+      withApp({ currentAppEpoch: 1 }),
+      'NOT_REGISTERED',
+      'failed',
+      'needs the root keys',
+    ],
+    [
+      'a root epoch that is not listed',
+      { ...valid, currentRootEpoch: 1 },
+      'BACKEND_ANSWER_INVALID',
+      'failed',
+      'currentRootEpoch: must be',
+    ],
+    [
+      'an incomplete SEV-SNP minimum',
+      { ...valid, sevSnpTcbRequirements: [{ cpuid: '00a00f11' }] },
+      'BACKEND_ANSWER_INVALID',
+      'failed',
+      'entry 1: bootloader',
+    ],
+  ])('both report %s', async (_, content, expected, status, text) => {
+    const { outcome, check, warnings } = load(content);
+    expect(await outcome()).toBe(expected);
+    expect(warnings).toEqual([expect.stringContaining(text)]);
+    expect(await check()).toMatchObject({ status, says: expect.stringContaining(text) });
+  });
+
+  it('both refuse a KMS whose last device was removed', async () => {
+    const { policy, check } = load({ ...valid, kms: { ...valid.kms, devices: [], allowAnyDevice: false } });
+    await expect(policy.authorizeKms(machine)).rejects.toThrow('not allowed to boot on this device');
+    expect(await check()).toMatchObject({ status: 'failed' });
+  });
+});
+
+it.each(['utf8', 'utf16le'] as const)(
+  'an emergency stop saved as %s with a byte order mark applies at once',
+  async (encoding) => {
+    const { write, outcome } = load(valid);
+    write(Buffer.from('\ufeff{}\r\n', encoding));
+    expect(await outcome()).toBe('NOT_REGISTERED');
+  },
+);
+
+it('a list of only misspelt statuses gets the grace period, and never stops enclaves', async () => {
+  const { write, outcome, clock } = load(valid);
+  write({ ...valid, allowedTcbStatuses: ['uptodate'] });
+  expect(await outcome()).toBe('allowed');
+  clock.now = GRACE_MS;
+  expect(await outcome()).toBe('BACKEND_ANSWER_INVALID');
+  expect(await outcome({ ...machine, teeVariant: 'dstack-nitro-enclave', tcbStatus: '' })).toBe('allowed');
+});

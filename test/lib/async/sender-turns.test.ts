@@ -1,0 +1,54 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { senderTurns } from '../../../src/lib/async/sender-turns.js';
+
+beforeEach(() => void vi.useFakeTimers({ toFake: ['setTimeout', 'setImmediate'] }));
+afterEach(() => void vi.useRealTimers());
+
+test('senders take turns, and everything else has seven times as long after each piece as it took', () => {
+  const clock = { ms: 0 };
+  const inTurn = senderTurns(7, () => clock.ms);
+  const done: string[] = [];
+  const piece = (sender: string): void => {
+    inTurn(sender, () => {
+      clock.ms += 10;
+      done.push(sender);
+    });
+  };
+  for (const sender of ['greedy', 'greedy', 'greedy', 'modest']) piece(sender);
+  expect(done).toEqual([]);
+  vi.advanceTimersByTime(0);
+  expect(done).toEqual(['greedy']);
+  vi.advanceTimersByTime(69);
+  expect(done).toEqual(['greedy']);
+  vi.advanceTimersByTime(1);
+  expect(done).toEqual(['greedy', 'modest']);
+  vi.advanceTimersByTime(140);
+  expect(done).toEqual(['greedy', 'modest', 'greedy', 'greedy']);
+});
+
+test('what comes alone is done at once, but not before the rest after the last piece is over', () => {
+  const clock = { ms: 0 };
+  const inTurn = senderTurns(7, () => clock.ms);
+  const work = vi.fn(() => void (clock.ms += 10));
+  inTurn('a', work);
+  vi.advanceTimersByTime(0);
+  inTurn('a', work);
+  vi.advanceTimersByTime(0);
+  expect(work).toHaveBeenCalledTimes(1);
+  vi.advanceTimersByTime(140);
+  inTurn('a', work);
+  vi.advanceTimersByTime(0);
+  expect(work).toHaveBeenCalledTimes(3);
+});
+
+test('work that throws all the same takes their turn from no others', () => {
+  const inTurn = senderTurns(0);
+  const work = vi.fn();
+  inTurn('a', () => {
+    throw new Error('a mistake');
+  });
+  inTurn('b', work);
+  expect(() => vi.advanceTimersByTime(0)).toThrow('a mistake');
+  vi.runAllTimers();
+  expect(work).toHaveBeenCalledTimes(1);
+});

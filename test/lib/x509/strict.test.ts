@@ -1,0 +1,75 @@
+import { execFileSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, describe, expect, it } from 'vitest';
+import { issueClientCertificate } from '../../../src/client/client-certificate.js';
+import { randomP256Key } from '../../../src/lib/crypto/p256.js';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
+import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
+import {
+  issueAppCa,
+  issueAppLeaf,
+  issueKmsRpc,
+  issueRaClient,
+  issueRootCa,
+  issueTempCa,
+} from '../../../src/lib/x509/profiles.js';
+import { defaultValidity } from '../../../src/lib/x509/validity.js';
+import { directoryKey, directoryText } from '../../support/x509/recorded-kms.js';
+
+const cwd = mkdtempSync(join(tmpdir(), 'strict-'));
+afterAll(() => rmSync(cwd, { recursive: true }));
+
+function openssl(args: string, files: Readonly<Record<string, string>>): string {
+  for (const [name, text] of Object.entries(files)) writeFileSync(join(cwd, name), text);
+  return execFileSync('openssl', args.split(' '), { cwd, encoding: 'utf8', stdio: 'pipe' });
+}
+
+const VERIFY = 'verify -x509_strict -check_ss_sig -no_check_time -no-CApath -CAfile trusted';
+const OK = 'leaf: OK\n';
+const validity = defaultValidity(1_800_000_000);
+const key = directoryKey('root-ca.key');
+const common = { spki: randomP256Key(randomBytes).spki, attestation: Buffer.from('evidence'), validity };
+const foreignRoot = (): string =>
+  openssl('req -x509 -key key -subj /CN=root -addext keyUsage=critical,keyCertSign', { key: p256KeyToPem(key) });
+
+describe.each([
+  ['our root', () => certificatePem(issueRootCa(key, validity))],
+  ['a root of upstream dstack', () => directoryText('root-ca.crt')],
+  ['a root with a SHA-1 key identifier', foreignRoot],
+])('openssl verify -x509_strict under %s', (_, makeRoot) => {
+  const trusted = makeRoot();
+  const root = loadCertificateAuthority(trusted, key);
+
+  it('accepts the certificate of the KMS', () => {
+    const leaf = certificatePem(issueKmsRpc({ ...common, domain: 'kms.example' }, root));
+    expect(openssl(`${VERIFY} -purpose sslserver leaf`, { trusted, leaf })).toBe(OK);
+  });
+
+  it.each(['app', ''])('accepts leaves named %j, and tells two App CAs apart', (commonName) => {
+    const cas = [1, 2].map((id) =>
+      issueAppCa(randomP256Key(randomBytes), Buffer.alloc(20, id), validity, root, ['kms.example']),
+    );
+    const both = cas.map((ca) => ca.certificatePem).join('');
+    const names = { subject: { organization: null, commonName }, subjectAltNames: ['app.example'] };
+    for (const ca of cas) {
+      const leaf = certificatePem(
+        issueAppLeaf({ ...common, ...names, serverAuth: true, clientAuth: true, appId: null, appInfo: null }, ca),
+      );
+      expect(openssl(`${VERIFY} -untrusted both leaf`, { trusted, both, leaf })).toBe(OK);
+      expect(openssl(`${VERIFY} -partial_chain leaf`, { trusted: both, leaf })).toBe(OK);
+    }
+  });
+});
+
+it('openssl verify -x509_strict accepts the client certificates of the agent and of the library', async () => {
+  const trusted = certificatePem(issueTempCa(key, validity));
+  const leaves = [
+    certificatePem(issueRaClient(common, loadCertificateAuthority(trusted, key))),
+    await issueClientCertificate(common, { caCert: '', tempCaCert: trusted, tempCaKey: p256KeyToPem(key) }),
+  ];
+  for (const leaf of leaves) expect(openssl(`${VERIFY} -purpose sslclient leaf`, { trusted, leaf })).toBe(OK);
+});
