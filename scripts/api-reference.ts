@@ -1,6 +1,6 @@
-// Writes docs/reference/api.md from the comments of proto/dstack. With --check it fails when the page differs instead.
+// Writes docs/reference/api.md from the comments of proto/dstack.
 import { execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createFileRegistry, fromBinary, getOption, ScalarType } from '@bufbuild/protobuf';
 import type { AnyDesc, DescEnum, DescField, DescMessage, DescService } from '@bufbuild/protobuf';
@@ -96,8 +96,4 @@ const blocks = [
 ];
 const page = `${blocks.filter(Boolean).join('\n\n')}\n`;
 
-if (!process.argv.includes('--check')) writeFileSync(join(root, PAGE), page);
-else if (readFileSync(join(root, PAGE), 'utf8') !== page) {
-  console.error(`${PAGE} does not match proto/: run \`npm run gen\` and commit the result.`);
-  process.exitCode = 1;
-}
+writeFileSync(join(root, PAGE), page);

@@ -1,4 +1,4 @@
-// `npm run lint:imports [folder]`: src/ follows the table of ARCHITECTURE.md and has no import cycle. oxlint can do
+// `node scripts/check-imports.ts [folder]`: src/ follows the table of ARCHITECTURE.md and has no import cycle. oxlint can do
 // neither: it matches specifiers as text, so `lib/config` would be `config`, and it does not follow `import()`.
 import { globSync, readFileSync } from 'node:fs';
 import { dirname, join, matchesGlob } from 'node:path';

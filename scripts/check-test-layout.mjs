@@ -1,4 +1,4 @@
-// `npm run lint:tests`: test/ mirrors src/ (or a folder of the repository, such as fuzz/), and holds nothing but tests
+// `npm run lint -- tests`: test/ mirrors src/ (or a folder of the repository, such as fuzz/), and holds nothing but tests
 // outside test/support, test/interop and test/vectors.
 import { existsSync, readdirSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';

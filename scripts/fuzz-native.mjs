@@ -1,12 +1,14 @@
-// `npm run fuzz:native -- [seconds]`: fuzzes the addon's parsers with libFuzzer, AddressSanitizer and
+// `npm run fuzz -- native [--seconds N]`: fuzzes the addon's parsers with libFuzzer, AddressSanitizer and
 // UndefinedBehaviorSanitizer. Needs clang++ and its sanitizers. Fails without them, and when no input was run.
 import { spawnSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { parseArgs } from 'node:util';
 import { root, run } from './setup.mjs';
 
-const seconds = Number(process.argv[2] ?? 10);
-if (!Number.isInteger(seconds) || seconds < 1) fail(`seconds must be a whole number from 1, not ${process.argv[2]}`);
+const { values } = parseArgs({ args: process.argv.slice(3), options: { seconds: { type: 'string', default: '10' } } });
+const seconds = Number(values.seconds);
+if (!Number.isInteger(seconds) || seconds < 1) fail(`seconds must be a whole number from 1, not ${values.seconds}`);
 if (spawnSync('clang++', ['--version'], { stdio: 'ignore' }).status !== 0)
   fail('nothing was fuzzed for want of clang++ (Debian: clang, libclang-rt-dev)');
 
@@ -51,6 +53,6 @@ if (executions === 0) fail('nothing was fuzzed: the fuzzer reports no executions
 console.log(`device-answer: ${executions} executions in ${seconds} s, 0 findings`);
 
 function fail(message) {
-  console.error(`fuzz:native: ${message}`);
+  console.error(`fuzz native: ${message}`);
   process.exit(1);
 }

@@ -1,6 +1,10 @@
 // `npm run fuzz -- <target|all> --seconds N`: installs packages, builds, then runs the fuzzer.
+// `npm run fuzz -- native --seconds N` runs libFuzzer on the addon's parsers.
 import { build, installPackages } from './setup.mjs';
 
-installPackages();
-build();
-await import('../dist/fuzz/run.js');
+if (process.argv[2] === 'native') await import('./fuzz-native.mjs');
+else {
+  installPackages();
+  build();
+  await import('../dist/fuzz/run.js');
+}

@@ -1,4 +1,4 @@
-// `npm run lint:languages`: ruff and mypy for Python, clippy for Rust, and `// @ts-check` in JavaScript sources. Go code
+// `npm run lint -- languages`: ruff and mypy for Python, clippy for Rust, and `// @ts-check` in JavaScript sources. Go code
 // needs generated clients, so `go vet` runs where they are built (`npm run test:interop`).
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -17,7 +17,7 @@ const isSource = (file: string): boolean => !/^(test|gen)\//.test(file);
 const isPython = (file: string): boolean => file.endsWith('.py');
 
 function fail(problem: string): void {
-  console.error(`lint:languages: ${problem}`);
+  console.error(`lint: ${problem}`);
   process.exitCode = 1;
 }
 

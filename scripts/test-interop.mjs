@@ -1,5 +1,6 @@
 // `npm run test:interop`: real clients in several languages against a running KMS and guest agent
-// (test/interop/README.md).
+// (test/interop/README.md). `npm run test:interop -- <suite> [its arguments]` runs another suite with outside tools.
+import { spawnSync } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { clients } from '../test/interop/clients.mjs';
@@ -8,6 +9,16 @@ import { PLATFORMS, startSystem } from '../test/interop/system.mjs';
 import { build, installPackages, root } from './setup.mjs';
 
 const CLIENT_MS = 180_000;
+
+/** Arguments of Node for each of the other suites. */
+const SUITES = {
+  balancer: ['scripts/test-cluster.ts', '--no-node'],
+  connect: ['test/interop/connect-conformance/run.ts'],
+  generated: ['scripts/test.mjs', '--config', 'test/interop/generated-clients/vitest.config.ts'],
+  install: ['scripts/test-install.ts'],
+  nodes: ['scripts/test-nodes.mjs'],
+  peer: ['scripts/test-peer.mjs'],
+};
 
 /**
  * Prepares all clients concurrently: compiling the Rust one takes most of the time. Rejects with the list of missing
@@ -66,8 +77,15 @@ async function runAll(prepared, platform) {
 }
 
 async function main() {
+  const [suite, ...args] = process.argv.slice(2);
+  if (suite !== undefined && !Object.hasOwn(SUITES, suite))
+    throw new Error(`there is no suite ${suite}, only ${Object.keys(SUITES).join(', ')}`);
   installPackages();
   build();
+  if (suite !== undefined) {
+    const { status } = spawnSync(process.execPath, [...SUITES[suite], ...args], { cwd: root, stdio: 'inherit' });
+    process.exit(status ?? 1);
+  }
   const prepared = await prepareAll();
   let passed = 0;
   for (const platform of PLATFORMS) {

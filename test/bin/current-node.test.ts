@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
 
-// `npm run test:nodes` has real older versions. Here the first process only claims to be one.
+// `npm run test:interop -- nodes` has real older versions. Here the first process only claims to be one.
 const PROGRAM = `
 import { goOnInCurrentNode } from './current-node.mjs';
 if (process.ppid === ${process.pid}) Object.defineProperty(process.versions, 'node', { value: '20.0.0' });

@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
 const run = promisify(execFile);
-/** Only packing builds it; `test:install` uses it. */
+/** Only packing builds it; `test:interop -- install` uses it. */
 const BUILT_SDK = 'sdk/typescript/dist';
 
 export const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));

@@ -1,4 +1,4 @@
-// `npm run test:generated`
+// `npm run test:interop -- generated`
 import { defineConfig } from 'vitest/config';
 
 export default defineConfig({
