@@ -1,6 +1,6 @@
 import { GetTlsKeyArgsSchema, SignRequestSchema } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
 import { SignCertRequestSchema } from '../../gen/dstack/kms/v1/kms_pb.js';
-import { decodePrpcBinary } from '../../src/http/prpc/decode-binary.js';
+import { decodePrpcBinary } from '../../src/http/prpc/decode-request.js';
 import { decodePrpcJson } from '../../src/http/prpc/decode-json.js';
 import { decodePrpcQuery } from '../../src/http/prpc/decode-query.js';
 import { encodePrpcJson } from '../../src/http/prpc/encode-json.js';

@@ -7,7 +7,7 @@ import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import { useNativeP256 } from '../../src/verifier/pool/native-p256.js';
 import { LogDestination, openStandardError } from '../../src/daemon/log-destination.js';
-import { createLogger } from '../../src/daemon/logger.js';
+import { createLogger } from '../../src/daemon/service-process.js';
 import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { loadConfigFile } from '../../src/lib/config/load-file.js';

@@ -12,9 +12,9 @@ import { certificateReportData } from '../lib/crypto/report-data.js';
 import { readHex } from '../lib/encoding/hex.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { tryRead } from '../lib/errors/format-error.js';
+import { formatAppKeys } from './app-keys.js';
 import { asFetch } from './as-fetch.js';
 import { HttpClient } from '../http/client/client.js';
-import { appKeysFile } from './app-keys-file.js';
 import type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 import { attestedCsr } from './kms-cert-signer.js';
 import { createKmsClient, type KmsClient } from './kms-client.js';
@@ -25,6 +25,7 @@ import { parsePemChain } from '../lib/x509/pem.js';
 import { issueClientCertificate } from './client-certificate.js';
 import { ownEvidence } from './evidence.js';
 import type { DstackKmsOptions } from './options.js';
+import { provisionFromKms } from './provision.js';
 
 /**
  * The KMS, for programs in a TEE that have no guest agent. Both ends attest themselves in their TLS certificates
@@ -132,4 +133,15 @@ function rootSpki({ root, insecureAllowUnpinnedKms = false }: DstackKmsOptions):
   } catch (cause) {
     throw new ConfigError('CONFIG_INVALID', 'root is neither a certificate in PEM nor a public key in hex', { cause });
   }
+}
+
+/**
+ * All keys that an instance gets at boot from the KMS at `url`, as the text of `.appkeys.json` (spec/guest-agent.md section
+ * 3.1).
+ */
+async function appKeysFile(kms: KmsClient, url: string, epochs: EpochOptions): Promise<string> {
+  const connect = (): KmsClient => ({ ...kms, getAppKey: (vmConfig) => kms.getAppKey(vmConfig, epochs) });
+  // An empty configuration stands for the one in the evidence.
+  const source = { kmsUrls: [url], connect, vmConfig: '', onFailure: () => undefined };
+  return formatAppKeys((await provisionFromKms(source)).keys);
 }

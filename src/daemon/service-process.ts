@@ -1,11 +1,10 @@
 import inspector from 'node:inspector';
-import type { Logger } from 'pino';
+import { type Logger, pino } from 'pino';
 import { messageChain } from '../lib/errors/base.js';
 import type { Metric } from '../lib/metrics/metric.js';
 import { loadNative } from '../native/loader.js';
 import type { Log } from '../lib/log/log.js';
 import { LogDestination, openStandardError } from './log-destination.js';
-import { createLogger } from './logger.js';
 import { findServiceManager, type ServiceManager } from './service-manager.js';
 import { UncaughtErrors } from './uncaught-errors.js';
 
@@ -79,4 +78,18 @@ function processMetrics(destination: LogDestination, errors: UncaughtErrors): re
       samples: [{ value: errors.count }],
     },
   ];
+}
+
+/** JSON lines. Fields that could hold key material are redacted, whatever the caller passes. */
+export function createLogger(level: string, destination: LogDestination): Logger {
+  return pino(
+    {
+      level,
+      redact: {
+        paths: ['key', '*.key', 'keys', '*.keys', 'seed', '*.seed', 'secret', '*.secret'],
+        censor: '[redacted]',
+      },
+    },
+    destination,
+  );
 }

@@ -1,10 +1,11 @@
 import { hkdfSha256 } from '../lib/crypto/hkdf.js';
-import { ServiceError } from '../lib/errors/service-error.js';
+import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
 import { withContext } from '../lib/errors/with-context.js';
 import { admit } from './admit.js';
 import type { KeyEpochs, KeyNames } from './app-authorizer.js';
-import { keyNameBytes } from './key-name.js';
 import type { AppKeyRequest, ReleaseDependencies } from './release-app-key.js';
+
+const MAX_NAME_BYTES = 256;
 
 export interface NamedKeyDependencies extends ReleaseDependencies {
   readonly names: KeyNames;
@@ -41,4 +42,19 @@ export async function releaseNamedKey(
   await releases.append({ method: 'GetKey', peer, verified: caller.verified, admission, keyName: name });
   const { key } = keyring.at(keyEpochs.rootEpoch).deriver.k256(Buffer.from(bootInfo.appId, 'hex'), keyEpochs.appEpoch);
   return { key: hkdfSha256(key.scalar, [context]), ...keyEpochs };
+}
+
+/**
+ * Checks the name of a requested key: 1 to 256 bytes of UTF-8 without control characters (spec/api.md section 2.1).
+ * Returns its bytes, which are the derivation context.
+ * @throws ServiceError INVALID_ARGUMENT
+ */
+export function keyNameBytes(name: string): Uint8Array {
+  // A lone surrogate has no UTF-8 form; encoding it would silently give the key of another name.
+  if (!name.isWellFormed()) throw invalidArgument('name is not valid Unicode');
+  const bytes = Buffer.from(name, 'utf8');
+  if (bytes.length === 0 || bytes.length > MAX_NAME_BYTES)
+    throw invalidArgument(`name must be 1 to ${MAX_NAME_BYTES} bytes of UTF-8, got ${bytes.length}`);
+  if (/\p{Cc}/u.test(name)) throw invalidArgument('name must not contain control characters');
+  return bytes;
 }

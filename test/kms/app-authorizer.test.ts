@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { type AppAuthorizer, forwardingTo } from '../../src/kms/app-authorizer.js';
-import { createDevPolicy } from '../../src/kms/policy/dev-policy.js';
+import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
 
 const wrapped = forwardingTo(createDevPolicy(''));
 

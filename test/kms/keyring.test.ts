@@ -4,7 +4,7 @@ import { P256Key } from '../../src/lib/crypto/p256.js';
 import { K256Key } from '../../src/lib/crypto/sign-message.js';
 import type { CurrentEpochs } from '../../src/kms/app-authorizer.js';
 import { assertRegistered, currentRootEpoch, Keyring, onlyCurrentKeys, rootEpochHash } from '../../src/kms/keyring.js';
-import { createDevPolicy } from '../../src/kms/policy/dev-policy.js';
+import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
 import { registryOf, rootsOf } from '../support/kms/held-roots.js';
 import { keys as first } from '../support/kms/root-keys.js';
 

@@ -4,7 +4,7 @@ import { createAttestationVerifier } from '../../src/attestation/evidence/attest
 import { CollateralError } from '../../src/lib/errors/collateral-error.js';
 import { PolicyError } from '../../src/lib/errors/policy-error.js';
 import { OwnVerdict } from '../../src/kms/own-verdict.js';
-import { createDevPolicy } from '../../src/kms/policy/dev-policy.js';
+import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { machineOf, NOW, SEED } from '../support/development-kms.js';
 import { app, outcomeOf, snp, tcb, verified, verifierOf } from '../support/kms/callers.js';

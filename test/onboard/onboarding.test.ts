@@ -12,7 +12,7 @@ import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
 import type { KeyStore, StoredKeySet } from '../../src/kms/key-store.js';
 import { loadRootKeys } from '../../src/kms/load-root-keys.js';
 import { Onboarding } from '../../src/onboard/onboarding.js';
-import { createDevPolicy } from '../../src/kms/policy/dev-policy.js';
+import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
 import { clock, machineOf, NOW, testApp } from '../support/development-kms.js';
 
 const machine = machineOf(testApp('kms'));

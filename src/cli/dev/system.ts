@@ -9,16 +9,27 @@ import { bringUp } from './bring-up.js';
 import { ComposeAgents } from './compose-agents.js';
 import { findEngine } from './containers/engine.js';
 import { readPlainSecrets } from './containers/secrets.js';
-import { checkFixedSettings } from './fixed-settings.js';
-import { openFolder } from './folder.js';
+import { openFolder, readManifest } from './folder.js';
 import { freePort } from './free-port.js';
-import { editedFiles, updateFile } from './generated-files.js';
-import { lastWords } from './last-words.js';
+import { editedFiles, readSettings, updateFile } from './generated-files.js';
+import { valueAt } from './merge-edits.js';
 import { composeLines, newcomerLines } from './next-steps.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
 import type { UserCommand } from './user-command.js';
 import { createWorkspace, type SystemChain, type Workspace } from './workspace.js';
+
+/** Settings by which `dstack dev` finds and registers its services, with the option that chooses each. */
+const FIXED_SETTINGS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+  'kms.toml': { 'rpc.port': '--kms-port', 'core.onboard.port': '--kms-port', 'core.cert_dir': '--dir' },
+  'dstack.toml': {
+    'external.port': '--agent-port',
+    'internal.address': '--dir',
+    'default.core.compose_file': '--dir',
+    'default.core.simulator.machine': '--platform',
+    'default.core.simulator.gpus': '--gpus',
+  },
+};
 
 export interface DevelopmentRun {
   readonly directory: string;
@@ -174,4 +185,28 @@ async function listens(socketPath: string): Promise<boolean> {
   } finally {
     socket.destroy();
   }
+}
+
+/** @throws Error for an edit that contradicts the options of this start */
+export function checkFixedSettings(directory: string): void {
+  const { settings } = readManifest(directory);
+  for (const [name, options] of Object.entries(FIXED_SETTINGS)) {
+    const path = join(directory, name);
+    const documents = [readSettings(path), settings[name]];
+    for (const [key, option] of Object.entries(options)) {
+      const [found = 'missing', needed] = documents.map((document) =>
+        JSON.stringify(valueAt(document, key.split('.'))),
+      );
+      if (found !== needed)
+        throw new Error(
+          `${path}: ${key} is ${found}, but this start needs ${needed}. Choose it with ${option}, or undo the edit`,
+        );
+    }
+  }
+}
+
+/** The last line that a service wrote for people: the reason why it ended. Its log lines are JSON. */
+function lastWords(logFile: string): string | null {
+  const lines = readFileSync(logFile, 'utf8').trimEnd().split('\n');
+  return lines.findLast((line) => line.startsWith('dstack: '))?.slice('dstack: '.length) ?? null;
 }

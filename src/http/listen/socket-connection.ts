@@ -1,3 +1,4 @@
+import type { TLSSocket } from 'node:tls';
 import { unattested } from '../caller/caller.js';
 import type { Caller, Peer } from '../caller/caller.js';
 import type { CallerIdentification, PeerInfo } from '../caller/peer-info.js';
@@ -5,7 +6,6 @@ import type { TlsSession } from '../caller/tls-session.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Connection } from '../connection.js';
 import type { Place } from './places.js';
-import { tlsSession } from './tls-session.js';
 
 /** Milliseconds before a new connection is dismissed. Limits handshakes during an outage of all replicas. */
 const LEAST_AGE_MS = 3_000;
@@ -126,4 +126,15 @@ export class SocketConnection implements Connection {
     const error = new ServiceError('INTERNAL_ERROR', 'the caller could not be identified', { cause });
     return { ...unattested(this.peer), evidence: { status: 'refused', error } };
   }
+}
+
+/** @param peerCertificate DER, or null */
+function tlsSession(socket: TLSSocket, peerCertificate: Uint8Array | null): TlsSession {
+  return {
+    peerCertificate,
+    ownCertificate: () => socket.getX509Certificate()?.raw ?? null,
+    // Node's types require a context. Without one OpenSSL uses the empty context, as TLS 1.3 does (RFC 8446 section
+    // 7.5).
+    exporter: (label, length) => Uint8Array.from(socket.exportKeyingMaterial(length, label, Buffer.alloc(0))),
+  };
 }

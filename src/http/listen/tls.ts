@@ -5,13 +5,30 @@ import { createServer } from 'node:tls';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import type { Peer } from '../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
-import { Batch } from './batch.js';
 import type { Listener, ListenOptions } from './listener.js';
 import type { Place } from './places.js';
-import { isPlainHttp, refusePlainHttp } from './plain-http.js';
 import { TcpEntrance } from './tcp-entrance.js';
 import { tcpAddress } from './tcp.js';
 import type { TcpPlace } from './tcp.js';
+
+/** Milliseconds that the first piece of work in a batch waits for others. */
+const BATCH_WAIT_MS = 10;
+/** Bounds the time for which a batch blocks the event loop. */
+const MAX_BATCH_SIZE = 16;
+
+const HTTPS_ONLY_TEXT = 'This address speaks HTTPS only. Use it with https:// in front.\n';
+const HTTPS_ONLY_RESPONSE = [
+  'HTTP/1.1 400 Bad Request',
+  'Content-Type: text/plain; charset=utf-8',
+  `Content-Length: ${HTTPS_ONLY_TEXT.length}`,
+  'Cache-Control: no-store',
+  'Connection: close',
+  '',
+  HTTPS_ONLY_TEXT,
+].join('\r\n');
+
+/** Milliseconds in which the client can read that response. */
+const LINGER_MS = 1_000;
 
 export interface TlsIdentity {
   /** PEM, PKCS#8. */
@@ -131,4 +148,41 @@ function serveTls(socket: TLSSocket, acceptor: Acceptor, { peer, place }: Admitt
   // `getPeerCertificate` would also decode every field, and hash the evidence three times for fingerprints.
   const certificate = socket.getPeerX509Certificate()?.raw ?? null;
   acceptor.serve(socket, { peer, tlsSocket: socket, certificate }, socket.alpnProtocol === 'h2' ? 'h2' : 'h1', place);
+}
+
+/**
+ * Collects work to run it back to back. A call served between two TLS handshakes finds the CPU's caches cold, and
+ * syncs the audit log for itself alone.
+ */
+export class Batch {
+  readonly #waiting: (() => void)[] = [];
+  #timer: NodeJS.Timeout | undefined;
+
+  /** @param isLast no more work is in sight, so all runs at once. `work` must not throw */
+  add(work: () => void, isLast: boolean): void {
+    this.#waiting.push(work);
+    if (isLast || this.#waiting.length >= MAX_BATCH_SIZE) this.#run();
+    else this.#timer ??= setTimeout(() => this.#run(), BATCH_WAIT_MS);
+  }
+
+  #run(): void {
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    for (const work of this.#waiting.splice(0)) work();
+  }
+}
+
+/** A method begins with a capital letter, a TLS handshake with 0x16 (RFC 8446 section 5.1). */
+function isPlainHttp(first: Buffer): boolean {
+  const [byte = 0] = first;
+  return byte >= 0x41 && byte <= 0x5a;
+}
+
+/** Tells a person who typed `http://` what to type, in place of a closed connection. */
+function refusePlainHttp(socket: Socket): void {
+  const timer = setTimeout(() => socket.destroy(), LINGER_MS);
+  socket.once('close', () => clearTimeout(timer));
+  // Closing with unread bytes resets the connection, and the client loses the answer.
+  socket.resume();
+  socket.end(HTTPS_ONLY_RESPONSE);
 }

@@ -1,8 +1,9 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { decodeProtobuf } from '../protobuf-request.js';
 import { hasByteOrderMark, jsonFieldNames, jsonText } from '../rest/json-request.js';
-import { decodePrpcBinary } from './decode-binary.js';
+import type { UnreadData } from '../unread-data.js';
 import { decodePrpcJson } from './decode-json.js';
 import { decodePrpcQuery } from './decode-query.js';
 import type { PrpcEntry } from './method-table.js';
@@ -53,4 +54,18 @@ function isProtobuf(input: DescMessage, body: Uint8Array): boolean {
   } catch {
     return false;
   }
+}
+
+/**
+ * Decodes the body of a prpc POST in protobuf mode (spec/prpc.md section 7): raw proto3 bytes, zero bytes
+ * for the default message, unknown fields dropped; a message of type google.protobuf.Empty takes any body.
+ * Throws ServiceError INVALID_ARGUMENT.
+ */
+export function decodePrpcBinary<D extends DescMessage>(
+  desc: D,
+  body: Uint8Array,
+  unread?: UnreadData,
+): MessageShape<D> {
+  if (body.length === 0 || desc.typeName === 'google.protobuf.Empty') return create(desc);
+  return decodeProtobuf(desc, body, unread);
 }

@@ -1,10 +1,25 @@
+import { createSecretKey } from 'node:crypto';
+import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
+import { P256Key } from '../../lib/crypto/p256.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
+import { signMessage } from '../../lib/crypto/sign-message.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { type IdentityCa, identityCa } from '../../lib/x509/svid.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { RootEpoch } from '../root-keys.js';
-import { type Authority, deriveAuthority } from './authority.js';
 import { createChallenge } from './challenge.js';
+
+/** Not the salt of applications' keys, so no application id can lead to these. */
+const SALT = createSecretKey(Buffer.from('dstack-identity-v1'));
+
+/** What one root epoch contributes to the trust domain (spec/identity.md section 1). */
+interface Authority {
+  readonly ca: IdentityCa;
+  /** By the secp256k1 root, over the CA's public key and the trust domain. */
+  readonly signature: Uint8Array;
+  readonly challengeKey: Uint8Array;
+}
 
 export interface TrustDomainSettings {
   /** null to derive it from the first root. */
@@ -73,4 +88,14 @@ export class TrustDomain {
   #name(keyring: Keyring): string {
     return this.#settings.trustDomain ?? `${hex(sha256(keyring.at(0).rootCaKey.spki).subarray(0, 16))}.dstack.internal`;
   }
+}
+
+export function deriveAuthority({ rootCaKey, k256 }: RootEpoch, trustDomain: string): Authority {
+  const derive = (label: string): Uint8Array => hkdfSha256(rootCaKey.scalar, [Buffer.from(label)], 32, SALT);
+  const ca = identityCa(new P256Key(derive('ca')), trustDomain);
+  return {
+    ca,
+    signature: signMessage(k256, 'dstack-identity-ca-v1', ca.spki, Buffer.from(trustDomain)),
+    challengeKey: derive('challenge'),
+  };
 }

@@ -10,7 +10,6 @@ import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { ImageCache } from '../images/image-cache.js';
 import { chainMetrics, startChainPolicy } from './chain/start.js';
-import { createDevPolicy } from './dev-policy.js';
 import { FilePolicy } from './file/file-policy.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from './file/known-images-file.js';
 import { POLICY_FORMAT } from './file/policy-format.js';
@@ -173,4 +172,24 @@ function unusableFor(seconds: readonly number[]): Metric {
     'Seconds for which a file that releases depend on could not be used.',
     Math.max(0, ...seconds),
   );
+}
+
+/** Allows everything genuine and contacts no service (spec/kms.md section 20). Evidence is verified all the same. */
+export function createDevPolicy(gatewayAppId: string): AppAuthorizer {
+  const authorize = async (): Promise<{ gatewayAppId: string }> => ({ gatewayAppId });
+  return {
+    development: true,
+    authorizeApp: authorize,
+    authorizeKms: authorize,
+    appEpoch: async () => 0,
+    advise: () => ({ reasons: [], changes: [], allowsImage: true }),
+    info: async () => ({
+      gatewayAppId,
+      kmsContractAddress: null,
+      chainId: null,
+      appImplementation: null,
+      ethRpcUrl: null,
+      rootEpoch: null,
+    }),
+  };
 }

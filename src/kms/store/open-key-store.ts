@@ -1,16 +1,23 @@
+import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import type { KmsConfig } from '../config/kms-config.js';
 import { NativeModuleError } from '../../lib/errors/native-module-error.js';
-import type { KeyStore } from '../key-store.js';
+import { withoutRoot, withRoot } from '../epochs/stored-roots.js';
+import type { CertificateFile, KeyStore, StoredKeySet } from '../key-store.js';
 import { pinnedKeyStore } from '../pinned-key-store.js';
 import { loadNative } from '../../native/loader.js';
 import { createDiskKeyStore } from './disk-key-store.js';
 import type { LockFile } from './directory-lock.js';
 import { createKeyringStore } from './keyring-store.js';
-import { createMemoryKeyStore } from './memory-key-store.js';
 import type { Log } from '../../lib/log/log.js';
 
 /** Longer than a stopping KMS takes to finish its calls. */
 const WAIT_MS = 15_000;
+
+const CERTIFICATE_FIELDS: Readonly<Record<CertificateFile, keyof StoredKeySet>> = {
+  'tmp-ca.crt': 'tmpCaCert',
+  'root-ca.crt': 'rootCaCert',
+  'rpc.crt': 'rpcCert',
+};
 
 export interface KeyStoreInputs {
   /** Replaces the key directory. */
@@ -54,3 +61,33 @@ export const lockIfPossible: LockFile = async (request) => {
     throw error;
   }
 };
+
+/** Keeps the keys of a KMS in the memory of its process. */
+export function createMemoryKeyStore(): KeyStore {
+  let stored: StoredKeySet | null = null;
+  const load = async (): Promise<StoredKeySet> => {
+    if (stored === null) throw new KeyStoreError('STORE_INCOMPLETE', 'there are no keys yet');
+    return stored;
+  };
+  return {
+    state: async () => (stored === null ? 'empty' : 'complete'),
+    load,
+    create: async (keys) => {
+      if (stored !== null) throw new KeyStoreError('STORE_NOT_EMPTY', 'there are keys already');
+      stored = keys;
+    },
+    addRoot: async (epoch, root) => {
+      stored = withRoot(await load(), epoch, root);
+    },
+    discardRoot: async (epoch) => {
+      stored = withoutRoot(await load(), epoch);
+    },
+    rootsSetAside: async () => [],
+    replaceCertificate: async (file, pem) => {
+      stored = { ...(await load()), [CERTIFICATE_FIELDS[file]]: pem };
+    },
+    close: async () => {
+      stored = null;
+    },
+  };
+}

@@ -9,7 +9,7 @@ import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { readHex } from '../../../src/lib/encoding/hex.js';
-import { deriveAuthority } from '../../../src/kms/identity/authority.js';
+import { deriveAuthority } from '../../../src/kms/identity/trust-domain.js';
 import { createChallenge } from '../../../src/kms/identity/challenge.js';
 import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';

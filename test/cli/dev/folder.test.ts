@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { kmsEvidenceTable } from '../../../src/kms/config/kms-evidence-config.js';
-import { checkFixedSettings } from '../../../src/cli/dev/fixed-settings.js';
+import { checkFixedSettings } from '../../../src/cli/dev/system.js';
 import { openFolder } from '../../../src/cli/dev/folder.js';
 import { editedFiles, readSettings, updateSettings } from '../../../src/cli/dev/generated-files.js';
 import { mergeEdits } from '../../../src/cli/dev/merge-edits.js';

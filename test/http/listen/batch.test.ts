@@ -4,8 +4,7 @@ import { connect as connectPlain } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { Batch } from '../../../src/http/listen/batch.js';
-import { listenTls } from '../../../src/http/listen/tls.js';
+import { Batch, listenTls } from '../../../src/http/listen/tls.js';
 import { serverIdentity } from '../../support/http/certificates.js';
 import { baseUrlOf, get, handlerOf, parseAnswers, placeOf, post } from '../../support/http/fixture.js';
 

@@ -1,7 +1,7 @@
 import { EmptySchema } from '@bufbuild/protobuf/wkt';
 import { expect, it } from 'vitest';
 import { GetKeyArgsSchema, RawQuoteArgsSchema } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
-import { decodePrpcBinary } from '../../../src/http/prpc/decode-binary.js';
+import { decodePrpcBinary } from '../../../src/http/prpc/decode-request.js';
 import { plain, refusal } from '../../support/http/message-of.js';
 
 const NO_KEY = { path: '', purpose: '', algorithm: '', name: '' };

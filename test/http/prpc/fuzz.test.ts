@@ -10,7 +10,7 @@ import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import { Onboard } from '../../../gen/dstack/kms/v1/onboard_pb.js';
 import { ServiceError } from '../../../src/lib/errors/service-error.js';
-import { decodePrpcBinary } from '../../../src/http/prpc/decode-binary.js';
+import { decodePrpcBinary } from '../../../src/http/prpc/decode-request.js';
 import { decodePrpcJson } from '../../../src/http/prpc/decode-json.js';
 import { decodePrpcQuery } from '../../../src/http/prpc/decode-query.js';
 import { encodePrpcErrorJson } from '../../../src/http/prpc/encode-error.js';

@@ -3,7 +3,7 @@ import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
 import { EpochGuard, type EpochWitnesses } from '../../../src/kms/epochs/epoch-guard.js';
 import { Keyring } from '../../../src/kms/keyring.js';
 import { SILENT } from '../../../src/lib/log/log.js';
-import { createDevPolicy } from '../../../src/kms/policy/dev-policy.js';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { MACHINE } from '../../support/chain/machines.js';
 import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 

@@ -15,7 +15,7 @@ import type { AdmissionRules } from '../../../src/kms/admit.js';
 import type { Authorization } from '../../../src/kms/app-authorizer.js';
 import { OwnVerdict } from '../../../src/kms/own-verdict.js';
 import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self-authorization.js';
-import { createDevPolicy } from '../../../src/kms/policy/dev-policy.js';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
 import { developmentGcpImage } from '../../../src/simulator/gcp-image.js';
 import { createDevelopmentGcpTdx } from '../../../src/simulator/gcp-tdx-platform.js';

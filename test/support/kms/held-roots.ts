@@ -7,7 +7,7 @@ import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import type { RootKeys } from '../../../src/kms/root-keys.js';
 import { SILENT } from '../../../src/lib/log/log.js';
-import { createMemoryKeyStore } from '../../../src/kms/store/memory-key-store.js';
+import { createMemoryKeyStore } from '../../../src/kms/store/open-key-store.js';
 import { NOW } from '../development-kms.js';
 import { tdx } from './callers.js';
 

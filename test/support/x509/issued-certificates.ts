@@ -14,7 +14,7 @@ import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import { makeRpcCertificate } from '../../../src/kms/rpc-certificate.js';
 import { NO_SELF_AUTHORIZATION } from '../../../src/kms/self-authorization.js';
 import { signCertificate } from '../../../src/kms/sign-certificate.js';
-import { createDevPolicy } from '../../../src/kms/policy/dev-policy.js';
+import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro-platform.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { signCsr } from '../../../src/lib/x509/csr.js';

@@ -3,13 +3,16 @@ import type { DuplicateKey } from '../../../lib/encoding/json.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { versionOf } from '../../../lib/files/bounded-file.js';
-import { changedLines } from './changed-lines.js';
 import { readJsonFile } from './json-file.js';
 
 /** Milliseconds between two reminders that a file cannot be used. */
 const REMIND_MS = 60_000;
 /** Problems named in one log line. */
 const MAX_PROBLEMS = 16;
+
+/** Changed lines named in one log line. */
+const MAX_CHANGES = 32;
+const MAX_CHANGE_LENGTH = 256;
 
 /** Content of a file, in parts that are read independently. A part that could not be read is null. */
 export type Parts = Readonly<Record<string, object | null>>;
@@ -223,4 +226,14 @@ export class WatchedJsonFile<T extends Parts> {
       left > 0 ? `what it said last stays in force for ${Math.ceil(left / 1000)} s` : 'what depends on it is refused';
     log.warn({ path, error: messageChain(this.#problem) }, `the ${this.#format.name} cannot be used: ${consequence}`);
   }
+}
+
+/** Lines that only one of the two has, marked `+` (new) or `-` (gone): at most 32, then the number of further ones. */
+function changedLines(before: Iterable<string>, after: Iterable<string>): readonly string[] {
+  const [old, now] = [new Set(before), new Set(after)];
+  const gone = [...old].filter((line) => !now.has(line)).map((line) => `- ${line}`);
+  const added = [...now].filter((line) => !old.has(line)).map((line) => `+ ${line}`);
+  const all = [...gone, ...added];
+  const told = all.slice(0, MAX_CHANGES).map((line) => line.slice(0, MAX_CHANGE_LENGTH));
+  return all.length > MAX_CHANGES ? [...told, `and ${all.length - MAX_CHANGES} more`] : told;
 }

@@ -3,7 +3,6 @@ import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { AppAuthorizer, AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
 import { boundedAppEpochs } from '../app-epochs.js';
-import { isChainOutage } from './chain-outage.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
 import { SharedQuestions } from './shared-questions.js';
 import { appEpochAnswer, authorizeCall, bootAuthCall, currentRootAnswer } from './webhook-calls.js';
@@ -12,6 +11,17 @@ import { type WebhookGeneration, WebhookGenerations } from './webhook-generation
 import { publishedSnpMinimum } from './webhook-snp-minimum.js';
 
 const DEFAULT_TIMEOUT_MS = 10_000;
+
+/**
+ * Texts with which existing auth services report that they could not read their chain: the current ones one sentence,
+ * those of 0.5 the error of their Ethereum library or of the system (spec/kms.md section 16).
+ */
+const CHAIN_OUTAGE_TEXTS = [
+  /^authorization backend unavailable$/i,
+  /\bcode=(NETWORK_ERROR|SERVER_ERROR|TIMEOUT|UNKNOWN_ERROR|BAD_DATA)\b/,
+  /^(HTTP request failed|The request took too long to respond|RPC Request failed)\./,
+  /\b(ECONNREFUSED|ECONNRESET|ETIMEDOUT|ENOTFOUND|EAI_AGAIN|EHOSTUNREACH|ENETUNREACH)\b/,
+];
 
 const about = z.object({
   status: z.string(),
@@ -136,4 +146,12 @@ export function createWebhookPolicy({
 function chainOutage(reason: string): PolicyError {
   const cause = new Error(reason.slice(0, MAX_QUOTED).replaceAll(/\b(https?|wss?):\/\/\S*/g, '[url]'));
   return new PolicyError('BACKEND_CHAIN_UNAVAILABLE', 'authorization backend unavailable', { cause });
+}
+
+/**
+ * True when a denial means that the auth service had no decision from its chain. Existing services then leave the
+ * gateway out. The text alone could come from the contract of an application, whose owner writes it.
+ */
+function isChainOutage(denial: { readonly reason: string; readonly gatewayAppId: string }): boolean {
+  return denial.gatewayAppId === '' && CHAIN_OUTAGE_TEXTS.some((text) => text.test(denial.reason));
 }

@@ -5,7 +5,7 @@ import { GuestAgent } from '../../../../gen/dstack/guestagent/v1/guest_agent_pb.
 import { GuestApi } from '../../../../gen/dstack/guestagent/v1/guest_api_pb.js';
 import { Tappd } from '../../../../gen/dstack/guestagent/v1/tappd_pb.js';
 import { Worker } from '../../../../gen/dstack/guestagent/v1/worker_pb.js';
-import { decodePrpcBinary } from '../../../../src/http/prpc/decode-binary.js';
+import { decodePrpcBinary } from '../../../../src/http/prpc/decode-request.js';
 import { decodePrpcJson } from '../../../../src/http/prpc/decode-json.js';
 import { decodePrpcQuery } from '../../../../src/http/prpc/decode-query.js';
 import { encodePrpcErrorBinary, encodePrpcErrorJson } from '../../../../src/http/prpc/encode-error.js';
