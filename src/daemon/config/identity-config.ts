@@ -1,5 +1,5 @@
 import { z } from 'zod';
-import { pathValue } from '../../lib/config/values.js';
+import { camelCased, pathValue } from '../../lib/config/values.js';
 
 const LABEL = /^(?!-)[a-z0-9-]{1,63}(?<!-)$/i;
 const MAX_DNS_NAME = 253;
@@ -34,9 +34,7 @@ export const kmsIdentityTable = z
       .default(null),
     svid_lifetime: z.int().min(10).max(86_400).default(3600),
   })
-  .transform((table) => ({ trustDomain: table.trust_domain, svidLifetime: table.svid_lifetime }));
+  .transform((table) => camelCased(table));
 
-export type KmsIdentityConfig = z.output<typeof kmsIdentityTable>;
-
-/** `[identity]` of the agent. */
+/** `[identity]` of the agent: where the SPIFFE identity is kept as PEM files; null for nowhere. */
 export const agentIdentityTable = z.strictObject({ directory: pathValue.nullable().default(null) });

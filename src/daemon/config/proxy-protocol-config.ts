@@ -24,6 +24,8 @@ export function checkProxyProtocol(raw: Raw, context: z.RefinementCtx): void {
     });
 }
 
-export function proxyProtocolOf(raw: Raw): ProxyProtocolConfig {
-  return raw.proxy_protocol ? { trustedProxies: raw.trusted_proxies } : {};
+/** The table of a listener, with `trustedProxies` in place of these two keys. */
+export function withTrustedProxies<Table extends Raw>(table: Table): Omit<Table, keyof Raw> & ProxyProtocolConfig {
+  const { proxy_protocol: isOn, trusted_proxies: trustedProxies, ...rest } = table;
+  return isOn ? { ...rest, trustedProxies } : rest;
 }

@@ -1,120 +1,32 @@
 import { join } from 'node:path';
 import { z } from 'zod';
-import type { QuoteLimits } from '../../attester/quote-admission.js';
 import { packageFolder } from '../../lib/files/build-version.js';
 import { certificateHosts } from '../../verifier/config/certificate-hosts.js';
-import {
-  type CollateralCacheConfig,
-  collateralCacheOf,
-  collateralKeys,
-} from '../../verifier/config/collateral-config.js';
+import { collateralKeys, withCollateralCache } from '../../verifier/config/collateral-config.js';
 import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-queue-config.js';
-import { type ExternalAccess, externalAccessTable } from './external-access-config.js';
+import { externalAccessTable } from './external-access-config.js';
 import {
   checkProxyProtocol,
-  type ProxyProtocolConfig,
   proxyProtocolKeys,
-  proxyProtocolOf,
+  withTrustedProxies,
 } from '../../daemon/config/proxy-protocol-config.js';
 import { agentIdentityTable } from '../../daemon/config/identity-config.js';
-import {
-  type ListenerConfig,
-  listenerSchema,
-  type BindAddress,
-  parseBindAddress,
-} from '../../daemon/config/listener-config.js';
+import { type ListenerConfig, listenerSchema, parseBindAddress } from '../../daemon/config/listener-config.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { readLogLevel } from '../../daemon/config/log-level.js';
-import { type ProvisioningConfig, provisioningOf, provisioningTable } from './provisioning-config.js';
+import { provisioningTable } from './provisioning-config.js';
 import { parseProxyAddress, PROXY_FORMS, type ProxyAddress } from '../../lib/config/proxy-address.js';
-import {
-  amdKdsUrlOrBlank,
-  replacesRoots,
-  rootCaTable,
-  type RootFiles,
-  rootFilesOf,
-} from '../../verifier/config/root-ca-config.js';
-import { type SimulatorConfig, simulatorOf, simulatorTable } from './simulator-config.js';
-import { type LimitedSocket, socketsList } from './sockets-config.js';
+import { amdKdsUrlOrBlank, replacesRoots, rootCaTable, rootFilesOf } from '../../verifier/config/root-ca-config.js';
+import { simulatorOf, simulatorTable } from './simulator-config.js';
+import { socketsList } from './sockets-config.js';
 import { ignored } from '../../lib/config/unsupported.js';
-import { pathValue, textValue } from '../../lib/config/values.js';
-import { type Profile, profileKeys, profileOf } from '../../daemon/config/weakness.js';
+import { camelCased, pathValue, textValue } from '../../lib/config/values.js';
+import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
 
-/** Source of evidence. `auto` looks for a device; the others require one kind. */
-export type PlatformChoice = 'auto' | 'tdx' | 'gcp-tdx' | 'sev-snp' | 'nitro' | 'nitro-tpm' | 'development' | 'fixture';
-
-export interface ExternalListener extends ListenerConfig, ProxyProtocolConfig {
-  /** Part of connections, calls and bytes of requests that one address may hold. */
-  readonly peerShare: number;
-  /** `ra-tls`: besides HTTP, HTTPS with a certificate of the application CA that embeds the attestation. */
-  readonly tls: 'off' | 'ra-tls';
-  /** Names in that certificate. */
-  readonly tlsAltNames: readonly string[];
-  /** Strangers may have the GPUs attested. */
-  readonly gpuEvidence: boolean;
-  /** null: as the host says, or open. */
-  readonly access: ExternalAccess | null;
-}
-
-/** The checked configuration of the Guest Agent; paths are as written. */
-export interface AgentConfig {
-  /** `Server` header. */
-  readonly ident: string;
-  readonly logLevel: string;
-  /** Seconds an idle connection is kept. */
-  readonly keepAlive: number;
-  readonly core: AgentCore;
-  /** null: the listener is switched off with `enabled = false`. */
-  readonly internal: ListenerConfig | null;
-  /** How `GET /GetQuote` answers when a request names no encoding. */
-  readonly getQuoteEncoding: 'base64' | 'hex';
-  readonly internalV0: ListenerConfig | null;
-  readonly external: ExternalListener | null;
-  readonly guestApi: GuestApiListener | null;
-  /** Further sockets of applications. */
-  readonly sockets: readonly LimitedSocket[];
-  /** Where the SPIFFE identity is kept as PEM files; null for nowhere. */
-  readonly identity: { readonly directory: string | null };
-}
-
-/** The listener for the host. */
-export interface GuestApiListener extends ListenerConfig {
-  /** False at the default address: a machine that cannot listen there serves without. */
-  readonly required: boolean;
-}
-
-export interface AgentCore {
-  readonly profile: Profile;
-  readonly keysFile: string;
-  readonly composeFile: string;
-  readonly sysConfigFile: string;
-  /** Mount points whose space is shown. */
-  readonly dataDisks: readonly string[];
-  /** Unix socket of the Docker Engine. */
-  readonly dockerSocket: string;
-  readonly platform: PlatformChoice;
-  readonly simulator: SimulatorConfig;
-  readonly provisioning: ProvisioningConfig;
-  /** The way to KMS and collateral services; null for that of the environment, or the network. */
-  readonly proxy: ProxyAddress | null;
-  /** Trust anchors for the KMS's evidence; vendor roots when null. */
-  readonly insecureAllowExternalTrustAnchors: boolean;
-  readonly rootCa: RootFiles;
-  /** Hosts that URLs inside certificates are fetched from: names, or `*.` and a suffix. */
-  readonly certificateHosts: readonly string[];
-  /** PCCS base URLs, first to last; empty for the default. */
-  readonly pccsUrls: readonly string[];
-  /** "" for the default. */
-  readonly amdKdsUrl: string;
-  /** Recorded collateral instead of the network; null for the network. */
-  readonly collateralFile: string | null;
-  readonly collateralCache: CollateralCacheConfig;
-  /** Limits of the queue for the evidence device. */
-  readonly evidenceQueue: QuoteLimits;
-  /** TCB statuses and advisories the KMS's platform may have. */
-  readonly acceptedTcbStatuses: readonly string[];
-  readonly acceptedAdvisoryIds: readonly string[];
-}
+/** The checked configuration of the Guest Agent; paths are as written. A listener that is switched off is null. */
+export type AgentConfig = ReturnType<typeof parseAgentConfig>;
+export type AgentCore = ReturnType<typeof coreOf>;
+export type ExternalListener = NonNullable<ReturnType<typeof externalOf>>;
 
 const pccs = z.url({ protocol: /^https?$/ });
 
@@ -132,21 +44,28 @@ const coreSchema = z.strictObject({
   keys_file: pathValue.default('/dstack/.host-shared/.appkeys.json'),
   compose_file: pathValue.default('/dstack/.host-shared/app-compose.json'),
   sys_config_file: pathValue.default('/dstack/.host-shared/.sys-config.json'),
+  /** Mount points whose space is shown. */
   data_disks: z.array(pathValue).default(['/']),
   docker_socket: pathValue.default('/var/run/docker.sock'),
+  /** Source of evidence. `auto` looks for a device; the others require one kind. */
   platform: z
     .enum(['auto', 'tdx', 'gcp-tdx', 'sev-snp', 'nitro', 'nitro-tpm', 'development', 'fixture'])
     .default('auto'),
   simulator: simulatorTable.prefault({}),
   provisioning: provisioningTable.prefault({}),
+  /** The way to KMS and collateral services; null for that of the environment, or the network. */
   proxy: proxyAddress.nullable().default(null),
   insecure_allow_external_trust_anchors: z.boolean().default(false),
+  /** Trust anchors for the KMS's evidence. */
   root_ca: rootCaTable.prefault({}),
   certificate_hosts: certificateHosts,
+  /** "" for the default. */
   amd_kds_url: amdKdsUrlOrBlank.default(''),
+  /** PCCS base URLs, first to last; empty for the default. */
   pccs_url: z.union([z.array(pccs).max(8), pccs.transform((url) => [url])]).default([]),
   ...collateralKeys,
   evidence_queue: evidenceQueueTable.prefault({}),
+  /** TCB statuses and advisories the KMS's platform may have. */
   accepted_tcb_statuses: z.array(z.string().min(1)).max(16).default(['UpToDate']),
   accepted_advisory_ids: z.array(z.string().min(1)).max(256).default([]),
   app_name: ignored,
@@ -157,11 +76,13 @@ const coreSchema = z.strictObject({
 const schema = z.strictObject({
   default: z
     .strictObject({
+      /** `Server` header. */
       ident: z
         .string()
         .regex(/^[\x20-\x7e]*$/)
         .default('dstack guest agent'),
       log_level: textValue(readLogLevel).default('info'),
+      /** Seconds an idle connection is kept. */
       keep_alive: z.number().min(0).max(3600).default(10),
       core: coreSchema.prefault({}),
       workers: ignored,
@@ -170,13 +91,21 @@ const schema = z.strictObject({
       limits: ignored,
     })
     .prefault({}),
-  internal: listenerSchema({ get_quote_encoding: z.enum(['base64', 'hex']).default('base64') }).prefault({}),
+  internal: listenerSchema({
+    /** How `GET /GetQuote` answers when a request names no encoding. */
+    get_quote_encoding: z.enum(['base64', 'hex']).default('base64'),
+  }).prefault({}),
   'internal-v0': listenerSchema({}).prefault({}),
   external: listenerSchema({
+    /** `ra-tls`: besides HTTP, HTTPS with a certificate of the application CA that embeds the attestation. */
     tls: z.enum(['off', 'ra-tls']).optional(),
+    /** Names in that certificate. */
     tls_alt_names: z.array(z.string().min(1)).max(64).default([]),
+    /** Strangers may have the GPUs attested. */
     gpu_evidence: z.boolean().default(true),
+    /** Missing: as the host says, or open. */
     access: externalAccessTable.optional(),
+    /** Part of connections, calls and bytes of requests that one address may hold. */
     peer_share: z.number().positive().max(1).default(0.25),
     ...proxyProtocolKeys,
   })
@@ -186,6 +115,7 @@ const schema = z.strictObject({
       error: 'needs an IP address in external.address',
     })
     .prefault({}),
+  /** The listener for the host. */
   'guest-api': listenerSchema({}).prefault({}),
   sockets: socketsList,
   identity: agentIdentityTable.prefault({}),
@@ -224,77 +154,67 @@ export const DEFAULT_CONFIG_FILES = [
  * Checks a configuration value that was read from `source`.
  * @throws ConfigError CONFIG_INVALID naming every offending key
  */
-export function parseAgentConfig(value: unknown, source: string): AgentConfig {
+export function parseAgentConfig(value: unknown, source: string) {
   const parsed = parseConfig(checkedSchema, value, source);
-  const { external } = parsed;
-  return {
-    ident: parsed.default.ident,
-    logLevel: parsed.default.log_level,
-    keepAlive: parsed.default.keep_alive,
-    core: coreOf(parsed.default.core),
+  const { workers: _workers, max_blocking: _blocking, temp_dir: _temp, limits: _limits, ...settings } = parsed.default;
+  return camelCased({
+    ...settings,
+    core: coreOf(settings.core),
     internal: listenerOf(parsed.internal, 'unix:/var/run/dstack.sock'),
     getQuoteEncoding: parsed.internal.get_quote_encoding,
     internalV0: listenerOf(parsed['internal-v0'], 'unix:/var/run/tappd.sock'),
-    external: externalOf(external),
+    external: externalOf(parsed.external),
     guestApi: guestApiOf(parsed['guest-api']),
     sockets: parsed.sockets,
     identity: parsed.identity,
-  };
+  });
 }
 
-function coreOf(core: z.infer<typeof coreSchema>): AgentCore {
-  return {
-    profile: profileOf(core),
-    keysFile: core.keys_file,
-    composeFile: core.compose_file,
-    sysConfigFile: core.sys_config_file,
-    dataDisks: core.data_disks,
-    dockerSocket: core.docker_socket,
-    platform: core.platform,
-    simulator: simulatorOf(core.simulator),
-    provisioning: provisioningOf(core.provisioning),
-    proxy: core.proxy,
-    insecureAllowExternalTrustAnchors: core.insecure_allow_external_trust_anchors,
-    rootCa: rootFilesOf(core.root_ca),
-    certificateHosts: core.certificate_hosts,
-    pccsUrls: core.pccs_url,
-    amdKdsUrl: core.amd_kds_url,
-    collateralFile: core.collateral_file,
-    collateralCache: collateralCacheOf(core),
-    evidenceQueue: quoteLimitsOf(core.evidence_queue),
-    acceptedTcbStatuses: core.accepted_tcb_statuses,
-    acceptedAdvisoryIds: core.accepted_advisory_ids,
-  };
+function coreOf(raw: z.infer<typeof coreSchema>) {
+  const {
+    accept: _accept,
+    root_ca: rootCa,
+    pccs_url: pccsUrls,
+    evidence_queue: evidenceQueue,
+    app_name: _name,
+    public_logs: _logs,
+    public_sysinfo: _sysinfo,
+    ...settings
+  } = withCollateralCache(raw);
+  return camelCased({
+    ...settings,
+    profile: profileOf(raw),
+    simulator: simulatorOf(raw.simulator),
+    provisioning: camelCased(raw.provisioning),
+    rootCa: rootFilesOf(rootCa),
+    pccsUrls,
+    evidenceQueue: quoteLimitsOf(evidenceQueue),
+  });
 }
 
-interface RawListener {
-  readonly enabled: boolean;
-  readonly address?: BindAddress | undefined;
-  readonly port?: number | undefined;
-  readonly mode: number;
-}
+type RawListener = z.infer<typeof schema>['guest-api'];
 
 function listenerOf(raw: RawListener, address: string, port: number | null = null): ListenerConfig | null {
   if (!raw.enabled) return null;
   return { address: raw.address ?? parseBindAddress(address), port: raw.port ?? port, mode: raw.mode };
 }
 
-function externalOf(raw: z.infer<typeof schema>['external']): ExternalListener | null {
+function externalOf(raw: z.infer<typeof schema>['external']) {
   const listener = listenerOf(raw, '0.0.0.0', 8090);
   if (listener === null) return null;
-  return {
+  const { enabled: _enabled, reuse: _reuse, ...settings } = withTrustedProxies(raw);
+  return camelCased({
+    ...settings,
     ...listener,
     // HTTPS is possible on IP addresses only.
     tls: raw.tls ?? (listener.address.kind === 'tcp' ? 'ra-tls' : 'off'),
-    tlsAltNames: raw.tls_alt_names,
-    gpuEvidence: raw.gpu_evidence,
     access: raw.access ?? null,
-    peerShare: raw.peer_share,
-    ...proxyProtocolOf(raw),
-  };
+  });
 }
 
-function guestApiOf(raw: RawListener): GuestApiListener | null {
+/** At the default address it is not `required`: a machine that cannot listen there serves without. */
+function guestApiOf(raw: RawListener) {
   const listener = listenerOf(raw, 'vsock:0xffffffff', 8000);
-  return listener === null ? null : { ...listener, required: raw.address !== undefined || raw.port !== undefined };
+  const required = raw.address !== undefined || raw.port !== undefined;
+  return listener === null ? null : ({ ...listener, required } as const);
 }

@@ -1,29 +1,7 @@
 import { z } from 'zod';
-import { SNP_REPORT_VERSIONS, type SnpReportVersion } from '../../attestation/sev-snp/report.js';
+import { SNP_REPORT_VERSIONS } from '../../attestation/sev-snp/report.js';
 import { ignored } from '../../lib/config/unsupported.js';
-import { hexTextOrBlank, pathValue } from '../../lib/config/values.js';
-
-const TDX_QUOTE_FORMATS = ['v4', 'v5-type2', 'v5-type3', 'v5-type4'] as const;
-
-/** Evidence that is recorded or made without a device. */
-export interface SimulatorConfig {
-  /** Versioned attestation served by the fixture platform; null without one. */
-  readonly attestationFile: string | null;
-  readonly patchReportData: boolean;
-  /** 32 bytes of hex for the development platform, or null. */
-  readonly mockAttestationSeed: string | null;
-  /** The machine that the development platform imitates. */
-  readonly machine: 'tdx' | 'gcp-tdx' | 'nitro-enclave' | 'nitro-tpm' | 'sev-snp';
-  readonly snpReportVersion: SnpReportVersion;
-  /** Version and body type of its TDX quotes. */
-  readonly tdxQuoteFormat: (typeof TDX_QUOTE_FORMATS)[number];
-  /** Number of its imitated GPUs. */
-  readonly gpus: number;
-  /** Milliseconds evidence of the development platform takes. */
-  readonly quoteDelayMs: number;
-  /** The machine's only containers, on an engine that runs others too; null for all. */
-  readonly composeProject: string | null;
-}
+import { camelCased, hexTextOrBlank, pathValue } from '../../lib/config/values.js';
 
 const USE_ATTESTATION_FILE =
   'replaced by default.core.simulator.attestation_file, which `dstack quote` writes and `dstack simulator` does not need';
@@ -34,7 +12,7 @@ const REPLACED = [
   ['sys_config_file', 'replaced by default.core.sys_config_file'],
 ] as const;
 
-/** `default.core.simulator` of the agent. */
+/** `default.core.simulator` of the agent: evidence that is recorded or made without a device. */
 export const simulatorTable = z
   .strictObject({
     // The existing simulator's file has it. Only `platform` decides.
@@ -42,14 +20,20 @@ export const simulatorTable = z
     quote_file: ignored,
     event_log_file: ignored,
     sys_config_file: ignored,
+    /** Versioned attestation served by the fixture platform. */
     attestation_file: pathValue.nullable().default(null),
     patch_report_data: z.boolean().default(true),
     mock_attestation_seed: hexTextOrBlank(32).nullable().default(null),
+    /** The machine that the development platform imitates. */
     machine: z.enum(['tdx', 'gcp-tdx', 'nitro-enclave', 'nitro-tpm', 'sev-snp']).default('tdx'),
     snp_report_version: z.literal(SNP_REPORT_VERSIONS).default(3),
-    tdx_quote_format: z.enum(TDX_QUOTE_FORMATS).default('v4'),
+    /** Version and body type of its TDX quotes. */
+    tdx_quote_format: z.enum(['v4', 'v5-type2', 'v5-type3', 'v5-type4']).default('v4'),
+    /** Number of its imitated GPUs. */
     gpus: z.number().int().min(0).max(8).default(0),
+    /** Time that its evidence takes. */
     quote_delay_ms: z.number().int().min(0).max(60_000).default(0),
+    /** The machine's only containers, on an engine that runs others too; null for all. */
     compose_project: z.string().min(1).nullable().default(null),
   })
   .superRefine((raw, context) => {
@@ -59,16 +43,7 @@ export const simulatorTable = z
       if (raw[key] !== undefined) context.addIssue({ code: 'custom', path: [key], message });
   });
 
-export function simulatorOf(raw: z.infer<typeof simulatorTable>): SimulatorConfig {
-  return {
-    attestationFile: raw.attestation_file,
-    patchReportData: raw.patch_report_data,
-    mockAttestationSeed: raw.mock_attestation_seed === '' ? null : raw.mock_attestation_seed,
-    machine: raw.machine,
-    snpReportVersion: raw.snp_report_version,
-    tdxQuoteFormat: raw.tdx_quote_format,
-    gpus: raw.gpus,
-    quoteDelayMs: raw.quote_delay_ms,
-    composeProject: raw.compose_project,
-  };
+export function simulatorOf(raw: z.infer<typeof simulatorTable>) {
+  const { enabled: _enabled, quote_file: _quote, event_log_file: _log, sys_config_file: _config, ...settings } = raw;
+  return camelCased({ ...settings, mock_attestation_seed: raw.mock_attestation_seed || null });
 }

@@ -1,38 +1,17 @@
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
-import { type AdminTls, adminTlsOf, adminTlsTable } from './admin-tls.js';
+import { adminTlsOf, adminTlsTable } from './admin-tls.js';
 import { foldListeners } from './kms-listeners.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import {
   checkProxyProtocol,
-  type ProxyProtocolConfig,
   proxyProtocolKeys,
-  proxyProtocolOf,
+  withTrustedProxies,
 } from '../../daemon/config/proxy-protocol-config.js';
-import { hexTextOrBlank, pathOrBlank, pathValue, listenHost } from '../../lib/config/values.js';
+import { camelCased, hexTextOrBlank, pathOrBlank, pathValue, listenHost } from '../../lib/config/values.js';
 
-/** How administrators reach the KMS. */
-export interface AdminConfig {
-  /** Unix socket; its permissions are the credential. null for none. */
-  readonly socket: string | null;
-  /** TCP listener for existing tools; null when it is switched off. */
-  readonly tcp: AdminTcpConfig | null;
-}
-
-export interface AdminTcpConfig extends ProxyProtocolConfig {
-  readonly address: string;
-  readonly port: number;
-  /** null without a token. */
-  readonly token: string | null;
-  /** SHA-256 of a token, lower-case hex; null without. */
-  readonly tokenHash: string | null;
-  /** null for plain HTTP. */
-  readonly tls: AdminTls | null;
-  /** False to open the port with the main listener, as upstream dstack does. */
-  readonly openBeforeKeys: boolean;
-  /** Users with bcrypt hashes; null without. */
-  readonly htpasswdFile: string | null;
-}
+export type AdminConfig = ReturnType<typeof adminOf>;
+export type AdminTcpConfig = NonNullable<AdminConfig['tcp']>;
 
 /** `core.cert_dir` of the KMS. */
 export const certDirKey = pathValue.default('/etc/kms/certs');
@@ -41,19 +20,24 @@ const adminSocketKey = pathOrBlank.optional();
 /** What `sha256sum` prints for a variable that was not set. */
 const SHA256_OF_NOTHING = 'e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855';
 
-/** `core.admin` of the KMS (spec/kms.md section 18). */
+/** `core.admin`: how administrators reach the KMS (spec/kms.md section 18). */
 export const adminTable = z
   .strictObject({
+    /** Unix socket; its permissions are the credential. "" for none. */
     socket: adminSocketKey,
+    /** Opens the TCP listener for existing tools. The keys below are about that listener. */
     enabled: z.boolean().default(false),
     address: listenHost.default('127.0.0.1'),
     port: z.number().int().min(0).max(65_535).default(8001),
     auth_token: z.string().default(''),
+    /** SHA-256 of a token. */
     auth_token_hash: hexTextOrBlank(32)
       .refine((hash) => hash !== SHA256_OF_NOTHING, 'is the hash of an empty token')
       .default(''),
     tls: adminTlsTable.optional(),
+    /** False to open the port with the main listener, as upstream dstack does. */
     open_before_keys: z.boolean().optional(),
+    /** Users with bcrypt hashes. */
     htpasswd_file: pathOrBlank.default(''),
     insecure_no_auth: z.boolean().default(false),
     ...proxyProtocolKeys,
@@ -62,24 +46,27 @@ export const adminTable = z
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
-export function adminOf(raw: z.infer<typeof adminTable>, certDir: string, environment: Environment): AdminConfig {
-  const { socket, enabled, address, port } = raw;
+export function adminOf(raw: z.infer<typeof adminTable>, certDir: string, environment: Environment) {
+  const {
+    socket,
+    enabled,
+    auth_token: token,
+    auth_token_hash: tokenHash,
+    open_before_keys: openBeforeKeys,
+    htpasswd_file: htpasswdFile,
+    insecure_no_auth: _noAuth,
+    ...settings
+  } = withTrustedProxies(raw);
   const tls = adminTlsOf(raw.tls, certDir);
-  return {
-    socket: socketOf(socket, certDir),
-    tcp: enabled
-      ? {
-          address,
-          port,
-          token: tokenOf(raw.auth_token, environment),
-          tokenHash: raw.auth_token_hash || null,
-          tls,
-          openBeforeKeys: raw.open_before_keys ?? tls === null,
-          htpasswdFile: raw.htpasswd_file === '' ? null : raw.htpasswd_file,
-          ...proxyProtocolOf(raw),
-        }
-      : null,
-  };
+  const tcp = camelCased({
+    ...settings,
+    token: tokenOf(token, environment),
+    tokenHash: tokenHash || null,
+    tls,
+    openBeforeKeys: openBeforeKeys ?? tls === null,
+    htpasswdFile: htpasswdFile || null,
+  });
+  return { socket: socketOf(socket, certDir), tcp: enabled ? tcp : null } as const;
 }
 
 /** The first that is not empty; white space around a token is that of its file. */

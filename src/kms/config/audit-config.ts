@@ -1,27 +1,22 @@
 import { z } from 'zod';
-import { pathOrBlank } from '../../lib/config/values.js';
-
-/** Where the KMS records what it releases, and who watches that record. */
-export interface AuditConfig {
-  /** null for `audit` in the key directory; "" to keep it in the log of the process only. */
-  readonly directory: string | null;
-  /** Size of each file of the log; the next one is always allocated ahead. */
-  readonly segmentBytes: number;
-  /** Days after which files are deleted; missing to keep them all. */
-  readonly retentionDays?: number | undefined;
-  /** KMSs of the same root whose logs this one watches, https URLs. */
-  readonly peers: readonly string[];
-}
+import { camelCased, pathOrBlank } from '../../lib/config/values.js';
 
 const MIB = 1024 * 1024;
 
-/** `core.audit` of the KMS. @param url schema for the URL of a KMS */
+/**
+ * `core.audit`: where the KMS records what it releases, and who watches that record.
+ * @param url schema for the URL of a KMS
+ */
 export function auditTable(url: z.ZodType<string>) {
   return z
     .strictObject({
+      /** null for `audit` in the key directory; "" to keep it in the log of the process only. */
       directory: pathOrBlank.nullable().default(null),
+      /** Size of each file of the log; the next one is always allocated ahead. */
       segment_mib: z.number().int().min(1).max(64).default(4),
+      /** Days after which files are deleted; missing to keep them all. */
       retention_days: z.number().int().min(1).max(36_500).optional(),
+      /** KMSs of the same root whose logs this one watches. */
       peers: z.array(url).max(16).nullable().default(null),
     })
     .refine((raw) => raw.retention_days === undefined || raw.directory !== '', {
@@ -31,11 +26,7 @@ export function auditTable(url: z.ZodType<string>) {
 }
 
 /** @param join the KMSs that are watched unless others are named */
-export function auditOf(raw: z.infer<ReturnType<typeof auditTable>>, join: readonly string[]): AuditConfig {
-  return {
-    directory: raw.directory,
-    segmentBytes: raw.segment_mib * MIB,
-    retentionDays: raw.retention_days,
-    peers: raw.peers ?? join,
-  };
+export function auditOf(raw: z.infer<ReturnType<typeof auditTable>>, join: readonly string[]) {
+  const { segment_mib: segmentMib, peers, ...settings } = raw;
+  return camelCased({ ...settings, segmentBytes: segmentMib * MIB, peers: peers ?? join });
 }

@@ -1,23 +1,11 @@
 import { z } from 'zod';
-import { type ChainConfig, chainOf, chainTable } from './chain-config.js';
+import { chainOf, chainTable } from './chain-config.js';
 import { duration } from '../../lib/config/duration.js';
-import { pathOrBlank } from '../../lib/config/values.js';
+import { camelCased, pathOrBlank } from '../../lib/config/values.js';
 
-/** How the KMS decides on releases. */
-export type AuthApiConfig =
-  | {
-      readonly type: 'webhook';
-      readonly url: string;
-      readonly calls: 'auto' | 'authorize' | 'bootAuth';
-      /** Missing to follow the generation of the service. */
-      readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
-      readonly timeoutMs: number;
-    }
-  | ({ readonly type: 'chain' } & ChainConfig)
-  | { readonly type: 'dev'; readonly gatewayAppId: string; readonly insecureAllowVendorRoots: boolean }
-  | { readonly type: 'file'; readonly path: string; readonly gracePeriodSeconds: number };
+export type AuthApiConfig = ReturnType<typeof authApiOf>;
 
-/** `core.auth_api` of the KMS. */
+/** `core.auth_api`: how the KMS decides on releases. */
 export const authApiTable = z
   .strictObject({
     type: z.enum(['webhook', 'dev', 'file', 'chain']).default('webhook'),
@@ -26,6 +14,7 @@ export const authApiTable = z
       .strictObject({
         url: z.url({ protocol: /^https?$/ }).default('http://auth-api:8000'),
         calls: z.enum(['auto', 'authorize', 'bootAuth']).default('auto'),
+        /** `auto` follows the generation of the service. */
         nitro_device_id: z.enum(['auto', 'pcr4', 'legacy']).default('auto'),
         timeout: duration.default(10),
       })
@@ -51,25 +40,20 @@ export const authApiTable = z
       context.addIssue({ code: 'custom', path: ['file', 'path'], message: 'needed by core.auth_api.type = "file"' });
   });
 
-export function authApiOf(raw: z.infer<typeof authApiTable>): AuthApiConfig {
+export function authApiOf(raw: z.infer<typeof authApiTable>) {
   switch (raw.type) {
-    case 'webhook':
-      return {
-        type: 'webhook',
-        url: raw.webhook.url,
-        calls: raw.webhook.calls,
-        nitroDeviceId: raw.webhook.nitro_device_id === 'auto' ? undefined : raw.webhook.nitro_device_id,
-        timeoutMs: Math.round(raw.webhook.timeout * 1000),
-      };
+    case 'webhook': {
+      const { nitro_device_id: deviceId, timeout, ...settings } = raw.webhook;
+      const nitroDeviceId = deviceId === 'auto' ? undefined : deviceId;
+      return camelCased({ type: 'webhook', ...settings, nitroDeviceId, timeoutMs: Math.round(timeout * 1000) });
+    }
     case 'chain':
-      return { type: 'chain', ...chainOf(raw.chain as z.infer<typeof chainTable>) };
+      return { type: 'chain', ...chainOf(raw.chain as z.infer<typeof chainTable>) } as const;
     case 'dev':
-      return {
-        type: 'dev',
-        gatewayAppId: raw.dev.gateway_app_id,
-        insecureAllowVendorRoots: raw.dev.insecure_allow_vendor_roots,
-      };
-    case 'file':
-      return { type: 'file', path: raw.file.path, gracePeriodSeconds: raw.file.grace_period };
+      return camelCased({ type: 'dev', ...raw.dev });
+    case 'file': {
+      const { grace_period: gracePeriodSeconds, ...settings } = raw.file;
+      return camelCased({ type: 'file', ...settings, gracePeriodSeconds });
+    }
   }
 }

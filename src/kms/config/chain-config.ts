@@ -1,6 +1,6 @@
 import { z } from 'zod';
 import { duration } from '../../lib/config/duration.js';
-import { enumValue, hexText } from '../../lib/config/values.js';
+import { camelCased, enumValue, hexText } from '../../lib/config/values.js';
 
 /** Stands for a provider's key in its URL or headers. */
 export const KEY_MARK = '{key}';
@@ -11,22 +11,7 @@ export interface ProviderKey {
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** Where and how the policy contracts are read (spec/chain.md section 1). */
-export interface ChainConfig {
-  /** Paths and queries may hold access keys: show only origins. */
-  readonly rpcUrls: readonly string[];
-  /** By entry of `rpcUrls`, for those that have one. */
-  readonly providerKeys: ReadonlyMap<string, ProviderKey>;
-  readonly kmsContract: `0x${string}`;
-  readonly chainId: number;
-  readonly quorum: number;
-  readonly blockTag: 'finalized' | 'safe' | 'latest';
-  readonly confirmations: number;
-  readonly maxBlockAgeSeconds: number;
-  readonly timeoutMs: number;
-  /** Missing to follow the generation of the contract. */
-  readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
-}
+export type ChainConfig = ReturnType<typeof chainOf>;
 
 /** Headers that carry a credential. With others, a key could choose the server or the chain. */
 const KEY_HEADER = /^(authorization|([a-z\d]+-)*[a-z\d]*(key|token|auth))$/i;
@@ -42,9 +27,10 @@ const providerTable = z.strictObject({
 });
 type Provider = string | z.infer<typeof providerTable>;
 
-/** `core.auth_api.chain` of the KMS. */
+/** `core.auth_api.chain`: where and how the policy contracts are read (spec/chain.md section 1). */
 export const chainTable = z
   .strictObject({
+    /** Paths and queries may hold access keys: show only origins. */
     rpc_urls: z
       .array(z.union([z.string(), providerTable], 'must be a URL, or a table with url and key_env or key_file'))
       .min(1)
@@ -56,6 +42,7 @@ export const chainTable = z
     confirmations: z.int().min(0).default(0),
     max_block_age: duration.default(300),
     timeout: duration.default(5),
+    /** `auto` follows the generation of the contract. */
     nitro_device_id: enumValue(['auto', 'pcr4', 'legacy']).default('auto'),
     insecure_allow_http: z.boolean().default(false),
   })
@@ -71,26 +58,37 @@ export const chainTable = z
       });
   });
 
-export function chainOf(raw: z.infer<typeof chainTable>): ChainConfig {
-  return {
-    rpcUrls: raw.rpc_urls.map(urlOf),
-    providerKeys: new Map(
-      raw.rpc_urls
-        .filter((provider) => typeof provider !== 'string')
-        .map(({ url, key_env: variable = '', key_file: file, headers = {} }) => [
-          url,
-          { source: file === undefined ? { variable } : { file }, headers },
-        ]),
-    ),
-    kmsContract: `0x${raw.kms_contract}`,
-    chainId: raw.chain_id,
-    quorum: raw.quorum ?? majority(raw.rpc_urls),
-    blockTag: raw.block_tag,
-    confirmations: raw.confirmations,
-    maxBlockAgeSeconds: raw.max_block_age,
-    timeoutMs: Math.round(raw.timeout * 1000),
-    nitroDeviceId: raw.nitro_device_id === 'auto' ? undefined : raw.nitro_device_id,
-  };
+export function chainOf(raw: z.infer<typeof chainTable>) {
+  const {
+    rpc_urls: providers,
+    kms_contract: contract,
+    max_block_age: maxBlockAgeSeconds,
+    timeout,
+    nitro_device_id: deviceId,
+    insecure_allow_http: _allowsHttp,
+    ...settings
+  } = raw;
+  return camelCased({
+    ...settings,
+    rpcUrls: providers.map(urlOf),
+    providerKeys: keysByUrl(providers),
+    kmsContract: `0x${contract}`,
+    quorum: raw.quorum ?? majority(providers),
+    maxBlockAgeSeconds,
+    timeoutMs: Math.round(timeout * 1000),
+    nitroDeviceId: deviceId === 'auto' ? undefined : deviceId,
+  });
+}
+
+function keysByUrl(providers: readonly Provider[]): ReadonlyMap<string, ProviderKey> {
+  return new Map(
+    providers
+      .filter((provider) => typeof provider !== 'string')
+      .map(({ url, key_env: variable = '', key_file: file, headers = {} }) => [
+        url,
+        { source: file === undefined ? { variable } : { file }, headers },
+      ]),
+  );
 }
 
 /** One line without secrets. */

@@ -1,81 +1,30 @@
 import { z } from 'zod';
-import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
-import type { QuoteLimits } from '../../attester/quote-admission.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { appraisalPolicyOf, appraisalTable } from './appraisal-config.js';
-import { attestationTable, type TrustConfig, trustOf } from '../../verifier/config/attestation-config.js';
+import { attestationTable, trustOf } from '../../verifier/config/attestation-config.js';
 import { type AdminConfig, adminOf, adminProblem, adminTable, certDirKey, hasTokenHandover } from './admin-config.js';
-import { type AuditConfig, auditOf, auditTable } from './audit-config.js';
-import { type AuthApiConfig, authApiOf, authApiTable } from './auth-api-config.js';
-import { type BackupConfig, backupTable } from './backup-config.js';
+import { auditOf, auditTable } from './audit-config.js';
+import { authApiOf, authApiTable } from './auth-api-config.js';
+import { backupTable } from './backup-config.js';
 import { type ConfigDocument, readConfigFiles } from '../../lib/config/config-files.js';
 import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-queue-config.js';
-import { type ImageConfig, imageOf, imageTable } from './image-config.js';
-import { type KmsEvidenceConfig, kmsEvidenceOf, kmsEvidenceTable } from './kms-evidence-config.js';
+import { imageOf, imageTable } from './image-config.js';
+import { kmsEvidenceOf, kmsEvidenceTable } from './kms-evidence-config.js';
+import type { HandoverMode } from '../handover.js';
 import { foldListeners } from './kms-listeners.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { valueAt } from '../../lib/config/merge.js';
-import { type OnboardConfig, onboardOf, onboardTable } from './onboard-config.js';
-import { type RpcConfig, rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
+import { onboardOf, onboardTable } from './onboard-config.js';
+import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
 import { ignored } from '../../lib/config/unsupported.js';
-import { hexText, pathOrBlank, pathValue } from '../../lib/config/values.js';
-import { type Profile, profileKeys, profileOf } from '../../daemon/config/weakness.js';
+import { camelCased, hexText, pathOrBlank, pathValue } from '../../lib/config/values.js';
+import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
 import { keysWithoutEffect } from './without-effect.js';
-import { type KmsIdentityConfig, kmsIdentityTable } from '../../daemon/config/identity-config.js';
-import { type ReadOnlyConfig, readOnlyOf, readOnlyTable } from './read-only-config.js';
+import { kmsIdentityTable } from '../../daemon/config/identity-config.js';
+import { readOnlyOf, readOnlyTable } from './read-only-config.js';
 
 /** The checked configuration of the KMS; the names of durations end in their unit. */
-export interface KmsConfig {
-  readonly profile: Profile;
-  readonly rpc: RpcConfig;
-  readonly onboard: OnboardConfig;
-  readonly certDir: string;
-  /** Directory of the root keys; null if they are in `certDir`. */
-  readonly keyringDir: string | null;
-  /** False to keep the keys in memory only, and to get them from a KMS of `join` at every start. */
-  readonly persist: boolean;
-  /** secp256k1 root public keys, 33 bytes in lower-case hex. This KMS must have one of them; null for any. */
-  readonly expectedRoots: readonly string[] | null;
-  /** KMSs to get the keys from, https URLs in the order they are tried; empty to wait for the operator. */
-  readonly join: readonly string[];
-  /** File with a launch ticket for them; null for none. */
-  readonly joinTicketFile: string | null;
-  /** File with their admin token, if `join` names admin listeners; null otherwise. */
-  readonly joinTokenFile: string | null;
-  /** False to hand over root keys on the admin port only. */
-  readonly publicHandover: boolean;
-  /** When other KMSs get the root keys: whenever the policy allows it, only in a window opened for it, or never. */
-  readonly handover: 'policy' | 'window' | 'off';
-  readonly siteName: string;
-  /** Host names and IP addresses that no application gets a certificate for, besides those of this KMS. */
-  readonly reservedNames: readonly string[];
-  readonly enforceSelfAuthorization: boolean;
-  readonly attestRpcCert: boolean;
-  readonly image: ImageConfig;
-  /** True to release keys to SEV-SNP callers. */
-  readonly sevSnpKeyRelease: boolean;
-  readonly nitroEnclaveKeyRelease: boolean;
-  readonly nitroTpmKeyRelease: boolean;
-  readonly metricsEnabled: boolean;
-  readonly admin: AdminConfig;
-  /** null when it is switched off. */
-  readonly readOnly: ReadOnlyConfig | null;
-  readonly audit: AuditConfig;
-  /** null when backups are off. */
-  readonly backup: BackupConfig | null;
-  readonly authApi: AuthApiConfig;
-  readonly attestation: TrustConfig;
-  readonly appraisal: AppraisalPolicy;
-  readonly evidence: KmsEvidenceConfig;
-  /** Limits of the queue for that evidence. */
-  readonly evidenceQueue: QuoteLimits;
-  readonly callerEvidenceMaxAgeSeconds: number;
-  /** Keys that were set but have no effect, each with an explanation. */
-  readonly withoutEffect: readonly string[];
-  /** Release keys only to callers that proved themselves on the same connection. */
-  readonly requireSessionBinding: boolean;
-  readonly identity: KmsIdentityConfig;
-}
+export type KmsConfig = ReturnType<typeof parseKmsConfig>;
 
 const rootPublicKey = hexText(33).refine((key) => /^0[23]/.test(key), 'must be a compressed secp256k1 public key');
 
@@ -88,20 +37,28 @@ const kmsUrl = z
 const core = z.strictObject({
   ...profileKeys,
   cert_dir: certDirKey,
+  /** Directory of the root keys; null if they are in `cert_dir`. */
   keyring_dir: pathValue.nullable().default(null),
+  /** False to keep the keys in memory only, and to get them from a KMS of `join` at every start. */
   persist: z.boolean().default(true),
+  /** This KMS must have one of these roots; null for any. */
   expected_root: z
     .preprocess(
       (value) => (typeof value === 'string' ? [value] : value),
       z.array(rootPublicKey).min(1).max(8).nullable(),
     )
     .default(null),
+  /** KMSs to get the keys from, in the order they are tried; empty to wait for the operator. */
   join: z.array(kmsUrl).max(16).default([]),
+  /** File with a launch ticket for them. */
   join_ticket_file: pathOrBlank.default(''),
+  /** File with their admin token, if `join` names admin listeners. */
   join_token_file: pathOrBlank.default(''),
+  /** When other KMSs get the root keys: whenever the policy allows it, only in a window opened for it, or never. */
   handover: z.enum(['policy', 'window', 'off']).optional(),
   subject_postfix: ignored,
   site_name: z.string().default(''),
+  /** Host names and IP addresses that no application gets a certificate for, besides those of this KMS. */
   reserved_names: z.array(z.string().min(1).max(253)).max(64).default([]),
   enforce_self_authorization: z.boolean().default(true),
   attest_rpc_cert: z.boolean().default(true),
@@ -122,6 +79,7 @@ const core = z.strictObject({
   evidence: kmsEvidenceTable.prefault({}),
   evidence_queue: evidenceQueueTable.prefault({}),
   identity: kmsIdentityTable.prefault({}),
+  /** Release keys only to callers that proved themselves on the same connection. */
   require_session_binding: z.boolean().default(false),
   caller_evidence_max_age: z.number().int().min(1).max(86_400).default(600),
   // Names from an earlier generation of the KMS.
@@ -129,7 +87,6 @@ const core = z.strictObject({
   admin_token_hash: ignored,
 });
 
-/** Every table with an interface of its own has a file of its own, named for it. */
 const schema = z
   .strictObject({
     // The existing KMS never applied this table either (spec/kms.md section 2).
@@ -151,13 +108,16 @@ const schema = z
       });
   });
 
-/** @throws ConfigError CONFIG_INVALID */
+/**
+ * With `publicHandover` false, root keys are handed over on the admin port only.
+ * @throws ConfigError CONFIG_INVALID
+ */
 function handoverOf(
   { handover, onboard }: z.infer<typeof core>,
   admin: AdminConfig,
   hasListeners: boolean,
   source: string,
-): Pick<KmsConfig, 'handover' | 'publicHandover'> {
+): { readonly handover: HandoverMode; readonly publicHandover: boolean } {
   const { public_key_handover: isPublic } = onboard;
   const byToken = hasTokenHandover(admin);
   if (handover === 'off' ? isPublic === true : handover !== undefined && isPublic === false && !byToken)
@@ -213,46 +173,51 @@ export function parseKmsConfig(
   value: unknown,
   source: string,
   environment: Readonly<Record<string, string | undefined>> = {},
-): KmsConfig {
+) {
   const folded = foldListeners(value, source);
   const { rpc, core: raw } = parseConfig(schema, folded.value, source, folded.asWritten);
   const admin = adminOf(raw.admin, raw.cert_dir, environment);
   const problem = adminProblem(admin, raw.admin.insecure_no_auth);
   if (problem !== null) throw new ConfigError('CONFIG_INVALID', `${source}: ${folded.asWritten(problem)}`);
-  return {
+  const {
+    accept: _accept,
+    expected_root: expectedRoots,
+    join_ticket_file: joinTicketFile,
+    join_token_file: joinTokenFile,
+    aws_nitro_tpm_key_release: nitroTpmKeyRelease,
+    metrics,
+    read_only: readOnly,
+    auth_api: authApi,
+    evidence_queue: evidenceQueue,
+    caller_evidence_max_age: callerEvidenceMaxAgeSeconds,
+    subject_postfix: _postfix,
+    pccs_url: _pccs,
+    admin_token_hash: _hash,
+    ...settings
+  } = raw;
+  return camelCased({
+    ...settings,
     profile: profileOf(raw),
     rpc: rpcOf(rpc),
     onboard: onboardOf(raw.onboard),
-    certDir: raw.cert_dir,
-    keyringDir: raw.keyring_dir,
-    persist: raw.persist,
-    expectedRoots: raw.expected_root,
-    join: raw.join,
-    joinTicketFile: raw.join_ticket_file || null,
-    joinTokenFile: raw.join_token_file || null,
+    expectedRoots,
+    joinTicketFile: joinTicketFile || null,
+    joinTokenFile: joinTokenFile || null,
     ...handoverOf(raw, admin, valueAt(value, 'listeners') !== undefined, source),
-    siteName: raw.site_name,
-    reservedNames: raw.reserved_names,
-    enforceSelfAuthorization: raw.enforce_self_authorization,
-    attestRpcCert: raw.attest_rpc_cert,
     image: imageOf(raw.image),
-    sevSnpKeyRelease: raw.sev_snp_key_release,
-    nitroEnclaveKeyRelease: raw.nitro_enclave_key_release,
-    nitroTpmKeyRelease: raw.aws_nitro_tpm_key_release,
-    metricsEnabled: raw.metrics.enabled,
+    nitroTpmKeyRelease,
+    metricsEnabled: metrics.enabled,
     admin,
-    readOnly: readOnlyOf(raw.read_only, raw.cert_dir),
+    readOnly: readOnlyOf(readOnly, raw.cert_dir),
     // Admin listeners have no GetMeta.
-    audit: auditOf(raw.audit, raw.join_token_file === '' ? raw.join : []),
+    audit: auditOf(raw.audit, joinTokenFile === '' ? raw.join : []),
     backup: raw.backup ?? null,
-    authApi: authApiOf(raw.auth_api),
+    authApi: authApiOf(authApi),
     attestation: trustOf(raw.attestation),
     appraisal: appraisalPolicyOf(raw.appraisal),
     evidence: kmsEvidenceOf(raw.evidence, environment['DSTACK_AGENT_ADDRESS'] ?? ''),
-    evidenceQueue: quoteLimitsOf(raw.evidence_queue),
-    callerEvidenceMaxAgeSeconds: raw.caller_evidence_max_age,
-    identity: raw.identity,
-    requireSessionBinding: raw.require_session_binding,
+    evidenceQueue: quoteLimitsOf(evidenceQueue),
+    callerEvidenceMaxAgeSeconds,
     withoutEffect: [...keysWithoutEffect(value), ...folded.withoutEffect],
-  };
+  });
 }

@@ -1,31 +1,21 @@
 import { z } from 'zod';
 import {
   checkProxyProtocol,
-  type ProxyProtocolConfig,
   proxyProtocolKeys,
-  proxyProtocolOf,
+  withTrustedProxies,
 } from '../../daemon/config/proxy-protocol-config.js';
 import { ignored, replaced } from '../../lib/config/unsupported.js';
-import { hostValue, listenHost } from '../../lib/config/values.js';
+import { camelCased, hostValue, listenHost } from '../../lib/config/values.js';
 
-/** The service of a KMS that has no keys yet. */
-export interface OnboardConfig extends ProxyProtocolConfig {
-  readonly enabled: boolean;
-  /** Bootstrap at the first start for this name; "" to wait for the operator. */
-  readonly autoBootstrapDomain: string;
-  readonly address: string;
-  readonly port: number;
-  /** Names by which browsers may open it, besides IP addresses and `localhost`. */
-  readonly allowedHosts: readonly string[];
-}
-
-/** `core.onboard` of the KMS. */
+/** `core.onboard`: the service of a KMS that has no keys yet. */
 export const onboardTable = z
   .strictObject({
     enabled: z.boolean().default(true),
+    /** Bootstrap at the first start for this name; "" to wait for the operator. */
     auto_bootstrap_domain: z.string().default(''),
     address: listenHost.default('0.0.0.0'),
     port: z.number().int().min(0).max(65_535).default(8000),
+    /** Names by which browsers may open it, besides IP addresses and `localhost`. */
     allowed_hosts: z.array(hostValue).max(64).default([]),
     public_key_handover: z.boolean().optional(),
     tls: replaced(
@@ -36,13 +26,7 @@ export const onboardTable = z
   })
   .superRefine(checkProxyProtocol);
 
-export function onboardOf(raw: z.infer<typeof onboardTable>): OnboardConfig {
-  return {
-    enabled: raw.enabled,
-    autoBootstrapDomain: raw.auto_bootstrap_domain,
-    address: raw.address,
-    port: raw.port,
-    allowedHosts: raw.allowed_hosts,
-    ...proxyProtocolOf(raw),
-  };
+export function onboardOf(raw: z.infer<typeof onboardTable>) {
+  const { public_key_handover: _handover, tls: _tls, quote_enabled: _quote, ...settings } = withTrustedProxies(raw);
+  return camelCased(settings);
 }

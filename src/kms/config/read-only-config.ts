@@ -1,22 +1,13 @@
 import { z } from 'zod';
-import { type AdminTls, adminTlsOf, adminTlsTable } from './admin-tls.js';
+import { adminTlsOf, adminTlsTable } from './admin-tls.js';
 import {
   checkProxyProtocol,
-  type ProxyProtocolConfig,
   proxyProtocolKeys,
-  proxyProtocolOf,
+  withTrustedProxies,
 } from '../../daemon/config/proxy-protocol-config.js';
-import { listenHost } from '../../lib/config/values.js';
+import { camelCased, listenHost } from '../../lib/config/values.js';
 
-/** The listener with the public methods of the KMS. */
-export interface ReadOnlyConfig extends ProxyProtocolConfig {
-  readonly address: string;
-  readonly port: number;
-  /** null for plain HTTP. */
-  readonly tls: AdminTls | null;
-}
-
-/** `core.read_only` of the KMS, which upstream dstack calls `listeners.public`. */
+/** `core.read_only`: the listener with the public methods of the KMS. Upstream dstack calls it `listeners.public`. */
 export const readOnlyTable = z
   .strictObject({
     enabled: z.boolean().default(false),
@@ -27,7 +18,8 @@ export const readOnlyTable = z
   })
   .superRefine(checkProxyProtocol);
 
-export function readOnlyOf(raw: z.infer<typeof readOnlyTable>, certDir: string): ReadOnlyConfig | null {
-  const { enabled, address, port } = raw;
-  return enabled ? { address, port, tls: adminTlsOf(raw.tls, certDir), ...proxyProtocolOf(raw) } : null;
+/** null when the listener is switched off. */
+export function readOnlyOf(raw: z.infer<typeof readOnlyTable>, certDir: string) {
+  const { enabled, tls, ...settings } = withTrustedProxies(raw);
+  return enabled ? camelCased({ ...settings, tls: adminTlsOf(tls, certDir) }) : null;
 }

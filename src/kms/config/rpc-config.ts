@@ -2,31 +2,22 @@ import { resolve } from 'node:path';
 import { z } from 'zod';
 import {
   checkProxyProtocol,
-  type ProxyProtocolConfig,
   proxyProtocolKeys,
-  proxyProtocolOf,
+  withTrustedProxies,
 } from '../../daemon/config/proxy-protocol-config.js';
 import { alwaysOff, ignored } from '../../lib/config/unsupported.js';
-import { hostValue, pathValue, listenHost } from '../../lib/config/values.js';
-
-/** The listener of the KMS. */
-export interface RpcConfig extends ProxyProtocolConfig {
-  readonly address: string;
-  readonly port: number;
-  /** Part of connections, calls and bytes of requests that one stranger may hold. */
-  readonly peerShare: number;
-  /** Host names and IP addresses in its certificate, besides the domain of this KMS. */
-  readonly altNames: readonly string[];
-}
+import { camelCased, hostValue, pathValue, listenHost } from '../../lib/config/values.js';
 
 const path = pathValue.optional();
 
-/** `rpc` of the KMS. */
+/** `rpc`: the main listener of the KMS. */
 export const rpcTable = z
   .strictObject({
     address: listenHost.default('0.0.0.0'),
     port: z.number().int().min(0).max(65_535).default(8000),
+    /** Part of connections, calls and bytes of requests that one stranger may hold. */
     peer_share: z.number().positive().max(1).default(0.25),
+    /** Host names and IP addresses in its certificate, besides the domain of this KMS. */
     alt_names: z.array(hostValue).max(32).default([]),
     tls: z
       .strictObject({
@@ -49,14 +40,9 @@ export const rpcTable = z
 
 type Raw = z.infer<typeof rpcTable>;
 
-export function rpcOf(raw: Raw): RpcConfig {
-  return {
-    address: raw.address,
-    port: raw.port,
-    peerShare: raw.peer_share,
-    altNames: raw.alt_names,
-    ...proxyProtocolOf(raw),
-  };
+export function rpcOf(raw: Raw) {
+  const { tls: _tls, workers: _workers, keep_alive: _alive, limits: _limits, ...settings } = withTrustedProxies(raw);
+  return camelCased(settings);
 }
 
 /** The files are always those in `core.cert_dir`. Others would be ignored, so naming them is an error. */

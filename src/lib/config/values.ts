@@ -43,3 +43,16 @@ export const hostValue = textValue((text) => readHost(text).toLowerCase());
 export function enumValue<const T extends string>(words: readonly T[]): z.ZodType<T, string> {
   return textValue((text) => readEnum(text, words));
 }
+
+type CamelCase<Key> = Key extends `${infer Head}_${infer Tail}` ? `${Head}${Capitalize<CamelCase<Tail>>}` : Key;
+type ReadonlyIfList<Value> = Value extends (infer Item)[] ? readonly Item[] : Value;
+type CamelCased<Table> = { readonly [Key in keyof Table as CamelCase<Key>]: ReadonlyIfList<Table[Key]> };
+
+/**
+ * A checked table as the code reads it: `site_name` becomes `siteName`. Nested tables stay as they are. The types of
+ * the configurations are inferred from this, so a setting that needs no conversion is written only in its schema.
+ */
+export function camelCased<const Table extends object>(table: Table): CamelCased<Table> {
+  const rename = (key: string): string => key.replaceAll(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+  return Object.fromEntries(Object.entries(table).map(([key, value]) => [rename(key), value])) as CamelCased<Table>;
+}

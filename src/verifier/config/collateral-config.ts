@@ -2,33 +2,29 @@ import { z } from 'zod';
 import { pathValue } from '../../lib/config/values.js';
 
 /** How collateral is cached (docs/design/verification.md). */
-export interface CollateralCacheConfig {
-  /** Directory for a copy on disk, so that a restart needs no network; null for memory only. */
-  readonly directory: string | null;
-  /** Seconds after its issue for which it is used; null for as long as it is valid. */
-  readonly maxAgeSeconds: number | null;
-  /** Seconds after which it is fetched again although it is still valid. */
-  readonly refreshSeconds: number;
-}
+export type CollateralCacheConfig = ReturnType<typeof withCollateralCache<Raw>>['collateralCache'];
 
 /** Keys that the KMS has under `core.attestation` and the agent under `default.core`. */
 export const collateralKeys = {
+  /** Recorded collateral instead of the network; null for the network. */
   collateral_file: pathValue.nullable().default(null),
+  /** Directory for a copy on disk, so that a restart needs no network; null for memory only. */
   collateral_cache_dir: pathValue.nullable().default(null),
+  /** Seconds after its issue for which it is used; null for as long as it is valid. */
   collateral_max_age: z.number().int().min(3_600).max(31_536_000).nullable().default(null),
+  /** Seconds after which it is fetched again although it is still valid. */
   collateral_refresh: z.number().int().min(60).max(604_800).default(21_600),
 };
 
-interface RawCollateral {
-  readonly collateral_cache_dir: string | null;
-  readonly collateral_max_age: number | null;
-  readonly collateral_refresh: number;
-}
+type Raw = z.infer<z.ZodObject<typeof collateralKeys>>;
 
-export function collateralCacheOf(raw: RawCollateral): CollateralCacheConfig {
-  return {
-    directory: raw.collateral_cache_dir,
-    maxAgeSeconds: raw.collateral_max_age,
-    refreshSeconds: raw.collateral_refresh,
-  };
+/** The table, with `collateralCache` in place of the keys of the cache. */
+export function withCollateralCache<Table extends Raw>(table: Table) {
+  const {
+    collateral_cache_dir: directory,
+    collateral_max_age: maxAgeSeconds,
+    collateral_refresh: refreshSeconds,
+    ...rest
+  } = table;
+  return { ...rest, collateralCache: { directory, maxAgeSeconds, refreshSeconds } } as const;
 }

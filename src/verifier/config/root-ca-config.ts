@@ -1,18 +1,10 @@
 import { z } from 'zod';
 import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
 import { holdsAmdRoot } from './sev-snp-config.js';
-import { pathValue } from '../../lib/config/values.js';
+import { camelCased, pathValue } from '../../lib/config/values.js';
 
 /** Certificate files of trust anchors. null keeps the vendor's. */
-export interface RootFiles {
-  readonly tdx: string | null;
-  readonly awsNitroEnclave: string | null;
-  readonly awsNitroTpm: string | null;
-  readonly gcpTpm: string | null;
-  readonly sevSnpMilan: string | null;
-  readonly sevSnpGenoa: string | null;
-  readonly sevSnpTurin: string | null;
-}
+export type RootFiles = ReturnType<typeof rootFilesOf>;
 
 const file = pathValue.nullable().default(null);
 
@@ -34,16 +26,8 @@ export function replacesRoots(raw: z.infer<typeof rootCaTable>): boolean {
   );
 }
 
-export function rootFilesOf(raw: z.infer<typeof rootCaTable>): RootFiles {
-  return {
-    tdx: raw.tdx,
-    awsNitroEnclave: raw.aws_nitro_enclave,
-    awsNitroTpm: raw.aws_nitro_tpm,
-    gcpTpm: raw.gcp_tpm,
-    sevSnpMilan: raw.sev_snp_milan,
-    sevSnpGenoa: raw.sev_snp_genoa,
-    sevSnpTurin: raw.sev_snp_turin,
-  };
+export function rootFilesOf(raw: z.infer<typeof rootCaTable>) {
+  return camelCased(raw);
 }
 
 /** Base address of AMD's key service, `/vcek/v1` included, or blank. */
