@@ -25,14 +25,14 @@ import { assertGateOpen, type ReleaseGates } from './release-gate.js';
 import { againstSnpMinimum } from './snp-minimum.js';
 import { inImageContext, verifyImage } from './verify-image.js';
 
-/** The checks before every release. */
+/** The checks before every release. Only observers are optional: a check that is left out must not compile. */
 export interface AdmissionRules extends ReleaseGates {
   readonly authorizer: AppAuthorizer;
   readonly appraisal: AppraisalPolicy;
   /** null when image verification is switched off; os_image_hash then stays an unverified claim. */
   readonly images: ImageRules | null;
   /** True to release nothing to an SEV-SNP machine that was verified without AMD's revocation list. */
-  readonly requireSnpRevocationList?: boolean;
+  readonly requireSnpRevocationList: boolean;
   /** Told about each machine that is accepted although a part of its launch was not checked. */
   readonly acceptedUnchecked?: (machine: BootInfo, unchecked: readonly Unchecked[]) => void;
   /** Told about each machine that is accepted. */
@@ -93,11 +93,7 @@ async function check(request: AdmissionRequest, info: BootInfo, rules: Admission
   const { verified, vmConfig } = request;
   assertAcceptable(verified, rules.appraisal, vmConfig);
   assertGateOpen(verified.variant, rules);
-  if (
-    rules.requireSnpRevocationList === true &&
-    verified.platform.kind === 'sev-snp' &&
-    !verified.platform.revocationChecked
-  )
+  if (rules.requireSnpRevocationList && verified.platform.kind === 'sev-snp' && !verified.platform.revocationChecked)
     throw new CollateralError('COLLATERAL_UNAVAILABLE', "there is no current revocation list of AMD's");
   const authorization = await decide(rules.authorizer, request, info);
   assertBound(request, authorization);

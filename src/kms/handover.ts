@@ -19,7 +19,7 @@ export class Handover {
   #closesAt = Number.NEGATIVE_INFINITY;
 
   /** @param now monotonic clock, milliseconds: setting the time of day must not keep the window open */
-  constructor(mode: HandoverMode, now: () => number, isPublic = true) {
+  constructor(mode: HandoverMode, now: () => number, isPublic: boolean) {
     this.#isPublic = isPublic;
     this.mode = mode;
     this.#now = now;

@@ -26,7 +26,7 @@ export interface SessionBindingOptions {
   readonly evidence: OwnEvidence;
   readonly verifier: AttestationVerifier;
   readonly appraisal: AppraisalPolicy;
-  readonly authorizer?: Pick<AppAuthorizer, 'sevSnpTcbRequirements'>;
+  readonly authorizer: Pick<AppAuthorizer, 'sevSnpTcbRequirements'>;
   /** True when keys are released on bound connections only. */
   readonly required: boolean;
   /** Seconds a connection stays bound. */
@@ -91,7 +91,7 @@ export class SessionBindings {
     caller: VerifiedAttestation,
     { attestation, sender }: { readonly attestation: Uint8Array; readonly sender: string },
   ): Promise<number> {
-    const { verifier, appraisal, authorizer = {}, clock, maxAgeSeconds } = this.#options;
+    const { verifier, appraisal, authorizer, clock, maxAgeSeconds } = this.#options;
     const at = known(session);
     const state = this.#stateOf(at);
     const { challenge } = state;

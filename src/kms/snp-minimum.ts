@@ -31,7 +31,7 @@ export function withLocalSnpMinimum(
   authorizer: AppAuthorizer,
   local: SnpTcbRequirements,
   warn: (message: string) => void,
-  isFloor = false,
+  isFloor: boolean,
 ): AppAuthorizer {
   let hasWarned = false;
   return {

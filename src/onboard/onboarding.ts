@@ -36,7 +36,7 @@ export interface OnboardingOptions extends AdmissionRules {
   readonly enforceSelfAuthorization: boolean;
   readonly attestRpcCert: boolean;
   /** False when the store is in memory. */
-  readonly persist?: boolean;
+  readonly persist: boolean;
   /** The reason this KMS never creates root keys; null when it may. */
   readonly noNewRoot: string | null;
   /** secp256k1 root public keys, lower-case hex. Only their keys are accepted from another KMS; null for any. */
@@ -44,7 +44,7 @@ export interface OnboardingOptions extends AdmissionRules {
   /** Called with the root public key, 33 bytes, as soon as the keys are stored. */
   readonly onStored: (publicKey: Uint8Array, from: KeyOrigin) => void;
   /** Keeps what the source of the stored keys has served. Never rejects. */
-  readonly remember?: (served: ServedRecord) => Promise<void>;
+  readonly remember: (served: ServedRecord) => Promise<void>;
   readonly random: (length: number) => Uint8Array;
   /** Unix seconds. */
   readonly clock: () => number;
@@ -154,7 +154,7 @@ export class Onboarding {
       const own = attestRpcCert ? evidence : null;
       const stored = await storedKeySet(keys, { domain, evidence: own, info, earlier, now });
       await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info }, { sourceUrl });
-      if (received.served !== null) await this.#options.remember?.(received.served);
+      if (received.served !== null) await this.#options.remember(received.served);
       return keys.k256.publicKey;
     });
   }
@@ -203,7 +203,7 @@ export class Onboarding {
 
   async #rotated(received: ReceivedKeys): Promise<ReceivedKeys & { readonly info: BootstrapInfo }> {
     const { keys, earlier, registry, served } = received;
-    const { evidence, persist = true, random, clock } = this.#options;
+    const { evidence, persist, random, clock } = this.#options;
     const epoch = nextEpoch(registry, persist);
     if (served !== null)
       throw invalidArgument(

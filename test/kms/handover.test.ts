@@ -16,7 +16,7 @@ it.each<[mode: HandoverMode, isPublic: boolean, listener: 'rpc' | 'admin', refus
 
 it('a window is open for its seconds, an hour at most, and only in its own mode', () => {
   let now = 5_000;
-  const handover = new Handover('window', () => now);
+  const handover = new Handover('window', () => now, true);
   expect(() => handover.setWindow(3601)).toThrow('at most 3600');
   handover.setWindow(3600);
   now += 3_599_000;
@@ -24,5 +24,5 @@ it('a window is open for its seconds, an hour at most, and only in its own mode'
   handover.assertOpen();
   now += 1000;
   expect(() => handover.assertOpen()).toThrow('only while');
-  expect(() => new Handover('off', () => now).setWindow(1)).toThrow('there is no window');
+  expect(() => new Handover('off', () => now, true).setWindow(1)).toThrow('there is no window');
 });

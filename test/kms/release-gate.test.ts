@@ -1,5 +1,11 @@
-import { expect, it } from 'vitest';
-import { admit } from '../../src/kms/admit.js';
+import { expect, expectTypeOf, it } from 'vitest';
+import { admit, type AdmissionRules } from '../../src/kms/admit.js';
+import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import type { GuardOptions } from '../../src/kms/epochs/epoch-guard.js';
+import type { KmsDependencies } from '../../src/kms/handlers/kms.js';
+import { assertGateOpen, releaseGatesOf } from '../../src/kms/release-gate.js';
+import type { SessionBindingOptions } from '../../src/kms/session-binding.js';
+import type { OnboardingOptions } from '../../src/onboard/onboarding.js';
 import { nitro, nitroTpm, outcomeOf, rulesOf, verified, selfOn } from '../support/kms/callers.js';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
@@ -16,4 +22,36 @@ it.each([
     expect(await outcomeOf(() => admit({ ...request, operation }, rules))).toBe(outcome);
   const self = selfOn(machine, rules);
   expect(await outcomeOf(() => self.checkGate())).toBe(outcome);
+});
+
+it.each([
+  ['sev_snp_key_release', 'dstack-amd-sev-snp'],
+  ['nitro_enclave_key_release', 'dstack-nitro-enclave'],
+  ['aws_nitro_tpm_key_release', 'dstack-aws-nitro-tpm'],
+] as const)('core.%s opens and closes the gate of %s', (key, variant) => {
+  const pass = (isOpen: boolean) => () =>
+    assertGateOpen(variant, releaseGatesOf(parseKmsConfig({ core: { [key]: isOpen } }, 'kms.toml')));
+  expect(pass(true)).not.toThrow();
+  expect(pass(false)).toThrow('key release is not enabled');
+});
+
+it('a gate without a setting does not compile, and neither does a setting without a gate', () => {
+  const config = parseKmsConfig({}, 'kms.toml');
+  const { nitroEnclaveKeyRelease: _forgotten, ...withoutSetting } = config;
+  // @ts-expect-error: the gate of enclaves has no setting
+  const unwired = releaseGatesOf(withoutSetting);
+  expect(() => assertGateOpen('dstack-nitro-enclave', unwired)).toThrow('key release is not enabled');
+  // @ts-expect-error: no gate reads this setting
+  expect(releaseGatesOf({ ...config, tdxKeyRelease: false })).toEqual(releaseGatesOf(config));
+});
+
+it('the wiring of the decisions can leave out nothing but observers', () => {
+  type Optional<T> = { [Key in keyof T]-?: object extends Pick<T, Key> ? Key : never }[keyof T];
+  type Observer = 'accepted' | 'acceptedUnchecked' | 'refused';
+  expectTypeOf<Optional<AdmissionRules>>().toEqualTypeOf<Observer>();
+  expectTypeOf<Optional<OnboardingOptions>>().toEqualTypeOf<Observer>();
+  expectTypeOf<Optional<KmsDependencies>>().toBeNever();
+  expectTypeOf<Optional<KmsDependencies['release']>>().toBeNever();
+  expectTypeOf<Optional<SessionBindingOptions>>().toBeNever();
+  expectTypeOf<Optional<GuardOptions>>().toBeNever();
 });

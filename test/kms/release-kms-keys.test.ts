@@ -27,7 +27,7 @@ async function handOver(roots = rootsOf('A'), registry: string | null = 'A', wan
       keyring: new Keyring(roots, 0),
       tmpCaKey: rootOf('A').tmpCaKey,
       releases: { append: async () => undefined },
-      handover: new Handover('policy', () => 0),
+      handover: new Handover('policy', () => 0, true),
     },
   );
   return {

@@ -13,6 +13,7 @@ import { createDevelopmentSnp } from '../../src/simulator/snp-platform.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
 import { clock, machineOf, testApp } from '../support/development-kms.js';
 import { vendorRoots } from '../../src/attestation/roots/vendor-roots.js';
+import { DEFAULT_GATES } from '../support/kms/gates.js';
 
 const machine = machineOf(testApp('kms'));
 const verifier = createAttestationVerifier({
@@ -46,7 +47,7 @@ function selfWith(decide: () => void, attest: () => void = () => undefined) {
     self: createSelfAuthorization({
       verdict: new OwnVerdict({ ...aging, evidence, verifier, authorizer }),
       authorizer,
-      sevSnpKeyRelease: false,
+      ...DEFAULT_GATES,
     }),
   };
 }
@@ -134,6 +135,7 @@ describe("the gate of the KMS's own platform", () => {
         authorizer: createDevPolicy('any'),
       }),
       authorizer: createDevPolicy('any'),
+      ...DEFAULT_GATES,
       sevSnpKeyRelease,
     });
 

@@ -53,6 +53,7 @@ const bindings = (required = true, appraisal = STRICT_POLICY): SessionBindings =
     evidence: { attest: own.attest },
     verifier,
     appraisal,
+    authorizer: {},
     required,
     maxAgeSeconds: 600,
     clock,

@@ -28,6 +28,7 @@ import { issueRootCa, issueTempCa } from '../../src/lib/x509/profiles.js';
 import { defaultValidity } from '../../src/lib/x509/validity.js';
 import { IMAGE } from '../support/development-kms.js';
 import { tdx, verifierOf } from '../support/kms/callers.js';
+import { DEFAULT_GATES } from '../support/kms/gates.js';
 
 const NOW = 1_800_000_000;
 const clock = (): number => NOW;
@@ -69,7 +70,7 @@ const dependencies: Parameters<typeof signCertificate>[1] = {
     },
     appraisal: STRICT_POLICY,
     images: null,
-    sevSnpKeyRelease: false,
+    ...DEFAULT_GATES,
   },
   keyring: new Keyring([keys], 0),
   clock,

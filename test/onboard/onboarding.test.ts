@@ -14,6 +14,7 @@ import { loadRootKeys } from '../../src/kms/load-root-keys.js';
 import { Onboarding } from '../../src/onboard/onboarding.js';
 import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
 import { clock, machineOf, NOW, testApp } from '../support/development-kms.js';
+import { DEFAULT_GATES } from '../support/kms/gates.js';
 
 const machine = machineOf(testApp('kms'));
 const roots = { ...vendorRoots(), tdx: machine.root };
@@ -58,9 +59,11 @@ function onboardingOn(store: KeyStore, random: (length: number) => Uint8Array = 
     noNewRoot: null,
     source: { publicRoot: unreachable, rootKeys: unreachable },
     images: null,
-    sevSnpKeyRelease: false,
+    ...DEFAULT_GATES,
     expectedRoots: null,
+    persist: true,
     onStored: () => undefined,
+    remember: async () => undefined,
     random,
     clock,
   });

@@ -238,7 +238,7 @@ async function prepare(
   const gpus = queuedGpus(chosen.gpus, new QuoteService({ ...core.evidenceQueue, now, metrics: gpuMetrics }));
   const platform = { ...chosen, evidence, gpus };
   for (const line of platform.banner) log.warn({}, line);
-  const roots = trustRoots(core.rootCa, log);
+  const roots = trustRoots(core.rootCa, log, true);
   const site = siteServices(core, sys, log);
   if (core.proxy === null) logEnvironmentProxy(overrides.environment ?? {}, log);
   const openTransport = proxyRoute(core.proxy, overrides.environment ?? {});

@@ -16,6 +16,7 @@ import { Handover } from '../../kms/handover.js';
 import type { KeyStore } from '../../kms/key-store.js';
 import type { OwnEvidence } from '../../kms/own-evidence.js';
 import type { RefusalList } from '../../kms/refusals/refusal-list.js';
+import { releaseGatesOf } from '../../kms/release-gate.js';
 import { TcbForecast } from '../../kms/tcb-forecast.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 import { buildVersion } from '../../lib/files/build-version.js';
@@ -127,9 +128,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     authorizer: policy.authorizer,
     appraisal: config.appraisal,
     images: policy.images,
-    sevSnpKeyRelease: config.sevSnpKeyRelease,
-    nitroEnclaveKeyRelease: config.nitroEnclaveKeyRelease,
-    nitroTpmKeyRelease: config.nitroTpmKeyRelease,
+    ...releaseGatesOf(config),
     requireSnpRevocationList: requiresSnpRevocationList(config.profile),
     acceptedUnchecked: ({ appId, osImageHash }, unchecked) =>
       log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),

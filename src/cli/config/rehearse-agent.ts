@@ -25,7 +25,7 @@ export async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
   const { core } = config;
   const { collateralFile } = core;
   rehearsal.problems.push(...listenerProblems(config));
-  await rehearsal.step('default.core.root_ca', () => trustRoots(core.rootCa, SILENT));
+  await rehearsal.step('default.core.root_ca', () => trustRoots(core.rootCa, SILENT, true));
   await rehearsal.step('external.access', () => externalAccess(config, NO_SYS_CONFIG, SILENT));
   if (collateralFile !== null)
     await rehearsal.step('default.core.collateral_file', () => new CollateralFile(collateralFile, () => {}));

@@ -24,7 +24,7 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
     attestation: { rootCa, collateralFile },
   } = config;
   await rehearsal.step(null, () => assertDevelopmentApart(config));
-  await rehearsal.step('core.attestation.root_ca', () => trustRoots(rootCa, SILENT));
+  await rehearsal.step('core.attestation.root_ca', () => trustRoots(rootCa, SILENT, true));
   await rehearsal.step(null, () => checkHolders(config.backup));
   if (collateralFile !== null)
     await rehearsal.step('core.attestation.collateral_file', () => new CollateralFile(collateralFile, () => {}));

@@ -42,9 +42,9 @@ export interface EpochWitnesses {
 
 export interface GuardOptions {
   /** A contract does not go back, and each question costs its providers. */
-  readonly isChain?: boolean;
+  readonly isChain: boolean;
   /** For a policy service, which lists nothing: only the replica that an application calls sees its epoch. */
-  readonly witnesses?: EpochWitnesses | undefined;
+  readonly witnesses: EpochWitnesses | undefined;
 }
 
 /** Holds every decision of the policy against the epochs that were served, and records later ones. */
@@ -58,7 +58,7 @@ export class EpochGuard {
   /** The version of a policy file whose epochs are on record. */
   #recorded: ReadonlyMap<string, number> | undefined;
 
-  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, options: GuardOptions = {}) {
+  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, options: GuardOptions) {
     this.#options = options;
     this.#served = served;
     this.#policy = policy;
@@ -104,7 +104,7 @@ export class EpochGuard {
   /** As `refresh`, and asks a policy service about the first applications on record too. */
   async review(): Promise<void> {
     await this.refresh();
-    if (this.#policy.listedAppEpochs?.() !== undefined || this.#options.isChain === true) return;
+    if (this.#policy.listedAppEpochs?.() !== undefined || this.#options.isChain) return;
     for (const appId of [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS))
       await this.#askAgain(appId, 'report');
   }

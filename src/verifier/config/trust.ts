@@ -14,7 +14,7 @@ const MAX_ROOT_BYTES = 64 * 1024;
  * @param builtInAmdRoots false to trust only the SEV-SNP roots that are named
  * @throws ConfigError, VerifyInputError for a file that holds no certificate
  */
-export function trustRoots(files: RootFiles, log: Log, builtInAmdRoots = true): TrustRoots {
+export function trustRoots(files: RootFiles, log: Log, builtInAmdRoots: boolean): TrustRoots {
   const vendor = vendorRoots();
   const namesSnpRoot = (files.sevSnpGenoa ?? files.sevSnpMilan ?? files.sevSnpTurin) !== null;
   const amd = builtInAmdRoots && !namesSnpRoot ? vendor.sevSnp : NO_SNP_ROOTS;

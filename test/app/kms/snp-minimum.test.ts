@@ -123,7 +123,7 @@ it('a KMS on SEV-SNP holds itself to a minimum that is raised while it runs', as
 
 it("AMD's roots are trusted by default, and naming one needs no insecure flag", () => {
   const warnings: string[] = [];
-  const rootsOf = (rootCa: object) => trustRoots(trustOf({ root_ca: rootCa }).rootCa, logTo(warnings)).sevSnp;
+  const rootsOf = (rootCa: object) => trustRoots(trustOf({ root_ca: rootCa }).rootCa, logTo(warnings), true).sevSnp;
   expect(rootsOf({})).toEqual(vendorRoots().sevSnp);
   expect(rootsOf({ sev_snp_milan: fileOf(amdRoot('Milan')) })).toEqual({
     ...NO_SNP_ROOTS,

@@ -66,7 +66,7 @@ async function shownCertificate(port = portOf(kms)): Promise<Buffer> {
 
 /** Verdict of a client with the KMS's clock on the certificate presented now. */
 async function judged(): Promise<string> {
-  const roots = trustRoots(configOf(workspace).attestation.rootCa, SILENT);
+  const roots = trustRoots(configOf(workspace).attestation.rootCa, SILENT, true);
   const verifier = createAttestationVerifier({
     roots,
     collateral: { getCollateral: () => Promise.reject(new Error('not asked')) },

@@ -57,7 +57,7 @@ async function rotating(given: Situation) {
   const audit = { records: [] as RollbackRecord[], isFull: false };
   const rotation = new RootRotation(kms.live, {
     ...kms,
-    guard: new EpochGuard(kms.served, authorizer, kms.log),
+    guard: new EpochGuard(kms.served, authorizer, kms.log, { isChain: false, witnesses: undefined }),
     next: new NextActivation(kms.live, logs, kms.disk),
     peers: { look: nothing, problems: [], silent: [], nextEpochInUse: null },
     config: { enforceSelfAuthorization: true, persist: true, ...given.config },

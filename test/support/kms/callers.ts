@@ -37,6 +37,7 @@ import {
   type TestApp,
   testApp,
 } from '../development-kms.js';
+import { DEFAULT_GATES } from './gates.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
@@ -129,6 +130,7 @@ export function rulesOf(operator: Operator): { readonly rules: AdmissionRules; r
     },
     appraisal: { ...STRICT_POLICY, ...operator.appraisal },
     images: operator.imagesUnverified === true ? null : images,
+    ...DEFAULT_GATES,
     sevSnpKeyRelease: operator.sevSnpKeyRelease === true,
   };
   return { rules, asked };

@@ -43,7 +43,7 @@ async function judgeFile(
 ): Promise<Pick<Trial, 'status' | 'says'>> {
   const now = Date.now() / 1000;
   try {
-    const accept = acceptanceOf({ root: trustRoots(rootCa, SILENT).tdx, clock: () => now, maxAgeSeconds });
+    const accept = acceptanceOf({ root: trustRoots(rootCa, SILENT, true).tdx, clock: () => now, maxAgeSeconds });
     const { sets } = await contentsOfText(readConfiguredText(path, MAX_FILE_BYTES));
     const end = Math.min(...sets.map(([wanted, collateral]) => accept(collateral, wanted).validUntil));
     if (end - now >= COLLATERAL_ENDS_SOON) return { status: 'ok', says: 'can be read' };

@@ -1,0 +1,7 @@
+/** The gates, and the demand for AMD's revocation list, of a configuration that sets none of them. */
+export const DEFAULT_GATES = {
+  sevSnpKeyRelease: false,
+  nitroEnclaveKeyRelease: true,
+  nitroTpmKeyRelease: false,
+  requireSnpRevocationList: false,
+} as const;
