@@ -6,12 +6,7 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createFileRegistry, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
-import {
-  GUEST_API_MOUNTS,
-  GUEST_MOUNTS,
-  TAPPD_MOUNTS,
-  WORKER_MOUNTS,
-} from '../dist/src/guest-agent/handlers/mounts.js';
+import { GUEST_API_MOUNTS, guestMounts, TAPPD_MOUNTS, workerMounts } from '../dist/src/guest-agent/handlers/mounts.js';
 import { openapiUrl } from '../dist/src/http/rest/openapi-url.js';
 import { adminService } from '../dist/src/kms/handlers/admin.js';
 import { guestAgentService } from '../dist/src/guest-agent/handlers/guest-agent.js';
@@ -37,7 +32,7 @@ const LISTENERS = {
     title: 'dstack guest agent',
     description: 'The socket that applications mount, `/var/run/dstack.sock`.',
     served: together(guestAgentService(NOTHING), guestV1Service(NOTHING)),
-    mounts: GUEST_MOUNTS,
+    mounts: guestMounts({ hasTdx: true }),
   },
   tappd: {
     title: 'dstack guest agent, older socket',
@@ -49,7 +44,7 @@ const LISTENERS = {
     title: 'dstack guest agent, outside',
     description: 'What the guest agent shows to everybody.',
     served: together(workerService(NOTHING), workerV1Service(NOTHING), urls(metricsUrl(), logsUrl())),
-    mounts: WORKER_MOUNTS,
+    mounts: workerMounts({ hasTdx: true }),
   },
   'guest-api': {
     title: 'dstack guest agent, for the host',

@@ -16,7 +16,8 @@ import type { AgentServices } from './services.js';
 import { appVersionHeader } from '../../lib/files/build-version.js';
 import { CertificateRenewal, type CertificateRenewalOptions } from '../../http/listen/certificate-renewal.js';
 import { listenCleartext, needed, type Transports } from './listen-cleartext.js';
-import { mountsOn, WORKER_MOUNTS } from '../../guest-agent/handlers/mounts.js';
+import { workerMounts } from '../../guest-agent/handlers/mounts.js';
+import { hasTdx } from '../../guest-agent/quote.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { pageUrls } from '../../http/rest/page-urls.js';
 
@@ -65,10 +66,11 @@ function workerHandler({ config, services, audit }: ListenerInputs): HandlerOpti
     workerV1Service(workerV1),
     urls(openapiUrl('worker'), agentStatusUrl(getStatus), ...services.publicUrls, ...pageUrls('agent')),
   );
+  const mounts = workerMounts({ hasTdx: hasTdx(services.guestAgent.evidence) });
   return {
     ...served,
-    prpc: mountsOn(services.guestAgent.evidence, WORKER_MOUNTS),
-    ...(granted === null ? {} : { scopes: { granted, needed: scopesNeeded(served, WORKER_MOUNTS) } }),
+    prpc: mounts,
+    ...(granted === null ? {} : { scopes: { granted, needed: scopesNeeded(served, mounts) } }),
     audit,
     headers: { Server: config.ident, 'X-App-Version': appVersionHeader(worker.build) },
   };

@@ -7,6 +7,7 @@ import type { LimitedSocket } from '../../guest-agent/config/sockets-config.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import { type EvidenceMakers, keyless } from '../../guest-agent/keyless.js';
+import { hasTdx } from '../../guest-agent/quote.js';
 import { guestAgentService } from '../../guest-agent/handlers/guest-agent.js';
 import { guestV1Service } from '../../guest-agent/handlers/guest-v1.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
@@ -22,7 +23,7 @@ import { listenUnix, type PassedSocket } from '../../http/listen/unix.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import type { AgentServices } from './services.js';
 import { listenCleartext, type Transports } from './listen-cleartext.js';
-import { GUEST_MOUNTS, mountsOn, TAPPD_MOUNTS } from '../../guest-agent/handlers/mounts.js';
+import { guestMounts, TAPPD_MOUNTS } from '../../guest-agent/handlers/mounts.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { type IdentitySource, noIdentity } from '../../guest-agent/identity/workload-identity.js';
 import { workloadApiService } from '../../guest-agent/handlers/workload-api.js';
@@ -101,7 +102,7 @@ export class GuestSockets {
       guest(guestAgent),
       guest(keyless(guestAgent)),
       tappdService(tappd),
-      mountsOn(guestAgent.evidence, GUEST_MOUNTS),
+      guestMounts({ hasTdx: hasTdx(guestAgent.evidence) }),
     );
   }
 
@@ -112,7 +113,8 @@ export class GuestSockets {
       new ServiceError('NOT_READY', `this agent has no application keys yet: ${messageChain(reason)}`);
     const apis = [GuestAgent, DstackGuest].map((service) => withoutKeys(service, build, refusal));
     const guest = together(...apis, workloadApiService(noIdentity(refusal)));
-    this.#answer(guest, guest, withoutKeys(Tappd, build, refusal), GUEST_MOUNTS);
+    // Methods that need TDX also say that there are no keys, on every machine.
+    this.#answer(guest, guest, withoutKeys(Tappd, build, refusal), guestMounts({ hasTdx: true }));
   }
 
   /** @param keylessGuest for sockets that give no keys */

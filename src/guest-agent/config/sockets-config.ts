@@ -1,33 +1,10 @@
 import { z } from 'zod';
-import { bindAddress, type ListenerConfig, port, socketMode } from '../../daemon/config/listener-config.js';
+import { bindAddress, port, socketMode } from '../../daemon/config/listener-config.js';
+import { GUEST_METHODS, SOCKET_GROUPS } from '../handlers/socket-groups.js';
 
-/** A socket of applications that serves some methods only. */
-export interface LimitedSocket extends ListenerConfig {
-  /** Names of methods, in both generations of the guest API. */
-  readonly methods: ReadonlySet<string>;
-}
+export type LimitedSocket = z.infer<typeof socketsList>[number];
 
-/** Clients call these to see whether an agent is there, and which. */
-const COMMON = ['Info', 'Version'] as const;
-
-/** What a program may need, by the names that a configuration can use for it. */
-const GROUPS = {
-  evidence: [...COMMON, 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
-  certificates: [...COMMON, 'GetTlsKey', 'IssueCert'],
-  identity: [...COMMON, 'FetchX509SVID', 'FetchX509Bundles'],
-  keys: [...COMMON, 'GetKey', 'OpenSealedEnv'],
-  metrics: ['metrics'],
-  signatures: [...COMMON, 'Sign', 'Verify'],
-} as const;
-
-/** Every method of the guest API. `EmitEvent` is in no group: it cannot be undone. */
-export const GUEST_METHODS = ([...new Set(Object.values(GROUPS).flat()), 'EmitEvent'] as const).filter(
-  (name) => name !== 'metrics',
-);
-
-const groups = Object.keys(GROUPS) as readonly (keyof typeof GROUPS)[];
-
-/** `[[sockets]]` of the agent. */
+/** `[[sockets]]` of the agent: sockets of applications that serve some methods only. */
 export const socketsList = z
   .array(
     z
@@ -35,13 +12,14 @@ export const socketsList = z
         address: bindAddress,
         port: port.nullable().default(null),
         mode: socketMode.prefault('0777'),
-        methods: z.array(z.enum([...groups, ...GUEST_METHODS])).min(1),
+        /** Groups, or names of methods in any version of the guest API. */
+        methods: z.array(z.enum([...SOCKET_GROUPS.keys(), ...GUEST_METHODS])).min(1),
       })
-      .transform(({ methods, ...place }): LimitedSocket => ({ ...place, methods: new Set(methods.flatMap(expand)) })),
+      .transform(({ methods, ...place }) => ({ ...place, methods: expanded(methods) }) as const),
   )
   .max(16)
   .default([]);
 
-function expand(name: (typeof groups)[number] | (typeof GUEST_METHODS)[number]): readonly string[] {
-  return name in GROUPS ? GROUPS[name as keyof typeof GROUPS] : [name];
+function expanded(names: readonly string[]): ReadonlySet<string> {
+  return new Set(names.flatMap((name) => SOCKET_GROUPS.get(name) ?? [name]));
 }

@@ -19,7 +19,8 @@ import type { BuildVersion } from '../../lib/files/build-version.js';
 import { getAttestationUrl } from './get-attestation-url.js';
 import { getQuoteUrl, registersOf } from './get-quote-url.js';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import { anonymous, type Served } from '../../http/rpcs.js';
+import { type AgentRows, type InGroup, type OnV0, serveRows } from './rows.js';
 import { wantedCertificate } from './wanted-certificate.js';
 
 export interface GuestAgentDependencies {
@@ -38,99 +39,151 @@ export interface GuestAgentDependencies {
   readonly turns: CallScheduler;
 }
 
-/**
- * The guest socket, in its older generation. Anybody who reaches it may call everything: access is controlled by the
- * mode of the socket file and by who has it mounted.
- * @param getQuoteEncoding of `GET /GetQuote` when a request names none
- */
-export function guestAgentService(
-  {
-    evidence,
-    keys,
-    sealing,
-    tlsKeys,
-    quoter,
-    log,
-    signer,
-    getInfo,
-    gpus,
-    metrics,
-    build,
-    turns,
-  }: GuestAgentDependencies,
-  getQuoteEncoding: 'base64' | 'hex' = 'base64',
-): Served {
-  return rpcs(
-    GuestAgent,
-    {
-      getTlsKey: anonymous(
+/** Served at `/`, and at `/v0` as each row says. */
+export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependencies, InGroup & OnV0> = {
+  getTlsKey: {
+    group: 'certificates',
+    v0: 'served',
+    rpc: ({ tlsKeys, turns }) =>
+      anonymous(
         inTurn(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
       ),
+  },
 
-      getKey: anonymous(
+  getKey: {
+    group: 'keys',
+    v0: 'served',
+    rpc: ({ keys, turns }) =>
+      anonymous(
         inTurn(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
           const key = keys.getKey({ path: keyPath(path, name), purpose, algorithm }, { rootEpoch, appEpoch });
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['path', 'name'], prpcAliases: ['getKey'] },
       ),
+  },
 
-      getQuote: anonymous(({ reportData }, call) => quoter.getQuote(reportData, evidenceOptions(call)), {
+  getQuote: {
+    group: 'evidence',
+    v0: { tdxOnly: 'GetQuote is available on Intel TDX only; use Attest' },
+    rpc: ({ quoter }) =>
+      anonymous(({ reportData }, call) => quoter.getQuote(reportData, evidenceOptions(call)), {
         mainFields: ['report_data'],
         moreForGet: registersOf,
       }),
+  },
 
-      getAttestation: anonymous(
+  getAttestation: {
+    group: 'evidence',
+    v0: 'absent',
+    rpc: ({ evidence }) =>
+      anonymous(
         async ({ userData, nonce, publicKey }, call) => ({
           document: await getNsmDocument(evidence, { userData, nonce, publicKey }, evidenceOptions(call)),
         }),
         { mainFields: ['user_data', 'nonce', 'public_key'] },
       ),
+  },
 
-      attest: anonymous(
+  attest: {
+    group: 'evidence',
+    v0: 'served',
+    rpc: ({ quoter }) =>
+      anonymous(
         async ({ reportData }, call) => ({
           attestation: await quoter.attest(reportData, evidenceOptions(call)),
         }),
         { mainFields: ['report_data'] },
       ),
+  },
 
-      info: anonymous(async () => infoMessage(await getInfo())),
+  info: {
+    group: 'all',
+    v0: 'served',
+    rpc: ({ getInfo }) => anonymous(async () => infoMessage(await getInfo())),
+  },
 
-      gpuInfo: anonymous(async () => ({ attestation: Buffer.from(await gpus.bootRecord()).toString('utf8') })),
+  gpuInfo: {
+    group: 'evidence',
+    v0: 'absent',
+    rpc: ({ gpus }) => anonymous(async () => ({ attestation: Buffer.from(await gpus.bootRecord()).toString('utf8') })),
+  },
 
-      emitEvent: anonymous(
+  emitEvent: {
+    // It cannot be undone.
+    group: 'none',
+    v0: {
+      removed:
+        'EmitEvent was removed in dstack 0.6.0; runtime RTMR3 events are system-owned and cannot be extended by apps',
+    },
+    rpc: ({ log }) =>
+      anonymous(
         async ({ event, payload }) => {
           await log.emit(event, payload);
           return {};
         },
         { mainFields: ['payload'] },
       ),
+  },
 
-      sign: anonymous(
+  sign: {
+    group: 'signatures',
+    v0: 'served',
+    rpc: ({ signer, turns }) =>
+      anonymous(
         inTurn(turns, 'small', ({ algorithm, data }) => {
           const { signature, signatureChain, publicKey } = signer.sign(algorithm, data);
           return { signature, signatureChain: [...signatureChain], publicKey };
         }),
         { mainFields: ['data'] },
       ),
+  },
 
-      verify: anonymous(
+  verify: {
+    group: 'signatures',
+    v0: 'served',
+    rpc: ({ turns }) =>
+      anonymous(
         inTurn(turns, 'small', ({ algorithm, data, signature, publicKey }) => ({
           valid: verifySignature({ algorithm, data, signature, publicKey }),
         })),
       ),
+  },
 
-      version: anonymous(() => build),
+  version: {
+    group: 'all',
+    v0: 'served',
+    rpc: ({ build }) => anonymous(() => build),
+  },
 
-      openSealedEnv: anonymous(
+  openSealedEnv: {
+    group: 'keys',
+    v0: 'absent',
+    rpc: ({ sealing, turns }) =>
+      anonymous(
         inTurn(turns, 'large', async ({ sealedEnv }) => ({
           env: [...(await openSealedEnv(sealedEnv, sealing))].map(([key, value]) => ({ key, value })),
         })),
         { mainFields: ['sealed_env'] },
       ),
-    },
-    [getQuoteUrl(quoter, getQuoteEncoding), getAttestationUrl(evidence), metricsUrl(metrics)],
-  );
+  },
+};
+
+/**
+ * The guest socket, in its older generation. Anybody who reaches it may call everything: access is controlled by the
+ * mode of the socket file and by who has it mounted.
+ * @param getQuoteEncoding of `GET /GetQuote` when a request names none
+ */
+export function guestAgentService(
+  dependencies: GuestAgentDependencies,
+  getQuoteEncoding: 'base64' | 'hex' = 'base64',
+): Served {
+  const { quoter, evidence, metrics } = dependencies;
+  return serveRows(GuestAgent, GUEST_AGENT_ROWS, dependencies, [
+    getQuoteUrl(quoter, getQuoteEncoding),
+    getAttestationUrl(evidence),
+    metricsUrl(metrics),
+  ]);
 }
 
 function keyResponse(key: PathKey): Omit<PathKey, 'signatureChain'> & { signatureChain: Uint8Array[] } {

@@ -7,7 +7,8 @@ import { infoMessageV1 } from './instance.js';
 import { inTurn } from './in-turn.js';
 import type { GuestAgentDependencies } from './guest-agent.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import { anonymous, type Served } from '../../http/rpcs.js';
+import { type AgentRows, type InGroup, serveRows } from './rows.js';
 import { wantedCertificate } from './wanted-certificate.js';
 
 export interface GuestV1Dependencies extends Pick<
@@ -17,32 +18,32 @@ export interface GuestV1Dependencies extends Pick<
   readonly domainKeys: EpochDomainKeys;
 }
 
-/** The guest socket, in its newer generation (spec/guest-api-v1.md). It is as open as the older one. */
-export function guestV1Service({
-  domainKeys,
-  gpus,
-  tlsKeys,
-  quoter,
-  getInfo,
-  build,
-  turns,
-}: GuestV1Dependencies): Served {
-  return rpcs(
-    DstackGuest,
-    {
-      issueCert: anonymous(
+/** Served at `/v1`. */
+export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, InGroup> = {
+  issueCert: {
+    group: 'certificates',
+    rpc: ({ tlsKeys, turns }) =>
+      anonymous(
         inTurn(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
       ),
+  },
 
-      getKey: anonymous(
+  getKey: {
+    group: 'keys',
+    rpc: ({ domainKeys, turns }) =>
+      anonymous(
         inTurn(turns, 'small', ({ domain, algorithm, rootEpoch = null, appEpoch = null }) => {
           const key = domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch });
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['domain'], prpcAliases: ['getKey'] },
       ),
+  },
 
-      attest: anonymous(
+  attest: {
+    group: 'evidence',
+    rpc: ({ quoter, gpus }) =>
+      anonymous(
         async (request, call) => {
           const made = await attestMachine({ quoter, gpus }, request, evidenceOptions(call));
           return {
@@ -53,17 +54,30 @@ export function guestV1Service({
         },
         { mainFields: ['report_data', 'gpu_challenge'] },
       ),
+  },
 
-      attestGpu: anonymous(async ({ nonce }, call) => ({
+  attestGpu: {
+    group: 'evidence',
+    rpc: ({ gpus }) =>
+      anonymous(async ({ nonce }, call) => ({
         bundles: [...(await attestGpu(gpus, nonce, evidenceOptions(call)))],
       })),
+  },
 
-      info: anonymous(async () => infoMessageV1(await getInfo())),
+  info: {
+    group: 'all',
+    rpc: ({ getInfo }) => anonymous(async () => infoMessageV1(await getInfo())),
+  },
 
-      version: anonymous(() => build),
-    },
-    [],
-  );
+  version: {
+    group: 'all',
+    rpc: ({ build }) => anonymous(() => build),
+  },
+};
+
+/** The guest socket, in its newer generation (spec/guest-api-v1.md). It is as open as the older one. */
+export function guestV1Service(dependencies: GuestV1Dependencies): Served {
+  return serveRows(DstackGuest, GUEST_V1_ROWS, dependencies, []);
 }
 
 function keyResponse(key: DomainKey): Omit<DomainKey, 'signatureChain'> & { signatureChain: Uint8Array[] } {

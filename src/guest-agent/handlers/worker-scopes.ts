@@ -1,15 +1,14 @@
+import { Worker as WorkerV1 } from '../../../gen/dstack/guest/v1/worker_pb.js';
+import { Worker } from '../../../gen/dstack/guestagent/v1/worker_pb.js';
 import type { Scope } from '../../http/caller/scope.js';
 import type { PrpcMount } from '../../http/handler-options.js';
 import { prpcMethodName } from '../../http/prpc/method-name.js';
 import type { Served } from '../../http/rpcs.js';
+import { type InScope, statedByMethod } from './rows.js';
+import { WORKER_ROWS } from './worker.js';
+import { WORKER_V1_ROWS } from './worker-v1.js';
 
-/** By method, in both generations (spec/guest-api-v1.md section 11). */
-const OF_METHOD: ReadonlyMap<string, Scope> = new Map([
-  ['Version', 'guest:version'],
-  ['Health', 'guest:health'],
-  ['Info', 'guest:info'],
-  ['GetAttestationForAppKey', 'guest:attest-app-key'],
-]);
+const OF_METHOD = statedByMethod<'scope', InScope>('scope', [Worker, WORKER_ROWS], [WorkerV1, WORKER_V1_ROWS]);
 
 /** By plain URL. What only this agent has needs the scope of what is nearest to it. */
 const OF_URL: ReadonlyMap<string, readonly Scope[]> = new Map([

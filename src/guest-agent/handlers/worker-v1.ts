@@ -3,7 +3,8 @@ import type { Health } from '../health.js';
 import type { InstanceInfo } from '../info.js';
 import { infoMessageV1 } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import { anonymous, type Served } from '../../http/rpcs.js';
+import { type AgentRows, type InScope, serveRows } from './rows.js';
 
 export interface WorkerV1Dependencies {
   /** Instance information without what `public_tcbinfo` hides. */
@@ -12,18 +13,29 @@ export interface WorkerV1Dependencies {
   readonly build: BuildVersion;
 }
 
-/** The external listener, in its newer generation (spec/guest-api-v1.md). */
-export function workerV1Service({ getInfo, getHealth, build }: WorkerV1Dependencies): Served {
-  return rpcs(
-    Worker,
-    {
-      info: anonymous(async () => infoMessageV1(await getInfo())),
-      version: anonymous(() => build),
-      health: anonymous(() => {
+/** Served at `/prpc/v1`. */
+export const WORKER_V1_ROWS: AgentRows<typeof Worker, WorkerV1Dependencies, InScope> = {
+  info: {
+    scope: 'guest:info',
+    rpc: ({ getInfo }) => anonymous(async () => infoMessageV1(await getInfo())),
+  },
+
+  version: {
+    scope: 'guest:version',
+    rpc: ({ build }) => anonymous(() => build),
+  },
+
+  health: {
+    scope: 'guest:health',
+    rpc: ({ getHealth }) =>
+      anonymous(() => {
         const { unhealthy, ...health } = getHealth();
         return { ...health, unhealthy: [...unhealthy] };
       }),
-    },
-    [],
-  );
+  },
+};
+
+/** The external listener, in its newer generation (spec/guest-api-v1.md). */
+export function workerV1Service(dependencies: WorkerV1Dependencies): Served {
+  return serveRows(Worker, WORKER_V1_ROWS, dependencies, []);
 }

@@ -7,7 +7,8 @@ import { healthRoute } from '../../http/rest/health-route.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import { attestationUrl } from './attestation-url.js';
-import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import { anonymous, type Served } from '../../http/rpcs.js';
+import { type AgentRows, type InScope, type OnV0, serveRows } from './rows.js';
 
 export interface WorkerDependencies {
   /** Instance information without what `public_tcbinfo` hides. */
@@ -18,17 +19,31 @@ export interface WorkerDependencies {
   readonly build: BuildVersion;
 }
 
+/** Served at `/prpc`, and at `/prpc/v0` as each row says. */
+export const WORKER_ROWS: AgentRows<typeof Worker, WorkerDependencies, InScope & OnV0> = {
+  info: {
+    scope: 'guest:info',
+    v0: 'served',
+    rpc: ({ getInfo }) => anonymous(async () => infoMessage(await getInfo())),
+  },
+
+  version: {
+    scope: 'guest:version',
+    v0: 'served',
+    rpc: ({ build }) => anonymous(() => build),
+  },
+
+  getAttestationForAppKey: {
+    scope: 'guest:attest-app-key',
+    v0: { tdxOnly: 'GetAttestationForAppKey is available on Intel TDX only' },
+    rpc: ({ attestAppKey }) => anonymous(({ algorithm }) => attestAppKey(algorithm)),
+  },
+};
+
 /**
  * The external listener. Everything here is meant for strangers: it shows public facts and signs nothing they chose.
  */
-export function workerService({ getInfo, attestAppKey, getPage, getGpuPage, build }: WorkerDependencies): Served {
-  return rpcs(
-    Worker,
-    {
-      info: anonymous(async () => infoMessage(await getInfo())),
-      version: anonymous(() => build),
-      getAttestationForAppKey: anonymous(({ algorithm }) => attestAppKey(algorithm)),
-    },
-    [attestationUrl(getPage, getGpuPage), healthRoute()],
-  );
+export function workerService(dependencies: WorkerDependencies): Served {
+  const { getPage, getGpuPage } = dependencies;
+  return serveRows(Worker, WORKER_ROWS, dependencies, [attestationUrl(getPage, getGpuPage), healthRoute()]);
 }

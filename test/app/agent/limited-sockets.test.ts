@@ -11,7 +11,7 @@ import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js'
 import { ServerReflection } from '../../../gen/grpc/reflection/v1/reflection_pb.js';
 import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
 import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
-import { GUEST_METHODS } from '../../../src/guest-agent/config/sockets-config.js';
+import { GUEST_METHODS } from '../../../src/guest-agent/handlers/socket-groups.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
 import { hex } from '../../support/agent-fixture.js';

@@ -1,0 +1,36 @@
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
+import { GUEST_AGENT_ROWS } from './guest-agent.js';
+import { GUEST_V1_ROWS } from './guest-v1.js';
+import { type InGroup, statedByMethod } from './rows.js';
+
+const GROUP_OF = statedByMethod<'group', InGroup>(
+  'group',
+  [GuestAgent, GUEST_AGENT_ROWS],
+  [DstackGuest, GUEST_V1_ROWS],
+);
+
+function methodsIn(group: InGroup['group']): readonly string[] {
+  return [...GROUP_OF.keys()].filter((name) => GROUP_OF.get(name) === group).toSorted();
+}
+
+const COMMON = methodsIn('all');
+
+/** The methods of each group that `[[sockets]]` can name. `metrics` is a plain URL. */
+export const SOCKET_GROUPS: ReadonlyMap<string, readonly string[]> = new Map(
+  Object.entries({
+    evidence: [...COMMON, ...methodsIn('evidence')],
+    certificates: [...COMMON, ...methodsIn('certificates')],
+    identity: [...COMMON, ...methodsIn('identity'), ...SpiffeWorkloadAPI.methods.map(({ name }) => name)],
+    keys: [...COMMON, ...methodsIn('keys')],
+    metrics: ['metrics'],
+    signatures: [...COMMON, ...methodsIn('signatures')],
+  } satisfies Record<Exclude<InGroup['group'], 'all' | 'none'> | 'metrics', readonly string[]>),
+);
+
+/** Every method of the guest API, in all its versions. */
+export const GUEST_METHODS: readonly string[] = [
+  ...new Set([...SOCKET_GROUPS.values()].flat()),
+  ...methodsIn('none'),
+].filter((name) => name !== 'metrics');

@@ -1,0 +1,54 @@
+import { describe, expect, expectTypeOf, it } from 'vitest';
+import { DstackGuest } from '../../../gen/dstack/guest/v1/guest_pb.js';
+import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+import { GUEST_AGENT_ROWS } from '../../../src/guest-agent/handlers/guest-agent.js';
+import { GUEST_V1_ROWS } from '../../../src/guest-agent/handlers/guest-v1.js';
+import { guestMounts, workerMounts } from '../../../src/guest-agent/handlers/mounts.js';
+import { type InGroup, statedByMethod } from '../../../src/guest-agent/handlers/rows.js';
+import { SOCKET_GROUPS } from '../../../src/guest-agent/handlers/socket-groups.js';
+import type { WORKER_ROWS } from '../../../src/guest-agent/handlers/worker.js';
+import type { WORKER_V1_ROWS } from '../../../src/guest-agent/handlers/worker-v1.js';
+
+type Needed<Row> = { [Key in keyof Row]-?: object extends Pick<Row, Key> ? never : Key }[keyof Row];
+
+describe('a row of the agent', () => {
+  it('does not compile without its socket group, its scope, or what /v0 does with it', () => {
+    expectTypeOf<Needed<typeof GUEST_AGENT_ROWS.version>>().toEqualTypeOf<'group' | 'v0' | 'rpc'>();
+    expectTypeOf<Needed<typeof GUEST_V1_ROWS.version>>().toEqualTypeOf<'group' | 'rpc'>();
+    expectTypeOf<Needed<typeof WORKER_ROWS.version>>().toEqualTypeOf<'scope' | 'v0' | 'rpc'>();
+    expectTypeOf<Needed<typeof WORKER_V1_ROWS.version>>().toEqualTypeOf<'scope' | 'rpc'>();
+  });
+
+  it('has the group of its namesake in the other API version, since a socket cannot tell them apart', () => {
+    const v1 = { ...GUEST_V1_ROWS, getKey: { group: 'evidence' } } as const;
+    expect(() => statedByMethod<'group', InGroup>('group', [GuestAgent, GUEST_AGENT_ROWS], [DstackGuest, v1])).toThrow(
+      'the rows of GetKey must have the same group',
+    );
+  });
+});
+
+it('the groups of limited sockets have these methods', () => {
+  expect(Object.fromEntries(SOCKET_GROUPS)).toEqual({
+    evidence: ['Info', 'Version', 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
+    certificates: ['Info', 'Version', 'GetTlsKey', 'IssueCert'],
+    identity: ['Info', 'Version', 'FetchX509SVID', 'FetchX509Bundles'],
+    keys: ['Info', 'Version', 'GetKey', 'OpenSealedEnv'],
+    metrics: ['metrics'],
+    signatures: ['Info', 'Version', 'Sign', 'Verify'],
+  });
+});
+
+// Never add to these lists: a new method has `v0: 'absent'`.
+it.each([
+  ['/v0', true, 'Attest GetKey GetQuote GetTlsKey Info Sign Verify Version'],
+  ['/v0', false, 'Attest GetKey GetTlsKey Info Sign Verify Version'],
+  ['/prpc/v0', true, 'GetAttestationForAppKey Info Version'],
+  ['/prpc/v0', false, 'Info Version'],
+])('%s is frozen (TDX: %s)', (path, hasTdx, methods) => {
+  const served = [...guestMounts({ hasTdx }), ...workerMounts({ hasTdx })]
+    .filter(({ mount }) => mount === path)
+    .flatMap(({ service, absent = [], removed = {} }) =>
+      service.methods.map(({ name }) => name).filter((name) => !absent.includes(name) && !(name in removed)),
+    );
+  expect(served.toSorted().join(' ')).toBe(methods);
+});
