@@ -6,7 +6,7 @@ import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { createAppKeyAttester } from '../../guest-agent/app-key-attestation.js';
 import type { AppKeys } from '../../client/app-keys.js';
 import { createGpuPage } from '../../guest-agent/gpu-page.js';
-import { createGpuSampler } from '../../guest-agent/gpu-sampler.js';
+import { createGpuSampler, type GpuSample } from '../../guest-agent/gpu-sampler.js';
 import { createAttestationPage } from '../../guest-agent/attestation-page.js';
 import type { CertSigner } from '../../client/cert-signer.js';
 import { createDemoCertificate, type DemoCertificate } from '../../guest-agent/demo-cert.js';
@@ -34,7 +34,11 @@ import type { WorkerDependencies } from '../../guest-agent/handlers/worker.js';
 import type { WorkerV1Dependencies } from '../../guest-agent/handlers/worker-v1.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { CallScheduler } from '../../lib/async/call-scheduler.js';
-import { publicUrls } from './public-urls.js';
+import { gpuMetrics } from '../../guest-agent/gpu-metrics.js';
+import { systemMetrics } from '../../guest-agent/system-metrics.js';
+import { logsUrl } from '../../guest-agent/handlers/logs-url.js';
+import { metricsUrl } from '../../http/rest/metrics-url.js';
+import { metricsText } from '../../lib/metrics/metric.js';
 
 /** vsock(7): the host as its virtual machines see it, and the parent instance as its enclaves do. */
 const HOST_CID = 2;
@@ -211,4 +215,28 @@ async function readOrEmpty(path: string): Promise<Buffer> {
   } catch {
     return Buffer.alloc(0);
   }
+}
+
+interface PublicUrlsOptions extends Pick<Machine, 'readSystem'>, Pick<Containers, 'logs'> {
+  readonly compose: Pick<AppCompose, 'publicLogs' | 'publicSysinfo'>;
+  readonly sampleGpus: () => Promise<GpuSample>;
+  /** Unix seconds. */
+  readonly clock: () => number;
+}
+
+/**
+ * URLs of the external listener that exist only if the compose file opens them. It is measured, so the host cannot (spec/guest-agent.md
+ * section 9).
+ */
+function publicUrls({ compose, readSystem, sampleGpus, logs, clock }: PublicUrlsOptions): readonly PlainRoute[] {
+  const metrics = {
+    async text() {
+      const [system, gpus] = await Promise.all([readSystem(), sampleGpus()]);
+      return metricsText([...systemMetrics(system), ...gpuMetrics(gpus)]);
+    },
+  };
+  return [
+    ...(compose.publicSysinfo ? [metricsUrl(metrics)] : []),
+    ...(compose.publicLogs ? [logsUrl(logs, clock)] : []),
+  ];
 }

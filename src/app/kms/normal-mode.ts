@@ -1,7 +1,7 @@
 import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
-import { type KmsDependencies, kmsService } from '../../kms/handlers/kms.js';
+import { type KmsDependencies, kmsService, readOnlyService } from '../../kms/handlers/kms.js';
 import { together, urls } from '../../http/rpcs.js';
-import type { TcpPlace } from '../../http/listen/tcp.js';
+import { listenTcp, type TcpPlace } from '../../http/listen/tcp.js';
 import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
 import { loadConnectLibrary } from '../../http/connect/library-door.js';
 import { createRequestHandler } from '../../http/request-handler.js';
@@ -27,7 +27,7 @@ import type { Waiting } from '../../kms/policy/await-root-epoch.js';
 import { weaknessGauge } from '../weaknesses.js';
 import { logIdentity } from './start-log.js';
 import { auditTo } from '../../http/call-log.js';
-import { KMS_MOUNTS } from '../../kms/handlers/mounts.js';
+import { KMS_MOUNTS, READ_ONLY_MOUNTS } from '../../kms/handlers/mounts.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { pageUrls } from '../../http/rest/page-urls.js';
 import { senderTurns } from '../../lib/async/sender-turns.js';
@@ -37,8 +37,8 @@ import { appIdOf, auditAndCount } from '../../kms/handlers/release-audit.js';
 import type { RequestHandler } from '../../http/connection.js';
 import { LateHandler } from '../../http/late-handler.js';
 import type { ServedRoots } from '../../kms/epochs/served-roots.js';
-import { openReadOnlyListener } from './read-only-listener.js';
 import { acrossActivation } from '../../kms/handlers/across-activation.js';
+import { readAdminTls } from '../../kms/config/admin-tls.js';
 
 /**
  * The pause after decoding a large body, as a multiple of the time it took. Reading the body before, judging it
@@ -206,4 +206,21 @@ function metricsOf(services: KmsServices): readonly Metric[] {
     ...services.processMetrics(),
     ...services.server.metrics(),
   ];
+}
+
+/** Opens the read-only listener, if there is one. Returns it if it shares the certificate of the main listener. */
+async function openReadOnlyListener(
+  { config, log, closeToo }: KmsServices,
+  main: TlsIdentity,
+  decisions: () => KmsDependencies,
+): Promise<TlsListener | null> {
+  if (config.readOnly === null) return null;
+  const { address: host, port, tls, trustedProxies } = config.readOnly;
+  const handler = createRequestHandler({ ...readOnlyService(decisions), prpc: READ_ONLY_MOUNTS, audit: auditTo(log) });
+  const options = { handler, trustedProxies, log, inTurn: senderTurns(0) };
+  const identity = tls && { ...(tls === 'rpc' ? main : readAdminTls(tls, 'read-only')), askForCertificate: false };
+  const secure = identity && (await listenTls({ host, port }, identity, options));
+  const listener = secure ?? (await listenTcp({ host, port }, options));
+  closeToo(() => listener.stop(1_000));
+  return tls === 'rpc' ? secure : null;
 }

@@ -14,13 +14,12 @@ import { agentIdentityTable } from '../../daemon/config/identity-config.js';
 import { type ListenerConfig, listenerSchema, parseBindAddress } from '../../daemon/config/listener-config.js';
 import { parseConfig } from '../../lib/config/load-file.js';
 import { readLogLevel } from '../../daemon/config/log-level.js';
-import { provisioningTable } from './provisioning-config.js';
 import { parseProxyAddress, PROXY_FORMS, type ProxyAddress } from '../../lib/config/proxy-address.js';
 import { amdKdsUrlOrBlank, replacesRoots, rootCaTable, rootFilesOf } from '../../verifier/config/root-ca-config.js';
 import { simulatorOf, simulatorTable } from './simulator-config.js';
 import { socketsList } from './sockets-config.js';
 import { ignored } from '../../lib/config/unsupported.js';
-import { camelCased, pathValue, textValue } from '../../lib/config/values.js';
+import { camelCased, hexTextOrBlank, pathValue, textValue } from '../../lib/config/values.js';
 import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
 
 /** The checked configuration of the Guest Agent; paths are as written. A listener that is switched off is null. */
@@ -37,6 +36,32 @@ const proxyAddress = z.string().transform((text, context): ProxyAddress => {
     context.addIssue({ code: 'custom', message: PROXY_FORMS });
     return z.NEVER;
   }
+});
+
+/** `default.core.provisioning` of the agent. */
+const provisioningTable = z.strictObject({
+  /**
+   * How an instance gets its keys when its compose file names a KMS. `file` reads `keys_file`, `kms` asks the KMS,
+   * `auto` decides by who writes that file (src/guest-agent/provisioning/key-source.ts).
+   */
+  source: z.enum(['auto', 'file', 'kms']).default('auto'),
+  /** Replaces `kms_urls` of the system configuration when not empty. */
+  kms_urls: z
+    .array(z.url({ protocol: /^https$/ }))
+    .max(16)
+    .default([]),
+  /** Root CA SPKI the KMS must have; "" for the pin in the compose file. */
+  key_provider_id: hexTextOrBlank().default(''),
+  /** Application id sent to the KMS where no measurement contains it (Nitro Enclaves); "" for none. */
+  app_id: hexTextOrBlank(20).default(''),
+  /** False to keep the keys in memory only, true to write them to `keys_file`. */
+  write_keys_file: z.boolean().default(false),
+  /** Take keys from any KMS that the host names. */
+  insecure_allow_unpinned_kms: z.boolean().default(false),
+  /** Accept a KMS whose certificate carries no attestation. */
+  insecure_allow_unattested_kms: z.boolean().default(false),
+  /** Bind every connection to the KMS to evidence of both ends. */
+  bind_session: z.boolean().default(false),
 });
 
 const coreSchema = z.strictObject({

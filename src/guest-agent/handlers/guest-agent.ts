@@ -16,12 +16,14 @@ import { evidenceOptions } from '../../http/evidence-options.js';
 import { inTurn } from './in-turn.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
-import { getAttestationUrl } from './get-attestation-url.js';
 import { getQuoteUrl, registersOf } from './get-quote-url.js';
 import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
 import { anonymous, type Served } from '../../http/rpcs.js';
 import { type AgentRows, type InGroup, type OnV0, serveRows } from './rows.js';
 import { wantedCertificate } from './wanted-certificate.js';
+import type { PlainRoute } from '../../http/rest/plain-route.js';
+import { base64Text, jsonAnswer } from '../../http/rest/json-answer.js';
+import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
 
 export interface GuestAgentDependencies {
   readonly evidence: EvidenceSource;
@@ -188,4 +190,26 @@ export function guestAgentService(
 
 function keyResponse(key: PathKey): Omit<PathKey, 'signatureChain'> & { signatureChain: Uint8Array[] } {
   return { ...key, signatureChain: [...key.signatureChain] };
+}
+
+const ATTESTATION_PARAMETERS = ['user_data', 'nonce', 'public_key', 'encoding'];
+
+/** `GET /GetAttestation` (spec/api.md section 1.2); `?encoding=hex` is the prpc door's. */
+function getAttestationUrl(evidence: EvidenceSource): PlainRoute {
+  return {
+    procedure: 'plain/GetAttestation',
+    verb: 'GET',
+    path: '/GetAttestation',
+    parameters: ATTESTATION_PARAMETERS,
+    declines: wantsHex,
+    async handle({ query, call }) {
+      checkParameters(query, ATTESTATION_PARAMETERS);
+      checkEncoding(query);
+      const bytes = (name: string): Uint8Array => queryBytes(query, name) ?? new Uint8Array();
+      const given = { userData: bytes('user_data'), nonce: bytes('nonce'), publicKey: bytes('public_key') };
+      return jsonAnswer({
+        document: base64Text(await getNsmDocument(evidence, given, evidenceOptions(call))),
+      });
+    },
+  };
 }

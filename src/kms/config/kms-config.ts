@@ -19,7 +19,6 @@ import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
 import { ignored } from '../../lib/config/unsupported.js';
 import { camelCased, hexText, pathOrBlank, pathValue } from '../../lib/config/values.js';
 import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
-import { keysWithoutEffect } from './without-effect.js';
 import { kmsIdentityTable } from '../../daemon/config/identity-config.js';
 import { readOnlyOf, readOnlyTable } from './read-only-config.js';
 
@@ -220,4 +219,24 @@ export function parseKmsConfig(
     callerEvidenceMaxAgeSeconds,
     withoutEffect: [...keysWithoutEffect(value), ...folded.withoutEffect],
   });
+}
+
+/** Keys in files of the existing KMS that have no effect here, each with what holds instead. */
+const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
+  default: 'the existing KMS does not read this table either',
+  limits: 'the limits are those of docs/reference/kms-configuration.md',
+  'rpc.limits': 'the limits are those of docs/reference/kms-configuration.md',
+  'rpc.workers': 'threads are started as they are needed',
+  'rpc.keep_alive': 'connections are closed when they are not used',
+  'core.subject_postfix': 'names in certificates are those that were asked for',
+  'core.pccs_url': 'core.attestation.urls.pccs is asked for collateral',
+  'core.admin_token_hash': 'core.admin.auth_token_hash protects the admin port',
+  'core.onboard.quote_enabled': 'Bootstrap always makes evidence',
+};
+
+/** One text for each key of a configuration that has no effect. */
+function keysWithoutEffect(config: unknown): readonly string[] {
+  return Object.entries(WITHOUT_EFFECT).flatMap(([key, notice]) =>
+    valueAt(config, key) !== undefined ? [`${key}; ${notice}`] : [],
+  );
 }

@@ -1,4 +1,4 @@
-import { Admin } from '../../../gen/dstack/kms/v1/admin_pb.js';
+import { Admin, type ListRefusalsResponseSchema } from '../../../gen/dstack/kms/v1/admin_pb.js';
 import { peerText } from '../../http/caller/caller.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
@@ -6,13 +6,13 @@ import { healthRoute } from '../../http/rest/health-route.js';
 import { type ClearableImages, clearImageCache } from '../clear-image-cache.js';
 import type { MadeBackup } from '../backup/create-backup.js';
 import type { Handover } from '../handover.js';
-import type { RefusalList } from '../refusals/refusal-list.js';
+import type { ListedRefusal, RefusalList } from '../refusals/refusal-list.js';
 import type { ReadinessReport } from '../readiness/readiness.js';
-import { refusalsResponse } from './refusals-response.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import type { RootRotation } from '../epochs/root-rotation.js';
 import { type HandoverDependencies, handoverRows } from './handover.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
+import type { MessageInitShape } from '@bufbuild/protobuf';
 
 /** What has changed in the files that can be read again. */
 export interface ReloadReport {
@@ -170,4 +170,25 @@ export function adminService({
     },
     [healthRoute()],
   );
+}
+
+function refusalsResponse(refusals: readonly ListedRefusal[]): MessageInitShape<typeof ListRefusalsResponseSchema> {
+  return { refusals: refusals.map(refusalMessage) };
+}
+
+function refusalMessage({ as, info, reasons, changes, count, firstAt, lastAt }: ListedRefusal) {
+  return {
+    role: as,
+    platform: info.teeVariant,
+    appId: Buffer.from(info.appId, 'hex'),
+    composeHash: Buffer.from(info.composeHash, 'hex'),
+    osImageHash: Buffer.from(info.osImageHash, 'hex'),
+    deviceId: Buffer.from(info.deviceId, 'hex'),
+    mrAggregated: Buffer.from(info.mrAggregated, 'hex'),
+    reasons: [...reasons],
+    toRegister: [...changes],
+    count,
+    firstAt: BigInt(Math.floor(firstAt)),
+    lastAt: BigInt(Math.floor(lastAt)),
+  };
 }

@@ -1,10 +1,9 @@
-import type { ZodType } from 'zod';
+import type { z, ZodType } from 'zod';
 import { readJson, reportRepeats } from '../encoding/json.js';
 import { decodeText } from '../encoding/text.js';
 import { ConfigError } from '../errors/config-error.js';
 import { readOrThrow } from '../errors/format-error.js';
 import { type FileDemands, FileError, readWholeFileSync } from '../files/read-file.js';
-import { describeIssues } from './schema-issues.js';
 import { readToml } from './toml.js';
 
 /** Bytes. A larger configuration file is a mistake. */
@@ -68,4 +67,41 @@ export function readConfiguredText(path: string, maxBytes: number, demands?: Fil
     () => decodeText(readConfiguredFile(path, maxBytes, demands)),
     (reason) => new ConfigError('CONFIG_MALFORMED', `${path} ${reason}`),
   );
+}
+
+type Issue = z.core.$ZodIssue;
+
+/** One text for each mistake that a schema found, after the dotted key that has it. */
+function describeIssues(issues: readonly Issue[], parent: readonly PropertyKey[] = []): string[] {
+  return issues.flatMap((issue) => {
+    const path = [...parent, ...issue.path];
+    const meant = isBareUnion(issue) ? issue.errors.find((branch) => !branch.every(isOtherShape)) : undefined;
+    if (meant !== undefined) return describeIssues(meant, path);
+    return [path.length === 0 ? issue.message : `${path.map(String).join('.')}: ${messageOf(issue)}`];
+  });
+}
+
+function messageOf(issue: Issue): string {
+  if (isBareUnion(issue)) return `must be ${issue.errors.flat().flatMap(expectedBy).join(' or ')}`;
+  if (issue.code === 'invalid_value') return `must be one of ${issue.values.join(', ')}`;
+  if (
+    issue.code === 'unrecognized_keys' &&
+    issue.keys.some((key) => ['core', 'default', 'rpc', 'listeners'].includes(key))
+  )
+    return `${issue.message} (in TOML a key belongs to the last [table] above it)`;
+  return issue.message;
+}
+
+/** Without a message of its own, a union says only "Invalid input". */
+function isBareUnion(issue: Issue): issue is Issue & { readonly errors: Issue[][]; readonly message: 'Invalid input' } {
+  return issue.code === 'invalid_union' && issue.message === 'Invalid input';
+}
+
+function isOtherShape(issue: Issue): boolean {
+  return issue.path.length === 0 && expectedBy(issue).length > 0;
+}
+
+function expectedBy(issue: Issue): string[] {
+  if (issue.code === 'invalid_type') return [issue.expected === 'array' ? 'a list' : `a ${issue.expected}`];
+  return issue.code === 'invalid_value' ? issue.values.map((value) => JSON.stringify(value)) : [];
 }

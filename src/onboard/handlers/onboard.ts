@@ -8,12 +8,13 @@ import type { Restore } from '../../kms/backup/restore.js';
 import type { Onboarding } from '../onboarding.js';
 import { bootstrapResponse } from '../../kms/handlers/bootstrap-response.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { finishUrl } from './finish-url.js';
 import { readyUrl } from '../../kms/handlers/ready-url.js';
 import type { ReadinessReport } from '../../kms/readiness/readiness.js';
 import { explainJoin, explainStore } from '../../kms/handlers/onboard-errors.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import type { PrpcMount } from '../../http/handler-options.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import type { PlainAnswer, PlainRoute } from '../../http/rest/plain-route.js';
 
 export const ONBOARD_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Onboard.', service: Onboard }];
 
@@ -128,4 +129,32 @@ function attestationInfoResponse({
 
 function bytes(hex: string): Uint8Array {
   return Uint8Array.from(Buffer.from(hex, 'hex'));
+}
+
+/** `GET /finish` (spec/api.md section 3.2): 200 and the switch once the answer is out, or 409 and nothing. */
+function finishUrl(onboarding: Onboarding, requestSwitch: () => void): PlainRoute {
+  return {
+    procedure: 'plain/finish',
+    verb: 'GET',
+    path: '/finish',
+    handle: ({ method }) => {
+      try {
+        onboarding.assertFinishable();
+      } catch (error) {
+        return conflict(error);
+      }
+      const ok: PlainAnswer = { status: 200, contentType: 'text/plain; charset=utf-8', body: 'OK' };
+      // HEAD only looks.
+      return method === 'GET' ? { ...ok, afterSent: requestSwitch } : ok;
+    },
+  };
+}
+
+function conflict(error: unknown): PlainAnswer {
+  if (!(error instanceof ServiceError)) throw error;
+  return {
+    status: 409,
+    contentType: 'application/json',
+    body: `${JSON.stringify({ error: error.message, code: error.code }, null, 2)}\n`,
+  };
 }
