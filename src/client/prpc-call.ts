@@ -1,9 +1,8 @@
 import { Duplex } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
-import { isJsonObject } from '../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../lib/encoding/json-limits.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { BodyTooLarge } from '../http/client/bounded-body.js';
+import { readPrpcResponse } from '../http/client/prpc-response.js';
 import { requestOver } from '../http/client/unpooled.js';
 import { traceHeaders } from '../lib/log/trace.js';
 
@@ -35,13 +34,16 @@ export async function prpcCall(call: PrpcCall): Promise<Readonly<Record<string, 
   const stream = borrow(call.socket);
   let keep = false;
   try {
-    const { status, text } = await exchange(stream, call);
-    const answer = parseObject(text);
-    if (status === 200 && answer !== null) {
+    const { status, body } = await exchange(stream, call);
+    const { fields, error, code } = readPrpcResponse(body);
+    if (status === 200 && fields !== null) {
       keep = call.keepOpen;
-      return answer;
+      return fields;
     }
-    if (answer !== null && typeof answer['error'] === 'string') throw refusal(status, answer);
+    if (error !== null) {
+      const text = `Request failed with status=${status}, error=${error.slice(0, MAX_ERROR_TEXT)}`;
+      throw new KmsClientError('KMS_REFUSED', text, { kmsCode: code });
+    }
     if (status === 401)
       throw new KmsClientError('KMS_REFUSED', `${call.host} ${call.token ? 'refused the' : 'needs an'} admin token`, {
         kmsCode: 'UNAUTHORIZED',
@@ -77,9 +79,9 @@ export function borrow(socket: TLSSocket): Duplex {
 async function exchange(
   stream: Duplex,
   { keepOpen, host, path, body, signal, token }: PrpcCall,
-): Promise<{ readonly status: number; readonly text: string }> {
+): Promise<{ readonly status: number; readonly body: Uint8Array }> {
   try {
-    const response = await requestOver(stream, new URL(`https://${host}${path}?json`), {
+    return await requestOver(stream, new URL(`https://${host}${path}?json`), {
       body: JSON.stringify(body),
       headers: {
         ...traceHeaders(),
@@ -90,24 +92,8 @@ async function exchange(
       maxBytes: MAX_ANSWER,
       signal,
     });
-    return { status: response.status, text: response.body.toString() };
   } catch (cause) {
     if (cause instanceof BodyTooLarge) throw new KmsClientError('KMS_ANSWER_INVALID', cause.message);
     throw new KmsClientError('KMS_UNREACHABLE', `${path} was not answered`, { cause });
   }
-}
-
-function parseObject(text: string): Readonly<Record<string, unknown>> | null {
-  try {
-    const value: unknown = parseBoundedJson(text);
-    return isJsonObject(value) ? value : null;
-  } catch {
-    return null;
-  }
-}
-
-function refusal(status: number, answer: Readonly<Record<string, unknown>>): KmsClientError {
-  const text = String(answer['error']).slice(0, MAX_ERROR_TEXT);
-  const kmsCode = typeof answer['code'] === 'string' ? answer['code'] : null;
-  return new KmsClientError('KMS_REFUSED', `Request failed with status=${status}, error=${text}`, { kmsCode });
 }

@@ -1,9 +1,8 @@
 import { existsSync } from 'node:fs';
-import { isJsonObject } from '../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../lib/encoding/json-limits.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { networkError, TimedOut } from '../http/client/failures.js';
 import { httpPlace } from '../http/client/http-place.js';
+import { readPrpcResponse } from '../http/client/prpc-response.js';
 import type { VsockConnector } from '../http/client/transport.js';
 
 /** Bytes: an attestation in hex and the other fields of an answer. */
@@ -42,32 +41,25 @@ export function createAgentCall(address: string, connectVsock: VsockConnector | 
         maxBytes: MAX_ANSWER_BYTES,
         signals: signal === undefined ? [] : [signal],
       });
-      return parse(method, answer.status, answer.body.toString());
+      return fieldsOf(method, answer.status, answer.body);
     } catch (cause) {
       throw asSourceError(cause, address);
     }
   };
 }
 
-function parse(method: string, status: number, text: string): Readonly<Record<string, unknown>> {
-  let value: unknown;
-  try {
-    value = parseBoundedJson(text);
-  } catch (cause) {
+function fieldsOf(method: string, status: number, body: Uint8Array): Readonly<Record<string, unknown>> {
+  const { fields, error, code, parseError } = readPrpcResponse(body);
+  if (parseError !== undefined)
     throw new EvidenceSourceError('DEVICE_FAILED', `guest agent answered ${method} with status ${status} and no JSON`, {
-      cause,
+      cause: parseError,
     });
-  }
-  if (!isJsonObject(value))
-    throw new EvidenceSourceError('DEVICE_FAILED', `guest agent answered ${method} with no object`);
-  if (value['code'] === 'RESOURCE_EXHAUSTED')
+  if (fields === null) throw new EvidenceSourceError('DEVICE_FAILED', `guest agent answered ${method} with no object`);
+  if (code === 'RESOURCE_EXHAUSTED')
     throw new EvidenceSourceError('DEVICE_BUSY', `the guest agent has no turn left for ${method}`);
-  if (status !== 200)
-    throw new EvidenceSourceError(
-      'DEVICE_FAILED',
-      `guest agent refused ${method}: ${String(value['error']).slice(0, 512)}`,
-    );
-  return value;
+  if (status === 200) return fields;
+  const reason = error?.slice(0, 512) ?? `status ${status}`;
+  throw new EvidenceSourceError('DEVICE_FAILED', `guest agent refused ${method}: ${reason}`);
 }
 
 function asSourceError(cause: unknown, address: string): EvidenceSourceError {

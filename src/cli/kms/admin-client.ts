@@ -1,9 +1,9 @@
 import { adminSocketOf } from '../../kms/config/admin-config.js';
 import { sourceOf } from '../../lib/config/config-files.js';
 import { readKmsConfig } from '../../kms/config/kms-config.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
+import { readPrpcResponse } from '../../http/client/prpc-response.js';
 import { ServerNotTrusted } from '../../http/client/unpooled.js';
 import { callUrl } from '../call-url.js';
 import { adminAuthority } from './admin-trust.js';
@@ -48,12 +48,12 @@ export function createAdminCall({ config, address, token, rootCa = null }: Admin
       headers: token === null ? {} : { 'x-admin-token': token },
       timeoutMs,
       maxAnswer: MAX_ANSWER,
-    }).catch((error: unknown) => {
-      if (!(error instanceof ServerNotTrusted)) throw error;
+    }).catch((cause: unknown) => {
+      if (!(cause instanceof ServerNotTrusted)) throw cause;
       const advice = rootCa === null ? 'name its CA with --root-ca' : `it is not the KMS of ${rootCa}`;
       throw new CommandError(
         'REFUSED',
-        `nothing was sent to ${url.origin}, which is not trusted (${error.message}): ${advice}`,
+        `nothing was sent to ${url.origin}, which is not trusted (${cause.message}): ${advice}`,
       );
     });
     if (answer.status === 401)
@@ -61,10 +61,11 @@ export function createAdminCall({ config, address, token, rootCa = null }: Admin
         'REFUSED',
         `${socket === null ? url.origin : place} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another'}`,
       );
-    const fields = parse(answer.body);
-    if (answer.status === 200) return fields;
+    const { fields, error } = readPrpcResponse(answer.body);
+    // An empty result is sent as `null`.
+    if (answer.status === 200) return fields ?? {};
     const hint = answer.status === 400 && socket === null && url.protocol === 'http:' ? '; try https://' : '';
-    throw new CommandError('REFUSED', String(fields['error'] ?? `the answer has status ${answer.status}${hint}`));
+    throw new CommandError('REFUSED', error ?? `the answer has status ${answer.status}${hint}`);
   };
 }
 
@@ -78,14 +79,4 @@ function configuredSocket(config: string | null): string {
     throw new CommandError('USAGE', `where is the KMS? Give its configuration with --config. ${error.message}`);
   }
   throw new CommandError('USAGE', 'core.admin.socket is empty: give the address of the KMS with --admin');
-}
-
-/** An empty answer is `null`. */
-function parse(body: Uint8Array): Readonly<Record<string, unknown>> {
-  try {
-    const value: unknown = JSON.parse(Buffer.from(body).toString('utf8'));
-    return isJsonObject(value) ? value : {};
-  } catch {
-    return {};
-  }
 }

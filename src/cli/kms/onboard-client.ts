@@ -1,6 +1,5 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { parseBoundedJson } from '../../lib/encoding/json-limits.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { readPrpcResponse } from '../../http/client/prpc-response.js';
 import { callUrl, type UrlAnswer } from '../call-url.js';
 
 /** Milliseconds. Bootstrap takes evidence from the hardware, and asks the policy. */
@@ -32,7 +31,7 @@ async function ask(url: URL, message: object | null): Promise<UrlAnswer> {
   const asked = callUrl(url, { message, timeoutMs: CALL_MS, maxAnswer: MAX_ANSWER });
   // A KMS that has its keys answers plain HTTP with a sentence, and older ones close the connection.
   const isOther = await asked.then(
-    ({ status, body }) => status === 400 && parse(body) === null,
+    ({ status, body }) => status === 400 && readPrpcResponse(body).fields === null,
     () => true,
   );
   const secure = secureUrl(url);
@@ -54,22 +53,10 @@ export async function isServing(secure: URL): Promise<boolean> {
 }
 
 function fieldsOf({ status, body }: UrlAnswer): Fields {
-  const fields = parse(body);
+  const { fields, error } = readPrpcResponse(body);
   if (status === 200 && fields !== null) return fields;
-  const reason = fields?.['error'];
   throw new CommandError(
     'REFUSED',
-    typeof reason === 'string'
-      ? reason
-      : `the answer has status ${status}: this is no KMS in onboard mode; one that has its keys serves https`,
+    error ?? `the answer has status ${status}: this is no KMS in onboard mode; one that has its keys serves https`,
   );
-}
-
-function parse(body: Uint8Array): Fields | null {
-  try {
-    const value: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
-    return isJsonObject(value) ? value : null;
-  } catch {
-    return null;
-  }
 }
