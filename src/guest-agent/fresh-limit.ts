@@ -1,3 +1,5 @@
+import { BoundedMap } from '../lib/async/bounded-map.js';
+
 /** Limits on evidence made for the public (spec/api.md section 1.3). */
 export interface FreshLimitOptions {
   /** Documents a peer can get at once; it gains another one every `perPeerMs`. */
@@ -36,7 +38,8 @@ export function createFreshLimit(
   now: () => number,
   options: FreshLimitOptions = DEFAULT_FRESH_LIMIT,
 ): (peer: string) => boolean {
-  const peers = new Map<string, Bucket>();
+  // No key is too long: a peer that is not remembered would always have a full bucket.
+  const peers = new BoundedMap<Bucket>({ capacity: options.maxPeers, maxKeyLength: Infinity });
   let everyone: Bucket = { tokens: options.total, at: now() };
   // Borrowed tokens come from this copy of the total, so a borrower never takes what another peer is entitled to.
   let spare = everyone;
@@ -49,10 +52,7 @@ export function createFreshLimit(
     spare = refill(spare, at, options.total, options.totalMs);
     const borrows = options.lends === true && spare.tokens >= 1;
     if (allowed || borrows) spare = { tokens: spare.tokens - 1, at };
-    peers.delete(peer); // so that the map stays in order of use
     peers.set(peer, allowed ? { tokens: own.tokens - 1, at } : own);
-    const oldest = peers.keys().next();
-    if (peers.size > options.maxPeers && oldest.done !== true) peers.delete(oldest.value);
     return allowed || borrows;
   };
 }

@@ -7,6 +7,7 @@ import { collateralRequestOf } from '../attestation/dcap/pck-chain.js';
 import { isEarly } from '../attestation/dcap/tcb-recovery.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { parseQuote } from '../attestation/tdx/quote.js';
+import { BoundedMap } from '../lib/async/bounded-map.js';
 import { sha256 } from '../lib/crypto/sha256.js';
 import { hex } from '../lib/encoding/hex.js';
 import { messageChain } from '../lib/errors/base.js';
@@ -54,7 +55,7 @@ interface Host {
 export class TcbForecast {
   readonly #options: TcbForecastOptions;
   /** By PPID, the least recently seen first. */
-  readonly #hosts = new Map<string, Host>();
+  readonly #hosts = new BoundedMap<Host>({ capacity: MAX_HOSTS, maxKeyLength: Infinity });
   readonly #early = new Map<string, { readonly at: number; readonly collateral: CheckedCollateral | null }>();
   #timer: NodeJS.Timeout | undefined;
   #closed = false;
@@ -71,16 +72,14 @@ export class TcbForecast {
     const grace = graceOutlook({ status: tcbStatus, advisoryIds, facts: tcb, at: seenAt }, appraisal);
     const seen = { quote: new Uint8Array(attestation.platform.quote), seenAt, grace };
     const host = Object.assign(this.#hosts.get(ppid) ?? { checkedAt: 0, warnedAt: 0 }, seen);
-    this.#hosts.delete(ppid);
     this.#hosts.set(ppid, host);
-    if (this.#hosts.size > MAX_HOSTS) this.#hosts.delete(this.#hosts.keys().next().value ?? '');
     if (this.#timer === undefined) this.#schedule();
   };
 
   /** Hosts that have not called for long are passed over, not deleted: the clock may be ahead for a moment. */
   #recent(): readonly (readonly [ppid: string, host: Host])[] {
     const now = this.#options.clock();
-    return [...this.#hosts].filter(([, { seenAt }]) => now - seenAt <= FORGET_AFTER);
+    return this.#hosts.entries().filter(([, { seenAt }]) => now - seenAt <= FORGET_AFTER);
   }
 
   /** Checks each host at most once an hour, and warns of it once a day. */

@@ -1,3 +1,4 @@
+import { backoff } from '../../lib/async/timing.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { PublishedBundle, Svid, SvidIssuer } from './svid-issuer.js';
 import { type TrustBundle, TrustedAuthorities } from './trusted-authorities.js';
@@ -85,7 +86,7 @@ export class SvidRenewal {
    * @param jitter 0 to 1, so that agents hit by one outage do not all return at once
    */
   pause(jitter: number): number {
-    if (this.#failures > 0) return Math.min(this.#poll, 2 ** (this.#failures - 1)) * (1 - jitter / 2);
+    if (this.#failures > 0) return backoff(this.#failures, { first: 1, most: this.#poll }, () => 1 - jitter);
     return Math.max(1, Math.min(this.#poll * (1 - jitter / 4), this.#renewAt - this.#now()));
   }
 

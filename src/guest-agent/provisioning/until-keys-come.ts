@@ -1,10 +1,10 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { backoff, type BackoffRange } from '../../lib/async/timing.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 
-/** Milliseconds before the second attempt; each further pause is twice as long. */
-const FIRST_PAUSE_MS = 1_000;
-const LONGEST_PAUSE_MS = 60_000;
+/** Milliseconds between attempts. */
+const PAUSE: BackoffRange = { first: 1_000, most: 60_000 };
 
 export interface KeyAttempts {
   /** Called after each failed attempt; the next one follows in `pauseMs` milliseconds. */
@@ -19,7 +19,7 @@ export interface KeyAttempts {
  * @throws ConfigError and mistakes in this program, which stay as they are; the reason of `signal`
  */
 export async function untilKeysCome<T>(obtain: () => Promise<T>, { onFailure, signal }: KeyAttempts): Promise<T> {
-  for (let longest = FIRST_PAUSE_MS; ; longest = Math.min(2 * longest, LONGEST_PAUSE_MS)) {
+  for (let attempt = 1; ; attempt++) {
     try {
       const keys = await obtain();
       signal.throwIfAborted();
@@ -27,7 +27,7 @@ export async function untilKeysCome<T>(obtain: () => Promise<T>, { onFailure, si
     } catch (error) {
       signal.throwIfAborted();
       if (!(error instanceof DstackError) || error instanceof ConfigError) throw error;
-      const pauseMs = Math.round(longest * (0.5 + Math.random() / 2));
+      const pauseMs = Math.round(backoff(attempt, PAUSE, Math.random));
       onFailure(error, pauseMs);
       await delay(pauseMs, undefined, { signal });
     }
