@@ -1,14 +1,13 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { checkServerIdentity, getCACertificates, type PeerCertificate } from 'node:tls';
+import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readPath } from '../../lib/files/path.js';
 import type { ServerAuthority } from '../../http/client/unpooled.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { readSpecialUsage, SPECIAL_USAGE } from '../../lib/x509/dstack-extensions.js';
-
-const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
 
 /**
  * Chooses the CAs that authenticate an admin port; null where its certificate is not verified.
@@ -23,7 +22,7 @@ export function adminAuthority(url: URL, rootCa: string | null, hasSecret: boole
       : null;
   }
   if (rootCa !== null) throw new CommandError('USAGE', '--root-ca needs an https address in --admin');
-  if (!hasSecret || LOOPBACK.test(url.hostname)) return null;
+  if (!hasSecret || isLoopbackUrl(url)) return null;
   throw new CommandError(
     'USAGE',
     `no secret is sent to ${url.origin}, since plain http cannot tell who answers: use https (core.admin.tls), or an SSH tunnel to localhost`,

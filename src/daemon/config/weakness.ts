@@ -76,8 +76,6 @@ export function assertAccepted(
   );
 }
 
-export const isLoopback = (host: string): boolean => /^(localhost|127(\.\d+){3}|::1)$/.test(host);
-
 export const trustsEverybody = (listener: ProxyProtocolConfig | null): boolean =>
   listener?.trustedProxies?.some(isTooWide) === true;
 

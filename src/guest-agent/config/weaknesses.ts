@@ -3,11 +3,11 @@ import type { BindAddress } from '../../daemon/config/listener-config.js';
 import {
   assertAccepted,
   type Catalogue,
-  isLoopback,
   trustsEverybody,
   type Weakness,
   weaknessesOf,
 } from '../../daemon/config/weakness.js';
+import { isLoopback } from '../../lib/encoding/loopback.js';
 
 /** The agent's configuration, and what the measured compose file says of its keys; null where that file is not at hand. */
 interface Agent {

@@ -1,4 +1,5 @@
 import { parseProxyAddress, type ProxyAddress } from '../../lib/config/proxy-address.js';
+import { isLoopback } from '../../lib/encoding/loopback.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import type { Log } from '../../lib/log/log.js';
 import { vsockConnector } from '../../native/vsock-connector.js';
@@ -35,11 +36,9 @@ export function proxyRoute(configured: ProxyAddress | null, environment: Environ
 export function defaultRoute(environment: Environment = process.env): OpenTransport | undefined {
   const route = proxyRoute(null, environment);
   const proxy = proxyOfEnvironment(environment)?.address;
-  if (route === undefined || proxy?.kind !== 'tcp' || LOOPBACK.test(proxy.host)) return route;
-  return async (to, signal) => (LOOPBACK.test(to.host) ? null : route(to, signal));
+  if (route === undefined || proxy?.kind !== 'tcp' || isLoopback(proxy.host)) return route;
+  return async (to, signal) => (isLoopback(to.host) ? null : route(to, signal));
 }
-
-const LOOPBACK = /^(localhost|127(\.\d+){3}|::1)$/;
 
 /** Says at the start of a service whether the environment names a proxy. Never logs its password. */
 export function logEnvironmentProxy(environment: Environment, log: Log): void {

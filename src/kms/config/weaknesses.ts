@@ -6,13 +6,13 @@ import type { KmsConfig } from './kms-config.js';
 import {
   assertAccepted,
   type Catalogue,
-  isLoopback,
   type Profile,
   protects,
   trustsEverybody,
   type Weakness,
   weaknessesOf,
 } from '../../daemon/config/weakness.js';
+import { isLoopback } from '../../lib/encoding/loopback.js';
 
 /** Characters. Guesses are not slowed, so a token must be too long to guess. */
 const MIN_TOKEN = 20;
