@@ -1,10 +1,9 @@
 import { parsePckExtension, PCK_EXTENSION_OID } from '../../src/attestation/tdx/pck-extension.js';
-import { decodeAppInfo, encodeAppInfo } from '../../src/lib/x509/app-info-extension.js';
 import { parseCertificate } from '../../src/lib/x509/certificate.js';
-import { readAppId, readAppInfo, readEvidence, readSpecialUsage } from '../../src/lib/x509/dstack-extensions.js';
+import { readEvidence, readSpecialUsage } from '../../src/lib/x509/dstack-extensions.js';
 import { certificateDistributionPoints } from '../../src/lib/x509/issuing-distribution-point.js';
 import { mutateDer } from '../engine/der-mutator.js';
-import { anyOf, sameBytes } from '../engine/properties.js';
+import { anyOf } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';
 
 const refusals = new Set([
@@ -34,15 +33,8 @@ export const target: Target = {
     const { extensions, spki } = certificate;
     check(Buffer.from(input).includes(Buffer.from(spki)), 'the key is part of the certificate');
     anyOf(refusals, [
-      () => void readAppId(certificate),
       () => void readSpecialUsage(certificate),
       () => void readEvidence(certificate),
-      () => {
-        const info = readAppInfo(certificate);
-        if (info === null) return;
-        const written = encodeAppInfo(info);
-        check(sameBytes(encodeAppInfo(decodeAppInfo(written)), written), 'the app info stays the same');
-      },
       () => void certificateDistributionPoints(extensions.get(DISTRIBUTION_POINTS_OID)?.value ?? new Uint8Array()),
       () => void parsePckExtension(extensions.get(PCK_EXTENSION_OID)?.value ?? new Uint8Array()),
     ]);

@@ -6,7 +6,7 @@ import { printable } from '../lib/encoding/printable.js';
 const NAMES_PER_LINE = 32;
 
 /** Logs who got which certificate. The log is the only way to find a misused one: certificates cannot be revoked. */
-export function certificateLog(log: Log): (certificate: IssuedCertificate) => void {
+function certificateLog(log: Log): (certificate: IssuedCertificate) => void {
   return ({ subject, names, validity, ...certificate }) => {
     const fields = {
       ...certificate,

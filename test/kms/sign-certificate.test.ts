@@ -22,13 +22,13 @@ import { createDevelopmentNitro, developmentPcrs } from '../../src/simulator/nit
 import { loadCertificateAuthority } from '../../src/lib/x509/certificate-authority.js';
 import { parseCertificate } from '../../src/lib/x509/certificate.js';
 import { type CsrConfig, signCsr } from '../../src/lib/x509/csr.js';
-import { readAppInfo } from '../../src/lib/x509/dstack-extensions.js';
 import { certificatePem, parsePemChain } from '../../src/lib/x509/pem.js';
 import { issueRootCa, issueTempCa } from '../../src/lib/x509/profiles.js';
 import { defaultValidity } from '../../src/lib/x509/validity.js';
 import { IMAGE } from '../support/development-kms.js';
 import { tdx, verifierOf } from '../support/kms/callers.js';
 import { DEFAULT_GATES } from '../support/kms/gates.js';
+import { readAppInfo } from '../support/x509/app-extensions.js';
 
 const NOW = 1_800_000_000;
 const clock = (): number => NOW;

@@ -74,7 +74,7 @@ export class TcpEntrance {
 }
 
 /** The other end of a socket; null when it has already left. */
-export function tcpPeer({ remoteAddress, remotePort }: Socket): ReturnType<typeof ipPeer> | null {
+function tcpPeer({ remoteAddress, remotePort }: Socket): ReturnType<typeof ipPeer> | null {
   return remoteAddress === undefined || remotePort === undefined ? null : ipPeer(remoteAddress, remotePort);
 }
 

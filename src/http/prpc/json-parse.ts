@@ -7,11 +7,11 @@ import { readEscape } from './json-escape.js';
 export const MAX_JSON_DEPTH = 64;
 
 /** Character codes of the JSON grammar; -1 stands for the end of the text. */
-export const END = -1;
+const END = -1;
 export const QUOTE = 0x22;
 const COMMA = 0x2c;
 const MINUS = 0x2d;
-export const COLON = 0x3a;
+const COLON = 0x3a;
 export const OPEN_LIST = 0x5b;
 const CLOSE_LIST = 0x5d;
 export const OPEN_OBJECT = 0x7b;

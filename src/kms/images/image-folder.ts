@@ -14,7 +14,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
 
-export const CHECKSUM_FILE = 'sha256sum.txt';
+const CHECKSUM_FILE = 'sha256sum.txt';
 const METADATA_FILE = 'metadata.json';
 const MAX_TEXT_BYTES = 64 * 1024;
 /** Firmware has a few megabytes, a kernel tens of them. */

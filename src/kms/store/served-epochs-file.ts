@@ -8,7 +8,7 @@ import { whyUnwritable } from '../../lib/files/why-unwritable.js';
 import { NOTHING_SERVED, type ServedRecord, type ServedRecordStore } from '../epochs/served-epochs.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 
-export const SERVED_FILE = 'served-epochs.json';
+const SERVED_FILE = 'served-epochs.json';
 /** Zeros, which are deleted to make room for the record on a full disk. */
 const RESERVE = '.served-epochs.reserve';
 /** Bytes that the record may grow by while a reserve waits. */

@@ -2,9 +2,9 @@ import { FormatError } from '../errors/format-error.js';
 import { positionIn } from './text.js';
 
 /** As in serde_json, which upstream dstack reads the same files with. */
-export const MAX_JSON_DEPTH = 128;
+const MAX_JSON_DEPTH = 128;
 /** Keys and values of a document. An item costs up to a hundred bytes of heap, for two or three of text. */
-export const MAX_JSON_ITEMS = 1_000_000;
+const MAX_JSON_ITEMS = 1_000_000;
 /** Escapes of one string, or blanks in a row: jsonc-parser allocates for each until the token ends. */
 const MAX_TOKEN_PARTS = 1_000_000;
 

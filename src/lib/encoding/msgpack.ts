@@ -118,11 +118,6 @@ export class MsgpackReader {
     return (byte & 0xf0) === 0x90 || byte === 0xdc || byte === 0xdd;
   }
 
-  /** True when a map is next. */
-  isMap(): boolean {
-    return isMapMarker(this.peek());
-  }
-
   /** The number of elements that follow. */
   arrayHeader(what: string, max = Number.MAX_SAFE_INTEGER): number {
     const count = this.#arrayCount(this.peek());

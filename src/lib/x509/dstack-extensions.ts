@@ -3,7 +3,7 @@ import { octetString } from '../encoding/der-write.js';
 import { MsgpackWriter } from '../encoding/msgpack-write.js';
 import { utf8 } from '../encoding/utf8.js';
 import { VerificationError } from '../errors/verification-error.js';
-import { decodeAppInfo, encodeAppInfo } from './app-info-extension.js';
+import { encodeAppInfo } from './app-info-extension.js';
 import type { AppInfo } from './app-info-extension.js';
 import type { Certificate } from './certificate.js';
 import { DSTACK_OID } from './oids.js';
@@ -59,21 +59,10 @@ export function dstackExtensions({
   );
 }
 
-/** App id in `certificate`, or null. @throws VerificationError EXTENSION_MALFORMED */
-export function readAppId(certificate: Certificate): Uint8Array | null {
-  return payload(certificate, DSTACK_OID.appId);
-}
-
 /** Special usage in `certificate`, or null. @throws VerificationError EXTENSION_MALFORMED */
 export function readSpecialUsage(certificate: Certificate): string | null {
   const bytes = payload(certificate, DSTACK_OID.specialUsage);
   return bytes === null ? null : text(bytes, 'the special usage');
-}
-
-/** App info in `certificate`, or null. @throws VerificationError EXTENSION_MALFORMED */
-export function readAppInfo(certificate: Certificate): AppInfo | null {
-  const bytes = payload(certificate, DSTACK_OID.appInfo);
-  return bytes === null ? null : decodeAppInfo(bytes);
 }
 
 /**

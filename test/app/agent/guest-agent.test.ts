@@ -9,10 +9,10 @@ import { choosePlatform } from '../../../src/app/agent/choose-platform.js';
 import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
 import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
-import { readAppId } from '../../../src/lib/x509/dstack-extensions.js';
 import { bytes, hex } from '../../support/agent-fixture.js';
 import { verifyCertificate } from '../../support/attestation/certificate-evidence.js';
 import { agentDirectory, call, clock, onSocket, startAgent, verifier } from '../../support/running-agent.js';
+import { readAppId } from '../../support/x509/app-extensions.js';
 
 describe('GetKey', () => {
   it('takes name for path, and refuses two different ones', async () => {

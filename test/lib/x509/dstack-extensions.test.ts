@@ -1,24 +1,18 @@
-import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { octetString, sequence } from '../../../src/lib/encoding/der-write.js';
 import { VerificationError } from '../../../src/lib/errors/verification-error.js';
-import { decodeAppInfo, encodeAppInfo } from '../../../src/lib/x509/app-info-extension.js';
+import { encodeAppInfo } from '../../../src/lib/x509/app-info-extension.js';
 import type { AppInfo } from '../../../src/lib/x509/app-info-extension.js';
 import { buildCertificate } from '../../../src/lib/x509/build.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import type { Certificate } from '../../../src/lib/x509/certificate.js';
 import { issuerOf } from '../../../src/lib/x509/certificate-authority.js';
-import {
-  dstackExtensions,
-  readAppId,
-  readAppInfo,
-  readEvidence,
-  readSpecialUsage,
-} from '../../../src/lib/x509/dstack-extensions.js';
+import { dstackExtensions, readEvidence, readSpecialUsage } from '../../../src/lib/x509/dstack-extensions.js';
 import { nestedExtension } from '../../../src/lib/x509/standard-extensions.js';
 import type { ExtensionToWrite } from '../../../src/lib/x509/standard-extensions.js';
 import { ascii, fill, hex, thrownBy, toHex } from '../../support/bytes.js';
+import { readAppId, readAppInfo } from '../../support/x509/app-extensions.js';
 
 const INFO: AppInfo = {
   appId: fill(20, 1),
@@ -63,75 +57,14 @@ const extension = (last: number, value: Uint8Array): ExtensionToWrite => ({
 describe('app info', () => {
   it('is the array of nine of the specification', () => {
     expect(toHex(encodeAppInfo(INFO))).toBe(`99${EIGHT}c0`);
-    expect(decodeAppInfo(hex(`99${EIGHT}c0`))).toEqual(INFO);
     const bound = { ...INFO, initScriptHashes: [fill(32, 8), fill(32, 9)], keyProviderInfo: fill(300, 1) };
     expect(toHex(encodeAppInfo(bound))).toContain(
       `c5012c${'01'.repeat(300)}92c420${'08'.repeat(32)}c420${'09'.repeat(32)}`,
     );
-    expect(decodeAppInfo(encodeAppInfo(bound))).toEqual(bound);
-  });
-
-  it('may be the older array of eight, a longer header, or a map in any order', () => {
-    expect(decodeAppInfo(hex(`98${EIGHT}`))).toEqual(INFO);
-    expect(decodeAppInfo(hex(`dc0009${EIGHT}90`))).toEqual({ ...INFO, initScriptHashes: [] });
-    const names = [
-      'app_id',
-      'compose_hash',
-      'instance_id',
-      'device_id',
-      'mr_system',
-      'mr_aggregated',
-      'os_image_hash',
-      'key_provider_info',
-    ];
-    const values = [20, 32, 20, 32, 32, 32, 32]
-      .map((length, i) => `c4${length.toString(16).padStart(2, '0')}${toHex(fill(length, i + 1))}`)
-      .concat('c4027b7d');
-    const pairs = names.map((name, i) => `${(0xa0 + name.length).toString(16)}${toHex(ascii(name))}${values[i] ?? ''}`);
-    expect(decodeAppInfo(hex(`88${pairs.toReversed().join('')}`))).toEqual(INFO);
-    expect(decodeAppInfo(hex(`89${pairs.join('')}b2${toHex(ascii('init_script_hashes'))}c0`))).toEqual(INFO);
-    refused(() => decodeAppInfo(hex(`89${pairs.join('')}${pairs[0] ?? ''}`)));
-    refused(() => decodeAppInfo(hex(`89${pairs.join('')}a1${toHex(ascii('x'))}c0`)));
-    refused(() => decodeAppInfo(hex(`87${pairs.slice(1).join('')}`)));
-  });
-
-  it.each([
-    '',
-    'c0',
-    `97${EIGHT.slice(0, EIGHT.length - 8)}`,
-    `9a${EIGHT}c0c0`,
-    `99${EIGHT}c000`,
-    `99${EIGHT}`,
-    `98${EIGHT.replace('c42005', 'c4fe05')}`,
-    `98${EIGHT.replace(`c420${'05'.repeat(32)}`, 'c400')}`,
-    `99${EIGHT}96${`c420${'00'.repeat(32)}`.repeat(6)}`,
-    `99${EIGHT}91c400`,
-    'ddffffffff',
-    'dfffffffff',
-    `99${EIGHT}ddffffffff`,
-  ])('is refused when it is something else (%#)', (bytes) => {
-    refused(() => decodeAppInfo(hex(bytes)));
   });
 
   it('is bounded', () => {
-    refused(() => decodeAppInfo(fill((1 << 16) + 1, 0x98)));
     expect(() => encodeAppInfo({ ...INFO, keyProviderInfo: fill(1 << 16, 0) })).toThrow(RangeError);
-  });
-
-  it('is read or refused, whatever the bytes', () => {
-    const good = encodeAppInfo({ ...INFO, initScriptHashes: [fill(32, 1)] });
-    fc.assert(
-      fc.property(fc.nat(good.length - 1), fc.nat(255), (at, byte) => {
-        const changed = good.slice();
-        changed[at] = byte;
-        try {
-          decodeAppInfo(changed);
-        } catch (error) {
-          expect(error).toMatchObject({ constructor: VerificationError, code: 'EXTENSION_MALFORMED' });
-        }
-      }),
-      { numRuns: 2000 },
-    );
   });
 });
 
@@ -185,8 +118,8 @@ describe('extensions of a certificate', () => {
   });
 
   it('are refused when the inner octet string is missing, trailed, or not text', () => {
-    refused(() => readAppId(certificateWith([extension(3, fill(20, 1))])));
-    refused(() => readAppId(certificateWith([extension(3, Uint8Array.of(...octetString(fill(20, 1)), 0))])));
+    refused(() => readEvidence(certificateWith([extension(8, fill(20, 1))])));
+    refused(() => readEvidence(certificateWith([extension(8, Uint8Array.of(...octetString(fill(20, 1)), 0))])));
     refused(() => readSpecialUsage(certificateWith([extension(4, octetString(hex('ff')))])));
     refused(() => readEvidence(certificateWith([extension(8, hex(''))])));
   });

@@ -4,7 +4,7 @@ import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { issuerOf, loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import type { Certificate } from '../../../src/lib/x509/certificate.js';
-import { readAppId, readEvidence } from '../../../src/lib/x509/dstack-extensions.js';
+import { readEvidence } from '../../../src/lib/x509/dstack-extensions.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { issueAppCa, issueAppLeaf, issueRaClient, issueRootCa, issueTempCa } from '../../../src/lib/x509/profiles.js';
 import { defaultValidity } from '../../../src/lib/x509/validity.js';
@@ -18,6 +18,7 @@ import {
   directoryText,
   validityOf,
 } from '../../support/x509/recorded-kms.js';
+import { readAppId } from '../../support/x509/app-extensions.js';
 
 const VALIDITY = defaultValidity(1_700_000_000);
 const EVIDENCE = ascii('evidence');

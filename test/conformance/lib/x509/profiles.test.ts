@@ -6,7 +6,7 @@ import { loadCertificateAuthority } from '../../../../src/lib/x509/certificate-a
 import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
 import type { Certificate } from '../../../../src/lib/x509/certificate.js';
 import { decodeCsr } from '../../../../src/lib/x509/csr.js';
-import { readAppId, readAppInfo, readEvidence, readSpecialUsage } from '../../../../src/lib/x509/dstack-extensions.js';
+import { readEvidence, readSpecialUsage } from '../../../../src/lib/x509/dstack-extensions.js';
 import { issueAppCa, issueAppLeaf, issueKmsRpc } from '../../../../src/lib/x509/profiles.js';
 import { hex, toHex } from '../../../support/bytes.js';
 import { captureText } from '../../../support/conformance.js';
@@ -19,6 +19,7 @@ import {
   validityOf,
 } from '../../../support/x509/recorded-kms.js';
 import { recordedSignCerts } from '../../../support/x509/recorded-sign-certs.js';
+import { readAppId, readAppInfo } from '../../../support/x509/app-extensions.js';
 
 /**
  * Checks that all bytes but the signature value and the authority key identifier, which upstream dstack omits, equal
