@@ -26,7 +26,7 @@ it('what one machine fetches verifies evidence on another', async () => {
     const found = answers.find(({ target }) => target === url);
     response.writeHead(found?.status ?? 404, found?.headers ?? {}).end(found?.body);
   };
-  const stop = await follow('docs/guides/offline-collateral.md', {
+  const stop = await follow('docs/guides/collateral.md', {
     folder,
     own: {
       '--recording collateral.json': `--recording collateral.json --pccs ${vendor.url} --root tdx-root.pem`,
