@@ -4,6 +4,6 @@ import { follow } from '../support/page.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 
-it('whoever follows the page has replicas with the same root, one without an operator and one by hand', async () => {
+it('whoever follows the page has replicas with the same root, and takes the first KMS out of service', async () => {
   onTestFinished(await follow('docs/guides/adding-a-replica.md', await documentedFleet('kms-a')));
 });

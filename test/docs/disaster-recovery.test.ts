@@ -1,9 +1,28 @@
-import { it, onTestFinished, vi } from 'vitest';
-import { documentedFleet } from '../support/documented-fleet.js';
+import { execFileSync } from 'node:child_process';
+import { it, onTestFinished } from 'vitest';
+import { requireAge } from '../support/kms/age-program.js';
 import { follow } from '../support/page.js';
+import { laptopFleet, rootShownBy } from '../support/laptop-fleet.js';
 
-vi.setConfig({ testTimeout: 120_000 });
-
-it('whoever follows the page replaces a lost KMS, and restores the keys when all are lost', async () => {
-  onTestFinished(await follow('docs/guides/disaster-recovery.md', await documentedFleet('kms-b')));
-});
+it('whoever practises the page replaces a lost KMS, and restores a backup and a copy when all are lost', async (context) => {
+  requireAge(context);
+  const { folder, own, interrupt } = await laptopFleet();
+  const publicKeyOf = (name: string) => (): string =>
+    execFileSync('age-keygen', ['-y', `${name}.key`], { cwd: folder, encoding: 'utf8' }).trim();
+  const stop = await follow('docs/guides/disaster-recovery.md', {
+    folder,
+    own: {
+      // The last KMS is lost after the copy of its keys. kms-c stays for the page's final check.
+      'dstack kms --config kms-d.toml': () => {
+        interrupt('kms-b');
+        return 'dstack kms --config kms-d.toml';
+      },
+      ...own,
+      'dstack kms restore': 'dstack kms restore --collateral collateral.json --root tdx-root.pem',
+      '<root public key>': rootShownBy(folder, 'kms-b.toml'),
+      '<public key of security>': publicKeyOf('security'),
+      '<public key of escrow>': publicKeyOf('escrow'),
+    },
+  });
+  onTestFinished(stop);
+}, 240_000);

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { stringify } from 'smol-toml';
@@ -5,55 +6,63 @@ import { expect, it, onTestFinished } from 'vitest';
 import { runChainCommand } from '../../src/cli/chain/command.js';
 import { foundryProgram } from '../../src/cli/dev/chain/anvil.js';
 import { OWNER } from '../../src/cli/dev/chain/development-chain.js';
-import { runScript } from '../support/chain/cast.js';
 import { startTestChain } from '../support/chain/test-chain.js';
-import { documentedFleet, startReplica } from '../support/documented-fleet.js';
-import { follow } from '../support/page.js';
-import { TlsClient } from '../support/tls-client.js';
+import { blocksOf, follow, type Reader } from '../support/page.js';
+import { sparePort } from '../support/spare-port.js';
+import { type LaptopFleet, laptopFleet, rootShownBy } from '../support/laptop-fleet.js';
 
-/** Pastes what `dstack kms epochs` advises into the policy file. */
-const PASTE = `
-const fs = require('node:fs');
-const policy = JSON.parse(fs.readFileSync('policy.json'));
-const [, append, text] = /policy file +(append to rootEpochs: )?(.*)/.exec(fs.readFileSync(0));
-if (append) (policy.rootEpochs ??= []).push(JSON.parse(text));
-else Object.assign(policy, JSON.parse('{' + text + '}'));
-fs.writeFileSync('policy.json', JSON.stringify(policy));
-`;
+const PAGE = 'docs/guides/rotating-keys.md';
+const TOKEN = '5e'.repeat(32);
 
-it('the steps that the command prints rotate the root, in a policy file and on a chain', async () => {
-  const { folder, own } = await documentedFleet('kms-a');
-  const at = (name: string): string => join(folder, name);
-  const source = `https://${own['kms-a.example.com:8000']}`;
-  await startReplica({ folder, own }, 'kms-b', 'kms-a');
+/** What "KMSs in guests" says to change on a laptop. */
+async function guestChanges({ interrupt }: LaptopFleet): Promise<NonNullable<Reader['own']>> {
+  const names = ['kms-c', 'kms-d'];
+  const adminPorts = [await sparePort(), await sparePort()];
+  const leftOut = blocksOf(PAGE, 'KMSs in guests').flatMap(
+    ({ text }) => text.match(/^(auth_api|attestation\.collateral_cache_dir|image) = .*\n/gm) ?? [],
+  );
+  return {
+    ...Object.fromEntries(leftOut.map((line) => [line, ''])),
+    '/var/lib/kms/keys': () => String(names.shift()),
+    'kms-c.example.com:8001': `localhost:${adminPorts[0]}`,
+    'address = "0.0.0.0", port = 8001': () => `address = "127.0.0.1", port = ${adminPorts.shift()}`,
+    ' --expect expect.json': '',
+    'openssl rand -hex 32': `echo ${TOKEN}`,
+    '<SHA-256 of the new token>': createHash('sha256').update(TOKEN).digest('hex'),
+    '<public key of security>': 'age19v58plhcwgqwwmf9sw8lxvpy6lqgyk5qpcry92e2yvk6nxvzudyqqsrfzh',
+    '<public key of escrow>': 'age109jq6e8gjmtstetmkf4qfgc90wc9kvgwerkmxu73cl759dkt7fqs5qdf4g',
+    // The step before this command shuts the old KMSs down.
+    'counters() {': () => {
+      interrupt('kms-a');
+      interrupt('kms-b');
+      return 'counters() {';
+    },
+  };
+}
 
-  // A contract on which the first root is registered.
+it('whoever practises the page rotates the root in a policy file, on a chain and after a leak, and re-encrypts a file', async () => {
+  const fleet = await laptopFleet();
+  const { folder } = fleet;
   const node = await startTestChain();
   onTestFinished(node.stop);
-  writeFileSync(at('chain.toml'), stringify({ core: { auth_api: { type: 'chain', chain: node.settings } } }));
-  const client = new TlsClient(Number(new URL(source).port));
-  writeFileSync(at('meta.json'), (await client.call('GetMeta')).body);
-  client.close();
-  const config = at('chain.toml');
-  const first = await runChainCommand('register', { config, roots: at('meta.json'), evidenceUrl: source }, {});
-  await runScript(node, first.text);
+  const config = join(folder, '../chain.toml');
+  writeFileSync(config, stringify({ core: { auth_api: { type: 'chain', chain: node.settings } } }));
 
-  writeFileSync(at('paste.cjs'), PASTE);
   const [IMAGE, MR, DEVICE] = [`0x${'11'.repeat(32)}`, `0x${'22'.repeat(32)}`, `0x${'33'.repeat(32)}`] as const;
-  const stop = await follow('docs/guides/rotating-keys.md', {
+  const stop = await follow(PAGE, {
     folder,
     env: { IMAGE, MR, DEVICE, RPC: node.chain.url, ETH_FROM: OWNER },
     own: {
-      ...own,
-      '$EDITOR policy.json': 'dstack kms epochs --config kms-a.toml | node paste.cjs',
-      '--online': '--collateral machine/collateral.json --root machine/tdx-root.pem',
-      'chain register --config kms-a.toml': 'chain register --config chain.toml',
-      'chain revoke --config kms-a.toml': 'chain revoke --config chain.toml',
+      ...(await guestChanges(fleet)),
+      ...fleet.own,
+      '<root public key>': rootShownBy(folder, 'kms-a.toml'),
+      'dstack chain register --config kms-a.toml': `dstack chain register --config ${config}`,
+      'dstack chain revoke --config kms-a.toml': `dstack chain revoke --config ${config}`,
       'sh send.sh': `PATH=${dirname(foundryProgram('cast'))}:$PATH sh send.sh`,
       '--ledger': '--unlocked',
     },
   });
   onTestFinished(stop);
-  const entries = { roots: at('root.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
+  const entries = { roots: join(folder, 'root.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
   expect(await runChainCommand('check', { config, ...entries }, {})).toMatchObject({ status: 0 });
-}, 180_000);
+}, 400_000);
