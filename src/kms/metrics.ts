@@ -1,17 +1,16 @@
 import { PLATFORM_NAMES } from '../attestation/tee-variant.js';
 import { Counter } from '../lib/metrics/counter.js';
 import type { Metric } from '../lib/metrics/metric.js';
+import { RELEASING_METHODS } from './release-log.js';
 
 const PLATFORMS = Object.keys(PLATFORM_NAMES);
 
 /** The labels that upstream dstack gives to each release. */
-const OPERATIONS = new Map([
-  ['dstack.kms.v1.KMS/GetKmsKey', { listener: 'rpc', operation: 'kms_export_keys' }],
-  ['dstack.kms.v1.Admin/GetKmsKey', { listener: 'admin', operation: 'kms_export_keys' }],
-  ['dstack.kms.v1.KMS/GetAppKey', { listener: 'rpc', operation: 'app_get_key' }],
-  ['dstack.kms.v1.KMS/GetKey', { listener: 'rpc', operation: 'app_get_key' }],
-  ['dstack.kms.v1.KMS/SignCert', { listener: 'rpc', operation: 'app_get_cert' }],
-  ['dstack.kms.v1.KMS/IssueSvid', { listener: 'rpc', operation: 'app_get_cert' }],
+const OPERATIONS = new Map<string, { listener: string; operation: string }>([
+  ...Object.entries(RELEASING_METHODS).map(
+    ([method, operation]) => [`dstack.kms.v1.KMS/${method}`, { listener: 'rpc', operation }] as const,
+  ),
+  ['dstack.kms.v1.Admin/GetKmsKey', { listener: 'admin', operation: RELEASING_METHODS.GetKmsKey }],
 ]);
 
 /** Counts calls that release keys or certificates, and how many were refused (spec/kms.md section 19). */

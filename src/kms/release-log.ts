@@ -2,6 +2,15 @@ import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import type { Validity } from '../lib/x509/validity.js';
 import type { Admission } from './admit.js';
 
+/** The methods that give out keys or certificates, each with the operation that upstream dstack counts it under. */
+export const RELEASING_METHODS = {
+  GetKmsKey: 'kms_export_keys',
+  GetAppKey: 'app_get_key',
+  GetKey: 'app_get_key',
+  SignCert: 'app_get_cert',
+  IssueSvid: 'app_get_cert',
+} as const;
+
 /** Record of an issued certificate: its holder can authenticate as `names` until `notAfter`. */
 export interface IssuedCertificate {
   /** Lower-case hex. */
@@ -19,7 +28,7 @@ export interface IssuedCertificate {
 
 /** Something that is about to leave this KMS. */
 export interface Release {
-  readonly method: 'GetAppKey' | 'GetKey' | 'GetKmsKey' | 'SignCert' | 'IssueSvid';
+  readonly method: keyof typeof RELEASING_METHODS;
   /** Where the request came from, as `peerText` writes it. */
   readonly peer: string;
   /** The evidence that the decision rests on. */

@@ -3,6 +3,7 @@ import { mkdir, open, readdir, rename, rm, rmdir, truncate } from 'node:fs/promi
 import { join, resolve } from 'node:path';
 import type { KmsConfig } from '../config/kms-config.js';
 import type { EpochLogs } from '../epochs/next-activation.js';
+import { RELEASING_METHODS } from '../release-log.js';
 import { lockIfPossible } from '../store/open-key-store.js';
 import { logDirectory, loggedEpochs } from './epoch-logs.js';
 import { lastReleases, readLogFile } from './read-log.js';
@@ -15,6 +16,7 @@ import { SegmentFiles, segmentNames } from './segment-files.js';
 const SEARCHED = { releases: 20_000, files: 8 };
 /** Bytes that hold the first record of a file. */
 const HEADER_BYTES = 2048;
+const OPERATIONS = new Map<unknown, string>(Object.entries(RELEASING_METHODS));
 
 /** For a KMS that records in the log of its process. */
 export const NO_EPOCH_LOGS: EpochLogs = {
@@ -41,7 +43,7 @@ export function epochLogs(base: string, segmentBytes: number): EpochLogs {
       const newest = new Map<string, number>();
       for (let epoch = rootEpoch + 1; epoch <= currentEpoch; epoch++)
         for (const record of await lastReleases(logDirectory(base, epoch), SEARCHED.releases).catch(() => [])) {
-          if (record['release'] !== 'GetAppKey' && record['release'] !== 'GetKey') continue;
+          if (OPERATIONS.get(record['release']) !== 'app_get_key') continue;
           const appId = String(record['appId']);
           newest.set(appId, Math.max(newest.get(appId) ?? 0, Number(record['rootEpoch'] ?? 0)));
         }
