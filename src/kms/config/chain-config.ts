@@ -1,4 +1,5 @@
 import { z } from 'zod';
+import { isLoopbackUrl } from '../../lib/encoding/loopback.js';
 import { duration } from '../../lib/config/duration.js';
 import { camelCased, enumValue, hexText } from '../../lib/config/values.js';
 
@@ -98,8 +99,8 @@ export function describeChain({ chainId, kmsContract, quorum, rpcUrls }: ChainCo
 
 /** True when requests to `url` leave this machine unencrypted. */
 export function isOpenToOthers(url: string): boolean {
-  const { protocol, hostname } = new URL(url);
-  return protocol === 'http:' && !/^(localhost|127(\.\d+){3}|\[::1\])$/.test(hostname);
+  const parsed = new URL(url);
+  return parsed.protocol === 'http:' && !isLoopbackUrl(parsed);
 }
 
 function urlOf(provider: Provider): string {
