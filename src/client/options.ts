@@ -53,7 +53,7 @@ export interface DstackKmsOptions {
   readonly tcb?: Partial<Pick<AppraisalPolicy, 'acceptedTcbStatuses' | 'acceptedAdvisoryIds' | 'tcbGraceSeconds'>>;
   /**
    * Trust anchors (DER) in place of the vendors'. With others than theirs, the KMS need not run on their hardware: for
-   * development systems, and for AMD's roots, which are not built in.
+   * development systems.
    */
   readonly trustRoots?: Partial<TrustRoots>;
 }

@@ -194,8 +194,10 @@ describe('an agent', () => {
 });
 
 it('every KMS of the guides is strict, and accepts only the weaknesses that it has', () => {
+  const practice = blocksOf('docs/guides/disaster-recovery.md', 'Practise on a laptop', 'See what is left');
   const files = readdirSync('docs/guides')
     .flatMap((page) => blocksOf(`docs/guides/${page}`))
+    .filter(({ text }) => !practice.some((simulated) => simulated.text === text))
     .filter(({ mark }) => /^kms.*\.toml$/.test(mark));
   expect(files.length).toBeGreaterThan(0);
   for (const { mark, text } of files) {

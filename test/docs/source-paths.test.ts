@@ -14,6 +14,15 @@ describe('source files that documents for readers of the code name', () => {
   });
 });
 
+it.each([
+  ['proto', 'proto/dstack/guestagent/v1/guest_agent.proto'],
+  ['ts', 'src/guest-agent/handlers/guest-agent.ts'],
+])('the %s of the call in ARCHITECTURE.md is that of %s', (language, path) => {
+  const words = (file: string): string => readFileSync(`${root}${file}`, 'utf8').replaceAll(/\s+/g, ' ');
+  const [, shown = 'no such block'] = new RegExp(`\`{3}${language} (.+?) \`{3}`).exec(words('ARCHITECTURE.md')) ?? [];
+  expect(words(path)).toContain(shown);
+});
+
 /** `a/{b,c}.ts` is `a/b.ts` and `a/c.ts`: each must exist. */
 function alternatives(path: string): string[] {
   const [, before = path, names, after = ''] = /^(.*)\{(.*)\}(.*)$/.exec(path) ?? [];

@@ -44,7 +44,10 @@ describe('production', () => {
     });
 
     it('measures what the page on registering computes', async () => {
-      await operator.follow('docs/guides/registering-a-kms.md');
+      await operator.follow('docs/guides/run-a-kms.md', {
+        from: '1. Compute the measurement',
+        to: '2. Write the policy',
+      });
       const measured = await operator.run('jq -r .measurement bootstrap.json');
       expect(await operator.run(`jq -r '.kms.mrAggregated[0]' ~/policy.json`)).toBe(measured);
       await operator.run('cd ~');
