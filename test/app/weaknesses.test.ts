@@ -194,15 +194,20 @@ describe('an agent', () => {
 });
 
 it('every KMS of the guides is strict, and accepts only the weaknesses that it has', () => {
-  const practice = blocksOf('docs/guides/disaster-recovery.md', 'Practise on a laptop', 'See what is left');
+  const practice = (page: string): string =>
+    /^## Practise on a laptop$[^]*?^## /m.exec(readFileSync(page, 'utf8'))?.[0] ?? '';
   const files = readdirSync('docs/guides')
-    .flatMap((page) => blocksOf(`docs/guides/${page}`))
-    .filter(({ text }) => !practice.some((simulated) => simulated.text === text))
-    .filter(({ mark }) => /^kms.*\.toml$/.test(mark));
+    .map((name) => `docs/guides/${name}`)
+    .flatMap((page) => blocksOf(page).filter(({ text }) => !practice(page).includes(text)))
+    // A table to add to the reader's file is no whole configuration.
+    .filter(({ mark, text }) => /^kms.*\.toml$/.test(mark) && !text.startsWith('[core.admin]'));
   expect(files.length).toBeGreaterThan(0);
   for (const { mark, text } of files) {
     // The holders' keys are placeholders.
-    const [settings] = text.replace('<root public key>', `02${'11'.repeat(32)}`).split('[core.backup]');
+    const [settings] = text
+      .replace('<root public key>', `02${'11'.repeat(32)}`)
+      .replace(/<SHA-256 of .*?>/, '11'.repeat(32))
+      .split(/^\[core\.backup]|^backup\./m);
     const kms = parseKmsConfig(parse(settings as string), mark);
     expect(kms.profile, text).toEqual({ isStrict: true, accepted: idsOf(kmsWeaknesses(kms)) });
   }

@@ -94,7 +94,7 @@ export async function follow(path: string, { folder, own = {}, env = {} }: Reade
           continue;
         }
         const ended = await shell.run(command);
-        if (output === '') expect(ended, command).toMatchObject({ status: 0 });
+        if (output === '') expect(ended.status, `${command}\n${ended.output}`).toBe(0);
         else expect(ended.output, command).toMatch(patternOf(output));
       }
     }
