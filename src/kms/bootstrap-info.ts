@@ -1,9 +1,7 @@
-import { unverifiedAppInfo } from '../attestation/evidence/measurements.js';
-import { decodeAttestation } from '../attestation/wire/decode.js';
+import { aggregatedMeasurement } from '../attestation/wire/aggregated-measurement.js';
 import { sha256 } from '../lib/crypto/sha256.js';
 import { hex, parseHex } from '../lib/encoding/hex.js';
 import { isJsonObject } from '../lib/encoding/json-fields.js';
-import { DstackError } from '../lib/errors/base.js';
 
 /** The answer of Bootstrap, with the values to register with the policy. */
 export interface BootstrapInfo {
@@ -48,17 +46,4 @@ export function parseBootstrapInfo(text: string): BootstrapInfo | null {
   });
   if (!caPublicKey || !k256PublicKey || !attestation) return null;
   return { caPublicKey, k256PublicKey, attestation, measurement: aggregatedMeasurement(attestation) };
-}
-
-/**
- * The measurement under which a policy lists the machine that made `attestation`; empty when it has none. Verifies
- * nothing.
- */
-export function aggregatedMeasurement(attestation: Uint8Array): Uint8Array {
-  try {
-    return unverifiedAppInfo(decodeAttestation(attestation), { view: 'runtime' }).mrAggregated;
-  } catch (error) {
-    if (error instanceof DstackError) return new Uint8Array();
-    throw error;
-  }
 }

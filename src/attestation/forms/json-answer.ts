@@ -1,7 +1,9 @@
 import { bootstrapReportData } from '../../lib/crypto/report-data.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { aggregatedMeasurement } from '../wire/aggregated-measurement.js';
 import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.js';
 import { evidenceInPem, publicKeyInPem } from './certificate.js';
 import { type Binding, type Evidence, evidenceKind } from './evidence.js';
@@ -41,7 +43,16 @@ function evidenceInFields(answer: unknown): Evidence {
 /** Attest, GET /attestation, Bootstrap, GetSessionEvidence; GetQuote where there is no quote. */
 function attestationIn(answer: Fields): Evidence | null {
   const bytes = bytesIn(answer, 'attestation');
-  return bytes === null ? null : { ...recognised(bytes, 'attestation'), binding: rootKeysIn(answer) };
+  if (bytes === null) return null;
+  const evidence = { ...recognised(bytes, 'attestation'), binding: rootKeysIn(answer) };
+  if (evidence.binding !== null) checkMeasurement(bytesIn(answer, 'measurement'), bytes);
+  return evidence;
+}
+
+/** Operators compare this field of Bootstrap's response with their own value, and nothing signs it. */
+function checkMeasurement(stated: Uint8Array | null, attestation: Uint8Array): void {
+  if (stated !== null && !equalBytes(stated, aggregatedMeasurement(attestation)))
+    throw badField('measurement', 'is not that of the evidence beside it: the response was changed');
 }
 
 /** GetTlsKey, Tappd.DeriveKey; Info. */

@@ -18,7 +18,7 @@ import { generateAgeKey } from '../../../src/kms/backup/age.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.js';
-import { aggregatedMeasurement } from '../../../src/kms/bootstrap-info.js';
+import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { createMachine, type MachineName } from '../../../src/simulator/machines.js';
 import { pccsAnswer } from '../../../src/simulator/pccs-answers.js';

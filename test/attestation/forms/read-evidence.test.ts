@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import { readEvidence } from '../../../src/attestation/forms/read-evidence.js';
+import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
 import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
@@ -50,6 +51,16 @@ describe('evidence is told apart by content', () => {
   it('an attestation says more than the quote beside it', () => {
     expect(read(JSON.stringify({ quote: base64, attestation: hex(attestation) })).kind).toBe('attestation');
     expect(read(JSON.stringify({ quote: base64, attestation: '' })).kind).toBe('quote');
+  });
+
+  it('the response of Bootstrap is refused if its measurement is not that of its evidence', () => {
+    const measurement = hex(aggregatedMeasurement(attestation));
+    expect(measurement).toHaveLength(64);
+    const made = { ca_pubkey: hex(ROOT_KEY.spki), k256_pubkey: '02', attestation: hex(attestation), measurement };
+    expect(read(JSON.stringify(made)).kind).toBe('attestation');
+    const changed = { ...made, measurement: '11'.repeat(32) };
+    for (const response of [changed, { bootstrap_info: changed }, { ...made, attestation: hex(quote) }])
+      expect(() => read(JSON.stringify(response))).toThrow(unreadable('measurement of the answer is not that of'));
   });
 
   it('the answer of Bootstrap is bound to the keys in it, also inside that of GetMeta', () => {

@@ -5,7 +5,7 @@ import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { aggregatedMeasurement } from '../../../src/kms/bootstrap-info.js';
+import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
 import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
 import { createWorkspace, IMAGE, machineOf, testApp } from '../development-kms.js';
 import { type AdminAnswer, callAdmin } from '../kms/admin-client.js';
