@@ -1,11 +1,11 @@
 import { execFileSync } from 'node:child_process';
 import { it, onTestFinished } from 'vitest';
 import { documentedFleet } from '../support/documented-fleet.js';
-import { requireAge } from '../support/kms/age-program.js';
+import { requireProgram } from '../support/require-program.js';
 import { follow } from '../support/page.js';
 
 it('holders with keys of age-keygen get a backup that they can open, as the page says', async (context) => {
-  requireAge(context);
+  requireProgram(context, 'age');
   const { folder, own: fleet } = await documentedFleet('kms-a');
   const own = { ...fleet };
   for (const name of ['security', 'operations', 'escrow'])

@@ -1,11 +1,12 @@
 import { execFileSync } from 'node:child_process';
 import { it, onTestFinished } from 'vitest';
-import { requireAge } from '../support/kms/age-program.js';
+import { requireProgram } from '../support/require-program.js';
 import { follow } from '../support/page.js';
 import { laptopFleet, rootShownBy } from '../support/laptop-fleet.js';
 
 it('whoever practises the page replaces a lost KMS, and restores a backup and a copy when all are lost', async (context) => {
-  requireAge(context);
+  requireProgram(context, 'jq');
+  requireProgram(context, 'age');
   const { folder, own, interrupt } = await laptopFleet();
   const publicKeyOf = (name: string) => (): string =>
     execFileSync('age-keygen', ['-y', `${name}.key`], { cwd: folder, encoding: 'utf8' }).trim();

@@ -40,7 +40,8 @@ async function guestChanges({ interrupt }: LaptopFleet): Promise<NonNullable<Rea
   };
 }
 
-it('whoever practises the page rotates the root in a policy file, on a chain and after a leak, and re-encrypts a file', async () => {
+it('whoever practises the page rotates the root in a policy file, on a chain and after a leak, and re-encrypts a file', async (context) => {
+  requireProgram(context, 'jq');
   const fleet = await laptopFleet();
   const { folder } = fleet;
   const node = await startTestChain();

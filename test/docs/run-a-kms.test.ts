@@ -2,9 +2,11 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { it, onTestFinished } from 'vitest';
 import { follow } from '../support/page.js';
+import { requireProgram } from '../support/require-program.js';
 import { laptopFleet } from '../support/laptop-fleet.js';
 
-it('whoever practises the page on a laptop has two KMSs, and an application that gets keys from them', async () => {
+it('whoever practises the page on a laptop has two KMSs, and an application that gets keys from them', async (context) => {
+  requireProgram(context, 'jq');
   const { folder, own, interrupt } = await laptopFleet();
   const stop = await follow('docs/guides/run-a-kms.md', {
     folder,

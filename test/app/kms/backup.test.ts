@@ -39,7 +39,7 @@ import {
 } from '../../support/development-kms.js';
 import { startFakeServer } from '../../support/http-fake.js';
 import { keyDirectory } from '../../support/key-directory.js';
-import { requireAge } from '../../support/kms/age-program.js';
+import { requireProgram } from '../../support/require-program.js';
 import { post, serving } from '../../support/kms/onboard-client.js';
 import { type Started, stopAll, stops } from '../../support/kms/replicas.js';
 import { portOf } from '../../support/recorded-kms.js';
@@ -277,7 +277,7 @@ describe('an empty KMS', () => {
   });
 
   it('takes a share that the age program decrypted', async (context) => {
-    requireAge(context);
+    requireProgram(context, 'age');
     const share = execFileSync('age', ['--decrypt', '-i', at('a')], { input: backup.holders[0]?.share });
     const kms = await start('empty');
     const encrypted = await encryptShare(await restoreKey(kms), { share, domain: 'localhost' });

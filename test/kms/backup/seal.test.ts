@@ -11,7 +11,7 @@ import { type Backup, readBackup } from '../../../src/kms/backup/backup-file.js'
 import { checkHolders } from '../../../src/kms/backup/holders.js';
 import { type BackedUpKeys, holderOfShare, openBackup, sealBackup } from '../../../src/kms/backup/seal.js';
 import { verifyBackup } from '../../../src/kms/backup/signatures.js';
-import { requireAge } from '../../support/kms/age-program.js';
+import { requireProgram } from '../../support/require-program.js';
 
 const vector = (name: string): string => readFileSync(new URL(`../../vectors/backup/${name}`, import.meta.url), 'utf8');
 const text = vector('version-1.json');
@@ -125,7 +125,7 @@ it.each([
 });
 
 it('reads keys and files of the age program', async (context) => {
-  requireAge(context);
+  requireProgram(context, 'age');
   const made = execFileSync('age-keygen', { encoding: 'utf8', stdio: 'pipe' });
   const [, recipient = '', identity = ''] = /(age1\w+)\n(.+)/.exec(made) ?? [];
   expect(await readAgeKey(identity)).toEqual({ recipient, identity });
