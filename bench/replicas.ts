@@ -3,7 +3,7 @@ import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { parse, stringify } from 'smol-toml';
-import { answered, ok } from '../src/cli/dev/answers.js';
+import { answered, ok } from '../src/cli/dev/responses.js';
 import { bringUp, type RunningSystem } from '../src/cli/dev/bring-up.js';
 import { type DstackProcess, startDstack } from '../src/cli/dev/child.js';
 import { freePort } from '../src/cli/dev/free-port.js';

@@ -104,7 +104,7 @@ async function produce(compiler, args, target) {
 export const SMALL_MEMORY_OPTIONS = [
   '--max-semi-space-size=1',
   '--no-use-osr',
-  // Those of src/daemon/nursery.ts: setting them in the running process would make V8 refuse its precompiled code.
+  // Those of src/daemon/heap-limits.ts: setting them in the running process would make V8 refuse its precompiled code.
   '--heap-growing-percent=35',
   '--no-parallel-scavenge',
   '--no-concurrent-array-buffer-sweeping',

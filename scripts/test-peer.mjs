@@ -10,7 +10,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { parse } from 'smol-toml';
-import { answered } from '../dist/src/cli/dev/answers.js';
+import { answered } from '../dist/src/cli/dev/responses.js';
 import { startDstack } from '../dist/src/cli/dev/child.js';
 import { callUrl } from '../dist/src/cli/call-url.js';
 

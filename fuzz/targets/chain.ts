@@ -4,7 +4,7 @@ import { printable } from '../../src/lib/encoding/printable.js';
 import { FormatError, tryRead } from '../../src/lib/errors/format-error.js';
 import { PolicyError } from '../../src/lib/errors/policy-error.js';
 import { type Hex, revertReason } from '../../src/kms/policy/chain/abi.js';
-import { epochCall, oldCall, type Question } from '../../src/kms/policy/chain/questions.js';
+import { epochCall, oldCall, type Question } from '../../src/kms/policy/chain/requests.js';
 import { NoVote, readCall, readHeader, readQuantity } from '../../src/kms/policy/chain/votes.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf, textOf } from '../engine/properties.js';

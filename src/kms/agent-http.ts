@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { networkError, TimedOut } from '../http/client/failures.js';
-import { httpPlace } from '../http/client/http-place.js';
+import { httpPlace } from '../http/client/http-endpoint.js';
 import { readPrpcResponse } from '../http/client/prpc-response.js';
 import type { VsockConnector } from '../http/client/transport.js';
 

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished, test } from 'vitest';
-import { AGENT_V8_FLAGS } from '../../src/daemon/nursery.js';
+import { AGENT_V8_FLAGS } from '../../src/daemon/heap-limits.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { startKms } from '../support/bin/kms.js';
 import { type RunningService, startService } from '../support/bin/service.js';

@@ -1,5 +1,5 @@
 import { Command } from 'commander';
-import { limitAgentHeap } from '../../daemon/nursery.js';
+import { limitAgentHeap } from '../../daemon/heap-limits.js';
 
 export function agentCommand(): Command {
   return new Command('agent')

@@ -1,7 +1,7 @@
 import { createGuestAgentApp } from '../../app/agent/guest-agent.js';
 import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
-import { agentMistakes } from '../../app/mistakes.js';
+import { agentMistakes } from '../../app/config-errors.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { configReload } from '../../daemon/config-reload.js';
 import { rustLogLevel } from '../../daemon/rust-log.js';

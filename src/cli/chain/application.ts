@@ -1,7 +1,7 @@
 import { CommandError } from '../../lib/errors/command-error.js';
 import { contractFunction, type Hex, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.js';
 import { APP, KMS } from '../../kms/policy/chain/functions.js';
-import { anyMachineCall } from '../../kms/policy/chain/questions.js';
+import { anyMachineCall } from '../../kms/policy/chain/requests.js';
 import { addEntries, appRows, removeEntries, type Rows } from './lists.js';
 import type { ChainOptions } from './options.js';
 import { accountOf } from './owners.js';

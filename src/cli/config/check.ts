@@ -2,7 +2,7 @@ import { access, constants } from 'node:fs/promises';
 import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
-import { agentMistakes, kmsMistakes } from '../../app/mistakes.js';
+import { agentMistakes, kmsMistakes } from '../../app/config-errors.js';
 import { otlpSettings } from '../../daemon/config/otlp-settings.js';
 import { weaknessLine } from '../../daemon/config/weakness.js';
 import { messageChain } from '../../lib/errors/base.js';

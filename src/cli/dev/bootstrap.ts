@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { answered, ok } from './answers.js';
+import { answered, ok } from './responses.js';
 import type { DstackProcess } from './child.js';
 import { httpClient } from './http.js';
 import type { KmsMeasurement } from './kms-measurement.js';

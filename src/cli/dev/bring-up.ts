@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { DevelopmentSystem } from './system-file.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
-import { answered, ok } from './answers.js';
+import { answered, ok } from './responses.js';
 import { bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
 import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';

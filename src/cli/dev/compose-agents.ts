@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { readSettings, SETTINGS } from '../init/settings.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { answered } from './answers.js';
+import { answered } from './responses.js';
 import type { RunningSystem, System } from './bring-up.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { type ComposeApplication, deploy } from './compose-application.js';

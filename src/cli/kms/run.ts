@@ -1,7 +1,7 @@
 import { createKmsApp } from '../../app/kms/kms.js';
 import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
-import { kmsMistakes } from '../../app/mistakes.js';
+import { kmsMistakes } from '../../app/config-errors.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { configReload } from '../../daemon/config-reload.js';
 import { serve } from '../../daemon/serve.js';

@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { hex, readHex } from '../../lib/encoding/hex.js';
-import { limitAgentHeap } from '../../daemon/nursery.js';
+import { limitAgentHeap } from '../../daemon/heap-limits.js';
 import { logLevelOption, optionValue } from '../option-values.js';
 import type { TcpAddress } from './run.js';
 

@@ -3,7 +3,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { SystemFigures } from '../machine.js';
 import type { PublicStatus } from '../public-status.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { jsonAnswer } from '../../http/rest/json-answer.js';
+import { jsonAnswer } from '../../http/rest/json-response.js';
 
 /** `GET /status.json`: all that the agent's page shows, as far as the scopes of the request go. */
 export function agentStatusUrl(getStatus: () => Promise<PublicStatus>): PlainRoute {

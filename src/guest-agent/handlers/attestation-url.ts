@@ -5,7 +5,7 @@ import type { AttestationPage, GetAttestationPage } from '../attestation-page.js
 import type { GetGpuPage } from '../gpu-page.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { base64Text, jsonAnswer } from '../../http/rest/json-answer.js';
+import { base64Text, jsonAnswer } from '../../http/rest/json-response.js';
 import { checkSpelling, queryBytes, queryFlag } from './query.js';
 
 const PARAMETERS = ['challenge', 'gpus'];

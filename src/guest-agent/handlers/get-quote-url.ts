@@ -3,7 +3,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { Quoter, QuoteAnswer } from '../quote.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { base64Text, jsonAnswer } from '../../http/rest/json-answer.js';
+import { base64Text, jsonAnswer } from '../../http/rest/json-response.js';
 import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
 
 const PARAMETERS = ['report_data', 'encoding'];

@@ -13,7 +13,7 @@ import type { TlsKeys } from '../tls-key.js';
 import { verifySignature } from '../verify.js';
 import type { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { inTurn } from './in-turn.js';
+import { inTurn } from './scheduled.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import { getQuoteUrl, registersOf } from './get-quote-url.js';
@@ -22,7 +22,7 @@ import { anonymous, type Served } from '../../http/rpcs.js';
 import { type AgentRows, type InGroup, type OnV0, serveRows } from './rows.js';
 import { wantedCertificate } from './wanted-certificate.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { base64Text, jsonAnswer } from '../../http/rest/json-answer.js';
+import { base64Text, jsonAnswer } from '../../http/rest/json-response.js';
 import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
 
 export interface GuestAgentDependencies {

@@ -4,7 +4,7 @@ import type { EpochDomainKeys } from '../epoch-keys.js';
 import { attestMachine } from '../attest-machine.js';
 import { attestGpu } from '../gpu-evidence.js';
 import { infoMessageV1 } from './instance.js';
-import { inTurn } from './in-turn.js';
+import { inTurn } from './scheduled.js';
 import type { GuestAgentDependencies } from './guest-agent.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
 import { anonymous, type Served } from '../../http/rpcs.js';

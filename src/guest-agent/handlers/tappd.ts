@@ -6,7 +6,7 @@ import type { TaggedQuoter } from '../tagged-quote.js';
 import type { TlsKeys } from '../tls-key.js';
 import type { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { inTurn } from './in-turn.js';
+import { inTurn } from './scheduled.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';

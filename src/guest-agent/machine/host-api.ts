@@ -1,4 +1,4 @@
-import { httpPlace } from '../../http/client/http-place.js';
+import { httpPlace } from '../../http/client/http-endpoint.js';
 import type { VsockConnector } from '../../http/client/transport.js';
 
 /** Milliseconds. The machine does not stay up for a host that does not listen. */

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import type { Machine } from '../machine.js';
-import { readNetwork } from './network-figures.js';
-import { readSystem } from './system-figures.js';
+import { readNetwork } from './network-statistics.js';
+import { readSystem } from './system-statistics.js';
 
 const run = promisify(execFile);
 

@@ -1,5 +1,5 @@
 import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { jsonAnswer } from '../../http/rest/json-answer.js';
+import { jsonAnswer } from '../../http/rest/json-response.js';
 import type { ReadinessReport } from '../readiness/readiness.js';
 
 /**

@@ -5,7 +5,7 @@ import { caFingerprint } from '../../kms/bootstrap-info.js';
 import type { AttestationInfo } from '../attestation-info.js';
 import type { MadeKeys, Onboarding } from '../onboarding.js';
 import type { Progress } from '../progress.js';
-import { jsonAnswer } from '../../http/rest/json-answer.js';
+import { jsonAnswer } from '../../http/rest/json-response.js';
 
 export interface OnboardStatusOptions {
   readonly onboarding: Pick<Onboarding, 'made' | 'noNewRoot'>;

@@ -15,7 +15,7 @@ import { CertificateClient } from './certificate-client.js';
 import { CertificateMetrics } from './certificate-metrics.js';
 import { type CertificateStore, questionOf } from './certificate-store.js';
 import { validityOf } from './certificate-validity.js';
-import { type Answer, StoredAnswers } from './stored-answers.js';
+import { type Answer, StoredAnswers } from './stored-responses.js';
 
 /** Answers kept. The machines of one site need a handful, and one more for each AMD chip. */
 const KEPT = { capacity: 256, maxKeyLength: 2_200 };

@@ -7,7 +7,7 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.js
 import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
 import type { Sources } from '../../attestation/sources.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Answers } from './answers.js';
+import type { Answers } from './thread-responder.js';
 import type { Answer, FromThread, ThreadData, ToThread } from './messages.js';
 import { packError, unpackError } from './packed-error.js';
 import type { TickQueue } from '../../lib/async/tick-queue.js';

@@ -10,7 +10,7 @@ import { FairLanes } from '../../lib/async/fair-lanes.js';
 import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Sources } from '../../attestation/sources.js';
-import { Answers } from './answers.js';
+import { Answers } from './thread-responder.js';
 import type { ThreadData } from './messages.js';
 import { type Job, threadEntry, VerificationThread } from './thread.js';
 import { TickQueue } from '../../lib/async/tick-queue.js';

@@ -1,6 +1,6 @@
 import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import type { AbiValue, Hex } from '../../../src/kms/policy/chain/abi.js';
-import type { Question } from '../../../src/kms/policy/chain/questions.js';
+import type { Question } from '../../../src/kms/policy/chain/requests.js';
 import { captureText } from '../conformance.js';
 import type { RpcResponse } from './rpc-proxy.js';
 

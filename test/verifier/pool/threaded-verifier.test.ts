@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from 'vitest';
-import { Answers } from '../../../src/verifier/pool/answers.js';
+import { Answers } from '../../../src/verifier/pool/thread-responder.js';
 import {
   createThreadedVerifier,
   type ThreadedVerifier,

@@ -1,6 +1,6 @@
 import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.js';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../kms/config/kms-config.js';
-import { kmsMistakes } from '../../../app/mistakes.js';
+import { kmsMistakes } from '../../../app/config-errors.js';
 import { unwritableFolders } from '../../../kms/config/unwritable-folders.js';
 import { weaknessLine } from '../../../daemon/config/weakness.js';
 import { CommandError } from '../../../lib/errors/command-error.js';

@@ -1,6 +1,6 @@
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 import { type Call, type Hex, revertReason } from './abi.js';
-import { Answers } from './answers.js';
+import { Answers } from './shared-results.js';
 import { couldNotAsk, type Quorum } from './quorum.js';
 import { type Header, readBytes, readCall } from './votes.js';
 

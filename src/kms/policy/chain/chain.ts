@@ -4,7 +4,7 @@ import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { SYSTEM_TIMING, type Timing } from '../../../lib/async/timing.js';
 import { Allowance } from './allowance.js';
-import { Answers, FAILURE_MS } from './answers.js';
+import { Answers, FAILURE_MS } from './shared-results.js';
 import { Block } from './block.js';
 import { Endpoint } from './endpoint.js';
 import { couldNotAsk, Quorum, type Reached } from './quorum.js';

@@ -5,7 +5,7 @@ import { readPublishedMinimum } from '../webhook/webhook-snp-minimum.js';
 import type { Block } from './block.js';
 import type { View } from './chain.js';
 import { KMS } from './functions.js';
-import { EPOCH_TOO_LARGE, MAX_EPOCH } from './questions.js';
+import { EPOCH_TOO_LARGE, MAX_EPOCH } from './requests.js';
 import { couldNotAsk } from './quorum.js';
 
 // What DstackKms says about itself. Every function throws PolicyError BACKEND_CHAIN_UNAVAILABLE without an answer.

@@ -3,7 +3,7 @@ import type { Authorization } from '../../app-authorizer.js';
 import type { Block } from './block.js';
 import type { View } from './chain.js';
 import { blockNumbers, type Generation, generationAt, verifyContract } from './kms-contract.js';
-import { type Answer, epochCall, oldCall, type Question } from './questions.js';
+import { type Answer, epochCall, oldCall, type Question } from './requests.js';
 
 export interface Denial {
   readonly isAllowed: false;

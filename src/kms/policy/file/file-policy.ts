@@ -11,7 +11,7 @@ import type {
   WantedEpochs,
 } from '../../app-authorizer.js';
 import { appEpochsOf, epochsOf, registeredRoots } from './file-epochs.js';
-import { allowsImage, appObjections, kmsObjections } from './file-objections.js';
+import { allowsImage, appObjections, kmsObjections } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
 import type { AppRules, PolicyParts } from './policy-format.js';
 import type { WatchedJsonFile } from './watched-json-file.js';

@@ -1,6 +1,6 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { SharedQuestions } from './shared-questions.js';
+import { SharedQuestions } from './shared-requests.js';
 import { authorizeAnswer, authorizeCall, bootAuthAnswer, type Decision } from './webhook-calls.js';
 import type { WebhookAnswer, WebhookExchange } from './webhook-exchange.js';
 

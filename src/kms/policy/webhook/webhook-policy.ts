@@ -4,7 +4,7 @@ import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { AppAuthorizer, AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
 import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
-import { SharedQuestions } from './shared-questions.js';
+import { SharedQuestions } from './shared-requests.js';
 import { appEpochAnswer, authorizeCall, bootAuthCall, currentRootAnswer } from './webhook-calls.js';
 import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
 import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';

@@ -3,7 +3,7 @@ import { bytecode, IMPLEMENTATION_SLOT } from '../../../../src/cli/dev/chain/dev
 import { messageChain } from '../../../../src/lib/errors/base.js';
 import { type AbiValue, contractFunction, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.js';
 import type { ChainPolicy } from '../../../../src/kms/policy/chain/chain-policy.js';
-import { epochCall } from '../../../../src/kms/policy/chain/questions.js';
+import { epochCall } from '../../../../src/kms/policy/chain/requests.js';
 import {
   activateRoot,
   addRoot,

@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
 import { type AbiValue, contractFunction, type Hex, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.js';
-import { Answers } from '../../../../src/kms/policy/chain/answers.js';
+import { Answers } from '../../../../src/kms/policy/chain/shared-results.js';
 import { Block } from '../../../../src/kms/policy/chain/block.js';
 import type { View } from '../../../../src/kms/policy/chain/chain.js';
 import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.js';
 import { KMS } from '../../../../src/kms/policy/chain/functions.js';
-import type { Question } from '../../../../src/kms/policy/chain/questions.js';
+import type { Question } from '../../../../src/kms/policy/chain/requests.js';
 import { Quorum } from '../../../../src/kms/policy/chain/quorum.js';
 import { decide, usesLegacyDeviceIds } from '../../../../src/kms/policy/chain/verdict.js';
 import { filled, MACHINE } from '../../../support/chain/machines.js';

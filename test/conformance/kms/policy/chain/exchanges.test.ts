@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { type AbiValue, type Call, contractFunction } from '../../../../../src/kms/policy/chain/abi.js';
 import { KMS } from '../../../../../src/kms/policy/chain/functions.js';
-import { epochCall, oldCall, type Question } from '../../../../../src/kms/policy/chain/questions.js';
+import { epochCall, oldCall, type Question } from '../../../../../src/kms/policy/chain/requests.js';
 import { NoVote, readBytes, readCall, readHeader, readQuantity } from '../../../../../src/kms/policy/chain/votes.js';
 import { printable } from '../../../../../src/lib/encoding/printable.js';
 import { type Exchange, recorded, type RecordedTransaction } from '../../../../support/chain/exchanges.js';

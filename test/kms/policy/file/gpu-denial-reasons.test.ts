@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { type BootInfo, bootInfoJson } from '../../../../src/attestation/evidence/boot-info.js';
-import { appObjections } from '../../../../src/kms/policy/file/file-objections.js';
+import { appObjections } from '../../../../src/kms/policy/file/file-denial-reasons.js';
 import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
 
 const tdx: BootInfo = {

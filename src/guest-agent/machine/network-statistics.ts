@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { networkInterfaces } from 'node:os';
 import { promisify } from 'node:util';
 import type { NetworkFigures, NetworkInterface } from '../machine.js';
-import { textOf } from './system-figures.js';
+import { textOf } from './system-statistics.js';
 
 const run = promisify(execFile);
 

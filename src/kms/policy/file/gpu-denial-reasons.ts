@@ -4,7 +4,7 @@ import { DRIVER_VERSION, isAtLeast, VBIOS_VERSION } from '../../../attestation/g
 import { PLATFORM_NAMES, type TeeVariant } from '../../../attestation/tee-variant.js';
 import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import type { PolicyChange } from '../../app-authorizer.js';
-import type { Objection } from '../objection.js';
+import type { Objection } from '../denial-reason.js';
 import type { AppRules } from './policy-format.js';
 
 const MEASURING: ReadonlySet<TeeVariant> = new Set(['dstack-tdx', 'dstack-gcp-tdx', 'dstack-aws-nitro-tpm']);

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { httpPlace } from '../../../src/http/client/http-place.js';
+import { httpPlace } from '../../../src/http/client/http-endpoint.js';
 
 it.each([
   ['http://10.0.2.2:12000', 'http://10.0.2.2:12000'],

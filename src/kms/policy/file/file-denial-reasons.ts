@@ -3,8 +3,8 @@ import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { PolicyChange } from '../../app-authorizer.js';
-import { gpuObjections } from './gpu-objections.js';
-import type { Objection } from '../objection.js';
+import { gpuObjections } from './gpu-denial-reasons.js';
+import type { Objection } from '../denial-reason.js';
 import type { AppRules, GeneralRules, KmsRules } from './policy-format.js';
 import type { DeviceRules } from './policy-review.js';
 
