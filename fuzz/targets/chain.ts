@@ -4,14 +4,14 @@ import { printable } from '../../src/lib/encoding/printable.js';
 import { FormatError, tryRead } from '../../src/lib/errors/format-error.js';
 import { PolicyError } from '../../src/lib/errors/policy-error.js';
 import { type Hex, revertReason } from '../../src/kms/policy/chain/abi.js';
-import { epochCall, oldCall, type Question } from '../../src/kms/policy/chain/requests.js';
+import { epochCall, oldCall, type DecisionRequest } from '../../src/kms/policy/chain/requests.js';
 import { NoVote, readCall, readHeader, readQuantity } from '../../src/kms/policy/chain/votes.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { anyOf, textOf } from '../engine/properties.js';
 import { check, type Target } from '../engine/target.js';
 
 const refusals = new Set(['BACKEND_ANSWER_INVALID']);
-const question: Question = {
+const question: DecisionRequest = {
   as: 'app',
   operation: 'app_get_key',
   info: {

@@ -9,15 +9,17 @@ import type { KmsConfig } from '../kms/config/kms-config.js';
 import { foldListeners } from '../kms/config/kms-listeners.js';
 import { valueAt } from '../lib/config/merge.js';
 
-export function kmsMistakes(config: KmsConfig, document: ConfigDocument): readonly string[] {
+export function kmsConfigErrors(config: KmsConfig, document: ConfigDocument): readonly string[] {
   const listeners = Object.entries({ rpc: config.rpc, 'core.onboard': config.onboard, 'core.admin': config.admin.tcp });
   const needs = (key: string, table: string, choice: string, word: string): string[] =>
     valueAt(document.value, `${table}.${key}`) && valueAt(document.value, `${table}.${choice}`) === undefined
       ? [`${table}.${key}: has no effect without ${choice} = "${word}"`]
       : [];
   const found = [
-    ...listeners.flatMap(([table, place]) =>
-      refused(`${table}.address`, place === null ? [] : [place.address], (host) => readHost(host, `${table}.port`)),
+    ...listeners.flatMap(([table, listener]) =>
+      refused(`${table}.address`, listener === null ? [] : [listener.address], (host) =>
+        readHost(host, `${table}.port`),
+      ),
     ),
     ...refused('core.reserved_names', config.reservedNames, readCertificateName),
     ...refused('core.attestation.urls.pccs', config.attestation.pccsUrls, checkHttpUrl),
@@ -25,12 +27,12 @@ export function kmsMistakes(config: KmsConfig, document: ConfigDocument): readon
     ...needs('chain.kms_contract', 'core.auth_api', 'type', 'chain'),
     ...needs('seed_file', 'core.evidence', 'source', 'development'),
   ];
-  return [...document.mistakes, ...found.map(foldListeners(document.value, sourceOf(document)).asWritten)];
+  return [...document.errors, ...found.map(foldListeners(document.value, sourceOf(document)).asWritten)];
 }
 
-export function agentMistakes({ core, external }: AgentConfig, document: ConfigDocument): readonly string[] {
+export function agentConfigErrors({ core, external }: AgentConfig, document: ConfigDocument): readonly string[] {
   return [
-    ...document.mistakes,
+    ...document.errors,
     ...refused('default.core.accepted_tcb_statuses', core.acceptedTcbStatuses, (word) => readEnum(word, TCB_STATUSES)),
     ...refused('external.tls_alt_names', external?.tlsAltNames ?? [], readCertificateName),
   ];

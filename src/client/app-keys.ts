@@ -66,7 +66,7 @@ export function parseAppKeys(text: string): AppKeys {
   return keys;
 }
 
-/** Writes the file that `parseAppKeys` reads: compact, in the key order of the existing writer. */
+/** Writes the file that `parseAppKeys` reads: compact, in the key order of upstream's writer. */
 export function formatAppKeys(keys: AppKeys): string {
   return JSON.stringify({
     disk_crypt_key: hex(keys.diskCryptKey),
@@ -83,14 +83,14 @@ export function formatAppKeys(keys: AppKeys): string {
   });
 }
 
-/** `root_epoch` and `app_epoch` of a file or an answer; nothing where it is older than rotations. */
+/** `root_epoch` and `app_epoch` of a file or a response; nothing where it is older than rotations. */
 export function epochsOf(fields: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEpoch'> {
   const epoch = (key: string): number => (fields.has(key) ? fields.integer(key, 0xffff_ffff) : 0);
   const [rootEpoch, appEpoch] = [epoch('root_epoch'), epoch('app_epoch')];
   return { ...(rootEpoch === 0 ? {} : { rootEpoch }), ...(appEpoch === 0 ? {} : { appEpoch }) };
 }
 
-/** `sealed_env_key` of a file or an answer; nothing where it is absent or empty. */
+/** `sealed_env_key` of a file or a response; nothing where it is absent or empty. */
 export function sealedEnvKeyOf(fields: JsonFields): Pick<AppKeys, 'sealedEnvKey'> {
   return fields.optionalString('sealed_env_key') ? { sealedEnvKey: fields.hex('sealed_env_key', 32) } : {};
 }

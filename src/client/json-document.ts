@@ -7,19 +7,19 @@ import { readOrThrow } from '../lib/errors/format-error.js';
  * Parses an input file whose top level is a JSON object. Errors for its fields are ConfigError CONFIG_INVALID, and never
  * quote a value, since the file may hold keys.
  * @param name of the document, for errors ("app keys")
- * @param onMistake is told of keys that are repeated with the same value
+ * @param onProblem is told of keys that are repeated with the same value
  * @throws ConfigError CONFIG_MALFORMED for anything that is not a JSON object
  */
 export function parseJsonDocument(
   text: string,
   name: string,
-  onMistake: (mistake: string) => void = () => {},
+  onProblem: (problem: string) => void = () => {},
 ): JsonFields {
   const value = readOrThrow(
     () =>
       readJson(
         text,
-        reportRepeats((reason) => onMistake(`${name} ${reason}`)),
+        reportRepeats((reason) => onProblem(`${name} ${reason}`)),
       ),
     (reason) => new ConfigError('CONFIG_MALFORMED', `${name} ${reason}`),
   );

@@ -21,12 +21,12 @@ export function epochFields({ rootEpoch, appEpoch }: EpochOptions): object {
 }
 
 /**
- * The epochs of an answer. An older KMS ignores those of the request (spec/epochs.md section 15).
+ * The epochs of a response. An older KMS ignores those of the request (spec/epochs.md section 15).
  * @throws KmsClientError KMS_ANSWER_INVALID unless they are the wanted ones
  */
-export function checkEpochs(answer: JsonFields, wanted: EpochOptions): Omit<KeyWithEpochs, 'key'> {
-  const { rootEpoch = 0, appEpoch = 0 } = epochsOf(answer);
-  if (rootEpoch !== (wanted.rootEpoch ?? rootEpoch)) throw answer.refusal('root_epoch', 'is not the one asked for');
-  if (appEpoch !== (wanted.appEpoch ?? appEpoch)) throw answer.refusal('app_epoch', 'is not the one asked for');
+export function checkEpochs(response: JsonFields, wanted: EpochOptions): Omit<KeyWithEpochs, 'key'> {
+  const { rootEpoch = 0, appEpoch = 0 } = epochsOf(response);
+  if (rootEpoch !== (wanted.rootEpoch ?? rootEpoch)) throw response.refusal('root_epoch', 'is not the one asked for');
+  if (appEpoch !== (wanted.appEpoch ?? appEpoch)) throw response.refusal('app_epoch', 'is not the one asked for');
   return { rootEpoch, appEpoch };
 }

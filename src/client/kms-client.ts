@@ -54,7 +54,7 @@ export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptio
 }
 
 const TOTAL_TIMEOUT_MS = 60_000;
-/** Certificates in the answer of SignCert; it has three. */
+/** Certificates in the response of SignCert; it has three. */
 const MAX_CHAIN = 16;
 /**
  * Milliseconds for which a client certificate and the temporary CA are reused. Evidence from an NSM is too old within the
@@ -66,7 +66,7 @@ const ROOT_END_MARGIN = 86_400;
 
 /**
  * Follows the steps of spec/guest-agent.md section 13.1. Only GetTempCaCert uses an unverified connection: it transfers
- * no secret, and its answer is checked against the pin and against the next connection.
+ * no secret, and its response is checked against the pin and against the next connection.
  * @throws ConfigError CONFIG_INVALID unless `url` is an https URL
  */
 export function createKmsClient(options: KmsClientOptions): KmsClient {
@@ -88,10 +88,10 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   const tempCa = new Recent(async (): Promise<TempCa> => {
     const known = knownRoot();
     const trust = known === null ? { rootPem: null, check: async () => null } : trustOf(known);
-    const answer = await call('GetTempCaCert', {}, { trust, client: null, bind: false }, deadline());
-    const found = readTempCa(answer);
+    const response = await call('GetTempCaCert', {}, { trust, client: null, bind: false }, deadline());
+    const found = readTempCa(response);
     try {
-      checkRootPin(found.caCert, successorOfPin(options.rootSpki, answer));
+      checkRootPin(found.caCert, successorOfPin(options.rootSpki, response));
     } catch (error) {
       refuseTemporaryCa(options.rootSpki, found.tempCaCert);
       throw error;
@@ -139,23 +139,23 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
         ...epochFields(epochs),
       });
       checkEpochs(fields, epochs);
-      const answer = appKeyAnswer(fields);
+      const response = readAppKeyResponse(fields);
       const { caCert } = await tempCa.get();
       // The CA of an earlier root never replaces the trusted one (spec/epochs.md section 14).
-      if (epochs.rootEpoch !== undefined) return { ...answer, caCert };
+      if (epochs.rootEpoch !== undefined) return { ...response, caCert };
       // The root the instance is about to trust must be its pin, or else the one this connection was verified against.
-      checkRootPin(answer.caCert, options.rootSpki ?? checkRootPin(caCert, null));
-      return answer;
+      checkRootPin(response.caCert, options.rootSpki ?? checkRootPin(caCert, null));
+      return response;
     },
     async getKey(name, epochs = {}) {
-      const answer = await attested('GetKey', { name, ...(await presented(options)), ...epochFields(epochs) });
-      return { key: answer.hex('key', 32), ...checkEpochs(answer, epochs) };
+      const response = await attested('GetKey', { name, ...(await presented(options)), ...epochFields(epochs) });
+      return { key: response.hex('key', 32), ...checkEpochs(response, epochs) };
     },
     async signCert(csr, signature, vmConfig, signal) {
       const body = { api_version: 2, csr: hex(csr), signature: hex(signature), vm_config: vmConfig };
-      const answer = await certify('SignCert', body, signal);
-      const chain = answer.strings('certificate_chain', MAX_CHAIN);
-      if (chain.length === 0) throw answer.refusal('certificate_chain', 'is empty');
+      const response = await certify('SignCert', body, signal);
+      const chain = response.strings('certificate_chain', MAX_CHAIN);
+      if (chain.length === 0) throw response.refusal('certificate_chain', 'is empty');
       return chain;
     },
   };
@@ -179,16 +179,16 @@ async function presented({ launchTicket = '', gpuBootRecord }: KmsClientOptions)
   };
 }
 
-function appKeyAnswer(answer: JsonFields): KmsAppKeys {
+function readAppKeyResponse(response: JsonFields): KmsAppKeys {
   return {
-    caCert: answer.string('ca_cert'),
-    diskCryptKey: answer.hex('disk_crypt_key', 32),
-    envCryptKey: answer.hex('env_crypt_key', 32),
-    ...sealedEnvKeyOf(answer),
-    k256Key: answer.hex('k256_key', 32),
-    k256Signature: answer.hex('k256_signature', 65),
-    gatewayAppId: answer.string('gateway_app_id'),
-    osImageHash: answer.hex('os_image_hash', null),
-    ...epochsOf(answer),
+    caCert: response.string('ca_cert'),
+    diskCryptKey: response.hex('disk_crypt_key', 32),
+    envCryptKey: response.hex('env_crypt_key', 32),
+    ...sealedEnvKeyOf(response),
+    k256Key: response.hex('k256_key', 32),
+    k256Signature: response.hex('k256_signature', 65),
+    gatewayAppId: response.string('gateway_app_id'),
+    osImageHash: response.hex('os_image_hash', null),
+    ...epochsOf(response),
   };
 }

@@ -14,7 +14,9 @@ const FINAL = 'INVALID_ARGUMENT';
  * random choice, ten attempts all fail once in 59,000 calls.
  */
 const ROUNDS = 10;
-/** Rounds from then until the next answer, so that retries do not multiply the load during an outage of all replicas. */
+/**
+ * Rounds from then until the next response, so that retries do not multiply the load during an outage of all replicas.
+ */
 const ROUNDS_IN_OUTAGE = 2;
 const PAUSE = { first: 10, most: 100 };
 /** Milliseconds after which no further round begins. */
@@ -41,7 +43,7 @@ export class KmsReplicas<Client> {
 
   /**
    * @param replicas in the order in which they are asked; at least one
-   * @param onFailure called once per call for each that gives no answer
+   * @param onFailure called once per call for each that gives no response
    */
   constructor(
     replicas: readonly KmsReplica<Client>[],
@@ -52,7 +54,7 @@ export class KmsReplicas<Client> {
   }
 
   /**
-   * The answer of the first KMS that can give one. All are asked again while all fail in a way that may be transient.
+   * The response of the first KMS that can give one. All are asked again while all fail in a way that may be transient.
    * @param signal ends the retries
    * @throws as `call`; KmsClientError KMS_UNREACHABLE when several were asked and none answered
    */
@@ -64,10 +66,10 @@ export class KmsReplicas<Client> {
       const from = this.#first;
       for (const { url, client } of [...this.#replicas.slice(from), ...this.#replicas.slice(0, from)]) {
         try {
-          const answer = await call(client, url);
+          const response = await call(client, url);
           this.#first = this.#replicas.findIndex((replica) => replica.client === client);
           this.#rounds = ROUNDS;
-          return answer;
+          return response;
         } catch (error) {
           if (!(error instanceof KmsClientError) || error.kmsCode === FINAL) throw error;
           failures.push({ url, error });

@@ -90,13 +90,13 @@ export function refuseTemporaryCa(pin: Uint8Array | null, tempCaPem: string): vo
 }
 
 /**
- * The root that a pinned one was rotated to, by the links in an answer to GetTempCaCert; without any, the pin.
+ * The root that a pinned one was rotated to, by the links in a response to GetTempCaCert; without any, the pin.
  * @throws KmsClientError KMS_ANSWER_INVALID
  */
-export function successorOfPin(pin: Uint8Array | null, answer: JsonFields): Uint8Array | null {
-  if (pin === null || !answer.has('root_links')) return pin;
+export function successorOfPin(pin: Uint8Array | null, response: JsonFields): Uint8Array | null {
+  if (pin === null || !response.has('root_links')) return pin;
   try {
-    return followRootLinks(pin, answer.strings('root_links', MAX_ROOT_LINKS));
+    return followRootLinks(pin, response.strings('root_links', MAX_ROOT_LINKS));
   } catch (cause) {
     throw new KmsClientError('KMS_ANSWER_INVALID', 'the link certificates of the KMS cannot be read', { cause });
   }

@@ -54,11 +54,11 @@ async function checkKmsSession(
   { verifier, appraisal, random }: Omit<KmsSessionOptions, 'evidence'>,
 ): Promise<void> {
   const nonce = random(NONCE_BYTES);
-  const answer = await session.callUnproved('GetSessionEvidence', { nonce: hex(nonce) });
+  const response = await session.callUnproved('GetSessionEvidence', { nonce: hex(nonce) });
   try {
     const { raw } = session.socket.getPeerCertificate(false);
     const binding = { exporter: exporterOf(session.socket), spki: parseCertificate(Uint8Array.from(raw)).spki, nonce };
-    const verified = await verifySessionEvidence(answer.hex('attestation', null), binding, verifier, null);
+    const verified = await verifySessionEvidence(response.hex('attestation', null), binding, verifier, null);
     appraise(verified, appraisal);
     if (session.server !== null && !isSameMachine(verified, session.server)) {
       throw new AppraisalError(

@@ -10,7 +10,7 @@ export interface KmsKeySource {
   getAppKey(vmConfig: string): Promise<KmsAppKeys>;
 }
 
-/** The answer of a KMS to an instance at boot; lengths as in AppKeys. */
+/** The response of a KMS to an instance at boot; lengths as in AppKeys. */
 export interface KmsAppKeys extends Pick<AppKeys, 'rootEpoch' | 'appEpoch' | 'sealedEnvKey'> {
   /** Root CA, PEM. */
   readonly caCert: string;

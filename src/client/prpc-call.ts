@@ -6,8 +6,8 @@ import { readPrpcResponse } from '../http/client/prpc-response.js';
 import { requestOver } from '../http/client/unpooled.js';
 import { traceHeaders } from '../lib/log/trace.js';
 
-/** Bytes. Certificate chains with evidence are the largest answers. */
-const MAX_ANSWER = 4 * 1024 * 1024;
+/** Bytes. Certificate chains with evidence are the largest responses. */
+const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 /** Characters of a refusal that are kept. */
 const MAX_ERROR_TEXT = 2048;
 
@@ -72,7 +72,7 @@ export function borrow(socket: TLSSocket): Duplex {
     },
   });
   socket.on('data', received).on('close', ended).on('error', failed);
-  // An error after the answer must not end the process.
+  // An error after the response must not end the process.
   return stream.on('error', () => undefined);
 }
 
@@ -89,7 +89,7 @@ async function exchange(
         Connection: keepOpen ? 'keep-alive' : 'close',
         ...(token ? { Authorization: `Bearer ${token}` } : {}),
       },
-      maxBytes: MAX_ANSWER,
+      maxBytes: MAX_RESPONSE_BYTES,
       signal,
     });
   } catch (cause) {

@@ -42,20 +42,20 @@ export async function fetchSealingKey(url: string, pin: Uint8Array, request: Sea
 
 /** @throws KmsClientError KMS_NOT_TRUSTED unless `signer` has signed the key just now, for this application */
 export function verifySealingKey(
-  answer: JsonFields,
+  response: JsonFields,
   signer: Uint8Array,
   { appId, legacy, now }: SealingKeyRequest,
 ): Recipient {
-  const publicKey = answer.hex('public_key', 32);
-  const timestamp = answer.integer('timestamp', Number.MAX_SAFE_INTEGER);
+  const publicKey = response.hex('public_key', 32);
+  const timestamp = response.integer('timestamp', Number.MAX_SAFE_INTEGER);
   const time = Buffer.alloc(8);
   time.writeBigUInt64BE(BigInt(timestamp));
-  const epoch = (name: string): number => (answer.has(name) ? answer.integer(name, 0xffff_ffff) : 0);
+  const epoch = (name: string): number => (response.has(name) ? response.integer(name, 0xffff_ffff) : 0);
   const [rootEpoch, appEpoch] = [epoch('root_epoch'), epoch('app_epoch')];
   const [field, prefix, message] = legacy
     ? ['signature_v1', SIGNED_MESSAGE_PREFIX.envEncryptKey, [time, publicKey]]
     : ['signature', SIGNED_MESSAGE_PREFIX.sealedEnvKey, [uint32(rootEpoch), uint32(appEpoch), publicKey, time]];
-  if (!isSignedBy(signer, answer.hex(field, 65), messageDigest(prefix, appId, Buffer.concat(message))))
+  if (!isSignedBy(signer, response.hex(field, 65), messageDigest(prefix, appId, Buffer.concat(message))))
     throw new KmsClientError('KMS_NOT_TRUSTED', 'the public key is not signed by the pinned root for this application');
   const age = Math.round(now - timestamp);
   if (age > MAX_AGE_SECONDS || -age > MAX_SKEW_SECONDS)
@@ -86,6 +86,6 @@ async function call(url: string, rootPem: string | null, method: string, body = 
     connectTimeoutMs: 10_000,
     signal,
   });
-  const answer = await prpcCall({ socket, keepOpen: false, host, path: `${pathname}/${method}`, body, signal });
-  return new JsonFields(answer, method, (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail));
+  const response = await prpcCall({ socket, keepOpen: false, host, path: `${pathname}/${method}`, body, signal });
+  return new JsonFields(response, method, (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail));
 }

@@ -21,12 +21,12 @@ export interface TempCa {
   readonly caCert: string;
 }
 
-/** Reads the answer to GetTempCaCert. @throws KmsClientError KMS_ANSWER_INVALID */
-export function readTempCa(answer: JsonFields): TempCa {
+/** Reads the response to GetTempCaCert. @throws KmsClientError KMS_ANSWER_INVALID */
+export function readTempCa(response: JsonFields): TempCa {
   return {
-    tempCaCert: answer.string('temp_ca_cert'),
-    tempCaKey: answer.string('temp_ca_key'),
-    caCert: onlyRoot(answer.string('ca_cert')),
+    tempCaCert: response.string('temp_ca_cert'),
+    tempCaKey: response.string('temp_ca_key'),
+    caCert: onlyRoot(response.string('ca_cert')),
   };
 }
 

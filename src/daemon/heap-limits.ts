@@ -3,7 +3,7 @@ const OPTION = '--max-semi-space-size';
 export const AGENT_V8_FLAGS = [
   // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
   '--heap-growing-percent=35',
-  // A small nursery is collected so often that waking other threads costs more than their help saves.
+  // A small young generation is collected so often that waking other threads costs more than their help saves.
   '--no-parallel-scavenge',
   '--no-concurrent-array-buffer-sweeping',
   '--no-minor-gc-task',
@@ -15,7 +15,7 @@ export const AGENT_V8_FLAGS = [
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
  * 128 MiB, which looks like a leak. Node takes the limit only at its start, so the process begins again, with the same id.
  */
-export function limitNursery(): void {
+export function limitKmsHeap(): void {
   if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
 }
 
@@ -28,7 +28,7 @@ export async function limitAgentHeap(): Promise<void> {
       if (process.env['LISTEN_FDS'] === undefined) restartWith(`${OPTION}=4`);
       else await restartWithSockets(`${OPTION}=4`);
     }
-    // A running V8 takes no limit, but can keep the nursery at the size it has.
+    // A running V8 takes no limit, but can keep the young generation at the size it has.
     flags.push('--semi-space-growth-factor=1');
   }
   if (flags.length === 0) return;

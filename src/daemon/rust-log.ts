@@ -8,7 +8,7 @@ const LEVELS: Readonly<Record<string, string>> = {
 };
 
 /**
- * The log level for the whole process in the variable RUST_LOG, which the units of existing images set: `warn` of
+ * The log level for the whole process in the variable RUST_LOG, which the units of upstream's images set: `warn` of
  * `warn,rocket=off`. null without one.
  */
 export function rustLogLevel(text: string | undefined): string | null {

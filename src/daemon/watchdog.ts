@@ -34,7 +34,7 @@ export function feedWatchdog(
   setInterval(() => void feed(), everyMs).unref();
 }
 
-/** Resolves with any answer: one that refuses the call shows as well that calls are answered. */
+/** Resolves with any response: one that refuses the call shows as well that calls are answered. */
 function answered(address: ListenAddress | undefined, timeout: number): Promise<void> {
   const where = target(address);
   if (where === null) return Promise.resolve();

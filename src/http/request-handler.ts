@@ -12,8 +12,8 @@ import { type Exchange, headerValue } from './exchange.js';
 import { DEFAULT_HANDLER_LIMITS } from './handler-options.js';
 import type { HandlerLimits, HandlerOptions } from './handler-options.js';
 import { Pipeline } from './pipeline.js';
-import { PlainDoor } from './rest/handler.js';
-import { PrpcDoor } from './prpc/handler.js';
+import { PlainHandler } from './rest/handler.js';
+import { PrpcHandler } from './prpc/handler.js';
 import { parseTarget } from './request-target.js';
 import { Responder } from './respond.js';
 import { ScopeGate } from './scope-gate.js';
@@ -26,14 +26,14 @@ const NOT_FOUND_HTML =
 const NOT_FOUND_JSON =
   '{"error":{"code":404,"reason":"Not Found","description":"The requested resource could not be found."}}';
 
-/** A protocol of the listener. `serve` answers the request, or returns false when it belongs to another door. */
-interface RequestDoor {
+/** A protocol of the listener. `serve` answers the request, or returns false when it belongs to another protocol. */
+interface ProtocolHandler {
   serve(exchange: Exchange): boolean;
 }
 
 /**
- * Everything one listener serves, as one function (spec/api.md section 4). Each door checks the path in turn, the most
- * used one first; all share one pipeline. A request that no door takes gets 404.
+ * Everything one listener serves, as one function (spec/api.md section 4). Each protocol checks the path in turn, the
+ * most used one first; all share one pipeline. A request that no protocol takes gets 404.
  *
  * Throws TypeError when two methods or routes have the same path.
  */
@@ -59,11 +59,11 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     arrivalMs: limits.bodyMs,
     inTurn: options.inTurn ?? ((_, work) => work()),
   };
-  const doors = createDoors(options, bodies, limits, pipeline, responder);
+  const protocols = createProtocols(options, bodies, limits, pipeline, responder);
   const gate = options.scopes === undefined ? null : new ScopeGate(pipeline, responder, options.scopes);
-  const answer = (exchange: Exchange): void => {
+  const dispatch = (exchange: Exchange): void => {
     try {
-      for (const door of doors) if (door.serve(exchange)) return;
+      for (const protocol of protocols) if (protocol.serve(exchange)) return;
       sendNotFound(responder, exchange);
     } catch {
       responder.send(exchange, 400, 'text/plain; charset=utf-8', 'Bad Request');
@@ -72,22 +72,22 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
   return (request, response, connection) => {
     const target = parseTarget(request.url ?? '');
     const exchange: Exchange = { request, response, connection, target, scopes: null };
-    if (gate === null) answer(exchange);
-    else gate.pass(exchange, answer);
+    if (gate === null) dispatch(exchange);
+    else gate.pass(exchange, dispatch);
   };
 }
 
-function createDoors(
+function createProtocols(
   options: HandlerOptions,
   bodies: BodyLimits,
   { callMs, concurrentCalls, peerShare }: HandlerLimits,
   pipeline: Pipeline,
   responder: Responder,
-): readonly RequestDoor[] {
+): readonly ProtocolHandler[] {
   const { bindings } = options;
   const guard = options.browsers === undefined ? [] : [new BrowserDoor(pipeline, responder, options.browsers)];
-  const plain = new PlainDoor(pipeline, responder, bodies, options.plain);
-  const prpc = new PrpcDoor(pipeline, responder, bodies, options.prpc, bindings);
+  const plain = new PlainHandler(pipeline, responder, bodies, options.plain);
+  const prpc = new PrpcHandler(pipeline, responder, bodies, options.prpc, bindings);
   if (options.connect === false) return [...guard, plain, prpc];
   const { access, streams = [], serving = () => true } = options;
   const streamShares = new Shares(concurrentCalls, peerShare);
@@ -108,7 +108,7 @@ function withOwnProcedures(access: AccessTable): AccessTable {
 }
 
 /**
- * The answer for an unknown path or verb: JSON for clients that prefer it, otherwise a page (spec/prpc.md section 8).
+ * The response for an unknown path or verb: JSON for clients that prefer it, otherwise a page (spec/prpc.md section 8).
  */
 function sendNotFound(responder: Responder, exchange: Exchange): void {
   if (prefersJson(headerValue(exchange.request, 'accept')))

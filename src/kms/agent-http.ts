@@ -1,12 +1,12 @@
 import { existsSync } from 'node:fs';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { networkError, TimedOut } from '../http/client/failures.js';
-import { httpPlace } from '../http/client/http-endpoint.js';
+import { httpEndpoint } from '../http/client/http-endpoint.js';
 import { readPrpcResponse } from '../http/client/prpc-response.js';
 import type { VsockConnector } from '../http/client/transport.js';
 
-/** Bytes: an attestation in hex and the other fields of an answer. */
-const MAX_ANSWER_BYTES = 2 * 1024 * 1024;
+/** Bytes: an attestation in hex and the other fields of a response. */
+const MAX_RESPONSE_BYTES = 2 * 1024 * 1024;
 
 /** Milliseconds for one call. The hardware needs about a second for a quote, and a busy machine several. */
 const CALL_MS = 60_000;
@@ -31,17 +31,17 @@ export type AgentCall = (
  * @throws TypeError for another kind of address
  */
 export function createAgentCall(address: string, connectVsock: VsockConnector | null = null): AgentCall {
-  const { origin, http } = httpPlace(address, connectVsock);
+  const { origin, http } = httpEndpoint(address, connectVsock);
   return async (method, message, signal) => {
     try {
-      const answer = await http.request(`${origin}/${method}?json`, {
+      const response = await http.request(`${origin}/${method}?json`, {
         headers: { 'content-type': 'application/json' },
         body: JSON.stringify(message),
         timeoutMs: CALL_MS,
-        maxBytes: MAX_ANSWER_BYTES,
+        maxBytes: MAX_RESPONSE_BYTES,
         signals: signal === undefined ? [] : [signal],
       });
-      return fieldsOf(method, answer.status, answer.body);
+      return fieldsOf(method, response.status, response.body);
     } catch (cause) {
       throw asSourceError(cause, address);
     }

@@ -49,7 +49,7 @@ export async function describeMachine(
   { authorizer, siteName }: Pick<AttestationInfoDependencies, 'authorizer' | 'siteName'>,
 ): Promise<AttestationInfo> {
   const policy = await policyInfo(authorizer);
-  // The first policy is written from this answer, so there may be none to ask yet.
+  // The first policy is written from this response, so there may be none to ask yet.
   const tcbStatus = tcbStatusForPolicy(await againstSnpMinimum(verified, authorizer).catch(() => verified));
   const info = { ...shownBootInfo(verified, OWN_VIEW), tcbStatus };
   // The operator registers what is shown here, so it must be the id that the policy is asked with.
@@ -64,7 +64,7 @@ export async function describeMachine(
   };
 }
 
-/** This information is a convenience, so the answer must not fail without it. */
+/** This information is a convenience, so the response must not fail without it. */
 async function policyInfo(authorizer: AppAuthorizer): Promise<AuthorizerInfo | null> {
   return authorizer.info().catch(() => null);
 }

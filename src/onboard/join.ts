@@ -8,7 +8,7 @@ import type { Log } from '../lib/log/log.js';
 /** Milliseconds between two rounds through `core.join`. */
 const PAUSE = { first: 2_000, most: 60_000 };
 
-export interface JoinInTurnOptions {
+export interface JoinAnyKmsOptions {
   readonly log: Log;
   readonly signal: AbortSignal;
   readonly timing?: Timing;
@@ -18,10 +18,10 @@ export interface JoinInTurnOptions {
  * Tries the KMSs of `core.join` in turn until this one has keys, whoever brought them, or `signal` aborts. Never
  * rejects.
  */
-export async function joinInTurn(
+export async function joinAnyKms(
   onboarding: Pick<Onboarding, 'join' | 'made'>,
   { join, onboard, ...files }: Pick<KmsConfig, 'join' | 'onboard'> & CredentialFiles,
-  { log, signal, timing = SYSTEM_TIMING }: JoinInTurnOptions,
+  { log, signal, timing = SYSTEM_TIMING }: JoinAnyKmsOptions,
 ): Promise<void> {
   const isDone = (): boolean => onboarding.made !== null || signal.aborted;
   for (let round = 1; !isDone(); round++) {

@@ -79,7 +79,7 @@ export interface JoinRequest {
 }
 
 /**
- * The first life of a KMS: it creates root keys, or receives those of another KMS, once. One attempt runs at a time. It
+ * The first mode of a KMS: it creates root keys, or receives those of another KMS, once. One attempt runs at a time. It
  * succeeded if the store holds the complete set of keys.
  */
 export class Onboarding {
@@ -113,7 +113,7 @@ export class Onboarding {
   }
 
   /**
-   * Bootstrap from the configuration. It returns no answer, so only the TLS certificate is attested.
+   * Bootstrap from the configuration. It sends no response, so only the TLS certificate is attested.
    * @throws as `bootstrap`
    */
   async autoBootstrap(domain: string): Promise<void> {

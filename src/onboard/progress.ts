@@ -6,7 +6,7 @@ import { isDenial } from '../kms/denial.js';
 import { ownBootInfo, verifyOwnEvidence } from '../kms/own-evidence.js';
 import { type AttestationInfo, type AttestationInfoDependencies, describeMachine } from './attestation-info.js';
 
-/** The policy's answer about this machine as a KMS. */
+/** The policy's decision about this machine as a KMS. */
 export interface Registration {
   readonly state: 'allowed' | 'denied' | 'undecided' | 'not asked';
   /** Why it is denied or undecided; "" otherwise. */

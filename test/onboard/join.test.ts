@@ -2,7 +2,7 @@ import { mkdtempSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { joinInTurn } from '../../src/onboard/join.js';
+import { joinAnyKms } from '../../src/onboard/join.js';
 import { SILENT } from '../../src/lib/log/log.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { KmsClientError } from '../../src/lib/errors/kms-client-error.js';
@@ -18,7 +18,7 @@ const config = parseKmsConfig(
 );
 
 /** Refuses `refusals` times, then joins. */
-function onboardingAfter(refusals: number): Parameters<typeof joinInTurn>[0] & { readonly asked: string[] } {
+function onboardingAfter(refusals: number): Parameters<typeof joinAnyKms>[0] & { readonly asked: string[] } {
   const asked: string[] = [];
   let made: MadeKeys | null = null;
   return {
@@ -40,7 +40,7 @@ it('asks every KMS in turn, waits longer after each round, and stops when it has
   const timing = fakeTiming();
   const warnings: string[] = [];
   const log = { ...SILENT, warn: (_fields: object, text: string) => void warnings.push(text) };
-  await joinInTurn(onboarding, config, { log, signal: new AbortController().signal, timing });
+  await joinAnyKms(onboarding, config, { log, signal: new AbortController().signal, timing });
   expect(onboarding.asked).toEqual(Array.from({ length: 14 }, (_, i) => URLS[i % 2]));
   expect(timing.slept.map((ms) => Math.round(ms / 1000))).toEqual([2, 4, 8, 16, 32, 60]);
   expect(warnings).toHaveLength(13);
@@ -61,7 +61,7 @@ it('presents the launch ticket in the file, as soon as it is there', async () =>
   const timing = fakeTiming();
   const sleep = async (): Promise<void> => writeFileSync(joinTicketFile, 'a ticket\n');
   const options = { log: SILENT, signal: new AbortController().signal, timing: { ...timing, sleep } };
-  await joinInTurn(onboarding, { ...config, joinTicketFile }, options);
+  await joinAnyKms(onboarding, { ...config, joinTicketFile }, options);
   expect(tickets).toEqual(['a ticket']);
 });
 
@@ -69,6 +69,6 @@ it('gives up when the process stops', async () => {
   const stopped = new AbortController();
   const onboarding = onboardingAfter(Infinity);
   const sleep = async (): Promise<void> => stopped.abort();
-  await joinInTurn(onboarding, config, { log: SILENT, signal: stopped.signal, timing: { ...fakeTiming(), sleep } });
+  await joinAnyKms(onboarding, config, { log: SILENT, signal: stopped.signal, timing: { ...fakeTiming(), sleep } });
   expect(onboarding.asked).toEqual(URLS);
 });

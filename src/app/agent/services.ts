@@ -95,10 +95,13 @@ export interface MachineName {
   readonly product: string;
 }
 
-/** Milliseconds for which strangers see the same figures and containers, so that they cost the machine little. */
+/**
+ * Milliseconds for which unauthenticated clients see the same statistics and containers, so that they cost the machine
+ * little.
+ */
 const PUBLIC_MS = 1_000;
 
-/** GPUs have other work to do than to answer strangers. */
+/** GPUs have other work to do than to answer unauthenticated clients. */
 const GPU_LIMIT: FreshLimitOptions = { perPeer: 2, perPeerMs: 30_000, total: 6, totalMs: 10_000, maxPeers: 4096 };
 
 export function createAgentServices(inputs: AgentServicesInputs): AgentServices {

@@ -48,7 +48,7 @@ export interface EpochHooks {
   readonly record: (rollback: RollbackRecord) => Promise<void>;
 }
 
-/** @throws as `prepareServingLife` */
+/** @throws as `prepareServingMode` */
 export async function openEpochs(
   services: KmsServices,
   all: StoredKeySet,

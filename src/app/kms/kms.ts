@@ -5,13 +5,13 @@ import type { ReloadReport } from '../../kms/handlers/admin.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { checkHolders } from '../../kms/backup/holders.js';
 import type { Onboarding } from '../../onboard/onboarding.js';
-import { joinInTurn } from '../../onboard/join.js';
+import { joinAnyKms } from '../../onboard/join.js';
 import { type AdminListeners, openAdminListeners } from './admin-listeners.js';
 import { appVersionHeader } from '../../lib/files/build-version.js';
 import type { ServingListener } from '../../http/listen/certificate-renewal.js';
 import { createOnboarding, noNewRoot, openOnboardLife } from './onboard-mode.js';
 import { createKmsServices, type KmsOverrides, type KmsServices } from './services.js';
-import { prepareServingLife, type ServingLife } from './normal-mode.js';
+import { prepareServingMode, type ServingMode } from './normal-mode.js';
 
 export type KmsLife = 'onboarding' | 'serving' | 'stopped';
 
@@ -57,7 +57,7 @@ class KmsProcess implements KmsApp {
   /** The same listener in the second life; null before. */
   #served: ServingListener | null = null;
   #adminListeners: AdminListeners | null = null;
-  #serving: ServingLife | null = null;
+  #serving: ServingMode | null = null;
   #isInService = true;
   #services: KmsServices | null = null;
   #switching: Promise<void> | null = null;
@@ -190,7 +190,7 @@ class KmsProcess implements KmsApp {
 
   /** Gets the keys from another KMS without an operator, while Onboard answers. */
   async #join(services: KmsServices, onboarding: Onboarding): Promise<void> {
-    await joinInTurn(onboarding, this.#config, { log: services.log, signal: this.#stopped.signal });
+    await joinAnyKms(onboarding, this.#config, { log: services.log, signal: this.#stopped.signal });
     if (!this.#stopping) this.#switching ??= this.#switch(services);
   }
 
@@ -216,8 +216,8 @@ class KmsProcess implements KmsApp {
     this.#end.reject(error);
   }
 
-  async #prepare(services: KmsServices): Promise<ServingLife> {
-    return prepareServingLife(services, { signal: this.#stopped.signal, timing: this.#overrides.timing });
+  async #prepare(services: KmsServices): Promise<ServingMode> {
+    return prepareServingMode(services, { signal: this.#stopped.signal, timing: this.#overrides.timing });
   }
 
   /** The KMS keeps Onboard's port, also one the system chose, unless the two are configured separately. */
@@ -231,7 +231,7 @@ class KmsProcess implements KmsApp {
     await this.#open(await this.#prepare(services), { host: address, port }, services);
   }
 
-  async #open(life: ServingLife, place: TcpPlace, { log }: KmsServices): Promise<void> {
+  async #open(life: ServingMode, place: TcpPlace, { log }: KmsServices): Promise<void> {
     this.#served = await life.open(place, this.#adminListeners);
     this.#listener = this.#served;
     this.#serving = life;

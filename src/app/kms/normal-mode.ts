@@ -47,15 +47,15 @@ import { readAdminTls } from '../../kms/config/admin-tls.js';
 const BODY_PAUSE = 31;
 
 /** A KMS with keys loaded and certificates renewed: only opening the port can still fail. */
-export interface ServingLife extends ServingKms {
-  open(place: TcpPlace, admin: AdminListeners | null): Promise<ServingListener>;
+export interface ServingMode extends ServingKms {
+  open(address: TcpPlace, admin: AdminListeners | null): Promise<ServingListener>;
 }
 
 /**
  * @throws KeyStoreError; PolicyError when the root keys were rotated, and the policy does not say which are current;
  *   EvidenceSourceError when the TLS certificate must be attested and cannot be
  */
-export async function prepareServingLife(services: KmsServices, waiting: Waiting): Promise<ServingLife> {
+export async function prepareServingMode(services: KmsServices, waiting: Waiting): Promise<ServingMode> {
   const { config, clock, log, sources, server } = services;
   const all = await services.store.load();
   const epochs = await openEpochs(services, all, waiting, { serve, record: (act) => audit.log.appendSigned(act) });
@@ -89,7 +89,7 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
     decisions: () => decisions,
     createBackup: (peer) =>
       createBackup(peer, { ...services, ...decisions.release, rotation, backup: config.backup, audit: audit.log }),
-    open: async (place, admin) => {
+    open: async (address, admin) => {
       services.verifier.start();
       await loadConnectLibrary();
       const { peerShare, trustedProxies } = config.rpc;
@@ -100,7 +100,7 @@ export async function prepareServingLife(services: KmsServices, waiting: Waiting
       ports.push(await admin?.openWithKeys(identity, callers));
       ports.push(await openReadOnlyListener(services, identity, () => decisions));
       const options = { handler: handler.handle, limits: { peerShare }, trustedProxies, log, inTurn: senderTurns(0) };
-      const listener = await listenTls(place, identity, { ...options, ...callers, watchShares: server.watchShares });
+      const listener = await listenTls(address, identity, { ...options, ...callers, watchShares: server.watchShares });
       ports.push(listener);
       // A root may have been activated while the ports were opening.
       replaceIdentity(identity);

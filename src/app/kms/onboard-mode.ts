@@ -12,7 +12,7 @@ import type { ServedRecord } from '../../kms/epochs/served-epochs.js';
 import { type KeyOrigin, Onboarding } from '../../onboard/onboarding.js';
 import { createProgress } from '../../onboard/progress.js';
 import { appVersionHeader } from '../../lib/files/build-version.js';
-import { placeOfKeys } from '../../kms/store/open-key-store.js';
+import { locationOfKeys } from '../../kms/store/open-key-store.js';
 import { readServedRecord, servedRecordStore } from '../../kms/store/served-epochs-file.js';
 import type { KmsServices } from './services.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
@@ -35,7 +35,7 @@ export function createOnboarding({
   log,
 }: KmsServices): Onboarding {
   const { enforceSelfAuthorization, attestRpcCert } = config;
-  const directory = placeOfKeys(config);
+  const directory = locationOfKeys(config);
   const onStored = (publicKey: Uint8Array, from: KeyOrigin): void => {
     const root = hex(publicKey);
     if (from === 'new')

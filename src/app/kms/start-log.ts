@@ -6,7 +6,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { RootKeys } from '../../kms/root-keys.js';
 import { webhookAddress } from '../../kms/policy/webhook/webhook-address.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import { placeOfKeys } from '../../kms/store/open-key-store.js';
+import { locationOfKeys } from '../../kms/store/open-key-store.js';
 import type { Log } from '../../lib/log/log.js';
 import { logWeaknesses } from '../weaknesses.js';
 
@@ -33,7 +33,7 @@ export function logIdentity(
   log: Log,
 ): void {
   const root = hex(keys.k256.publicKey);
-  const directory = placeOfKeys(config);
+  const directory = locationOfKeys(config);
   const day = (pem: string): string => new Date(certificateEnd(pem) * 1000).toISOString().slice(0, 10);
   const ends = { rootCa: day(keys.rootCa.certificatePem), tempCa: day(keys.tmpCa.certificatePem), rpc: day(rpcCert) };
   log.info(
@@ -45,7 +45,7 @@ export function logIdentity(
 function placeOf(authApi: AuthApiConfig): string {
   switch (authApi.type) {
     case 'webhook':
-      return `webhook ${webhookAddress(authApi.url).place('')}`;
+      return `webhook ${webhookAddress(authApi.url).shownUrl('')}`;
     case 'chain':
       return describeChain(authApi);
     case 'file':

@@ -1,7 +1,7 @@
 import { createGuestAgentApp } from '../../app/agent/guest-agent.js';
 import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
-import { agentMistakes } from '../../app/config-errors.js';
+import { agentConfigErrors } from '../../app/config-errors.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { configReload } from '../../daemon/config-reload.js';
 import { rustLogLevel } from '../../daemon/rust-log.js';
@@ -27,7 +27,7 @@ export async function runAgent({ file, watchdog }: AgentOptions): Promise<void> 
   const started = read();
   const config = check(started);
   log.level = rustLogLevel(process.env['RUST_LOG']) ?? config.logLevel;
-  for (const mistake of agentMistakes(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
+  for (const mistake of agentConfigErrors(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
   const { sockets } = manager;
   const app = createGuestAgentApp(config, { log, processMetrics, environment: process.env, sockets });
   const live = { 'default.log_level': ({ logLevel }: typeof config) => void (log.level = logLevel) };

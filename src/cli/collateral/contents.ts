@@ -18,7 +18,7 @@ import {
   type StoredAnswer,
 } from '../../verifier/collateral/certificate-store.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { GPUS_FILE, loadGpuAnswers } from '../../verifier/collateral/gpu-store.js';
+import { GPUS_FILE, loadGpuResponses } from '../../verifier/collateral/gpu-store.js';
 import { readInputText } from '../command-io.js';
 import type { CollateralCommandIo } from './command.js';
 import { publishedInRecording } from './published.js';
@@ -90,7 +90,7 @@ export async function contentsOfDirectory(path: string, io: CollateralCommandIo)
   const published: StoredAnswer[] = [];
   for (const name of [PUBLISHED_FILE, IMPORTED_FILE] as const)
     published.push(...(await orNothing(name, () => createCertificateStore(path, name).load())));
-  const gpus = await orNothing(GPUS_FILE, () => loadGpuAnswers(path));
+  const gpus = await orNothing(GPUS_FILE, () => loadGpuResponses(path));
   return { sets, published, gpus, unreadable };
 }
 

@@ -1,7 +1,7 @@
 import type { RecordedAnswer } from '../../attestation/recording.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { GPUS_FILE, loadGpuAnswers, saveGpuAnswers } from '../../verifier/collateral/gpu-store.js';
+import { GPUS_FILE, loadGpuResponses, saveGpuResponses } from '../../verifier/collateral/gpu-store.js';
 import type { CollateralCommandIo } from './command.js';
 import { gpuAnswerName, type VerifiedGpuAnswer, verifyGpuAnswer } from './gpus.js';
 
@@ -43,13 +43,13 @@ export async function importableGpuAnswers(
     );
   const all = [...kept.values()].map(({ recorded }) => recorded);
   return async () => {
-    await saveGpuAnswers(cacheDir, all);
+    await saveGpuResponses(cacheDir, all);
     for (const { question } of arriving) io.out(`imported ${gpuAnswerName(question)}`);
   };
 }
 
 async function stillGood({ cacheDir, extraRoots }: Destination, io: CollateralCommandIo): Promise<VerifiedGpuAnswer[]> {
-  const present = await loadGpuAnswers(cacheDir).catch((error: unknown) => {
+  const present = await loadGpuResponses(cacheDir).catch((error: unknown) => {
     if (!(error instanceof CollateralError)) throw error;
     io.err(`${GPUS_FILE} is replaced: ${messageChain(error)}`);
     return [];

@@ -2,13 +2,13 @@ import { isOfKeyService, isRevocationList } from '../../attestation/certificate-
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { isListed } from '../../attestation/host-list.js';
-import { placeOf } from '../../http/client/failures.js';
+import { addressOf } from '../../http/client/failures.js';
 import {
   createCertificateStore,
   IMPORTED_FILE,
   MAX_STORED_BYTES,
   PUBLISHED_FILE,
-  questionOf,
+  cacheKeyOf,
   type StoredAnswer,
 } from '../../verifier/collateral/certificate-store.js';
 import { validityOf } from '../../verifier/collateral/certificate-validity.js';
@@ -48,10 +48,10 @@ export async function importablePublished(
   // Present answers count only if they verify, if need be with the help of the new ones.
   const present = [...imported, ...(await presentIn(cacheDir, PUBLISHED_FILE, io))];
   refuseOlder(verdicts, latestLists(judgePublished([...answers, ...present], anchors, io.now())), cacheDir);
-  const replaced = new Set(answers.map(questionOf));
+  const replaced = new Set(answers.map(cacheKeyOf));
   const all = [
     ...answers,
-    ...imported.filter((answer) => !replaced.has(questionOf(answer)) && !hasEnded(answer, io.now())),
+    ...imported.filter((answer) => !replaced.has(cacheKeyOf(answer)) && !hasEnded(answer, io.now())),
   ];
   refuseTooMuch(all, cacheDir);
   return async () => {
@@ -65,7 +65,7 @@ function refuseForeign(answers: readonly StoredAnswer[], hosts: readonly string[
   if (foreign !== undefined)
     throw new CollateralError(
       'COLLATERAL_REJECTED',
-      `${placeOf(foreign.url)} is of a host that is not configured; --certificate-host adds it`,
+      `${addressOf(foreign.url)} is of a host that is not configured; --certificate-host adds it`,
     );
 }
 
@@ -75,11 +75,11 @@ function refuseOlder(
   cacheDir: string,
 ): void {
   for (const { answer, validity } of verdicts) {
-    const isOlder = isRevocationList(answer.kind) && (validity?.issuedAt ?? 0) < (latest.get(questionOf(answer)) ?? 0);
+    const isOlder = isRevocationList(answer.kind) && (validity?.issuedAt ?? 0) < (latest.get(cacheKeyOf(answer)) ?? 0);
     if (isOlder)
       throw new CollateralError(
         'COLLATERAL_REJECTED',
-        `there is a newer list than this of ${placeOf(answer.url)} in ${cacheDir}`,
+        `there is a newer list than this of ${addressOf(answer.url)} in ${cacheDir}`,
       );
   }
 }
@@ -123,7 +123,7 @@ function latestLists(verdicts: readonly PublishedVerdict[]): ReadonlyMap<string,
   const latest = new Map<string, number>();
   for (const { answer, validity } of verdicts) {
     if (validity === null || !isRevocationList(answer.kind)) continue;
-    const question = questionOf(answer);
+    const question = cacheKeyOf(answer);
     latest.set(question, Math.max(validity.issuedAt, latest.get(question) ?? 0));
   }
   return latest;

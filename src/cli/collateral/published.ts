@@ -13,7 +13,7 @@ import { isListOfAny, vouchedFor } from '../../attestation/chained-certificates.
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { placeOf } from '../../http/client/failures.js';
+import { addressOf } from '../../http/client/failures.js';
 import type { StoredAnswer } from '../../verifier/collateral/certificate-store.js';
 import { certificateIn, type Validity, validityOf } from '../../verifier/collateral/certificate-validity.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
@@ -51,7 +51,7 @@ export function publishedInRecording(text: string, rootCaCrls: readonly Uint8Arr
       if (kind === null)
         throw new CollateralError(
           'COLLATERAL_ANSWER_INVALID',
-          `the answer of ${placeOf(recorded.url)} is neither collateral, a certificate nor a revocation list`,
+          `the answer of ${addressOf(recorded.url)} is neither collateral, a certificate nor a revocation list`,
         );
       if (kind === 'gpu') return [];
       const isOfSet = kind === 'dcap' || rootCaCrls.some((list) => equalBytes(list, recorded.body));
@@ -113,14 +113,14 @@ function check(
   if (body.length > MAX_PUBLISHED_BYTES[kind])
     throw new CollateralError(
       'COLLATERAL_ANSWER_INVALID',
-      `${placeOf(url)}: a ${kind} has at most ${MAX_PUBLISHED_BYTES[kind]} bytes`,
+      `${addressOf(url)}: a ${kind} has at most ${MAX_PUBLISHED_BYTES[kind]} bytes`,
     );
   if (!isVouchedFor(answer))
-    throw new CollateralError('COLLATERAL_REJECTED', `${placeOf(url)}: the ${kind} does not lead to a trust anchor`);
+    throw new CollateralError('COLLATERAL_REJECTED', `${addressOf(url)}: the ${kind} does not lead to a trust anchor`);
   if (now < issuedAt || now > endsAt)
     throw new CollateralError(
       'COLLATERAL_REJECTED',
-      `${placeOf(url)}: the ${kind} is valid from ${dateText(issuedAt)} until ${dateText(endsAt)}`,
+      `${addressOf(url)}: the ${kind} is valid from ${dateText(issuedAt)} until ${dateText(endsAt)}`,
     );
 }
 

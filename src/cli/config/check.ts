@@ -2,7 +2,7 @@ import { access, constants } from 'node:fs/promises';
 import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
-import { agentMistakes, kmsMistakes } from '../../app/config-errors.js';
+import { agentConfigErrors, kmsConfigErrors } from '../../app/config-errors.js';
 import { otlpSettings } from '../../daemon/config/otlp-settings.js';
 import { weaknessLine } from '../../daemon/config/weakness.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -50,7 +50,7 @@ async function checkKms(
 ): Promise<Rehearsal> {
   const config = parseKmsConfig(document.value, sourceOf(document), environment);
   const rehearsal = await (await import('./rehearse-kms.js')).rehearseKms(config);
-  rehearsal.problems.unshift(...kmsMistakes(config, document));
+  rehearsal.problems.unshift(...kmsConfigErrors(config, document));
   const keys = await tryKeyDirectory(config);
   if (keys.status !== 'failed') return rehearsal;
   // A file may be checked on another machine, or by a user who cannot read the keys.
@@ -69,6 +69,6 @@ async function checkKms(
 async function checkAgent(document: ConfigDocument): Promise<Rehearsal> {
   const config = parseAgentConfig(document.value, sourceOf(document));
   const rehearsal = await (await import('./rehearse-agent.js')).rehearseAgent(config);
-  rehearsal.problems.unshift(...agentMistakes(config, document));
+  rehearsal.problems.unshift(...agentConfigErrors(config, document));
   return rehearsal;
 }

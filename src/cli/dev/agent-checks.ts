@@ -49,7 +49,7 @@ export function agentChecks(
 }
 
 async function tlsKey(client: Client): Promise<void> {
-  const answer = success(
+  const response = success(
     await client.post('/GetTlsKey', {
       subject: 'app.example',
       alt_names: ['app.example'],
@@ -57,7 +57,7 @@ async function tlsKey(client: Client): Promise<void> {
       usage_ra_tls: true,
     }),
   );
-  expectEqual((answer['certificate_chain'] as string[]).length, 3, 'length of the chain');
+  expectEqual((response['certificate_chain'] as string[]).length, 3, 'length of the chain');
 }
 
 async function signatures(client: Client): Promise<void> {

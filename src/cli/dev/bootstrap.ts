@@ -35,7 +35,7 @@ export function firstRootFile({ paths }: Workspace): string {
   return existsSync(earlier) ? earlier : join(paths.keys, 'root-ca.crt');
 }
 
-/** Public key of the KMS root CA, hex; equals `ca_pubkey` of the answer to Bootstrap. */
+/** Public key of the KMS root CA, hex; equals `ca_pubkey` of the response to Bootstrap. */
 export function caPublicKey(workspace: Workspace): string {
   const { publicKey } = new X509Certificate(readFileSync(firstRootFile(workspace)));
   return publicKey.export({ type: 'spki', format: 'der' }).toString('hex');

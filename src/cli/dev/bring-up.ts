@@ -116,9 +116,9 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
   const kmsUrl = `https://localhost:${workspace.kmsPort}`;
   const kmsCa = kmsCaOf(workspace);
   const kms = tlsClient(kmsUrl, kmsCa, null);
-  const answer = ok(await kms.post('/prpc/GetTempCaCert?json', {})).json();
+  const response = ok(await kms.post('/prpc/GetTempCaCert?json', {})).json();
   await kms.close();
-  const tempCa = { cert: String(answer['temp_ca_cert']), key: String(answer['temp_ca_key']) };
+  const tempCa = { cert: String(response['temp_ca_cert']), key: String(response['temp_ca_key']) };
   return {
     directory,
     agentSocket: paths.agentSocket,

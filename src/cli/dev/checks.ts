@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import type { Answer } from './http.js';
+import type { CompleteResponse } from './http.js';
 
 /** One named check, a line in the summary. */
 export interface Check {
@@ -19,21 +19,21 @@ export function expectTrue(holds: boolean, what: string): void {
   if (!holds) throw new CheckFailed(what);
 }
 
-/** The JSON of an answer with status 200. */
-export function success(answer: Answer): Record<string, unknown> {
-  if (answer.status !== 200) throw new CheckFailed(`status ${answer.status}: ${answer.text}`);
-  return answer.json();
+/** The JSON of a response with status 200. */
+export function success(response: CompleteResponse): Record<string, unknown> {
+  if (response.status !== 200) throw new CheckFailed(`status ${response.status}: ${response.text}`);
+  return response.json();
 }
 
 /** Expects a refusal over prpc: status 400 and the documented code (spec/api.md section 2.1). */
-export function expectPrpcRefusal(answer: Answer, code: string): void {
-  expectEqual(answer.status, 400, 'status');
-  expectEqual(answer.json()['code'], code, 'code');
+export function expectPrpcRefusal(response: CompleteResponse, code: string): void {
+  expectEqual(response.status, 400, 'status');
+  expectEqual(response.json()['code'], code, 'code');
 }
 
 /** Expects a refusal over Connect: the Connect code, and ours in the detail. */
-export function expectConnectRefusal(answer: Answer, connectCode: string, code: string): void {
-  const error = answer.json();
+export function expectConnectRefusal(response: CompleteResponse, connectCode: string, code: string): void {
+  const error = response.json();
   expectEqual(error['code'], connectCode, 'Connect code');
   const [detail] = error['details'] as { type: string; value: string }[];
   expectEqual(detail?.type, 'dstack.errors.v1.ErrorDetail', 'detail type');

@@ -27,7 +27,7 @@ export interface ClientPem extends ClientPair {
   readonly spki: Uint8Array;
 }
 
-/** Further applications besides the guest agent's own, one for each answer a KMS can give. */
+/** Further applications besides the guest agent's own, one for each decision that a KMS can make. */
 export const OTHER_APPS: Readonly<Record<'otherApp' | 'unlisted' | 'declared', Application>> = {
   otherApp: clientApp('another listed application'),
   unlisted: clientApp('an application the policy does not know'),

@@ -202,8 +202,8 @@ async function refusalOf({ agentSocket }: ComposeApplication, process: DstackPro
   const client = unixClient(agentSocket);
   try {
     await answered(process, () => client.post('/Version', {}));
-    const answer = await client.post('/Info', {});
-    return answer.status === 200 ? null : String(answer.json()['error']);
+    const response = await client.post('/Info', {});
+    return response.status === 200 ? null : String(response.json()['error']);
   } finally {
     await client.close();
   }

@@ -63,12 +63,12 @@ export function evidenceChecks(client: Client, workspace: Workspace): readonly C
 }
 
 async function documentedQuote(client: Client, workspace: Workspace): Promise<void> {
-  const answer = success(await client.get(`/GetQuote?report_data=0x${CHALLENGE}`));
-  const quote = Buffer.from(String(answer['quote']), 'base64');
+  const response = success(await client.get(`/GetQuote?report_data=0x${CHALLENGE}`));
+  const quote = Buffer.from(String(response['quote']), 'base64');
   const { report } = parseQuote(quote);
   if (!('rtmrs' in report)) throw new CheckFailed('the quote holds no TD report');
-  for (const [i, rtmr] of report.rtmrs.entries()) expectEqual(answer[`rtmr${i}`], hex(rtmr), `rtmr${i}`);
-  expectEqual(answer['report_data'], CHALLENGE.padEnd(128, '0'), 'report_data');
+  for (const [i, rtmr] of report.rtmrs.entries()) expectEqual(response[`rtmr${i}`], hex(rtmr), `rtmr${i}`);
+  expectEqual(response['report_data'], CHALLENGE.padEnd(128, '0'), 'report_data');
   await acceptedByCommand(quote, workspace);
 }
 
@@ -87,9 +87,9 @@ async function attested(client: Client): Promise<Buffer> {
 }
 
 async function refusal(client: Client, path: string, instead: string): Promise<void> {
-  const answer = await client.get(path);
-  expectPrpcRefusal(answer, 'UNSUPPORTED_PLATFORM');
-  expectTrue(answer.text.includes(instead), `the error does not name ${instead}`);
+  const response = await client.get(path);
+  expectPrpcRefusal(response, 'UNSUPPORTED_PLATFORM');
+  expectTrue(response.text.includes(instead), `the error does not name ${instead}`);
 }
 
 async function hexQuote(client: Client): Promise<void> {

@@ -4,8 +4,8 @@ import { SESSION_EXPORTER } from '../../lib/crypto/session-report-data.js';
 import { raTlsConnect } from '../../client/ra-tls-connect.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 
-/** The complete answer to a request. */
-export interface Answer {
+/** The complete response to a request. */
+export interface CompleteResponse {
   readonly status: number;
   readonly text: string;
   readonly bytes: Buffer;
@@ -14,9 +14,9 @@ export interface Answer {
 }
 
 export interface Client {
-  get(path: string, headers?: Readonly<Record<string, string>>): Promise<Answer>;
+  get(path: string, headers?: Readonly<Record<string, string>>): Promise<CompleteResponse>;
   /** `body` is sent as JSON. */
-  post(path: string, body: unknown, headers?: Readonly<Record<string, string>>): Promise<Answer>;
+  post(path: string, body: unknown, headers?: Readonly<Record<string, string>>): Promise<CompleteResponse>;
   close(): Promise<void>;
 }
 
@@ -88,7 +88,7 @@ function clientOf(origin: string, dispatcher: Agent): Client {
     path: string,
     body: string | null,
     headers: Readonly<Record<string, string>>,
-  ): Promise<Answer> => {
+  ): Promise<CompleteResponse> => {
     const response = await request(`${origin}${path}`, {
       method,
       body,

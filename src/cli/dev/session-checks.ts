@@ -7,7 +7,7 @@ import { signCsr } from '../../lib/x509/csr.js';
 import type { System } from './bring-up.js';
 import { type Check, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
 import { attestedPair, type ClientPem, machineOf, OTHER_APPS } from './clients.js';
-import { type Answer, type SessionClient, sessionClient, unixClient } from './http.js';
+import { type CompleteResponse, type SessionClient, sessionClient, unixClient } from './http.js';
 import { acceptedByCommand } from './verify-evidence.js';
 import type { Workspace } from './workspace.js';
 
@@ -91,7 +91,7 @@ async function proof(
   return encodeAttestation(await machine.attest(reportData(exporter, spki, nonce)));
 }
 
-function bind(on: SessionClient, attestation: Uint8Array): Promise<Answer> {
+function bind(on: SessionClient, attestation: Uint8Array): Promise<CompleteResponse> {
   return on.post('/prpc/BindSession?json', { attestation: hex(attestation) });
 }
 
@@ -135,7 +135,7 @@ async function certificates(bound: SessionClient, own: Machine, other: Machine):
   expectPrpcRefusal(await signCert(bound, other), 'UNAUTHORIZED');
 }
 
-async function signCert(on: SessionClient, machine: Machine): Promise<Answer> {
+async function signCert(on: SessionClient, machine: Machine): Promise<CompleteResponse> {
   const key = randomP256Key(randomBytes);
   const attestation = encodeAttestation(await machine.attest(certificateReportData(key.spki)));
   const names = {

@@ -62,7 +62,7 @@ export interface DevelopmentRun {
  */
 export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Promise<number | null> {
   const { directory, say, composeFiles = [], command, secretsFile } = run;
-  // A mistake in a file is reported before anything starts.
+  // A configuration error is reported before anything starts.
   for (const file of composeFiles) readComposeFile(file, '');
   if (secretsFile !== undefined) readPlainSecrets(secretsFile);
   const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];

@@ -96,7 +96,7 @@ export function createWorkspace(
 /**
  * Writes the compose file of the guest agent's application. It names the KMS its keys must come from, so that KMS must
  * exist first.
- * @param keyProviderId `ca_pubkey` of the answer to Bootstrap
+ * @param keyProviderId `ca_pubkey` of the response to Bootstrap
  */
 export function writeApplication(workspace: Workspace, keyProviderId: string): Application {
   const { directory, paths } = workspace;

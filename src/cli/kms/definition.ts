@@ -2,7 +2,7 @@ import { Command } from 'commander';
 import { logLevelOption } from '../option-values.js';
 import { kmsAdminCommands } from './admin-definition.js';
 import { kmsBackupCommands } from './backup/definition.js';
-import { limitNursery } from '../../daemon/heap-limits.js';
+import { limitKmsHeap } from '../../daemon/heap-limits.js';
 import { terminalIo } from '../terminal-io.js';
 
 const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
@@ -17,7 +17,7 @@ export function kmsCommand(): Command {
     .addCommand(finishCommand())
     .addCommand(checkCommand())
     .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
-      limitNursery();
+      limitKmsHeap();
       const { runKms } = await import('./run.js');
       await runKms(config ?? null, logLevel);
     });

@@ -1,7 +1,7 @@
 import { createKmsApp } from '../../app/kms/kms.js';
 import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
-import { kmsMistakes } from '../../app/config-errors.js';
+import { kmsConfigErrors } from '../../app/config-errors.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { configReload } from '../../daemon/config-reload.js';
 import { serve } from '../../daemon/serve.js';
@@ -22,7 +22,7 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
   log.info({ files: started.files }, `configuration: ${started.files.join(', ')}`);
   const reloadConfig = configReload({ log, started, read, check, live: {} });
   const config = check(started);
-  for (const mistake of kmsMistakes(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
+  for (const mistake of kmsConfigErrors(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
   const app = createKmsApp(config, {
     log,
     records: log.child({}, { level: 'info' }),

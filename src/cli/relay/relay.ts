@@ -102,8 +102,8 @@ async function listen(
       return async () => void (await Promise.all([file.remove(), close()]));
     }
     case 'vsock': {
-      const place = { cid: ANY_CID, port: address.port, backlog: BACKLOG, maxConnections };
-      const vsock = openVsock(place, (socket) => {
+      const vsockOptions = { cid: ANY_CID, port: address.port, backlog: BACKLOG, maxConnections };
+      const vsock = openVsock(vsockOptions, (socket) => {
         server.emit('connection', socket);
         socket.resume();
       });

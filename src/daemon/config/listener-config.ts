@@ -52,7 +52,7 @@ export function listenerSchema<T extends z.ZodRawShape>(more: T) {
     enabled: z.boolean().default(true),
     address: bindAddress.optional(),
     port: port.optional(),
-    /** 0777 like the existing socket unit: the container runtime decides which containers see the socket. */
+    /** 0777 like upstream's socket unit: the container runtime decides which containers see the socket. */
     mode: socketMode.prefault('0777'),
     // Every listener reuses its address by default; the key is accepted for existing files.
     reuse: z.boolean().optional(),

@@ -8,8 +8,8 @@ import { useTracer } from '../../lib/log/trace.js';
 const FLUSH_MS = 2_000;
 
 /**
- * Exports traces if the environment names a collector; only then is the SDK loaded. Never rejects: no mistake here
- * keeps a service from starting. Returns a function that sends the last spans.
+ * Exports traces if the environment names a collector; only then is the SDK loaded. Never rejects: no configuration
+ * error here keeps a service from starting. Returns a function that sends the last spans.
  */
 export async function startTracing(serviceName: string, log: Log): Promise<() => Promise<void>> {
   try {

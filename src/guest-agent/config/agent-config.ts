@@ -126,7 +126,7 @@ const schema = z.strictObject({
     tls: z.enum(['off', 'ra-tls']).optional(),
     /** Names in that certificate. */
     tls_alt_names: z.array(z.string().min(1)).max(64).default([]),
-    /** Strangers may have the GPUs attested. */
+    /** Unauthenticated clients may have the GPUs attested. */
     gpu_evidence: z.boolean().default(true),
     /** Missing: as the host says, or open. */
     access: externalAccessTable.optional(),

@@ -15,7 +15,7 @@ const REPLACED = [
 /** `default.core.simulator` of the agent: evidence that is recorded or made without a device. */
 export const simulatorTable = z
   .strictObject({
-    // The existing simulator's file has it. Only `platform` decides.
+    // The file of upstream's simulator has it. Only `platform` decides.
     enabled: ignored,
     quote_file: ignored,
     event_log_file: ignored,

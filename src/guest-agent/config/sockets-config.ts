@@ -15,7 +15,7 @@ export const socketsList = z
         /** Groups, or names of methods in any version of the guest API. */
         methods: z.array(z.enum([...SOCKET_GROUPS.keys(), ...GUEST_METHODS])).min(1),
       })
-      .transform(({ methods, ...place }) => ({ ...place, methods: expanded(methods) }) as const),
+      .transform(({ methods, ...socket }) => ({ ...socket, methods: expanded(methods) }) as const),
   )
   .max(16)
   .default([]);

@@ -3,7 +3,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { SystemFigures } from '../machine.js';
 import type { PublicStatus } from '../public-status.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { jsonAnswer } from '../../http/rest/json-response.js';
+import { jsonResponse } from '../../http/rest/json-response.js';
 
 /** `GET /status.json`: all that the agent's page shows, as far as the scopes of the request go. */
 export function agentStatusUrl(getStatus: () => Promise<PublicStatus>): PlainRoute {
@@ -15,7 +15,7 @@ export function agentStatusUrl(getStatus: () => Promise<PublicStatus>): PlainRou
       const { info, ...status } = await getStatus();
       const { app } = info;
       const may = (scope: Scope): boolean => scopes === null || scopes.has(scope);
-      return jsonAnswer({
+      return jsonResponse({
         app_name: info.appName,
         app_id: hex(app.appId),
         instance_id: hex(app.instanceId),

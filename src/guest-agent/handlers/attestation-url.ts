@@ -5,7 +5,7 @@ import type { AttestationPage, GetAttestationPage } from '../attestation-page.js
 import type { GetGpuPage } from '../gpu-page.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { base64Text, jsonAnswer } from '../../http/rest/json-response.js';
+import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
 import { checkSpelling, queryBytes, queryFlag } from './query.js';
 
 const PARAMETERS = ['challenge', 'gpus'];
@@ -18,15 +18,15 @@ export function attestationUrl(getPage: GetAttestationPage, getGpuPage: GetGpuPa
     path: '/attestation',
     parameters: PARAMETERS,
     async handle({ query, call }) {
-      // Other parameters pass, since links gain them. The answer says whether it is fresh.
+      // Other parameters pass, since links gain them. The response says whether it is fresh.
       checkSpelling(query, PARAMETERS);
       const challenge = queryBytes(query, 'challenge');
       const peer = rateLimitKey(call.caller.peer);
       const options = evidenceOptions(call);
       if (!queryFlag(query, 'gpus'))
-        return jsonAnswer(pageJson(await getPage(challenge, peer, options), challenge !== null));
+        return jsonResponse(pageJson(await getPage(challenge, peer, options), challenge !== null));
       const page = await getGpuPage(challenge ?? new Uint8Array(), peer, options);
-      return jsonAnswer({
+      return jsonResponse({
         ...pageJson(page, true),
         hash_algorithm: 'sha256',
         gpu_evidence: page.gpuEvidence.map(bundleJson),

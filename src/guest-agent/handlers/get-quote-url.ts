@@ -3,14 +3,14 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { Quoter, QuoteAnswer } from '../quote.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { base64Text, jsonAnswer } from '../../http/rest/json-response.js';
+import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
 import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
 
 const PARAMETERS = ['report_data', 'encoding'];
 
 /**
- * `GET /GetQuote` (spec/api.md section 1.1). Hex is the prpc door's.
- * @param encoding of the answer to a request that names none
+ * `GET /GetQuote` (spec/api.md section 1.1). Hex is the prpc handler's.
+ * @param encoding of the response to a request that names none
  */
 export function getQuoteUrl(quoter: Quoter, encoding: 'base64' | 'hex'): PlainRoute {
   return {
@@ -23,7 +23,7 @@ export function getQuoteUrl(quoter: Quoter, encoding: 'base64' | 'hex'): PlainRo
       checkParameters(query, PARAMETERS);
       checkEncoding(query);
       const reportData = queryBytes(query, 'report_data') ?? new Uint8Array();
-      return jsonAnswer(documented(await quoter.getTdxQuote(reportData, evidenceOptions(call))));
+      return jsonResponse(documented(await quoter.getTdxQuote(reportData, evidenceOptions(call))));
     },
   };
 }

@@ -13,7 +13,7 @@ import type { TlsKeys } from '../tls-key.js';
 import { verifySignature } from '../verify.js';
 import type { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { inTurn } from './scheduled.js';
+import { scheduled } from './scheduled.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import { getQuoteUrl, registersOf } from './get-quote-url.js';
@@ -22,7 +22,7 @@ import { anonymous, type Served } from '../../http/rpcs.js';
 import { type AgentRows, type InGroup, type OnV0, serveRows } from './rows.js';
 import { wantedCertificate } from './wanted-certificate.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { base64Text, jsonAnswer } from '../../http/rest/json-response.js';
+import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
 import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
 
 export interface GuestAgentDependencies {
@@ -48,7 +48,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     v0: 'served',
     rpc: ({ tlsKeys, turns }) =>
       anonymous(
-        inTurn(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
+        scheduled(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
       ),
   },
 
@@ -57,7 +57,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     v0: 'served',
     rpc: ({ keys, turns }) =>
       anonymous(
-        inTurn(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
+        scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
           const key = keys.getKey({ path: keyPath(path, name), purpose, algorithm }, { rootEpoch, appEpoch });
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
@@ -133,7 +133,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     v0: 'served',
     rpc: ({ signer, turns }) =>
       anonymous(
-        inTurn(turns, 'small', ({ algorithm, data }) => {
+        scheduled(turns, 'small', ({ algorithm, data }) => {
           const { signature, signatureChain, publicKey } = signer.sign(algorithm, data);
           return { signature, signatureChain: [...signatureChain], publicKey };
         }),
@@ -146,7 +146,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     v0: 'served',
     rpc: ({ turns }) =>
       anonymous(
-        inTurn(turns, 'small', ({ algorithm, data, signature, publicKey }) => ({
+        scheduled(turns, 'small', ({ algorithm, data, signature, publicKey }) => ({
           valid: verifySignature({ algorithm, data, signature, publicKey }),
         })),
       ),
@@ -163,7 +163,7 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     v0: 'absent',
     rpc: ({ sealing, turns }) =>
       anonymous(
-        inTurn(turns, 'large', async ({ sealedEnv }) => ({
+        scheduled(turns, 'large', async ({ sealedEnv }) => ({
           env: [...(await openSealedEnv(sealedEnv, sealing))].map(([key, value]) => ({ key, value })),
         })),
         { mainFields: ['sealed_env'] },
@@ -194,7 +194,7 @@ function keyResponse(key: PathKey): Omit<PathKey, 'signatureChain'> & { signatur
 
 const ATTESTATION_PARAMETERS = ['user_data', 'nonce', 'public_key', 'encoding'];
 
-/** `GET /GetAttestation` (spec/api.md section 1.2); `?encoding=hex` is the prpc door's. */
+/** `GET /GetAttestation` (spec/api.md section 1.2); `?encoding=hex` is the prpc handler's. */
 function getAttestationUrl(evidence: EvidenceSource): PlainRoute {
   return {
     procedure: 'plain/GetAttestation',
@@ -207,7 +207,7 @@ function getAttestationUrl(evidence: EvidenceSource): PlainRoute {
       checkEncoding(query);
       const bytes = (name: string): Uint8Array => queryBytes(query, name) ?? new Uint8Array();
       const given = { userData: bytes('user_data'), nonce: bytes('nonce'), publicKey: bytes('public_key') };
-      return jsonAnswer({
+      return jsonResponse({
         document: base64Text(await getNsmDocument(evidence, given, evidenceOptions(call))),
       });
     },

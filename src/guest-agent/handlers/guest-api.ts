@@ -10,7 +10,7 @@ import type { BuildVersion } from '../../lib/files/build-version.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 
 export interface GuestApiDependencies extends Pick<Machine, 'readSystem' | 'readNetwork'> {
-  /** Instance information without what `public_tcbinfo` hides: the host is as much a stranger as anybody. */
+  /** Instance information without what `public_tcbinfo` hides: the host is just another unauthenticated client. */
   readonly getInfo: () => Promise<InstanceInfo>;
   readonly sampleGpus: () => Promise<GpuSample>;
   readonly listContainers: Containers['list'];

@@ -4,7 +4,7 @@ import type { EpochDomainKeys } from '../epoch-keys.js';
 import { attestMachine } from '../attest-machine.js';
 import { attestGpu } from '../gpu-evidence.js';
 import { infoMessageV1 } from './instance.js';
-import { inTurn } from './scheduled.js';
+import { scheduled } from './scheduled.js';
 import type { GuestAgentDependencies } from './guest-agent.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
 import { anonymous, type Served } from '../../http/rpcs.js';
@@ -24,7 +24,7 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
     group: 'certificates',
     rpc: ({ tlsKeys, turns }) =>
       anonymous(
-        inTurn(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
+        scheduled(turns, 'large', (request, call) => tlsKeys.fresh(wantedCertificate(request), evidenceOptions(call))),
       ),
   },
 
@@ -32,7 +32,7 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
     group: 'keys',
     rpc: ({ domainKeys, turns }) =>
       anonymous(
-        inTurn(turns, 'small', ({ domain, algorithm, rootEpoch = null, appEpoch = null }) => {
+        scheduled(turns, 'small', ({ domain, algorithm, rootEpoch = null, appEpoch = null }) => {
           const key = domainKeys.getKey({ domain, algorithm, rootEpoch, appEpoch });
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),

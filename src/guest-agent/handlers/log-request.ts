@@ -1,7 +1,7 @@
 import { StringDecoder } from 'node:string_decoder';
 import { stripVTControlCharacters } from 'node:util';
 import type { LogQuery, LogRenderer } from '../containers.js';
-import type { PlainAnswer } from '../../http/rest/plain-route.js';
+import type { PlainResponse } from '../../http/rest/plain-route.js';
 
 /** A request for a log: which part of it, and in which form. */
 export interface LogRequest extends LogQuery {
@@ -16,11 +16,11 @@ const OPEN_ESCAPE = /\u001B(\[[0-?]*[ -/]*|\][^\u0007\u001B\n]*\u001B?|[ -/]*)$/
 const MAX_ESCAPE_CHARS = 4096;
 
 /**
- * Reads the query of `/logs/<container>` (spec/guest-agent.md section 9.3). Returns the answer for a wrong one: existing
- * clients expect status 200 for most.
+ * Reads the query of `/logs/<container>` (spec/guest-agent.md section 9.3). Returns the response for a wrong one:
+ * existing clients expect status 200 for most.
  * @param now unix seconds
  */
-export function parseLogRequest(query: URLSearchParams, now: number): LogRequest | PlainAnswer {
+export function parseLogRequest(query: URLSearchParams, now: number): LogRequest | PlainResponse {
   const flags = new Map(FLAGS.map((name) => [name, flagOf(query.get(name))]));
   const unclear = FLAGS.find((name) => flags.get(name) === null);
   if (unclear !== undefined) return logRefusal(422, `${unclear} must be true or false`);
@@ -35,7 +35,7 @@ export function parseLogRequest(query: URLSearchParams, now: number): LogRequest
   return { since, until, tail, follow: is('follow'), timestamps: is('timestamps'), renderer };
 }
 
-export function logRefusal(status: number, error: string): PlainAnswer {
+export function logRefusal(status: number, error: string): PlainResponse {
   return { status, contentType: 'text/plain; charset=utf-8', body: JSON.stringify({ error }) };
 }
 

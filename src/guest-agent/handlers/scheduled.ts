@@ -6,7 +6,7 @@ import type { CallSize, CallScheduler } from '../../lib/async/call-scheduler.js'
  * Queues the handler behind the other expensive calls of the process. It is skipped if the client has gone or its
  * deadline has passed in the meantime. Throws or rejects as the handler, and as `CallScheduler.run`.
  */
-export function inTurn<I extends DescMessage, O extends DescMessage>(
+export function scheduled<I extends DescMessage, O extends DescMessage>(
   turns: CallScheduler,
   size: CallSize,
   handler: UnaryHandler<I, O>,

@@ -6,7 +6,7 @@ import type { TaggedQuoter } from '../tagged-quote.js';
 import type { TlsKeys } from '../tls-key.js';
 import type { CallScheduler } from '../../lib/async/call-scheduler.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
-import { inTurn } from './scheduled.js';
+import { scheduled } from './scheduled.js';
 import { infoMessage } from './instance.js';
 import type { BuildVersion } from '../../lib/files/build-version.js';
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
@@ -28,7 +28,7 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
     Tappd,
     {
       deriveKey: anonymous(
-        inTurn(turns, 'large', (request, call) => {
+        scheduled(turns, 'large', (request, call) => {
           const wanted = wantedCertificate(request);
           if (request.randomSeed) return tlsKeys.fresh(wanted, evidenceOptions(call));
           return tlsKeys.derived(request.path, wanted, evidenceOptions(call));
@@ -37,7 +37,7 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
       ),
 
       deriveK256Key: anonymous(
-        inTurn(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
+        scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
           if ((rootEpoch ?? appEpoch) !== undefined) throw invalidArgument('DeriveK256Key takes no epoch: use GetKey');
           const { key, signatureChain } = keys.getKey({ path: keyPath(path, name), purpose, algorithm });
           return { k256Key: key, k256SignatureChain: [...signatureChain] };

@@ -6,11 +6,11 @@ import { anonymous, type Rpcs, rpcs, type Served } from '../../http/rpcs.js';
 /** A service of the agent while it has no keys: `Version` answers, and every other method says why it cannot. */
 export function withoutKeys(service: DescService, build: BuildVersion, refusal: () => ServiceError): Served {
   const rows = service.methods.map(({ localName }) => {
-    const answer = (): Record<string, unknown> => {
+    const respond = (): Record<string, unknown> => {
       if (localName === 'version') return { ...build };
       throw refusal();
     };
-    return [localName, anonymous(answer, { prpcAliases: [localName] })];
+    return [localName, anonymous(respond, { prpcAliases: [localName] })];
   });
   return rpcs(service, Object.fromEntries(rows) as Rpcs<DescService>, []);
 }

@@ -41,7 +41,8 @@ export const WORKER_ROWS: AgentRows<typeof Worker, WorkerDependencies, InScope &
 };
 
 /**
- * The external listener. Everything here is meant for strangers: it shows public facts and signs nothing they chose.
+ * The external listener. Everything here is meant for unauthenticated clients: it shows public facts and signs nothing
+ * they chose.
  */
 export function workerService(dependencies: WorkerDependencies): Served {
   const { getPage, getGpuPage } = dependencies;

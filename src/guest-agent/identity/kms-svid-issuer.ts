@@ -50,30 +50,30 @@ export function createKmsSvidIssuer({ replicas, evidence, vmConfig, random }: Km
   };
 }
 
-function readBundle(answer: JsonFields): PublishedBundle {
-  const rootEpoch = answer.integer('root_epoch', MAX_UINT32);
-  const authorities = answer.objects('authorities', MAX_AUTHORITIES).map((authority) => ({
+function readBundle(response: JsonFields): PublishedBundle {
+  const rootEpoch = response.integer('root_epoch', MAX_UINT32);
+  const authorities = response.objects('authorities', MAX_AUTHORITIES).map((authority) => ({
     rootEpoch: authority.integer('root_epoch', MAX_UINT32),
     certificate: authority.hex('certificate', null),
   }));
   if (!authorities.some((authority) => authority.rootEpoch === rootEpoch))
-    throw answer.refusal('authorities', 'lacks the CA that signs');
+    throw response.refusal('authorities', 'lacks the CA that signs');
   return {
-    trustDomain: answer.string('trust_domain'),
+    trustDomain: response.string('trust_domain'),
     authorities,
     rootEpoch,
-    svidLifetime: answer.integer('svid_lifetime', MAX_UINT32),
-    timestamp: answer.integer('timestamp', Number.MAX_SAFE_INTEGER),
-    challenge: answer.hex('challenge', null),
+    svidLifetime: response.integer('svid_lifetime', MAX_UINT32),
+    timestamp: response.integer('timestamp', Number.MAX_SAFE_INTEGER),
+    challenge: response.hex('challenge', null),
   };
 }
 
-function readSvid(answer: JsonFields, key: P256Key): Svid {
-  const certificate = answer.hex('certificate', null);
+function readSvid(response: JsonFields, key: P256Key): Svid {
+  const certificate = response.hex('certificate', null);
   const { spki, notBefore, notAfter } = parseCertificate(certificate);
-  if (!Buffer.from(spki).equals(key.spki)) throw answer.refusal('certificate', 'is for another key');
-  const bundle = readBundle(answer.object('bundle'));
-  return { spiffeId: answer.string('spiffe_id'), certificate, key, notBefore, notAfter, bundle };
+  if (!Buffer.from(spki).equals(key.spki)) throw response.refusal('certificate', 'is for another key');
+  const bundle = readBundle(response.object('bundle'));
+  return { spiffeId: response.string('spiffe_id'), certificate, key, notBefore, notAfter, bundle };
 }
 
 /** Clients of the Workload API retry after PERMISSION_DENIED and UNAVAILABLE, and give up after INVALID_ARGUMENT. */

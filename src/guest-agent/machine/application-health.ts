@@ -9,7 +9,7 @@ import type { Log } from '../../lib/log/log.js';
 /** Milliseconds between two looks. */
 const LOOK_MS = 5_000;
 const MAX_STATUS_FILE_BYTES = 4096;
-/** Answer for an application that does not ask for health checks. */
+/** Result for an application that does not ask for health checks. */
 const NOT_WATCHED: Health = { healthy: true, unhealthy: [], error: '' };
 
 export interface ApplicationHealth {

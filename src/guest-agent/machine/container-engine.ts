@@ -17,9 +17,9 @@ import { networkError } from '../../http/client/failures.js';
 import { unixTransport } from '../../http/client/transport.js';
 
 /** Bytes: some thousand containers. */
-const MAX_ANSWER_BYTES = 4 * 1024 * 1024;
+const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 /** Milliseconds. */
-const ANSWER_MS = 4_000;
+const RESPONSE_MS = 4_000;
 /** Milliseconds until a log must begin. After that it may be silent for any time. */
 const HEADERS_MS = 300_000;
 
@@ -90,7 +90,7 @@ export class ContainerEngine implements Containers {
       this.#logs.add(log);
       return log.text.once('close', () => this.#logs.delete(log));
     }
-    const text = await boundedText(body, MAX_ANSWER_BYTES);
+    const text = await boundedText(body, MAX_RESPONSE_BYTES);
     if (status === 404) return null;
     if (status === 501)
       throw new ServiceError('NOT_FOUND', 'The logging driver of this container keeps no log to read');
@@ -115,10 +115,10 @@ export class ContainerEngine implements Containers {
 
   async #list(label: string | null): Promise<z.infer<typeof listSchema>> {
     const filters = label === null ? {} : { filters: JSON.stringify({ label: [label] }) };
-    const signal = AbortSignal.timeout(ANSWER_MS);
+    const signal = AbortSignal.timeout(RESPONSE_MS);
     const { status, body } = await this.#get('/containers/json', { all: true, ...filters }, signal);
     try {
-      const text = await boundedText(body, MAX_ANSWER_BYTES);
+      const text = await boundedText(body, MAX_RESPONSE_BYTES);
       if (status !== 200) throw new Error(`the container engine answered ${status}`);
       return listSchema.parse(JSON.parse(text));
     } catch (cause) {
@@ -128,8 +128,8 @@ export class ContainerEngine implements Containers {
 
   async #inspectHealth(id: string): Promise<Container['health']> {
     const path = `/containers/${encodeURIComponent(id)}/json`;
-    const { status, body } = await this.#get(path, {}, AbortSignal.timeout(ANSWER_MS));
-    const text = await boundedText(body, MAX_ANSWER_BYTES);
+    const { status, body } = await this.#get(path, {}, AbortSignal.timeout(RESPONSE_MS));
+    const text = await boundedText(body, MAX_RESPONSE_BYTES);
     // Removed since it was listed.
     if (status === 404) return 'none';
     if (status !== 200) throw new ServiceError('NOT_READY', `the container engine answered ${status}`);

@@ -12,7 +12,7 @@ export interface LinuxMachineOptions {
   readonly environment: Readonly<Record<string, string | undefined>>;
 }
 
-/** This machine: figures from the kernel, work done by systemd. */
+/** This machine: statistics from the kernel, work done by systemd. */
 export function linuxMachine({ dataDisks, environment }: LinuxMachineOptions): Machine {
   const { PATH } = environment;
   return {

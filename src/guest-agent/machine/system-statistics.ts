@@ -33,7 +33,7 @@ export async function readSystem(dataDisks: readonly string[]): Promise<SystemFi
   };
 }
 
-/** A file that is missing counts as empty: no figure is worth failing for. */
+/** A file that is missing counts as empty: statistics are not worth failing for. */
 export async function textOf(path: string): Promise<string> {
   return readWholeFile(path, MAX_FILE_BYTES).then(
     (bytes) => bytes.toString('utf8'),
@@ -41,7 +41,7 @@ export async function textOf(path: string): Promise<string> {
   );
 }
 
-/** In the form of existing agents; "" where the kernel does not tell, as on arm64. */
+/** In the form of upstream's agents; "" where the kernel does not tell, as on arm64. */
 function clockRate(cpuinfo: string): string {
   const [, megahertz] = /^cpu MHz\s*: (\d+)/m.exec(cpuinfo) ?? [];
   return megahertz === undefined ? '' : ` @${megahertz} MHz`;

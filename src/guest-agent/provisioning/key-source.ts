@@ -56,8 +56,8 @@ export function pinOf({ config, compose }: Pick<KeySourceInputs, 'config' | 'com
 }
 
 /**
- * Rejects a keys file whose provider differs from the one in the compose file. This catches a mistake, not a forgery:
- * the file itself states its provider.
+ * Rejects a keys file whose provider differs from the one in the compose file. This catches a configuration error, not
+ * a forgery: the file itself states its provider.
  * @throws ConfigError CONFIG_INVALID
  */
 export function checkProvider({ keyProvider }: AppKeys, inputs: Pick<KeySourceInputs, 'config' | 'compose'>): void {

@@ -8,9 +8,9 @@ import { MAX_SYS_CONFIG_BYTES, NO_SYS_CONFIG, parseSysConfig, type SysConfig } f
 // An enclave needs neither file: its image is measured whole, and the agent's own configuration in it says everything.
 
 /** The compose file of the application. @throws ConfigError */
-export function readCompose({ core }: AgentConfig, onMistake: (mistake: string) => void): AppCompose {
+export function readCompose({ core }: AgentConfig, onProblem: (problem: string) => void): AppCompose {
   if (!isEnclave(core) || existsSync(core.composeFile))
-    return parseAppCompose(readConfiguredFile(core.composeFile, MAX_COMPOSE_BYTES), onMistake);
+    return parseAppCompose(readConfiguredFile(core.composeFile, MAX_COMPOSE_BYTES), onProblem);
   if (core.provisioning.appId === '')
     throw new ConfigError(
       'CONFIG_INVALID',

@@ -16,7 +16,7 @@ export interface KeyAttempts {
 /**
  * Repeats `obtain` until it succeeds: a KMS that is away comes back, and an application that it refuses may be
  * registered later. Pauses differ by chance, so that the machines of a site do not all ask at the same moment.
- * @throws ConfigError and mistakes in this program, which stay as they are; the reason of `signal`
+ * @throws ConfigError and bugs in this program, which stay as they are; the reason of `signal`
  */
 export async function untilKeysCome<T>(obtain: () => Promise<T>, { onFailure, signal }: KeyAttempts): Promise<T> {
   for (let attempt = 1; ; attempt++) {

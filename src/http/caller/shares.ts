@@ -22,21 +22,21 @@ export type WatchShares = (resource: 'connections' | 'calls' | 'streams' | 'body
  */
 export class Shares {
   readonly #total: number;
-  readonly #strangers: Pool;
+  readonly #unattested: Pool;
   readonly #attested: Pool;
   #refused = 0;
 
   /** @param peerShare more than 0, at most 1 */
   constructor(total: number, peerShare: number) {
     this.#total = total;
-    this.#strangers = new Pool(part(total, TOGETHER), part(total, peerShare));
+    this.#unattested = new Pool(part(total, TOGETHER), part(total, peerShare));
     this.#attested = new Pool(part(total, TOGETHER), part(total, 2 * peerShare));
   }
 
   /** Takes all of `amount` or nothing, and returns whether it did. @param peer see peer-key.ts */
   take(peer: string, attested: boolean, amount: number): boolean {
-    const fits = this.#strangers.held + this.#attested.held + amount <= this.#total;
-    if (fits && (attested ? this.#attested : this.#strangers).take(peer, amount)) return true;
+    const fits = this.#unattested.held + this.#attested.held + amount <= this.#total;
+    if (fits && (attested ? this.#attested : this.#unattested).take(peer, amount)) return true;
     this.#refused++;
     return false;
   }
@@ -45,14 +45,14 @@ export class Shares {
     return {
       limit: this.#total,
       attested: this.#attested.held,
-      unattested: this.#strangers.held,
+      unattested: this.#unattested.held,
       refused: this.#refused,
     };
   }
 
   /** Returns an amount taken with the same `peer` and `attested`. */
   giveBack(peer: string, attested: boolean, amount: number): void {
-    (attested ? this.#attested : this.#strangers).giveBack(peer, amount);
+    (attested ? this.#attested : this.#unattested).giveBack(peer, amount);
   }
 }
 

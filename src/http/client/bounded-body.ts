@@ -1,6 +1,6 @@
 import type { Readable } from 'node:stream';
 
-/** The body of an answer exceeds the limit. */
+/** The body of a response exceeds the limit. */
 export class BodyTooLarge extends Error {}
 
 /**

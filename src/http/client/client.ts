@@ -6,7 +6,7 @@ import { BodyTooLarge, boundedBytes } from './bounded-body.js';
 import { defaultRoute } from './route.js';
 import type { OpenTransport } from './transport.js';
 import type { ConnectionPool } from './connection-pool.js';
-import { NoAnswer, noAnswer, TimedOut } from './failures.js';
+import { NoResponse, noResponse, TimedOut } from './failures.js';
 import { cancelled, HostQueue } from './host-queue.js';
 import { onAbort } from './on-abort.js';
 import { pauseAfter } from './rate-limit.js';
@@ -61,7 +61,7 @@ export class HttpClient {
 
   /**
    * The whole response. Redirects are not followed.
-   * @throws NoAnswer, HostBusy, BodyTooLarge
+   * @throws NoResponse, HostBusy, BodyTooLarge
    */
   request(url: string, request: HttpRequest & { readonly maxBytes: number }): Promise<HttpResponse> {
     return this.#send(url, request, (body) => boundedBytes(body, request.maxBytes));
@@ -69,7 +69,7 @@ export class HttpClient {
 
   /**
    * A response whose body the caller reads, bounds or destroys. The deadline ends with the headers; signals still apply.
-   * @throws NoAnswer, HostBusy
+   * @throws NoResponse, HostBusy
    */
   stream(url: string, request: HttpRequest): Promise<HttpResponse<Readable>> {
     return this.#send(url, request, (body) => {
@@ -124,7 +124,7 @@ export class HttpClient {
       const { connectionPool } = await import('./connection-pool.js');
       return (this.#pool ??= connectionPool(this.#openTransport));
     } catch (cause) {
-      throw noAnswer(cause);
+      throw noResponse(cause);
     }
   }
 }
@@ -134,7 +134,7 @@ function parseUrl(address: string): URL {
   try {
     return new URL(address);
   } catch {
-    throw new NoAnswer('the address is not a URL');
+    throw new NoResponse('the address is not a URL');
   }
 }
 
@@ -161,7 +161,7 @@ async function exchange<Body>(
     );
     return { status: response.statusCode, headers: Object.fromEntries(single), body: await read(response.body) };
   } catch (cause) {
-    throw cause instanceof BodyTooLarge ? cause : noAnswer(cause);
+    throw cause instanceof BodyTooLarge ? cause : noResponse(cause);
   }
 }
 
@@ -179,7 +179,7 @@ function withDeadline<T>(
       clearTimeout(timer);
       forget();
     };
-    const stop = (error: NoAnswer): void => {
+    const stop = (error: NoResponse): void => {
       cleanUp();
       reject(error);
       signal.emit('abort');

@@ -1,8 +1,8 @@
 /** No response came, or not in time, or the connection broke. */
-export class NoAnswer extends Error {}
+export class NoResponse extends Error {}
 
 /** The deadline has passed. */
-export class TimedOut extends NoAnswer {}
+export class TimedOut extends NoResponse {}
 
 /** The response has a status other than the one expected. */
 export class UnwantedStatus extends Error {
@@ -22,22 +22,22 @@ export class HostBusy extends UnwantedStatus {
 }
 
 /** The URL for a log or an error: without user, password and query. */
-export function placeOf(url: string): string {
+export function addressOf(url: string): string {
   const { origin, pathname } = new URL(url);
   return origin + pathname;
 }
 
-/** The error of the operating system behind a `NoAnswer`, for messages that already say that no answer came. */
+/** The error of the operating system behind a `NoResponse`, for messages that already say that no response came. */
 export function networkError(error: unknown): unknown {
-  return error instanceof NoAnswer ? (error.cause ?? error) : error;
+  return error instanceof NoResponse ? (error.cause ?? error) : error;
 }
 
 const UNKNOWN_CA = /SELF_SIGNED|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)/;
 
 /** Wraps an error of the network or of TLS. */
-export function noAnswer(cause: unknown): NoAnswer {
+export function noResponse(cause: unknown): NoResponse {
   const hasUnknownCa = cause instanceof Error && 'code' in cause && UNKNOWN_CA.test(String(cause.code));
-  return new NoAnswer(hasUnknownCa ? 'no answer (to trust a private CA, set NODE_EXTRA_CA_CERTS)' : 'no answer', {
+  return new NoResponse(hasUnknownCa ? 'no answer (to trust a private CA, set NODE_EXTRA_CA_CERTS)' : 'no answer', {
     cause,
   });
 }

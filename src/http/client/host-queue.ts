@@ -1,4 +1,4 @@
-import { HostBusy, NoAnswer } from './failures.js';
+import { HostBusy, NoResponse } from './failures.js';
 import { onAbort } from './on-abort.js';
 
 const MAX_IN_FLIGHT = 256;
@@ -36,7 +36,7 @@ export class HostQueue {
 
   /**
    * Resolves when the request may be sent; `leave` must follow.
-   * @throws HostBusy, as soon as it is known that the turn comes too late; NoAnswer when aborted
+   * @throws HostBusy, as soon as it is known that the turn comes too late; NoResponse when aborted
    */
   async enter(turn: Turn): Promise<void> {
     if (turn.signals.some(({ aborted }) => aborted)) throw cancelled();
@@ -103,8 +103,8 @@ export class HostQueue {
   }
 }
 
-export function cancelled(): NoAnswer {
-  return new NoAnswer('the request was cancelled');
+export function cancelled(): NoResponse {
+  return new NoResponse('the request was cancelled');
 }
 
 function tooLate(pausedMs: number): HostBusy {

@@ -7,7 +7,7 @@ const VSOCK_CONNECT_MS = 10_000;
 const MAX_U32 = 0xffff_ffff;
 
 /** How to send HTTP requests to an address of any kind. */
-export interface HttpPlace {
+export interface HttpEndpoint {
   /** URL without a trailing slash; paths are appended to it. */
   readonly origin: string;
   readonly http: HttpClient;
@@ -18,7 +18,7 @@ export interface HttpPlace {
  * @param connectVsock null: vsock addresses are refused
  * @throws TypeError for another kind of address
  */
-export function httpPlace(address: string, connectVsock: VsockConnector | null): HttpPlace {
+export function httpEndpoint(address: string, connectVsock: VsockConnector | null): HttpEndpoint {
   if (address.startsWith('unix:'))
     return {
       origin: 'http://localhost',

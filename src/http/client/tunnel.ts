@@ -26,11 +26,11 @@ export function openTunnels(
       Host: target,
       ...(proxy.kind === 'tcp' && proxy.authorization !== null ? { 'Proxy-Authorization': proxy.authorization } : {}),
     };
-    return connect({ ...(await placeOf(proxy, connectVsock)), method: 'CONNECT', path: target, headers, signal });
+    return connect({ ...(await addressOf(proxy, connectVsock)), method: 'CONNECT', path: target, headers, signal });
   };
 }
 
-async function placeOf(proxy: ProxyAddress, connectVsock: VsockConnector): Promise<RequestOptions> {
+async function addressOf(proxy: ProxyAddress, connectVsock: VsockConnector): Promise<RequestOptions> {
   switch (proxy.kind) {
     case 'unix':
       return { socketPath: proxy.path };
@@ -53,7 +53,7 @@ function connect(options: RequestOptions): Promise<Socket> {
     const timer = setTimeout(() => request.destroy(new Error(`the proxy opened no tunnel in ${OPEN_MS} ms`)), OPEN_MS);
     request.once('close', () => clearTimeout(timer));
     request.once('error', (cause) => reject(new Error(NO_TUNNEL, { cause })));
-    // Node emits this event for every answer to CONNECT.
+    // Node emits this event for every response to CONNECT.
     request.once('connect', ({ statusCode = 0, statusMessage = '' }, socket: Socket, first) => {
       clearTimeout(timer);
       if (statusCode >= 200 && statusCode < 300) {

@@ -46,7 +46,7 @@ export interface TlsListener extends Listener {
   /** Presents another certificate to new connections; open ones keep theirs. Throws OpenSSL's error for a bad one. */
   replaceIdentity(identity: TlsIdentity): void;
   /**
-   * While `away`, every answer closes its HTTP/1.1 connection, and HTTP/2 clients get GOAWAY once their requests are
+   * While `away`, every response closes its HTTP/1.1 connection, and HTTP/2 clients get GOAWAY once their requests are
    * answered. New connections and calls are served as before: a load balancer decides where clients go next.
    */
   sendClientsAway(away: boolean): void;
@@ -63,7 +63,7 @@ export interface TlsListenOptions extends ListenOptions {
  * @param identity null: handshakes fail until `replaceIdentity`
  */
 export async function listenTls(
-  place: TcpPlace,
+  address: TcpPlace,
   identity: TlsIdentity | null,
   options: TlsListenOptions,
 ): Promise<TlsListener> {
@@ -111,9 +111,9 @@ export async function listenTls(
     if (admitted === undefined) socket.destroy();
     else secured.add(() => serveTls(socket, acceptor, admitted), handshakes.size === 0);
   });
-  await startListening(front, place);
+  await startListening(front, address);
   return {
-    address: tcpAddress(front, place),
+    address: tcpAddress(front, address),
     stop: (graceMs) => stopServer(front, acceptor, graceMs),
     replaceIdentity: (next) => server.setSecureContext(secureContext(next)),
     sendClientsAway: (away) => acceptor.sendClientsAway(away),
@@ -182,7 +182,7 @@ function isPlainHttp(first: Buffer): boolean {
 function refusePlainHttp(socket: Socket): void {
   const timer = setTimeout(() => socket.destroy(), LINGER_MS);
   socket.once('close', () => clearTimeout(timer));
-  // Closing with unread bytes resets the connection, and the client loses the answer.
+  // Closing with unread bytes resets the connection, and the client loses the response.
   socket.resume();
   socket.end(HTTPS_ONLY_RESPONSE);
 }

@@ -29,7 +29,7 @@ const BINARY_TYPE = 'application/octet-stream';
 const UNKNOWN_PROCEDURE = 'prpc/unknown';
 
 /** The prpc dialect: `<mount>/[Prefix.]Method`, JSON with hex bytes or plain protobuf (spec/prpc.md). */
-export class PrpcDoor {
+export class PrpcHandler {
   readonly #pipeline: Pipeline;
   readonly #responder: Responder;
   readonly #limits: BodyLimits;
@@ -122,9 +122,9 @@ export class PrpcDoor {
       call,
       () => entry.handler(decode(), call),
       null,
-      (answer) => {
+      (response) => {
         try {
-          this.#answer(exchange, entry, call, encoding, answer);
+          this.#respond(exchange, entry, call, encoding, response);
         } catch (error) {
           this.#fail(exchange, call, error, encoding, entry.statuses);
         }
@@ -133,16 +133,16 @@ export class PrpcDoor {
     );
   }
 
-  #answer(
+  #respond(
     exchange: Exchange,
     entry: PrpcEntry,
     call: Call,
     encoding: PrpcEncoding,
-    answer: MessageInitShape<DescMessage>,
+    response: MessageInitShape<DescMessage>,
   ): void {
     const { output } = entry.method;
     if (entry.rawBody !== null && wantsRawBody(exchange)) {
-      const raw = entry.rawBody(create(output, answer) as never);
+      const raw = entry.rawBody(create(output, response) as never);
       this.#pipeline.settle(call, null);
       this.#responder.send(exchange, 200, BINARY_TYPE, raw);
       return;
@@ -150,8 +150,8 @@ export class PrpcDoor {
     const more = exchange.request.method === 'POST' ? null : entry.moreForGet;
     const body =
       encoding === 'json'
-        ? encodeOnce(output, more === null ? 'prpc' : entry.procedure, answer, () => jsonOf(output, more, answer))
-        : encodeOnce(output, 'proto', answer, () => toBinary(output, create(output, answer)));
+        ? encodeOnce(output, more === null ? 'prpc' : entry.procedure, response, () => jsonOf(output, more, response))
+        : encodeOnce(output, 'proto', response, () => toBinary(output, create(output, response)));
     this.#pipeline.settle(call, null);
     this.#responder.send(exchange, 200, encoding === 'json' ? JSON_TYPE : BINARY_TYPE, body);
   }
@@ -170,15 +170,15 @@ export class PrpcDoor {
 function jsonOf(
   output: DescMessage,
   moreForGet: PrpcEntry['moreForGet'],
-  answer: MessageInitShape<DescMessage>,
+  response: MessageInitShape<DescMessage>,
 ): string {
-  const json = encodePrpcJson(output, answer);
+  const json = encodePrpcJson(output, response);
   if (moreForGet === null) return json;
-  const more = Object.entries(moreForGet(create(output, answer) as never));
+  const more = Object.entries(moreForGet(create(output, response) as never));
   return `${json.slice(0, -1)}${more.map(([name, text]) => `,"${name}":${asciiJsonString(text)}`).join('')}}`;
 }
 
-/** An unknown method is answered in protobuf without a code, so that the bytes equal those of the existing services. */
+/** An unknown method is answered in protobuf without a code, so that the bytes equal those of upstream's services. */
 function binaryCode(code: ServiceCode): ServiceCode | null {
   return code === 'NOT_FOUND' ? null : code;
 }

@@ -3,13 +3,13 @@ import { RateLimitedError } from '../../lib/errors/service-error.js';
 import { type BodyLimits, NO_BODY, readBody } from '../body.js';
 import type { Exchange } from '../exchange.js';
 import type { Pipeline } from '../pipeline.js';
-import type { PlainAnswer, PlainRoute } from './plain-route.js';
+import type { PlainResponse, PlainRoute } from './plain-route.js';
 import { encodePrpcErrorJson } from '../prpc/encode-error.js';
 import type { Responder } from '../respond.js';
 import { checkGetBody } from '../unread-data.js';
 
 /** The documented plain URLs: exact path, or one with a name at its end; GET and HEAD (spec/api.md sections 1.1 to 1.3, 3.2). */
-export class PlainDoor {
+export class PlainHandler {
   readonly #pipeline: Pipeline;
   readonly #responder: Responder;
   readonly #limits: BodyLimits;
@@ -54,9 +54,9 @@ export class PlainDoor {
             : {},
         );
     };
-    const done = (answer: PlainAnswer): void => {
+    const done = (result: PlainResponse): void => {
       this.#pipeline.settle(call, null);
-      const { status, contentType, body, headers, afterSent } = answer;
+      const { status, contentType, body, headers, afterSent } = result;
       if (body instanceof Readable) this.#responder.stream(exchange, status, contentType, body);
       else {
         const bytes = typeof body === 'string' ? Buffer.from(body) : body;
@@ -65,7 +65,7 @@ export class PlainDoor {
     };
     const { parameters } = route;
     const arrived = (body: Uint8Array): void => {
-      const work = (): PlainAnswer | Promise<PlainAnswer> => {
+      const work = (): PlainResponse | Promise<PlainResponse> => {
         if (parameters !== undefined) checkGetBody(body, parameters);
         return route.handle({
           method: request.method ?? 'GET',

@@ -43,6 +43,6 @@ export function pageUrls(page: 'onboard' | 'agent' | 'kms'): readonly PlainRoute
 
 function fileUrl(path: string, file: string): PlainRoute {
   const contentType = TYPES[extname(file)] ?? 'application/octet-stream';
-  const answer = { status: 200, contentType, body: readFileSync(file), headers: PAGE_HEADERS };
-  return { procedure: 'plain/page', verb: 'GET', path, handle: () => answer };
+  const response = { status: 200, contentType, body: readFileSync(file), headers: PAGE_HEADERS };
+  return { procedure: 'plain/page', verb: 'GET', path, handle: () => response };
 }

@@ -12,17 +12,17 @@ export interface PlainRequest {
   readonly call: CallContext;
 }
 
-export interface PlainAnswer {
+export interface PlainResponse {
   readonly status: number;
   readonly contentType: string;
   /** A stream is sent as it comes, and destroyed when the client leaves. */
   readonly body: string | Uint8Array | Readable;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Runs once the answer has been handed to the kernel; `/finish` uses it to switch listeners after answering. */
+  /** Runs once the response has been handed to the kernel; `/finish` uses it to switch listeners after answering. */
   readonly afterSent?: () => void;
 }
 
-/** A documented plain URL; errors thrown by `handle` go through the same error map as every other door. */
+/** A documented plain URL; errors thrown by `handle` go through the same error map as those of every protocol. */
 export interface PlainRoute {
   /** Name in the access table, audit records and metrics, e.g. `plain/GetQuote`. */
   readonly procedure: string;
@@ -32,7 +32,7 @@ export interface PlainRoute {
   readonly withName?: true;
   /** The parameters that it reads from the query. A request that has data in its body instead is refused. */
   readonly parameters?: readonly string[];
-  /** Leaves a request to the prpc door when it returns true, e.g. for `?encoding=hex`. */
+  /** Leaves a request to the prpc handler when it returns true, e.g. for `?encoding=hex`. */
   readonly declines?: (query: URLSearchParams) => boolean;
-  readonly handle: (request: PlainRequest) => PlainAnswer | Promise<PlainAnswer>;
+  readonly handle: (request: PlainRequest) => PlainResponse | Promise<PlainResponse>;
 }

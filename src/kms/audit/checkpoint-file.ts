@@ -23,10 +23,10 @@ export function checkpointFile(directory: string): CheckpointMemory {
       return {
         checkpoints: fields.objects('peer_audit_checkpoints', MAX_PEER_CHECKPOINTS).map(readCheckpoint),
         broken: fields.strings('broken', MAX_PEER_CHECKPOINTS),
-        places: added('places').map((place) => ({
-          url: place.string('url'),
-          log: place.string('log'),
-          isShared: place.boolean('shared', false),
+        places: added('places').map((address) => ({
+          url: address.string('url'),
+          log: address.string('log'),
+          isShared: address.boolean('shared', false),
         })),
         replaced: added('replaced').map((entry) => ({ log: entry.string('log'), by: entry.string('by') })),
         successors: added('successors').map(readCheckpoint),

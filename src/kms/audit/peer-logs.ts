@@ -3,11 +3,11 @@ import { isSignedBy, type LogCheckpoint } from '../log-checkpoint.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import type { ProcessLog } from './audit-log.js';
 import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.js';
-import { type PeerPlace, ReplacedLogs, type Replacement } from './replaced-logs.js';
+import { type PeerAddress, ReplacedLogs, type Replacement } from './replaced-logs.js';
 
 /** Milliseconds between two rounds. */
 const ROUND_MS = 60_000;
-/** Further questions to a URL that shows a new log, to find out whether the previous one is still behind it. */
+/** Further requests to a URL that shows a new log, to find out whether the previous one is still behind it. */
 const PROBES = 20;
 
 export interface PeerLogsOptions {
@@ -33,7 +33,7 @@ export interface KnownLogs {
   readonly checkpoints: readonly LogCheckpoint[];
   /** Names of logs that went back. */
   readonly broken: readonly string[];
-  readonly places?: readonly PeerPlace[];
+  readonly places?: readonly PeerAddress[];
   readonly replaced?: readonly Replacement[];
   /** The last position of each log that replaced another. */
   readonly successors?: readonly LogCheckpoint[];
@@ -46,7 +46,7 @@ export interface CheckpointMemory {
 
 /**
  * Keeps the last checkpoint of the audit log of every peer, so that a peer whose log was cut, rewritten or removed is found out.
- * Answers need no verified connection: only the holders of the root can sign a checkpoint.
+ * Responses need no verified connection: only the holders of the root can sign a checkpoint.
  */
 export class PeerLogs {
   readonly #options: PeerLogsOptions;
@@ -109,7 +109,8 @@ export class PeerLogs {
   /** Asks every peer once. Never rejects. */
   async look(): Promise<void> {
     const { peers, ask, log, memory, root } = this.#options;
-    // A KMS may have several names here, and answers overtake each other: one is old only if more was known before asking.
+    // A KMS may have several names here, and responses overtake each other:
+    // one is old only if more was known before asking.
     const before = new Map(this.#known);
     const news = await Promise.all(
       peers.map(async (url) => {
@@ -138,7 +139,7 @@ export class PeerLogs {
     const known = {
       checkpoints: this.checkpoints,
       broken: [...this.#broken],
-      places: this.#replaced.places,
+      places: this.#replaced.addresses,
       replaced: this.#replaced.replacements,
       successors: [...this.#known.values()].filter((checkpoint) => this.#replaced.isSuccessor(checkpoint.log)),
     };
@@ -176,15 +177,15 @@ export class PeerLogs {
     signal: AbortSignal,
   ): Promise<boolean> {
     const { log, ownLog, logsAreTemporary = false } = this.#options;
-    // An old answer that somebody repeats does not bring a log back.
+    // An old response that somebody repeats does not bring a log back.
     if (kept !== undefined && seen.count < kept.count) return false;
-    const place = this.#replaced.at(url);
-    const previous = place === undefined ? undefined : this.#known.get(place.log);
+    const address = this.#replaced.at(url);
+    const previous = address === undefined ? undefined : this.#known.get(address.log);
     if (
-      place === undefined ||
+      address === undefined ||
       previous === undefined ||
       previous.log === seen.log ||
-      (place.isShared && kept !== undefined)
+      (address.isShared && kept !== undefined)
     )
       return this.#replaced.shows(url, seen.log, false);
     const fields = { peer: url, before: previous.log, now: seen.log };
@@ -193,7 +194,7 @@ export class PeerLogs {
     const text = `${url} has begun another audit log; the last one had ${previous.count} records`;
     if (isShared) log.info(fields, `${url} also leads to another replica, with an audit log of its own`);
     else if (this.#stopped.signal.aborted) return false;
-    else if (place.isShared || logsAreTemporary) log.warn(fields, text);
+    else if (address.isShared || logsAreTemporary) log.warn(fields, text);
     else {
       this.#replaced.replace(previous.log, seen.log);
       log.error(fields, text);

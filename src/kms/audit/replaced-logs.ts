@@ -1,5 +1,5 @@
 /** What a URL of `core.audit.peers` led to. */
-export interface PeerPlace {
+export interface PeerAddress {
   readonly url: string;
   /** Name of the log that it showed last. */
   readonly log: string;
@@ -15,24 +15,24 @@ export interface Replacement {
 
 /** Which log each peer has, and which logs have given way to another: a removed log leaves no other trace. */
 export class ReplacedLogs {
-  readonly #places = new Map<string, PeerPlace>();
+  readonly #addresses = new Map<string, PeerAddress>();
   readonly #successors = new Map<string, string>();
 
-  get places(): readonly PeerPlace[] {
-    return [...this.#places.values()];
+  get addresses(): readonly PeerAddress[] {
+    return [...this.#addresses.values()];
   }
 
   get replacements(): readonly Replacement[] {
     return [...this.#successors].map(([log, by]) => ({ log, by }));
   }
 
-  load(places: readonly PeerPlace[], replacements: readonly Replacement[]): void {
-    for (const place of places) this.#places.set(place.url, place);
+  load(addresses: readonly PeerAddress[], replacements: readonly Replacement[]): void {
+    for (const address of addresses) this.#addresses.set(address.url, address);
     for (const { log, by } of replacements) this.#successors.set(log, by);
   }
 
-  at(url: string): PeerPlace | undefined {
-    return this.#places.get(url);
+  at(url: string): PeerAddress | undefined {
+    return this.#addresses.get(url);
   }
 
   isReplaced(log: string): boolean {
@@ -49,9 +49,9 @@ export class ReplacedLogs {
 
   /** Notes that `url` shows a log with all its known records, which is therefore not gone. True when that is news. */
   shows(url: string, log: string, isShared: boolean): boolean {
-    const before = this.#places.get(url);
-    const place = { url, log, isShared: isShared || before?.isShared === true };
-    this.#places.set(url, place);
-    return this.#successors.delete(log) || before?.log !== log || before.isShared !== place.isShared;
+    const before = this.#addresses.get(url);
+    const address = { url, log, isShared: isShared || before?.isShared === true };
+    this.#addresses.set(url, address);
+    return this.#successors.delete(log) || before?.log !== log || before.isShared !== address.isShared;
   }
 }

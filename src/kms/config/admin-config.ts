@@ -75,7 +75,7 @@ function tokenOf(configured: string, environment: Environment): string | null {
   return candidates.map((text) => text?.trim() ?? '').find((text) => text !== '') ?? null;
 }
 
-const socketPlace = z.object({
+const socketSettings = z.object({
   core: z.object({ cert_dir: certDirKey, admin: z.object({ socket: adminSocketKey }).prefault({}) }).prefault({}),
 });
 
@@ -84,7 +84,7 @@ const socketPlace = z.object({
  * @throws ConfigError CONFIG_INVALID
  */
 export function adminSocketOf(value: unknown, source: string): string | null {
-  const { cert_dir: certDir, admin } = parseConfig(socketPlace, foldListeners(value, source).value, source).core;
+  const { cert_dir: certDir, admin } = parseConfig(socketSettings, foldListeners(value, source).value, source).core;
   return socketOf(admin.socket, certDir);
 }
 

@@ -49,7 +49,7 @@ export const chainTable = z
   })
   .superRefine(({ rpc_urls: providers, quorum, insecure_allow_http: allowsHttp }, context) => {
     const urls = providers.map(urlOf);
-    const message = urlMistake(urls, allowsHttp) ?? providers.map(keyMistake).find((text) => text !== null);
+    const message = urlError(urls, allowsHttp) ?? providers.map(keyError).find((text) => text !== null);
     if (message !== undefined) context.addIssue({ code: 'custom', path: ['rpc_urls'], message });
     if (quorum !== undefined && (quorum < majority(urls) || quorum > urls.length))
       context.addIssue({
@@ -111,7 +111,7 @@ function majority(urls: readonly unknown[]): number {
   return Math.floor(urls.length / 2) + 1;
 }
 
-function urlMistake(urls: readonly string[], allowsHttp: boolean): string | null {
+function urlError(urls: readonly string[], allowsHttp: boolean): string | null {
   const origins = new Set<string>();
   for (const [index, url] of urls.entries()) {
     if (!URL.canParse(url) || !/^https?:$/.test(new URL(url).protocol)) return `entry ${index + 1} is not an https URL`;
@@ -127,7 +127,7 @@ function urlMistake(urls: readonly string[], allowsHttp: boolean): string | null
 }
 
 /** A key is not measured, so it must have no say in who is asked. */
-function keyMistake(provider: Provider, index: number): string | null {
+function keyError(provider: Provider, index: number): string | null {
   if (typeof provider === 'string') return null;
   const { url, key_env: variable, key_file: file, headers = {} } = provider;
   const entry = `entry ${index + 1}`;

@@ -88,7 +88,7 @@ const core = z.strictObject({
 
 const schema = z
   .strictObject({
-    // The existing KMS never applied this table either (spec/kms.md section 2).
+    // Upstream's KMS never applied this table either (spec/kms.md section 2).
     default: ignored,
     limits: ignored,
     rpc: rpcTable.prefault({}),
@@ -157,10 +157,10 @@ image = { known_measurements = "/etc/kms/images.json" }
 export function readKmsConfig(file: string | null): ConfigDocument {
   const document = readConfigFiles(file, DEFAULT_FILES);
   if (document.files.length > 0) return document;
-  const places = `give a file with --config, or write one of ${DEFAULT_FILES.join(', ')}`;
+  const remedy = `give a file with --config, or write one of ${DEFAULT_FILES.join(', ')}`;
   throw new ConfigError(
     'CONFIG_MISSING',
-    `the KMS has no configuration: ${places}. The least that is useful:\n\n${SMALLEST_KMS_CONFIG}\ndocs/reference/kms-configuration.md has every key.`,
+    `the KMS has no configuration: ${remedy}. The least that is useful:\n\n${SMALLEST_KMS_CONFIG}\ndocs/reference/kms-configuration.md has every key.`,
   );
 }
 
@@ -221,7 +221,7 @@ export function parseKmsConfig(
   });
 }
 
-/** Keys in files of the existing KMS that have no effect here, each with what holds instead. */
+/** Keys in files of upstream's KMS that have no effect here, each with what holds instead. */
 const WITHOUT_EFFECT: Readonly<Record<string, string>> = {
   default: 'the existing KMS does not read this table either',
   limits: 'the limits are those of docs/reference/kms-configuration.md',

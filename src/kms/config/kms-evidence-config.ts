@@ -3,7 +3,7 @@ import { hexTextOrBlank, pathOrBlank } from '../../lib/config/values.js';
 
 /** Source of the KMS's own evidence. */
 export type KmsEvidenceConfig =
-  /** A guest agent, as the existing KMS does; null address: the usual sockets. */
+  /** A guest agent, as upstream's KMS does; null address: the usual sockets. */
   | { readonly source: 'agent'; readonly address: string | null }
   /** The device of this machine; an enclave is told its application id, 40 hex digits or "" for none. */
   | { readonly source: 'device'; readonly appId: string }

@@ -15,7 +15,7 @@ export const rpcTable = z
   .strictObject({
     address: listenHost.default('0.0.0.0'),
     port: z.number().int().min(0).max(65_535).default(8000),
-    /** Part of connections, calls and bytes of requests that one stranger may hold. */
+    /** Part of connections, calls and bytes of requests that one unauthenticated client may hold. */
     peer_share: z.number().positive().max(1).default(0.25),
     /** Host names and IP addresses in its certificate, besides the domain of this KMS. */
     alt_names: z.array(hostValue).max(32).default([]),

@@ -1,5 +1,5 @@
 import type { PlainRoute } from '../../http/rest/plain-route.js';
-import { jsonAnswer } from '../../http/rest/json-response.js';
+import { jsonResponse } from '../../http/rest/json-response.js';
 import type { ReadinessReport } from '../readiness/readiness.js';
 
 /**
@@ -16,7 +16,7 @@ export function readyUrl(report: () => Promise<ReadinessReport>): PlainRoute {
       const told = checks.map(({ name, status, reason }) =>
         reason === '' ? { name, status } : { name, status, reason },
       );
-      return { ...jsonAnswer({ ready, checks: told }), status: ready ? 200 : 503 };
+      return { ...jsonResponse({ ready, checks: told }), status: ready ? 200 : 503 };
     },
   };
 }

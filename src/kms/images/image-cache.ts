@@ -5,7 +5,7 @@ import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import { placeOf } from '../../http/client/failures.js';
+import { addressOf } from '../../http/client/failures.js';
 import { measureOnThread } from './image-thread.js';
 
 /** Stands for the hash of the image in a download URL. */
@@ -13,7 +13,7 @@ export const HASH_PLACEHOLDER = '{OS_IMAGE_HASH}';
 
 /** Images that are measured at the same time. */
 const MAX_AT_ONCE = 4;
-/** Milliseconds for which a failure is the answer to further questions about the image. */
+/** Milliseconds for which a failure is returned to further requests for the image. */
 const REST_MS = 15_000;
 
 export interface ImageCacheOptions {
@@ -40,7 +40,7 @@ export class ImageCache implements ImageSource {
   readonly #options: ImageCacheOptions;
   /** By hash and memory size. */
   readonly #measured = new BoundedMap<TdxImage>({ capacity: 256, maxKeyLength: 96 });
-  /** The latest question about each image that is being measured. */
+  /** The latest request for each image that is being measured. */
   readonly #running = new Map<string, Promise<TdxImage>>();
   readonly #failed = new BoundedMap<{ readonly error: unknown; readonly at: number }>({
     capacity: 256,
@@ -58,15 +58,15 @@ export class ImageCache implements ImageSource {
     const key = `${osImageHash} ${memorySize}`;
     const known = this.#measured.get(key);
     if (known !== undefined) return known;
-    // One after the other for each image: the first question fetches it, the others find it there.
-    const answer = (this.#running.get(osImageHash) ?? Promise.resolve())
+    // One after the other for each image: the first request fetches it, the others find it there.
+    const result = (this.#running.get(osImageHash) ?? Promise.resolve())
       .catch(() => undefined)
       .then(() => this.#measured.get(key) ?? this.#measure(osImageHash, memorySize, key));
-    this.#running.set(osImageHash, answer);
+    this.#running.set(osImageHash, result);
     try {
-      return await answer;
+      return await result;
     } finally {
-      if (this.#running.get(osImageHash) === answer) this.#running.delete(osImageHash);
+      if (this.#running.get(osImageHash) === result) this.#running.delete(osImageHash);
     }
   }
 
@@ -101,10 +101,10 @@ export class ImageCache implements ImageSource {
     if (failure !== undefined && now() - failure.at < REST_MS) throw failure.error;
     const url = downloadUrl?.replaceAll(HASH_PLACEHOLDER, osImageHash) ?? null;
     const folder = join(directory, 'images', osImageHash);
-    const fields = { osImageHash, folder, url: url === null ? null : placeOf(url) };
+    const fields = { osImageHash, folder, url: url === null ? null : addressOf(url) };
     try {
       const job = { osImageHash, memorySize, folder, url };
-      const image = await this.#inTurn(() => measureOnThread(job, timeoutMs, this.#closing.signal));
+      const image = await this.#scheduled(() => measureOnThread(job, timeoutMs, this.#closing.signal));
       log.info(fields, 'OS image measured');
       this.#measured.set(key, image);
       return image;
@@ -116,7 +116,7 @@ export class ImageCache implements ImageSource {
   }
 
   /** Runs `work` as soon as fewer than MAX_AT_ONCE others run. */
-  async #inTurn<T>(work: () => Promise<T>): Promise<T> {
+  async #scheduled<T>(work: () => Promise<T>): Promise<T> {
     while (this.#busy.size >= MAX_AT_ONCE) await Promise.race(this.#busy);
     const result = work();
     const end = result.then(

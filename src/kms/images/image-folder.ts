@@ -112,7 +112,7 @@ export class ImageFolder implements ImageSource {
 
   async #file(name: string, maxBytes = MAX_BOOT_FILE_BYTES): Promise<Uint8Array> {
     const expected = listedHash(this.#checksums, name);
-    const content = await readWholeFile(this.#placeOf(name), maxBytes).catch(missing(name));
+    const content = await readWholeFile(this.#pathOf(name), maxBytes).catch(missing(name));
     if (hex(sha256(content)) !== expected) throw notListed(name);
     return content;
   }
@@ -122,7 +122,7 @@ export class ImageFolder implements ImageSource {
     const expected = listedHash(this.#checksums, name);
     const [short, long] = [createHash('sha256'), createHash('sha384')];
     let size = 0;
-    const file = await open(this.#placeOf(name)).catch(missing(name));
+    const file = await open(this.#pathOf(name)).catch(missing(name));
     for await (const chunk of file.createReadStream({ highWaterMark: 2 ** 20 })) {
       const bytes = chunk as Buffer;
       size += bytes.length;
@@ -134,7 +134,7 @@ export class ImageFolder implements ImageSource {
     return found;
   }
 
-  #placeOf(name: string): string {
+  #pathOf(name: string): string {
     if (!isFileName(name)) throw notVerifiable(`${METADATA_FILE} names a file outside of the image`);
     return join(this.#path, name);
   }

@@ -2,7 +2,7 @@
 import { parentPort, workerData } from 'node:worker_threads';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
-import { NoAnswer, UnwantedStatus } from '../../http/client/failures.js';
+import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
 import { type ImageJob, measureImage } from './fetch-image.js';
 import type { JobResult } from './image-thread.js';
 
@@ -10,7 +10,7 @@ function failure(error: unknown): JobResult {
   const detail = messageChain(error);
   if (error instanceof AppraisalError) return { kind: 'refused', code: error.code, reason: detail };
   if (error instanceof UnwantedStatus) return { kind: 'failed', reason: `the image server answered ${error.status}` };
-  const reason = error instanceof NoAnswer ? 'the image server does not answer' : 'downloading or storing it failed';
+  const reason = error instanceof NoResponse ? 'the image server does not answer' : 'downloading or storing it failed';
   return { kind: 'failed', reason, detail };
 }
 

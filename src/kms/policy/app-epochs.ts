@@ -2,12 +2,12 @@ import { Shares } from '../../http/caller/shares.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import { PUBLIC_ANSWER_MS } from '../self-authorization.js';
 
-/** Questions in a second. Callers without evidence get three quarters of them. */
-const QUESTIONS = 64;
+/** Requests in a second. Callers without evidence get three quarters of them. */
+const REQUESTS = 64;
 
 /**
- * Epochs of applications, for calls that anybody may make about any id. An answer is used for up to a second. Each
- * sender has a share of that second's questions, so that nobody floods the policy service or uses them all up.
+ * Epochs of applications, for calls that anybody may make about any id. A result is used for up to a second. Each
+ * sender has a share of that second's requests, so that nobody floods the policy service or uses them all up.
  * @param now milliseconds
  * @returns a function that throws ServiceError RESOURCE_EXHAUSTED, and what `ask` throws
  */
@@ -18,20 +18,20 @@ export function boundedAppEpochs(
 ): (appId: string, sender: string) => Promise<number> {
   const begin = () => ({
     at: now(),
-    shares: new Shares(QUESTIONS, peerShare),
-    answers: new Map<string, Promise<number>>(),
+    shares: new Shares(REQUESTS, peerShare),
+    results: new Map<string, Promise<number>>(),
   });
   let second = begin();
   return async (appId, sender) => {
     if (now() - second.at > PUBLIC_ANSWER_MS) second = begin();
-    const { shares, answers } = second;
-    const known = answers.get(appId);
+    const { shares, results } = second;
+    const known = results.get(appId);
     if (known !== undefined) return known;
     if (!shares.take(sender, false, 1))
       throw new ServiceError('RESOURCE_EXHAUSTED', 'too many applications were asked about; try again in a second');
-    const answer = ask(appId);
-    answers.set(appId, answer);
-    answer.catch(() => answers.delete(appId));
-    return answer;
+    const result = ask(appId);
+    results.set(appId, result);
+    result.catch(() => results.delete(appId));
+    return result;
   };
 }

@@ -37,7 +37,7 @@ export async function awaitRootEpoch(
     [...roots.keys()].findLast((epoch) => epoch <= wanted && served.rivalry(hashes, epoch) === null) ?? 0;
   for (let isFirst = true; ; isFirst = false, await timing.sleep(PAUSE_MS, signal)) {
     try {
-      // Polling stays within the allowance of a chain's endpoints. What decides is a fresh answer.
+      // Polling stays within the allowance of a chain's endpoints. What decides is a fresh response.
       if (!isFirst) await policy.forAnybody?.currentRoot?.();
       const epoch = await currentRootEpoch(policy.authorizer, roots);
       signal.throwIfAborted();

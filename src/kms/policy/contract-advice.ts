@@ -6,7 +6,7 @@ const KMS_CONTRACT = 'contract DstackKms';
 
 /** The epochs of a refusal, as far as they are known. */
 export interface RefusedEpochs {
-  /** As in the answer; missing where the policy was not asked. */
+  /** As in the response; missing where the policy was not asked. */
   readonly current?: KeyEpochs | undefined;
   readonly wanted?: WantedEpochs | undefined;
 }
@@ -15,7 +15,7 @@ export interface RefusedEpochs {
 type Rows = { readonly root: string; readonly app: string } | null;
 
 /**
- * Advice for a policy that is asked over HTTP, in terms of the contracts behind the existing auth services (spec/kms.md
+ * Advice for a policy that is asked over HTTP, in terms of the contracts behind upstream's auth services (spec/kms.md
  * section 17). They answer with the first check that failed, so the calls are those for this check and for the later
  * ones, which may be missing too.
  * @param epochs null for contracts before dstack 0.6.4. The functions of later ones name an epoch (spec/epochs.md

@@ -3,8 +3,8 @@ import type { PolicyError } from '../../lib/errors/policy-error.js';
 import type { PolicyChange } from '../app-authorizer.js';
 
 /** A reason why a policy file does not allow a machine. */
-export interface Objection {
+export interface DenialReason {
   readonly error: AppraisalError | PolicyError;
-  /** The entry that would allow it; null when there is none, or another objection has it. */
+  /** The entry that would allow it; null when there is none, or another denial reason has it. */
   readonly change: PolicyChange | null;
 }

@@ -27,7 +27,7 @@ const IMAGES_GRACE_SECONDS = 600;
 /** The policy of a KMS: release decisions, key names and known images, with the files they are read from. */
 export interface KmsPolicy {
   readonly authorizer: AppAuthorizer;
-  /** For probes and calls that anybody may make, where each question costs money. Never for a release. */
+  /** For probes and calls that anybody may make, where each request costs money. Never for a release. */
   readonly forAnybody?: AppAuthorizer;
   readonly names: KeyNames;
   /** null when image verification is switched off. */

@@ -34,8 +34,8 @@ export function observedPolicy<P extends Policy>(policy: P): P {
   }
   const authorizer: AppAuthorizer = {
     ...forwardingTo(policy.authorizer),
-    authorizeApp: (...question) => observe('policy authorizeApp', () => policy.authorizer.authorizeApp(...question)),
-    authorizeKms: (...question) => observe('policy authorizeKms', () => policy.authorizer.authorizeKms(...question)),
+    authorizeApp: (...request) => observe('policy authorizeApp', () => policy.authorizer.authorizeApp(...request)),
+    authorizeKms: (...request) => observe('policy authorizeKms', () => policy.authorizer.authorizeKms(...request)),
   };
   return { ...policy, authorizer, metrics: () => [...policy.metrics(), durations] };
 }

@@ -9,9 +9,9 @@ import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import { verifySealingKey } from '../../client/sealing-key.js';
 
-/** Milliseconds for all questions to one peer. An administrator may be waiting. */
+/** Milliseconds for all requests to one peer. An administrator may be waiting. */
 const PATIENCE_MS = 5_000;
-/** Milliseconds for which a release waits for the peers, and for which their answer is used again. */
+/** Milliseconds for which a release waits for the peers, and for which their response is used again. */
 const RELEASE = { patience: 1_000, reuse: 1_000 };
 /** Applications that are compared in one round. */
 const APPS_PER_ROUND = 8;
@@ -81,7 +81,7 @@ export class PeerEpochs implements EpochWitnesses {
     return this.#findings.filter(({ isProblem }) => isProblem).map(({ text }) => text);
   }
 
-  /** The peers that gave no answer in the last `look`. */
+  /** The peers that gave no response in the last `look`. */
   get silent(): readonly string[] {
     return this.#silent;
   }
@@ -91,7 +91,7 @@ export class PeerEpochs implements EpochWitnesses {
     return this.#findings.find(({ usesNextEpoch }) => usesNextEpoch)?.text ?? null;
   }
 
-  /** Asks every peer once. Never rejects: one that gives no answer disagrees with nobody. */
+  /** Asks every peer once. Never rejects: one that gives no response disagrees with nobody. */
   look(): Promise<void> {
     return this.#alone(async () => {
       const { peers, log } = this.#options;
@@ -139,9 +139,9 @@ export class PeerEpochs implements EpochWitnesses {
 
   /** The root signs the epoch with an application's public key. */
   async #appEpochOf(ask: Ask, { current }: Keyring, appId: string): Promise<number> {
-    const answer = await ask('GetSealedEnvPubKey', { app_id: appId });
+    const response = await ask('GetSealedEnvPubKey', { app_id: appId });
     const request = { appId: Buffer.from(appId, 'hex'), legacy: false, now: this.#options.clock() };
-    return verifySealingKey(answer, current.k256.publicKey, request).epochs?.appEpoch ?? 0;
+    return verifySealingKey(response, current.k256.publicKey, request).epochs?.appEpoch ?? 0;
   }
 
   get #findings(): readonly Finding[] {
@@ -169,7 +169,7 @@ export class PeerEpochs implements EpochWitnesses {
     if (roots.length - 1 !== own) {
       // This call also makes an idle peer ask its policy, and activate a root that has just become current.
       links = await ask('GetTempCaCert').then(
-        (answer) => answer.strings('root_links', MAX_ROOT_LINKS, 'optional'),
+        (response) => response.strings('root_links', MAX_ROOT_LINKS, 'optional'),
         () => null,
       );
       ({ roots, later } = await rootsOf(ask));

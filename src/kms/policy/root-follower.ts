@@ -11,7 +11,7 @@ import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { joinCredentials } from '../roots/join-credentials.js';
 import { backoff, SYSTEM_TIMING } from '../../lib/async/timing.js';
 
-/** Milliseconds between questions to the policy during a rotation. At other times none are added. */
+/** Milliseconds between requests to the policy during a rotation. At other times none are added. */
 const POLL_MS = 2_000;
 /** Milliseconds between two rounds through `core.join`. */
 const FETCH_PAUSE = { first: 2_000, most: 30_000 };
@@ -32,7 +32,7 @@ export class RootFollower {
   readonly #stopped = new AbortController();
   #timer: NodeJS.Timeout | undefined;
   #registry: CurrentRoot | undefined;
-  #hasAnswer = false;
+  #hasResponse = false;
   /** Chain hash of the last root that was looked for in `replaced/`. */
   #sought = '';
   #activating: Promise<void> | null = null;
@@ -44,7 +44,9 @@ export class RootFollower {
     this.#services = services;
   }
 
-  /** The registered roots, by the latest answer of the policy; undefined before the first, and where there are none. */
+  /**
+   * The registered roots, by the latest response of the policy; undefined before the first, and where there are none.
+   */
   get registry(): CurrentRoot | undefined {
     return this.#registry;
   }
@@ -54,15 +56,15 @@ export class RootFollower {
     this.#timer = setInterval(() => void this.#poll(), POLL_MS).unref();
   }
 
-  /** Takes what an answer of the policy says of the roots. Resolves when an activation that is due has been tried. */
+  /** Takes what a response of the policy says of the roots. Resolves when an activation that is due has been tried. */
   readonly observe = (registry: CurrentRoot | undefined): Promise<void> | void => {
     const { config, served, readiness, log } = this.#services;
     const { keyring } = this.#live;
-    const isFirst = registry === undefined ? !this.#hasAnswer && served.rootEpoch > 0 : this.#registry === undefined;
+    const isFirst = registry === undefined ? !this.#hasResponse && served.rootEpoch > 0 : this.#registry === undefined;
     if (isFirst) readiness.set('root epochs', () => this.#problem());
-    this.#hasAnswer = true;
+    this.#hasResponse = true;
     if (registry === undefined) return void (this.#registry = undefined);
-    // An answer that names only the current root does not withdraw a pending one.
+    // A response that names only the current root does not withdraw a pending one.
     if (registry.latestRootEpoch !== undefined || registry.rootEpochHash !== this.#registry?.rootEpochHash)
       this.#registry = registry;
     const missing = registeredRival(registry, served) === null ? keyring.missing(registry) : null;
@@ -142,7 +144,7 @@ export class RootFollower {
   #problem(): Problem | null {
     const { keyring } = this.#live;
     const { served } = this.#services;
-    const detail = this.#hasAnswer ? registryProblem(keyring, this.#registry, served) : null;
+    const detail = this.#hasResponse ? registryProblem(keyring, this.#registry, served) : null;
     if (detail === null) return null;
     if ((this.#registry?.rootEpoch ?? 0) < served.rootEpoch)
       return { status: 'failed', reason: 'the policy went back to a retired root', detail };

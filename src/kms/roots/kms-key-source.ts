@@ -21,7 +21,7 @@ export interface KmsKeySourceOptions extends ClientCertificateOptions {
 }
 
 /**
- * Asks a KMS, ours or an existing one, for its root keys over RA-TLS (spec/kms.md section 8). Its certificate chain and
+ * Asks a KMS, ours or upstream's, for its root keys over RA-TLS (spec/kms.md section 8). Its certificate chain and
  * host name prove nothing before its root is known: it is trusted for its evidence, which is judged on every connection.
  */
 export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
@@ -55,15 +55,15 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
       const { call, anonymous, signal } = opened;
       const tempCa = target.token ? null : readTempCa(await call('GetTempCaCert', {}, anonymous, signal));
       const client = await makeClientCertificate(tempCa, options);
-      const answer = await getKmsKey(opened, { ...anonymous, client }, options.requireSessionBinding);
-      const roots = answer.objects('keys', MAX_EPOCHS);
-      if (roots.length === 0) throw answer.refusal('keys', 'is empty');
-      const servedHashes = answer.strings('served_root_hashes', MAX_EPOCHS, 'optional');
+      const response = await getKmsKey(opened, { ...anonymous, client }, options.requireSessionBinding);
+      const roots = response.objects('keys', MAX_EPOCHS);
+      if (roots.length === 0) throw response.refusal('keys', 'is empty');
+      const servedHashes = response.strings('served_root_hashes', MAX_EPOCHS, 'optional');
       if (!servedHashes.every((hash) => /^[0-9a-f]{64}$/.test(hash)))
-        throw answer.refusal('served_root_hashes', 'holds something other than hashes');
+        throw response.refusal('served_root_hashes', 'holds something other than hashes');
       return {
         servedHashes,
-        tempCaKey: answer.string('temp_ca_key'),
+        tempCaKey: response.string('temp_ca_key'),
         roots: roots.map((root) => ({
           caKey: root.string('ca_key'),
           k256Key: root.hex('k256_key', 32),
@@ -98,7 +98,7 @@ async function getKmsKey(
   }
 }
 
-/** Only an existing KMS refuses without a code; it knows no session binding. */
+/** Only upstream's KMS refuses without a code; it knows no session binding. */
 function isWithoutCodes(error: unknown): boolean {
   return error instanceof KmsClientError && error.code === 'KMS_REFUSED' && error.kmsCode === null;
 }

@@ -86,7 +86,7 @@ async function commit(directory: string, files: DurableFiles, entries: readonly 
 function addition({ layout, before, epoch }: RootChange, root: StoredRoot): readonly Entry[] {
   const { bootstrapInfo } = withRoot(before, epoch, root);
   const newest = before.earlierRoots.length;
-  const aside = epoch === newest ? placeAside(epoch) : `${EARLIER}/${newest}`;
+  const aside = epoch === newest ? pathAside(epoch) : `${EARLIER}/${newest}`;
   return [
     ...rootFiles(`${aside}/`, newestRoot(before)),
     ...(layout === 'single' ? keyFiles('', root) : rootFiles(`${EARLIER}/${epoch}/`, root)),
@@ -101,7 +101,7 @@ function removal({ layout, before, epoch }: RootChange): readonly Entry[] {
   const gone =
     layout === 'keyring' ? [`${EARLIER}/${epoch}`] : epoch > 1 ? [`${EARLIER}/${epoch - 1}`] : [EARLIER, NEWEST];
   return [
-    ...rootFiles(`${placeAside(epoch)}/`, newestRoot(before)),
+    ...rootFiles(`${pathAside(epoch)}/`, newestRoot(before)),
     ...(layout === 'single' ? keyFiles('', after) : []),
     [INFO, after.bootstrapInfo ?? ''],
     [NEWEST, String(epoch - 1)],
@@ -109,7 +109,7 @@ function removal({ layout, before, epoch }: RootChange): readonly Entry[] {
   ];
 }
 
-function placeAside(epoch: number): string {
+function pathAside(epoch: number): string {
   return `${REPLACED}/${epoch}-${randomBytes(8).toString('hex')}`;
 }
 

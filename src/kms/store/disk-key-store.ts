@@ -191,7 +191,7 @@ async function create(directory: string, files: DurableFiles, keys: StoredKeySet
   await publish(directory, files);
 }
 
-/** The answer of an older Bootstrap would be published as that of this root. */
+/** The response of an older Bootstrap would be published as that of this root. */
 async function removeLeftover(directory: string, files: DurableFiles, { bootstrapInfo }: StoredKeySet): Promise<void> {
   const leftover = join(directory, 'bootstrap-info.json');
   if (bootstrapInfo !== null || !(await exists(leftover))) return;

@@ -29,7 +29,7 @@ export interface KeyStoreInputs {
 }
 
 /** Where the keys are, for the log. */
-export function placeOfKeys({ certDir, keyringDir, persist }: KmsConfig): string {
+export function locationOfKeys({ certDir, keyringDir, persist }: KmsConfig): string {
   return persist ? (keyringDir ?? certDir) : 'memory';
 }
 

@@ -27,7 +27,7 @@ const content = z
   })
   .refine(({ rootEpoch, rootHashes }) => rootEpoch < rootHashes.length);
 
-export type ServedPlaces = Pick<KmsConfig, 'certDir' | 'keyringDir' | 'persist'> & {
+export type ServedLocations = Pick<KmsConfig, 'certDir' | 'keyringDir' | 'persist'> & {
   readonly audit: Pick<KmsConfig['audit'], 'directory'>;
 };
 
@@ -40,15 +40,15 @@ export interface FoundRecord {
 }
 
 /** The key directory; for one that is read-only or in memory, the directory that is named for the audit log. */
-function foldersOf({ certDir, keyringDir, persist, audit }: ServedPlaces): readonly string[] {
+function foldersOf({ certDir, keyringDir, persist, audit }: ServedLocations): readonly string[] {
   return [...(persist ? [keyringDir ?? certDir] : []), ...(audit.directory ? [audit.directory] : [])];
 }
 
 /** Changes nothing. @throws KeyStoreError STORE_MALFORMED */
-export async function readServedRecord(places: ServedPlaces): Promise<FoundRecord> {
+export async function readServedRecord(locations: ServedLocations): Promise<FoundRecord> {
   const none: FoundRecord = { record: NOTHING_SERVED, revision: 0, path: null };
   const found = await Promise.all(
-    foldersOf(places).map(async (folder) => (await read(join(folder, SERVED_FILE))) ?? none),
+    foldersOf(locations).map(async (folder) => (await read(join(folder, SERVED_FILE))) ?? none),
   );
   return found.reduce((newest, each) => (each.revision > newest.revision ? each : newest), none);
 }
@@ -84,13 +84,13 @@ function isIoError(error: unknown): boolean {
 
 /** The store in the first folder that can be written, at each write. Its file appears with the first epoch after 0. */
 export async function servedRecordStore(
-  places: ServedPlaces,
+  locations: ServedLocations,
   found: FoundRecord,
   files = new DurableFiles(),
 ): Promise<ServedRecordStore> {
   let { revision } = found;
   const stores: ServedRecordStore[] = [];
-  for (const folder of foldersOf(places))
+  for (const folder of foldersOf(locations))
     if ((await whyUnwritable(folder)) === null) stores.push(fileStore(folder, () => ++revision, files));
   const nothing = async (): Promise<void> => undefined;
   const [first = { path: null, save: nothing, reserve: nothing, release: nothing }, second] = stores;

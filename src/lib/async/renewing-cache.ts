@@ -48,7 +48,7 @@ export class RenewingCache<T extends object> {
     return this.#lookups.size;
   }
 
-  /** Runs `lookUp`, or joins the one that is running for the same key. Keeps nothing: not every answer is good. */
+  /** Runs `lookUp`, or joins the one that is running for the same key. Keeps nothing: not every result is good. */
   lookUp(key: string, lookUp: () => Promise<T>): Promise<T> {
     const running = this.#lookups.get(key);
     if (running !== undefined) return running;

@@ -1,7 +1,7 @@
 import { FairLanes } from './fair-lanes.js';
 
 /** Runs `work` when it is the sender's turn. `work` must not throw. */
-export type InTurn = (sender: string, work: () => void) => void;
+export type Schedule = (sender: string, work: () => void) => void;
 
 /**
  * Runs expensive work that anybody can send one piece at a time, alternating between senders. So a burst from one
@@ -9,7 +9,7 @@ export type InTurn = (sender: string, work: () => void) => void;
  * @param rest the pause after each piece, as a multiple of the time it took; 0 for one turn of the event loop
  * @param now monotonic time in milliseconds
  */
-export function senderTurns(rest: number, now: () => number = () => performance.now()): InTurn {
+export function senderTurns(rest: number, now: () => number = () => performance.now()): Schedule {
   const lanes = new FairLanes<() => void>();
   let working = false;
   const next = (): void => {

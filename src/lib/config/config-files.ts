@@ -7,8 +7,8 @@ export interface ConfigDocument {
   /** The files that were read, first to last; later ones win key by key. */
   readonly files: readonly string[];
   readonly value: Readonly<Record<string, unknown>>;
-  /** Mistakes in the text that change no setting. */
-  readonly mistakes: readonly string[];
+  /** Errors in the text that change no setting. */
+  readonly errors: readonly string[];
 }
 
 /** Outcome of reading the configuration again. Has names of keys only, as some values are secrets. */
@@ -25,9 +25,9 @@ export interface ConfigNews {
  */
 export function readConfigFiles(file: string | null, defaults: readonly string[]): ConfigDocument {
   const files = [...defaults.filter((candidate) => existsSync(candidate)), ...(file === null ? [] : [file])];
-  const mistakes: string[] = [];
-  const documents = files.map((path) => loadConfigFile(path, (mistake) => mistakes.push(mistake)));
-  return { files, mistakes, value: documents.reduce<Record<string, unknown>>(mergeDocuments, {}) };
+  const errors: string[] = [];
+  const documents = files.map((path) => loadConfigFile(path, (error) => errors.push(error)));
+  return { files, errors, value: documents.reduce<Record<string, unknown>>(mergeDocuments, {}) };
 }
 
 /** Name of a document in errors: its last file. */

@@ -4,7 +4,7 @@ const UNITS: Readonly<Record<string, number>> = { s: 1, m: 60, h: 3600 };
 const PART = /(\d{1,6}) ?(s|m|h)[a-z]* ?/g;
 
 /**
- * A time of 1 second to an hour, in seconds: a number of them, or text as in files of the existing services, such as "2m"
+ * A time of 1 second to an hour, in seconds: a number of them, or text as in files of upstream's services, such as "2m"
  * or "1m 30s".
  */
 export const duration = z

@@ -6,21 +6,21 @@ import { readOrThrow } from '../errors/format-error.js';
 import { type FileDemands, FileError, readWholeFileSync } from '../files/read-file.js';
 import { readToml } from './toml.js';
 
-/** Bytes. A larger configuration file is a mistake. */
+/** Bytes. A larger file is a configuration error. */
 const MAX_CONFIG_BYTES = 1024 * 1024;
 
 /**
  * Reads a configuration file: `.toml` is TOML, anything else JSON (spec/kms.md section 2).
- * @param onMistake is told of mistakes that change no setting
+ * @param onConfigError is told of errors that change no setting
  * @throws ConfigError CONFIG_UNREADABLE (missing, larger than `maxBytes`) or CONFIG_MALFORMED.
  */
 export function loadConfigFile(
   path: string,
-  onMistake: (mistake: string) => void = () => {},
+  onConfigError: (error: string) => void = () => {},
   maxBytes = MAX_CONFIG_BYTES,
 ): unknown {
   const bytes = readConfiguredFile(path, maxBytes);
-  const report = (reason: string): void => onMistake(`${path} ${reason}`);
+  const report = (reason: string): void => onConfigError(`${path} ${reason}`);
   const hint = /\.(toml|json)$/i.test(path) ? '' : ' (the name of a TOML file must end in .toml)';
   return readOrThrow(
     () => (/\.toml$/i.test(path) ? readToml(bytes, report) : readJson(bytes, reportRepeats(report))),
@@ -71,7 +71,7 @@ export function readConfiguredText(path: string, maxBytes: number, demands?: Fil
 
 type Issue = z.core.$ZodIssue;
 
-/** One text for each mistake that a schema found, after the dotted key that has it. */
+/** One text for each configuration error that a schema found, after the dotted key that has it. */
 function describeIssues(issues: readonly Issue[], parent: readonly PropertyKey[] = []): string[] {
   return issues.flatMap((issue) => {
     const path = [...parent, ...issue.path];

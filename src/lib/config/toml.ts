@@ -7,15 +7,15 @@ const MAX_DEPTH = 128;
 const MAX_DOTS = 100_000;
 
 /**
- * @param onMistake is told of bytes that are not UTF-8 in comments, where they change no setting
+ * @param onConfigError is told of bytes that are not UTF-8 in comments, where they change no setting
  * @throws FormatError with line, column and reason
  */
-export function readToml(bytes: Uint8Array, onMistake: (reason: string) => void): unknown {
+export function readToml(bytes: Uint8Array, onConfigError: (reason: string) => void): unknown {
   const text = tryRead(() => decodeText(bytes));
   if (typeof text === 'string') return parseToml(text);
   const lossy = tryRead(() => parseToml(new TextDecoder().decode(bytes)));
   if (lossy instanceof FormatError || JSON.stringify(lossy).includes('\ufffd')) throw text;
-  onMistake(text.message);
+  onConfigError(text.message);
   return lossy;
 }
 

@@ -1,6 +1,6 @@
 import { z } from 'zod';
 
-/** Schema of a key of the existing services without meaning here; accepted so that their files load unchanged. */
+/** Schema of a key of upstream's services without meaning here; accepted so that their files load unchanged. */
 export const ignored = z.unknown().optional();
 
 /** Schema of a switch that must stay off, because this release cannot honour it. */

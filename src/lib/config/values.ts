@@ -18,7 +18,9 @@ export function textValue<T>(read: (text: string) => T): z.ZodType<T, string> {
 export const pathValue = textValue(readPath);
 export const pathOrBlank = textValue((text) => (text === '' ? '' : readPath(text)));
 
-/** Where a TCP listener binds. `kmsMistakes` judges the name, since the resolver knows more forms than are meant. */
+/**
+ * Where a TCP listener binds. `kmsConfigErrors` judges the name, since the resolver knows more forms than are meant.
+ */
 export const listenHost = z
   .string()
   .min(1)

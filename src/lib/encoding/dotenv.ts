@@ -36,7 +36,7 @@ export function dotenvEntries(input: Uint8Array | string): DotenvEntry[] {
     const line = restOfLine(at);
     if (BLANK_OR_COMMENT.test(line)) continue;
     const [head = '', name, blanks = ''] = ASSIGNMENT.exec(line) ?? [];
-    if (name === undefined) throw invalid(at, mistakeIn(line, entries.at(-1)));
+    if (name === undefined) throw invalid(at, problemIn(line, entries.at(-1)));
     at += head.length;
     const quote = text.charAt(at);
     if (/[\u2018-\u201f]/.test(quote)) throw invalid(at, 'typographic quotes; use " or \'');
@@ -61,7 +61,7 @@ export function dotenvEntries(input: Uint8Array | string): DotenvEntry[] {
 }
 
 /** Says what kind of line it is without quoting it: it may be the second line of a secret. */
-function mistakeIn(line: string, before: DotenvEntry | undefined): string {
+function problemIn(line: string, before: DotenvEntry | undefined): string {
   const start = line
     .trimStart()
     .replace(/^export\s+/, '')

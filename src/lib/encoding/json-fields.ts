@@ -14,26 +14,27 @@ export class JsonFields {
   readonly #object: Readonly<Record<string, unknown>>;
   /** The document's name, or the object that contains this one. */
   readonly #parent: string | JsonFields;
-  readonly #place: string;
+  readonly #path: string;
   readonly #error: JsonErrorMaker;
 
   /**
-   * @param parent the document's name, or the object that has this one at `place`, e.g. `levels[2]`
+   * @param parent the document's name, or the object that has this one at `path`, e.g. `levels[2]`
    * @throws the error of `error` unless `value` is a JSON object
    */
-  constructor(value: unknown, parent: string | JsonFields, error: JsonErrorMaker, place = '') {
+  constructor(value: unknown, parent: string | JsonFields, error: JsonErrorMaker, path = '') {
     if (!isJsonObject(value))
       throw typeof parent === 'string'
         ? error(`${parent}: not a JSON object`)
-        : parent.refusal(place, 'is not an object');
+        : parent.refusal(path, 'is not an object');
     this.#object = value;
     this.#parent = parent;
-    this.#place = place;
+    this.#path = path;
     this.#error = error;
   }
 
   /**
-   * Reads the text of a JSON object. Not for texts with secrets: the cause of an error quotes the text around a mistake.
+   * Reads the text of a JSON object. Not for texts with secrets: the cause of an error quotes the text around a syntax
+   * error.
    * @param name of the document, for errors
    * @param maxLength in characters; null when the caller has limited it
    * @throws the error of `error` for any other text
@@ -149,10 +150,10 @@ export class JsonFields {
 
   /** Error for a field that breaks a rule other than its type. */
   refusal(key: string, detail: string): Error {
-    const place = this.#place === '' ? key : `${this.#place}.${key}`;
+    const path = this.#path === '' ? key : `${this.#path}.${key}`;
     return typeof this.#parent === 'string'
-      ? this.#error(`${this.#parent}: ${place} ${detail}`)
-      : this.#parent.refusal(place, detail);
+      ? this.#error(`${this.#parent}: ${path} ${detail}`)
+      : this.#parent.refusal(path, detail);
   }
 
   #array(key: string, max: number, presence: 'required' | 'optional'): readonly unknown[] {

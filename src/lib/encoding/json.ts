@@ -88,8 +88,8 @@ export function readJson(
 }
 
 /** For `readJson`: refuses a key with two values, and only reports one that is repeated with the same value. */
-export function reportRepeats(onMistake: (reason: string) => void): (key: DuplicateKey) => void {
-  return (key) => (key.isSameValue ? onMistake(describeDuplicate(key)) : refuseDuplicate(key));
+export function reportRepeats(onProblem: (reason: string) => void): (key: DuplicateKey) => void {
+  return (key) => (key.isSameValue ? onProblem(describeDuplicate(key)) : refuseDuplicate(key));
 }
 
 /** The text of a member, whatever its white space, escapes and order of keys. */

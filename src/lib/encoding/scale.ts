@@ -2,8 +2,8 @@ import { DstackError } from '../errors/base.js';
 import { utf8 } from './utf8.js';
 
 /**
- * The bytes are not valid SCALE or exceed this decoder's limits. The texts of the common mistakes, and of `field`, are
- * those that existing servers send.
+ * The bytes are not valid SCALE or exceed this decoder's limits. The texts of the common errors, and of `field`, are
+ * those that upstream's servers send.
  */
 export class ScaleError extends DstackError<'SCALE_MALFORMED'> {
   constructor(message: string, options?: { readonly cause?: unknown }) {

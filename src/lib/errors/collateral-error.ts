@@ -1,9 +1,9 @@
 import { DstackError } from './base.js';
 
 export type CollateralCode =
-  /** No service delivered it: no connection, no answer in time, or a refusal. */
+  /** No service delivered it: no connection, no response in time, or a refusal. */
   | 'COLLATERAL_UNAVAILABLE'
-  /** The answer is not collateral: too long or unreadable. */
+  /** The response is not collateral: too long or unreadable. */
   | 'COLLATERAL_ANSWER_INVALID'
   /** It is readable but not valid: forged, expired, or for another platform. The cause says which. */
   | 'COLLATERAL_REJECTED';

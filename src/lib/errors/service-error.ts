@@ -1,6 +1,6 @@
 import { DstackError } from './base.js';
 
-/** The codes a caller can see on the wire, whichever door it came through (spec/api.md section 2.1). */
+/** The codes a caller can see on the wire, whichever protocol it came through (spec/api.md section 2.1). */
 export type ServiceCode =
   | 'UNAUTHORIZED'
   | 'MEASUREMENT_NOT_FOUND'

@@ -22,9 +22,9 @@ export function certificateId({ certificate, issuer }: StatusQuestion): Uint8Arr
   );
 }
 
-/** The question as OCSPRequest, DER. Without a nonce, so that the answer serves until it expires. */
-export function ocspRequest(question: StatusQuestion): Uint8Array {
-  return sequence(sequence(sequence(sequence(certificateId(question)))));
+/** The OCSPRequest, DER. Without a nonce, so that the response serves until it expires. */
+export function ocspRequest(request: StatusQuestion): Uint8Array {
+  return sequence(sequence(sequence(sequence(certificateId(request)))));
 }
 
 function sha384(bytes: Uint8Array): Uint8Array {

@@ -19,27 +19,27 @@ import { pathConstraintsOf } from './path-constraints.js';
 import { verifySignature } from './signature.js';
 import { assertWithin, type TimeWindow } from './time-window.js';
 
-/** Longest answer; real ones have about 1 KiB. */
+/** Longest response; real ones have about 1 KiB. */
 export const MAX_OCSP_LENGTH = 16 * 1024;
 
 /** Seconds that the clock of the service may be ahead of ours. */
 const MAX_AHEAD = 300;
-/** Seconds for which an answer without `nextUpdate` is used. */
+/** Seconds for which a response without `nextUpdate` is used. */
 const DEFAULT_LIFETIME = 3600;
 /** CRLReason certificateHold. */
 const ON_HOLD = 6;
 
-/** What an answer says about its certificate. */
+/** What a response says about its certificate. */
 export interface CertificateStatus {
   /** `on-hold` is revoked, but perhaps not for ever (RFC 5280 section 5.3.1). */
   readonly state: 'good' | 'on-hold' | 'revoked' | 'unknown';
   /** Unix seconds. */
   readonly issuedAt: number;
-  /** Times during which the answer and its signer are valid. */
+  /** Times during which the response and its signer are valid. */
   readonly windows: readonly TimeWindow[];
 }
 
-/** A decoded answer, nothing about it verified. */
+/** A decoded response, nothing about it verified. */
 export interface OcspAnswer {
   /** What is signed. */
   readonly data: Uint8Array;
@@ -52,16 +52,16 @@ export interface OcspAnswer {
 }
 
 /**
- * Verifies an answer of an OCSP service about one certificate (RFC 6960): it is about that certificate, in force, and
+ * Verifies a response of an OCSP service about one certificate (RFC 6960): it is about that certificate, in force, and
  * signed by its issuer or by somebody whom the issuer appointed.
  * @param now unix seconds
  * @throws VerificationError of the OCSP codes, and those of `verifyPath` for the signer's certificate
  */
-export function verifyCertificateStatus(answer: Uint8Array, question: StatusQuestion, now: number): CertificateStatus {
-  const parsed = parseOcspAnswer(answer);
-  if (!equalBytes(parsed.certificateId, certificateId(question)))
+export function verifyCertificateStatus(response: Uint8Array, request: StatusQuestion, now: number): CertificateStatus {
+  const parsed = parseOcspAnswer(response);
+  if (!equalBytes(parsed.certificateId, certificateId(request)))
     throw new VerificationError('OCSP_NOT_FOR_CERTIFICATE', 'the OCSP answer is about another certificate');
-  const windows = [...checkSigner(parsed, question.issuer, now), parsed.window];
+  const windows = [...checkSigner(parsed, request.issuer, now), parsed.window];
   assertWithin(parsed.window, now);
   return { state: stateOf(parsed.status), issuedAt: parsed.window.from, windows };
 }
@@ -134,11 +134,11 @@ function basicResponse(response: DerNode): OcspAnswer {
   };
 }
 
-/** ResponseData: version [0] (if not 1), responder, time, answers, extensions [1] (if any). */
+/** ResponseData: version [0] (if not 1), responder, time, responses, extensions [1] (if any). */
 function singleResponse(data: DerNode): Pick<OcspAnswer, 'certificateId' | 'status' | 'window'> {
-  const answers = children(data, 5).find(({ tag }) => tag === TAG.sequence);
-  const [answer] = exactly(expectTag(answers, TAG.sequence), 1);
-  const [id, status, thisUpdate, nextUpdate] = children(expectTag(answer, TAG.sequence), 5);
+  const responses = children(data, 5).find(({ tag }) => tag === TAG.sequence);
+  const [response] = exactly(expectTag(responses, TAG.sequence), 1);
+  const [id, status, thisUpdate, nextUpdate] = children(expectTag(response, TAG.sequence), 5);
   const from = unixTime(expectTag(thisUpdate, TAG.generalizedTime));
   return {
     certificateId: expectTag(id, TAG.sequence).raw,

@@ -25,7 +25,10 @@ export const EXTENSION_OID = {
   authorityInfoAccess: '1.3.6.1.5.5.7.1.1',
 } as const;
 
-/** Key purposes of RFC 5280 section 4.2.1.12, the access method of section 4.2.2.1, and the answer of RFC 6960 section 4.2.1. */
+/**
+ * Key purposes of RFC 5280 section 4.2.1.12, the access method of section 4.2.2.1, and the response of
+ * RFC 6960 section 4.2.1.
+ */
 export const PKIX_OID = {
   serverAuth: '1.3.6.1.5.5.7.3.1',
   clientAuth: '1.3.6.1.5.5.7.3.2',

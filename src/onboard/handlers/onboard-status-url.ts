@@ -5,7 +5,7 @@ import { caFingerprint } from '../../kms/bootstrap-info.js';
 import type { AttestationInfo } from '../attestation-info.js';
 import type { MadeKeys, Onboarding } from '../onboarding.js';
 import type { Progress } from '../progress.js';
-import { jsonAnswer } from '../../http/rest/json-response.js';
+import { jsonResponse } from '../../http/rest/json-response.js';
 
 export interface OnboardStatusOptions {
   readonly onboarding: Pick<Onboarding, 'made' | 'noNewRoot'>;
@@ -23,7 +23,7 @@ export function onboardStatusUrl({ onboarding, getProgress, siteName, kmsPort }:
     path: '/status.json',
     async handle() {
       const { machine, registration } = await getProgress();
-      return jsonAnswer({
+      return jsonResponse({
         site_name: siteName,
         machine: machine === null ? null : machineJson(machine),
         registration,

@@ -14,7 +14,7 @@ import { explainJoin, explainStore } from '../../kms/handlers/onboard-errors.js'
 import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
 import type { PrpcMount } from '../../http/handler-options.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { PlainAnswer, PlainRoute } from '../../http/rest/plain-route.js';
+import type { PlainResponse, PlainRoute } from '../../http/rest/plain-route.js';
 
 export const ONBOARD_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Onboard.', service: Onboard }];
 
@@ -22,7 +22,7 @@ export interface OnboardDependencies {
   readonly onboarding: Onboarding;
   readonly restore: Restore;
   readonly info: AttestationInfoDependencies;
-  /** Ends onboarding once all answers in progress, the one to Finish included, have been delivered. */
+  /** Ends onboarding once all responses in progress, the one to Finish included, have been delivered. */
   readonly requestSwitch: () => void;
   readonly readiness: () => Promise<ReadinessReport>;
 }
@@ -131,7 +131,7 @@ function bytes(hex: string): Uint8Array {
   return Uint8Array.from(Buffer.from(hex, 'hex'));
 }
 
-/** `GET /finish` (spec/api.md section 3.2): 200 and the switch once the answer is out, or 409 and nothing. */
+/** `GET /finish` (spec/api.md section 3.2): 200 and the switch once the response is out, or 409 and nothing. */
 function finishUrl(onboarding: Onboarding, requestSwitch: () => void): PlainRoute {
   return {
     procedure: 'plain/finish',
@@ -143,14 +143,14 @@ function finishUrl(onboarding: Onboarding, requestSwitch: () => void): PlainRout
       } catch (error) {
         return conflict(error);
       }
-      const ok: PlainAnswer = { status: 200, contentType: 'text/plain; charset=utf-8', body: 'OK' };
+      const ok: PlainResponse = { status: 200, contentType: 'text/plain; charset=utf-8', body: 'OK' };
       // HEAD only looks.
       return method === 'GET' ? { ...ok, afterSent: requestSwitch } : ok;
     },
   };
 }
 
-function conflict(error: unknown): PlainAnswer {
+function conflict(error: unknown): PlainResponse {
   if (!(error instanceof ServiceError)) throw error;
   return {
     status: 409,

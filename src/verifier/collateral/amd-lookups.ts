@@ -16,10 +16,10 @@ export async function fromAnyKeyService<T>(
   services: readonly string[],
   get: (url: string) => Promise<T>,
 ): Promise<T> {
-  const [, vlek, question = ''] = /(\/vlek\/v1)?(\/[^/]+\/[^/]+)$/.exec(url) ?? [];
+  const [, vlek, path = ''] = /(\/vlek\/v1)?(\/[^/]+\/[^/]+)$/.exec(url) ?? [];
   const others = services
     .slice(1)
-    .map((base) => base.replace(/\/+$/, '').replace(/\/vcek\/v1$/, (vcek) => vlek ?? vcek) + question);
+    .map((base) => base.replace(/\/+$/, '').replace(/\/vcek\/v1$/, (vcek) => vlek ?? vcek) + path);
   let failure: CollateralError | undefined;
   for (const candidate of [url, ...others]) {
     try {
@@ -35,7 +35,7 @@ export async function fromAnyKeyService<T>(
 /** Keeps a missing revocation list from slowing every verification at a site that cannot reach AMD. */
 export class OptionalLookups {
   readonly #clock: () => number;
-  /** By question: at most two for each product line. */
+  /** By path: at most two for each product line. */
   readonly #failedAt = new Map<string, number>();
 
   /** @param clock unix seconds */
@@ -44,14 +44,14 @@ export class OptionalLookups {
   }
 
   /** A lookup that takes too long goes on, for the next caller. @throws CollateralError */
-  async attempt<T>(question: string, lookUp: () => Promise<T>): Promise<T> {
-    if (Math.abs(this.#clock() - (this.#failedAt.get(question) ?? -Infinity)) < REST_SECONDS) throw unavailable();
+  async attempt<T>(path: string, lookUp: () => Promise<T>): Promise<T> {
+    if (Math.abs(this.#clock() - (this.#failedAt.get(path) ?? -Infinity)) < REST_SECONDS) throw unavailable();
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise<never>((_, reject) => void (timer = setTimeout(() => reject(unavailable()), PATIENCE_MS)));
     try {
       return await Promise.race([lookUp(), late]);
     } catch (error) {
-      this.#failedAt.set(question, this.#clock());
+      this.#failedAt.set(path, this.#clock());
       throw error;
     } finally {
       clearTimeout(timer);

@@ -8,24 +8,25 @@ import { isListed } from '../../attestation/host-list.js';
 import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { HttpClient } from '../../http/client/client.js';
-import { placeOf } from '../../http/client/failures.js';
+import { addressOf } from '../../http/client/failures.js';
 import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
 import { fromAnyKeyService, OptionalLookups } from './amd-lookups.js';
 import { CertificateClient } from './certificate-client.js';
 import { CertificateMetrics } from './certificate-metrics.js';
-import { type CertificateStore, questionOf } from './certificate-store.js';
+import { type CertificateStore, cacheKeyOf } from './certificate-store.js';
 import { validityOf } from './certificate-validity.js';
-import { type Answer, StoredAnswers } from './stored-responses.js';
+import { type CachedResponse, StoredResponses } from './stored-responses.js';
 
-/** Answers kept. The machines of one site need a handful, and one more for each AMD chip. */
+/** Responses kept. The machines of one site need a handful, and one more for each AMD chip. */
 const KEPT = { capacity: 256, maxKeyLength: 2_200 };
-/** Bytes of answers not yet verified: anybody can cause more of them. */
+/** Bytes of responses not yet verified: anybody can cause more of them. */
 const MAX_UNVERIFIED_BYTES = 32 * 1024 * 1024;
 /**
- * Seconds for which an unverified answer is reused, and between attempts to renew one while its host does not deliver.
+ * Seconds for which an unverified response is reused, and between attempts to renew one while its host does not
+ * deliver.
  */
 const SHORT_SECONDS = 60;
-/** Seconds after which a verified answer is fetched again. Revocations should arrive within the hour. */
+/** Seconds after which a verified response is fetched again. Revocations should arrive within the hour. */
 const RENEW_SECONDS: Readonly<Record<CertificateSourceKind, number>> = {
   certificate: 86_400,
   crl: 3_600,
@@ -36,7 +37,7 @@ const RENEW_SECONDS: Readonly<Record<CertificateSourceKind, number>> = {
 const DEFAULT_REQUEST_MS = 10_000;
 /** Less than the minute after which a verification and its client give up. */
 const DEFAULT_WAIT_MS = 45_000;
-/** Seconds that a lookup may go on without a caller, and for which its answer is then kept. */
+/** Seconds that a lookup may go on without a caller, and for which its response is then kept. */
 const UNATTENDED_SECONDS = 360;
 
 export interface CertificateCacheOptions {
@@ -56,27 +57,27 @@ export interface CertificateCacheOptions {
   readonly timing?: Timing;
   /** Aborts requests in flight. */
   readonly signal?: AbortSignal;
-  /** Keeps verified answers for the next start; null for memory only. */
+  /** Keeps verified responses for the next start; null for memory only. */
   readonly store?: CertificateStore | null;
-  /** Answers that an operator imported. Read again, if changed, whenever a host does not deliver. */
+  /** Responses that an operator imported. Read again, if changed, whenever a host does not deliver. */
   readonly imports?: CertificateStore | null;
   /** Called with the errors of either store. */
   readonly warn?: (error: unknown) => void;
-  /** Counts requests and answers. */
+  /** Counts requests and responses. */
   readonly metrics?: CertificateMetrics;
-  /** Part of the lookups that one stranger may use (default a quarter). */
+  /** Part of the lookups that one unauthenticated client may use (default a quarter). */
   readonly peerShare?: number;
 }
 
 /**
  * Fetches certificates and revocation lists over HTTP, from configured hosts only and without redirects. Verified
- * answers are kept, and renewed after some time. The old answer serves as long as it is valid: until the new one is
+ * responses are kept, and renewed after some time. The old response serves as long as it is valid: until the new one is
  * verified, and while the host does not deliver. Calls for the same URL share one request.
  */
 export class CertificateCache implements CertificateFetcher {
   readonly #hosts: readonly string[];
   readonly #amdKdsUrls: readonly string[];
-  /** null in commands, which wait for AMD's revocation list as for any answer. */
+  /** null in commands, which wait for AMD's revocation list as for any response. */
   readonly #optional: OptionalLookups | null;
   readonly #clock: () => number;
   readonly #timing: Timing;
@@ -84,9 +85,9 @@ export class CertificateCache implements CertificateFetcher {
   readonly #lookupMs: number;
   readonly #metrics: CertificateMetrics;
   readonly #client: CertificateClient;
-  readonly #stored: StoredAnswers;
-  readonly #verified: RenewingCache<Answer>;
-  readonly #unverified: RenewingCache<Answer>;
+  readonly #stored: StoredResponses;
+  readonly #verified: RenewingCache<CachedResponse>;
+  readonly #unverified: RenewingCache<CachedResponse>;
 
   constructor({
     hosts,
@@ -113,18 +114,18 @@ export class CertificateCache implements CertificateFetcher {
     this.#lookupMs = finishLookups ? UNATTENDED_SECONDS * 1000 : waitMs;
     this.#metrics = metrics;
     this.#client = new CertificateClient({ clock, timing, requestMs, signal, peerShare, metrics, http });
-    this.#stored = new StoredAnswers({ store, imports, warn });
-    const endsAt = ({ validity }: Answer): number => validity.endsAt;
+    this.#stored = new StoredResponses({ store, imports, warn });
+    const endsAt = ({ validity }: CachedResponse): number => validity.endsAt;
     this.#verified = new RenewingCache({ ...KEPT, clock, endsAt });
     this.#unverified = new RenewingCache({ ...KEPT, clock, endsAt });
   }
 
-  /** Loads the stored answers. They serve while a host does not deliver, as long as they are valid. Never rejects. */
+  /** Loads the stored responses. They serve while a host does not deliver, as long as they are valid. Never rejects. */
   start(): Promise<void> {
     return this.#stored.load();
   }
 
-  /** Resolves when all verified answers are on disk. */
+  /** Resolves when all verified responses are on disk. */
   close(): Promise<void> {
     return this.#stored.written;
   }
@@ -138,7 +139,7 @@ export class CertificateCache implements CertificateFetcher {
   async fetch(url: string, kind: CertificateSourceKind, sender: string | null = null): Promise<Uint8Array> {
     if (!isOfKeyService(kind) && !this.allows(url))
       throw new CollateralError('COLLATERAL_UNAVAILABLE', 'a certificate names a host that is not configured');
-    const key = questionOf({ url, kind });
+    const key = cacheKeyOf({ url, kind });
     const verified = this.#verified.get(key);
     const usable = verified?.isValid === true ? verified : null;
     const fresh = [this.#unverified.get(key), usable].find((entry) => entry?.isValid === true && !entry.isDue);
@@ -147,16 +148,16 @@ export class CertificateCache implements CertificateFetcher {
       return fresh.value.body;
     }
     try {
-      // A renewal is not charged to the sender: other callers may depend on the answer.
+      // A renewal is not charged to the sender: other callers may depend on the response.
       // Nor is AMD's list, or a sender could avoid it by using up its share.
       const payer = usable === null && kind !== 'amd-crl' ? sender : null;
-      const read = (body: Uint8Array): Answer => this.#accept(key, { url, kind, body });
-      const lookUp = (): Promise<Answer> =>
+      const read = (body: Uint8Array): CachedResponse => this.#accept(key, { url, kind, body });
+      const lookUp = (): Promise<CachedResponse> =>
         this.#unverified.lookUp(key, async () => {
-          // Nobody waits out a rate limit while an earlier answer is still valid.
+          // Nobody waits out a rate limit while an earlier response is still valid.
           const earlier = usable?.value ?? (await this.#stored.find(key));
           const canFallBack = earlier !== null && this.#clock() <= earlier.validity.endsAt;
-          const get = (from: string): Promise<Answer> =>
+          const get = (from: string): Promise<CachedResponse> =>
             this.#client.get(from, kind, payer, canFallBack ? 0 : this.#lookupMs, read);
           return isOfKeyService(kind) ? fromAnyKeyService(url, this.#amdKdsUrls, get) : get(url);
         });
@@ -172,18 +173,18 @@ export class CertificateCache implements CertificateFetcher {
   }
 
   judge(url: string, kind: CertificateSourceKind, verified: boolean): void {
-    const key = questionOf({ url, kind });
-    const answer = this.#unverified.get(key)?.value;
-    if (answer === undefined) return;
+    const key = cacheKeyOf({ url, kind });
+    const response = this.#unverified.get(key)?.value;
+    if (response === undefined) return;
     this.#unverified.delete(key);
-    const isFromDisk = this.#stored.holds(key, answer);
+    const isFromDisk = this.#stored.holds(key, response);
     if (!verified) {
       if (!isFromDisk) this.#metrics.failures.add({ kind, code: 'COLLATERAL_REJECTED' });
       this.#verified.get(key)?.renewIn(SHORT_SECONDS);
     } else if (isFromDisk) {
-      this.#verified.set(key, answer, SHORT_SECONDS);
+      this.#verified.set(key, response, SHORT_SECONDS);
     } else {
-      this.#verified.set(key, answer, RENEW_SECONDS[kind] * (0.8 + 0.2 * this.#timing.random()));
+      this.#verified.set(key, response, RENEW_SECONDS[kind] * (0.8 + 0.2 * this.#timing.random()));
       const newestFirst = this.#verified.entries().toReversed();
       this.#stored.save(
         newestFirst.map(([, { value }]) => value),
@@ -192,12 +193,14 @@ export class CertificateCache implements CertificateFetcher {
     }
   }
 
-  /** Fails after the caller's time. The lookup goes on, and its answer is kept until the caller can be expected back. */
-  #inTime(lookup: Promise<Answer>, key: string, url: string): Promise<Answer> {
+  /**
+   * Fails after the caller's time. The lookup goes on, and its response is kept until the caller can be expected back.
+   */
+  #inTime(lookup: Promise<CachedResponse>, key: string, url: string): Promise<CachedResponse> {
     return new Promise((resolve, reject) => {
       const timer = setTimeout(() => {
         reject(
-          new CollateralError('COLLATERAL_UNAVAILABLE', `${placeOf(url)} limits the request rate; try again later`),
+          new CollateralError('COLLATERAL_UNAVAILABLE', `${addressOf(url)} limits the request rate; try again later`),
         );
         lookup.then(() => this.#unverified.get(key)?.renewIn(UNATTENDED_SECONDS)).catch(() => undefined);
       }, this.#waitMs);
@@ -205,8 +208,8 @@ export class CertificateCache implements CertificateFetcher {
     });
   }
 
-  /** The answer used when the host does not deliver: the verified one, or a newer one from disk. */
-  async #insteadOfHost(key: string, usable: Renewable<Answer> | null): Promise<Answer | null> {
+  /** The response used when the host does not deliver: the verified one, or a newer one from disk. */
+  async #insteadOfHost(key: string, usable: Renewable<CachedResponse> | null): Promise<CachedResponse | null> {
     const stored = await this.#stored.find(key);
     usable?.renewIn(SHORT_SECONDS);
     const known = usable?.value ?? null;
@@ -216,23 +219,23 @@ export class CertificateCache implements CertificateFetcher {
     return stored;
   }
 
-  /** Takes an answer of a host, which the caller has yet to verify. */
-  #accept(key: string, { url, kind, body }: Omit<Answer, 'validity'>): Answer {
+  /** Takes a response of a host, which the caller has yet to verify. */
+  #accept(key: string, { url, kind, body }: Omit<CachedResponse, 'validity'>): CachedResponse {
     const validity = validityOf(body, kind, url);
     const refused = (what: string): CollateralError =>
-      new CollateralError('COLLATERAL_REJECTED', `${placeOf(url)} answered with ${what}`);
+      new CollateralError('COLLATERAL_REJECTED', `${addressOf(url)} answered with ${what}`);
     if (isRevocationList(kind) && this.#clock() > validity.endsAt) throw refused('a revocation list that has expired');
     // An attacker on the network could otherwise undo a revocation.
     if (isRevocationList(kind) && validity.issuedAt < (this.#verified.get(key)?.value.validity.issuedAt ?? 0))
       throw refused('an older revocation list than before');
-    const answer = { url, kind, body, validity };
-    this.#keepUnverified(key, answer);
-    return answer;
+    const response = { url, kind, body, validity };
+    this.#keepUnverified(key, response);
+    return response;
   }
 
   /** Drops the oldest ones if there are too many bytes of them. */
-  #keepUnverified(key: string, answer: Answer): void {
-    this.#unverified.set(key, answer, SHORT_SECONDS);
+  #keepUnverified(key: string, response: CachedResponse): void {
+    this.#unverified.set(key, response, SHORT_SECONDS);
     let bytes = 0;
     for (const [other, { value }] of this.#unverified.entries().toReversed()) {
       bytes += value.body.length;

@@ -4,7 +4,7 @@ import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { BodyTooLarge } from '../../http/client/bounded-body.js';
 import { Circuit } from './circuit.js';
 import type { HttpClient } from '../../http/client/client.js';
-import { placeOf, UnwantedStatus } from '../../http/client/failures.js';
+import { addressOf, UnwantedStatus } from '../../http/client/failures.js';
 import type { Timing } from '../../lib/async/timing.js';
 import type { CertificateMetrics } from './certificate-metrics.js';
 import { LookupShares } from './lookup-shares.js';
@@ -20,7 +20,7 @@ export interface CertificateClientOptions {
   readonly requestMs: number;
   /** Aborts requests in flight. */
   readonly signal: AbortSignal;
-  /** Part of the lookups that one stranger may use. */
+  /** Part of the lookups that one unauthenticated client may use. */
   readonly peerShare: number;
   readonly metrics: CertificateMetrics;
 }
@@ -59,7 +59,7 @@ export class CertificateClient {
       if (!circuit.admits())
         throw new CollateralError(
           'COLLATERAL_UNAVAILABLE',
-          `${placeOf(url)} did not answer lately and is left alone for some seconds`,
+          `${addressOf(url)} did not answer lately and is left alone for some seconds`,
         );
       lookup.asks();
       metrics.fetches.add({ kind });
@@ -77,18 +77,18 @@ export class CertificateClient {
   async #request(url: string, kind: CertificateSourceKind, sender: string | null, waitMs: number): Promise<Uint8Array> {
     const { requestMs: timeoutMs, signal, http } = this.#options;
     try {
-      const answer = await http.request(url, {
+      const response = await http.request(url, {
         maxBytes: MAX_PUBLISHED_BYTES[kind],
         timeoutMs,
         signals: [signal],
         // Chains and revocation lists serve many machines, so they go ahead of the certificates of single chips.
         rateLimit: { waitMs, lane: kind === 'amd-vcek' ? (sender ?? '') : null },
       });
-      if (answer.status !== 200) throw new UnwantedStatus(answer.status);
-      return new Uint8Array(answer.body);
+      if (response.status !== 200) throw new UnwantedStatus(response.status);
+      return new Uint8Array(response.body);
     } catch (cause) {
       const code = cause instanceof BodyTooLarge ? 'COLLATERAL_ANSWER_INVALID' : 'COLLATERAL_UNAVAILABLE';
-      throw new CollateralError(code, placeOf(url), { cause });
+      throw new CollateralError(code, addressOf(url), { cause });
     }
   }
 }

@@ -11,14 +11,16 @@ export interface StoredAnswer {
   readonly body: Uint8Array;
 }
 
-/** Stores answers on disk that were verified once. Whoever reads them must verify them again. */
+/** Stores responses on disk that were verified once. Whoever reads them must verify them again. */
 export interface CertificateStore {
   /** Change token of the file; "" if there is none. */
   version(): Promise<string>;
   /** @throws CollateralError COLLATERAL_ANSWER_INVALID for a file that is no recording */
   load(): Promise<readonly StoredAnswer[]>;
-  /** Saves the answers, the most important first; those that do not fit are left out. Replaces the file atomically. */
-  save(answers: readonly StoredAnswer[]): Promise<void>;
+  /**
+   * Saves the responses, the most important first; those that do not fit are left out. Replaces the file atomically.
+   */
+  save(responses: readonly StoredAnswer[]): Promise<void>;
 }
 
 /**
@@ -39,15 +41,15 @@ const KINDS: ReadonlySet<string> = new Set<CertificateSourceKind>([
 ]);
 
 /**
- * Cache key, equal for answers to the same question. The host does not count for AMD's answers: only the service that
- * the operator configured is asked for them.
+ * Cache key, equal for responses to the same request. The host does not count for AMD's responses: only the service
+ * that the operator configured is asked for them.
  * @throws TypeError for one of AMD's kinds whose `url` is none of AMD's
  */
-export function questionOf({ url, kind }: Omit<StoredAnswer, 'body'>): string {
+export function cacheKeyOf({ url, kind }: Omit<StoredAnswer, 'body'>): string {
   return `${kind} ${isOfKeyService(kind) ? targetOf(url) : url}`;
 }
 
-/** Stores answers in `directory`, in a file of recorded HTTP answers. */
+/** Stores responses in `directory`, in a file of recorded HTTP responses. */
 export function createCertificateStore(
   directory: string,
   file: typeof PUBLISHED_FILE | typeof IMPORTED_FILE,
@@ -63,9 +65,9 @@ export function createCertificateStore(
             isKind(headers[KIND_HEADER]) ? [{ url, kind: headers[KIND_HEADER], body }] : [],
           );
     },
-    async save(answers) {
+    async save(responses) {
       let bytes = 0;
-      const fitting = answers.filter(({ body }) => (bytes += body.length) <= MAX_STORED_BYTES);
+      const fitting = responses.filter(({ body }) => (bytes += body.length) <= MAX_STORED_BYTES);
       await mkdir(directory, { recursive: true, mode: 0o700 });
       const recorded = fitting.map(({ url, kind, body }) => ({
         url,

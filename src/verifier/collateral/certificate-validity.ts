@@ -4,21 +4,21 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { parseCrl } from '../../lib/x509/crl.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
-import { placeOf } from '../../http/client/failures.js';
+import { addressOf } from '../../http/client/failures.js';
 
 const MAX_CHAIN = 8;
 
-/** How long an answer may be used. */
+/** How long a response may be used. */
 export interface Validity {
   /** When a revocation list was issued, or from when on a certificate is valid, unix seconds. */
   readonly issuedAt: number;
-  /** Last unix second at which the answer may be used: the end of its own validity. There is no maximum age. */
+  /** Last unix second at which the response may be used: the end of its own validity. There is no maximum age. */
   readonly endsAt: number;
 }
 
 /**
- * Reads the validity that an answer states. Verifies nothing.
- * @throws CollateralError COLLATERAL_ANSWER_INVALID for an answer that is not of its kind
+ * Reads the validity that a response states. Verifies nothing.
+ * @throws CollateralError COLLATERAL_ANSWER_INVALID for a response that is not of its kind
  */
 export function validityOf(body: Uint8Array, kind: CertificateSourceKind, url: string): Validity {
   try {
@@ -30,7 +30,7 @@ export function validityOf(body: Uint8Array, kind: CertificateSourceKind, url: s
     return { issuedAt: notBefore, endsAt: notAfter };
   } catch (cause) {
     if (cause instanceof VerificationError)
-      throw new CollateralError('COLLATERAL_ANSWER_INVALID', `${placeOf(url)} did not answer with a ${kind}`, {
+      throw new CollateralError('COLLATERAL_ANSWER_INVALID', `${addressOf(url)} did not answer with a ${kind}`, {
         cause,
       });
     throw cause;
@@ -38,7 +38,7 @@ export function validityOf(body: Uint8Array, kind: CertificateSourceKind, url: s
 }
 
 /**
- * The certificate in an answer: of a chain the first one. Those above it must be well-formed too.
+ * The certificate in a response: of a chain the first one. Those above it must be well-formed too.
  * @throws VerificationError
  */
 export function certificateIn(body: Uint8Array, kind: Exclude<CertificateSourceKind, 'crl' | 'amd-crl'>): Certificate {

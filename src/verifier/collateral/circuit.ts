@@ -1,15 +1,15 @@
-import { NoAnswer } from '../../http/client/failures.js';
+import { NoResponse } from '../../http/client/failures.js';
 import { backoff, type BackoffRange, type Timing } from '../../lib/async/timing.js';
 
-/** Consecutive calls without an answer after which an address is no longer called. */
+/** Consecutive calls without a response after which an address is no longer called. */
 const FAILURES = 2;
 /** Milliseconds until it is called again, longer after each failure. */
 const REST: BackoffRange = { first: 5_000, most: 60_000 };
 
 /**
  * Circuit breaker for one address. An address that did not answer lately would cost every caller its full deadline, so
- * it is not called for a while; then a single call tests it. Only missing answers open the circuit. Error responses do
- * not, since a caller could provoke them.
+ * it is not called for a while; then a single call tests it. Only missing responses open the circuit. Error responses
+ * do not, since a caller could provoke them.
  */
 export class Circuit {
   readonly #timing: Timing;
@@ -29,7 +29,7 @@ export class Circuit {
     return true;
   }
 
-  /** Makes a call that was admitted, and records whether an answer came: none did when it fails with `NoAnswer`. */
+  /** Makes a call that was admitted, and records whether a response came: none did when it fails with `NoResponse`. */
   async call<T>(request: () => Promise<T>): Promise<T> {
     try {
       const result = await request();
@@ -57,5 +57,5 @@ export class Circuit {
 
 /** The request may have wrapped the error in its own. */
 function isSilence(error: unknown): boolean {
-  return error instanceof NoAnswer || (error instanceof Error && error.cause instanceof NoAnswer);
+  return error instanceof NoResponse || (error instanceof Error && error.cause instanceof NoResponse);
 }

@@ -9,8 +9,8 @@ import { versionOf } from '../../lib/files/bounded-file.js';
 export const MAX_FILE_BYTES = 24 * 1024 * 1024;
 
 /**
- * `collateral_file`: read at start, so that mistakes show at once, and again on any lookup after the file has changed.
- * A new version that is unusable is ignored, with a warning.
+ * `collateral_file`: read at start, so that configuration errors show at once, and again on any lookup after the file
+ * has changed. A new version that is unusable is ignored, with a warning.
  */
 export class CollateralFile implements Sources {
   readonly #path: string;
@@ -67,7 +67,7 @@ export class CollateralFile implements Sources {
 }
 
 /**
- * Wraps the cache `kept`. When the file has changed, everything cached is fetched anew before the next answer.
+ * Wraps the cache `kept`. When the file has changed, everything cached is fetched anew before the next lookup returns.
  * @param refresh resolves when everything was fetched anew; never rejects
  */
 export function followingFile(

@@ -14,7 +14,7 @@ export class CollateralMetrics {
 
   /**
    * Counts one request to an address.
-   * @param endpoint its place in the configuration, from 0
+   * @param endpoint its position in the configuration, from 0
    */
   count(endpoint: number, error: CollateralError | null): void {
     this.#fetches.add();

@@ -9,17 +9,17 @@ import {
 import { readFileBounded } from '../../lib/files/bounded-file.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 
-/** Recording in a cache directory with NVIDIA's answers about GPUs. Whoever reads it must verify it. */
+/** Recording in a cache directory with NVIDIA's responses about GPUs. Whoever reads it must verify it. */
 export const GPUS_FILE = 'gpus.json';
 
 /** @throws CollateralError COLLATERAL_ANSWER_INVALID for a file that is no recording */
-export async function loadGpuAnswers(directory: string): Promise<readonly RecordedAnswer[]> {
+export async function loadGpuResponses(directory: string): Promise<readonly RecordedAnswer[]> {
   const file = await readFileBounded(join(directory, GPUS_FILE), MAX_RECORDING_LENGTH);
   return file === null ? [] : parseRecording(file.toString('utf8'));
 }
 
 /** Replaces the file atomically. */
-export async function saveGpuAnswers(directory: string, answers: readonly RecordedAnswer[]): Promise<void> {
+export async function saveGpuResponses(directory: string, responses: readonly RecordedAnswer[]): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
-  await new DurableFiles().replace(join(directory, GPUS_FILE), recordingJson(answers), 0o644);
+  await new DurableFiles().replace(join(directory, GPUS_FILE), recordingJson(responses), 0o644);
 }

@@ -27,12 +27,12 @@ export class LookupShares {
   readonly #shares: Shares;
   readonly #atOnce: number;
   readonly #secondsEach: number;
-  /** For each stranger the time at which its full burst is available again, unix seconds. */
+  /** For each unauthenticated client the time at which its full burst is available again, unix seconds. */
   readonly #restored = new BoundedMap<{ at: number }>(KNOWN);
 
   /**
    * @param clock unix seconds
-   * @param peerShare part of the lookups that one stranger may use, more than 0, at most 1
+   * @param peerShare part of the lookups that one unauthenticated client may use, more than 0, at most 1
    */
   constructor(clock: () => number, peerShare: number) {
     this.#clock = clock;
@@ -42,7 +42,7 @@ export class LookupShares {
   }
 
   /**
-   * @param sender identifies a stranger; null for lookups with a reserved part
+   * @param sender identifies an unauthenticated client; null for lookups with a reserved part
    * @throws CollateralError COLLATERAL_UNAVAILABLE when the limit is reached
    */
   begin(sender: string | null): Lookup {

@@ -4,9 +4,9 @@ import { isSuccess } from '../../attestation/dcap/pccs-answers.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { BodyTooLarge } from '../../http/client/bounded-body.js';
 import type { HttpClient, HttpRequest } from '../../http/client/client.js';
-import { NoAnswer, placeOf, UnwantedStatus } from '../../http/client/failures.js';
+import { NoResponse, addressOf, UnwantedStatus } from '../../http/client/failures.js';
 
-/** Bytes of one answer; the largest list of PCK certificates Intel ever revoked takes some hundred KiB. */
+/** Bytes of one response; the largest list of PCK certificates Intel ever revoked takes some hundred KiB. */
 const MAX_BODY_BYTES = 8 * 1024 * 1024;
 
 export interface EndpointOptions {
@@ -19,10 +19,10 @@ export interface EndpointOptions {
 }
 
 /**
- * The four answers of one PCCS or of Intel, put together (spec/attestation.md section 6.6). Nothing is verified. When
+ * The four responses of one PCCS or of Intel, put together (spec/attestation.md section 6.6). Nothing is verified. When
  * one request fails the others are given up.
  * @param url as configured, with or without the API's path
- * @throws CollateralError COLLATERAL_UNAVAILABLE, its cause NoAnswer or UnwantedStatus; COLLATERAL_ANSWER_INVALID
+ * @throws CollateralError COLLATERAL_UNAVAILABLE, its cause NoResponse or UnwantedStatus; COLLATERAL_ANSWER_INVALID
  */
 export async function askPccs(
   url: string,
@@ -45,15 +45,15 @@ export async function askPccs(
 function getter(http: HttpClient, options: HttpRequest): PccsGet {
   return async (url, { mayBeMissing }) => {
     try {
-      const answer = await http.request(url, { ...options, maxBytes: MAX_BODY_BYTES });
-      if (isSuccess(answer) || (mayBeMissing && answer.status !== 429))
-        return { ...answer, body: new Uint8Array(answer.body) };
-      throw new UnwantedStatus(answer.status);
+      const response = await http.request(url, { ...options, maxBytes: MAX_BODY_BYTES });
+      if (isSuccess(response) || (mayBeMissing && response.status !== 429))
+        return { ...response, body: new Uint8Array(response.body) };
+      throw new UnwantedStatus(response.status);
     } catch (cause) {
       if (cause instanceof BodyTooLarge)
-        throw new CollateralError('COLLATERAL_ANSWER_INVALID', `collateral service ${placeOf(url)}`, { cause });
-      if (cause instanceof NoAnswer || cause instanceof UnwantedStatus)
-        throw new CollateralError('COLLATERAL_UNAVAILABLE', `collateral service ${placeOf(url)}`, { cause });
+        throw new CollateralError('COLLATERAL_ANSWER_INVALID', `collateral service ${addressOf(url)}`, { cause });
+      if (cause instanceof NoResponse || cause instanceof UnwantedStatus)
+        throw new CollateralError('COLLATERAL_UNAVAILABLE', `collateral service ${addressOf(url)}`, { cause });
       throw cause;
     }
   };

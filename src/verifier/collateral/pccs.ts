@@ -4,7 +4,7 @@ import { type CollateralCode, CollateralError } from '../../lib/errors/collatera
 import { Circuit } from './circuit.js';
 import type { AcceptCollateral, CollateralSource } from './collateral-source.js';
 import { HttpClient } from '../../http/client/client.js';
-import { NoAnswer, UnwantedStatus } from '../../http/client/failures.js';
+import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
 import { askPccs } from './pccs-endpoint.js';
 import { backoff, type BackoffRange, SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
 
@@ -32,8 +32,8 @@ export interface PccsOptions {
 
 /**
  * Fetches collateral from a PCCS or from Intel, anew on each call (spec/attestation.md section 6.6). When `accept`
- * refuses an answer, the next address is asked. Addresses that do not answer are skipped for some seconds; when that is
- * all of them the call fails at once.
+ * refuses a response, the next address is asked. Addresses that do not answer are skipped for some seconds; when that
+ * is all of them the call fails at once.
  * @throws CollateralError from `fetch`: the gravest failure met
  */
 export function createPccs({
@@ -134,7 +134,7 @@ async function inOrder(
 /** True when the same request may soon succeed. */
 function mayPass({ cause }: CollateralError): boolean {
   return (
-    cause instanceof NoAnswer || (cause instanceof UnwantedStatus && (cause.status >= 500 || cause.status === 429))
+    cause instanceof NoResponse || (cause instanceof UnwantedStatus && (cause.status >= 500 || cause.status === 429))
   );
 }
 
@@ -146,7 +146,7 @@ const GRAVITY: Readonly<Record<CollateralCode, number>> = {
 
 /**
  * The failure operators should hear of first; of equally grave ones, the last. A revocation is the gravest, since no
- * answer of another service can undo it.
+ * response of another service can undo it.
  */
 function gravest(failures: readonly CollateralError[]): CollateralError | null {
   const gravity = ({ code, revokedBy }: CollateralError): number => GRAVITY[code] + (revokedBy === null ? 0 : 1);

@@ -1,31 +1,31 @@
-import { type CertificateStore, questionOf, type StoredAnswer } from './certificate-store.js';
+import { type CertificateStore, cacheKeyOf, type StoredAnswer } from './certificate-store.js';
 import { type Validity, validityOf } from './certificate-validity.js';
 
 /** A certificate or revocation list with the validity it states. */
-export interface Answer extends StoredAnswer {
+export interface CachedResponse extends StoredAnswer {
   readonly validity: Validity;
 }
 
-export interface StoredAnswersOptions {
-  /** Keeps verified answers for the next start; null for memory only. */
+export interface StoredResponsesOptions {
+  /** Keeps verified responses for the next start; null for memory only. */
   readonly store: CertificateStore | null;
-  /** Answers that an operator imported; null for none. */
+  /** Responses that an operator imported; null for none. */
   readonly imports: CertificateStore | null;
   /** Called with the errors of either store. */
   readonly warn: (error: unknown) => void;
 }
 
 /**
- * Answers from disk that have not been replaced since: those of earlier runs and those an operator imported, of two for
- * the same question the newer. Whoever uses them must verify them.
+ * Responses from disk that have not been replaced since: those of earlier runs and those an operator imported, of two
+ * for the same request the newer. Whoever uses them must verify them.
  */
-export class StoredAnswers {
-  readonly #options: StoredAnswersOptions;
-  readonly #answers = new Map<string, Answer>();
+export class StoredResponses {
+  readonly #options: StoredResponsesOptions;
+  readonly #responses = new Map<string, CachedResponse>();
   #importsVersion = '';
   #written: Promise<void> = Promise.resolve();
 
-  constructor(options: StoredAnswersOptions) {
+  constructor(options: StoredResponsesOptions) {
     this.#options = options;
   }
 
@@ -40,27 +40,27 @@ export class StoredAnswers {
     await this.#loadImports();
   }
 
-  /** Finds an answer, also one imported since the last call. Never rejects. */
-  async find(key: string): Promise<Answer | null> {
+  /** Finds a response, also one imported since the last call. Never rejects. */
+  async find(key: string): Promise<CachedResponse | null> {
     await this.#loadImports();
-    return this.#answers.get(key) ?? null;
+    return this.#responses.get(key) ?? null;
   }
 
-  /** True when `answer` is from here, and not from a host. */
-  holds(key: string, answer: Answer): boolean {
-    return this.#answers.get(key) === answer;
+  /** True when `response` is from here, and not from a host. */
+  holds(key: string, response: CachedResponse): boolean {
+    return this.#responses.get(key) === response;
   }
 
   /**
-   * Saves the verified answers, the most important first, and after them those from disk.
-   * @param replaced key of the answer that was fetched and verified just now
+   * Saves the verified responses, the most important first, and after them those from disk.
+   * @param replaced key of the response that was fetched and verified just now
    */
-  save(verified: readonly Answer[], replaced: string): void {
-    this.#answers.delete(replaced);
+  save(verified: readonly CachedResponse[], replaced: string): void {
+    this.#responses.delete(replaced);
     const { store, warn } = this.#options;
     if (store === null) return;
-    const answers = [...verified, ...this.#answers.values()];
-    this.#written = this.#written.then(() => store.save(answers)).catch(warn);
+    const responses = [...verified, ...this.#responses.values()];
+    this.#written = this.#written.then(() => store.save(responses)).catch(warn);
   }
 
   /** Resolves when everything is on disk. */
@@ -81,14 +81,14 @@ export class StoredAnswers {
     }
   }
 
-  /** An unreadable answer does not affect the others. */
-  #add(answers: readonly StoredAnswer[]): void {
-    for (const { url, kind, body } of answers) {
+  /** An unreadable response does not affect the others. */
+  #add(responses: readonly StoredAnswer[]): void {
+    for (const { url, kind, body } of responses) {
       try {
-        const key = questionOf({ url, kind });
+        const key = cacheKeyOf({ url, kind });
         const validity = validityOf(body, kind, url);
-        if ((this.#answers.get(key)?.validity.issuedAt ?? 0) <= validity.issuedAt)
-          this.#answers.set(key, { url, kind, body, validity });
+        if ((this.#responses.get(key)?.validity.issuedAt ?? 0) <= validity.issuedAt)
+          this.#responses.set(key, { url, kind, body, validity });
       } catch (error) {
         this.#options.warn(error);
       }

@@ -7,14 +7,14 @@ import {
   type QuoteCollateral,
 } from '../../attestation/collateral.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
-import type { Answer, FromThread, Question } from './messages.js';
+import type { FromThread, ThreadRequest, ThreadResponse } from './messages.js';
 import { unpackError } from './packed-error.js';
 
 /** Collateral a thread keeps, one entry per kind of platform; about 100 KiB each. */
 const HELD = { capacity: 32, maxKeyLength: 64 };
 
 /**
- * Milliseconds for which a thread uses its collateral without asking for a newer edition. The question waits for the
+ * Milliseconds for which a thread uses its collateral without asking for a newer edition. The request waits for the
  * main thread, longest when that has most to do. A changed `collateral_file` takes this long to apply.
  */
 const CURRENT_MS = 1_000;
@@ -27,7 +27,7 @@ interface Held {
 }
 
 interface Waiting {
-  readonly resolve: (answer: Answer) => void;
+  readonly resolve: (response: ThreadResponse) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -42,11 +42,11 @@ export class MainThread implements CollateralGetter, CertificateFetcher {
     this.#port = port;
   }
 
-  answered(question: number, answer: Answer): void {
-    const waiting = this.#waiting.get(question);
-    this.#waiting.delete(question);
-    if (answer.of === 'failure') waiting?.reject(unpackError(answer.error));
-    else waiting?.resolve(answer);
+  receive(id: number, response: ThreadResponse): void {
+    const waiting = this.#waiting.get(id);
+    this.#waiting.delete(id);
+    if (response.of === 'failure') waiting?.reject(unpackError(response.error));
+    else waiting?.resolve(response);
   }
 
   /**
@@ -57,15 +57,15 @@ export class MainThread implements CollateralGetter, CertificateFetcher {
     const held = this.#held.get(key);
     if (held !== undefined && performance.now() - held.confirmedAt < CURRENT_MS) return held.collateral;
     const wanted = { of: 'collateral', request, held: held?.edition ?? null } as const;
-    let answer = await this.#ask({ ...wanted, genuine: genuine === undefined });
-    if (answer.of === 'unfetched') {
+    let response = await this.#ask({ ...wanted, genuine: genuine === undefined });
+    if (response.of === 'unfetched') {
       genuine?.();
-      answer = await this.#ask({ ...wanted, genuine: true });
+      response = await this.#ask({ ...wanted, genuine: true });
     }
-    if (answer.of !== 'collateral') throw new TypeError('another answer than was asked for');
-    const collateral = answer.collateral ?? held?.collateral;
+    if (response.of !== 'collateral') throw new TypeError('another answer than was asked for');
+    const collateral = response.collateral ?? held?.collateral;
     if (collateral === undefined) throw new TypeError('collateral left out that is not held');
-    this.#held.set(key, { edition: answer.edition, collateral, confirmedAt: performance.now() });
+    this.#held.set(key, { edition: response.edition, collateral, confirmedAt: performance.now() });
     return collateral;
   }
 
@@ -75,9 +75,9 @@ export class MainThread implements CollateralGetter, CertificateFetcher {
   }
 
   async fetch(url: string, published: CertificateSourceKind, sender: string | null = null): Promise<Uint8Array> {
-    const answer = await this.#ask({ of: 'published', url, published, sender });
-    if (answer.of !== 'published') throw new TypeError('another answer than was asked for');
-    return answer.body;
+    const response = await this.#ask({ of: 'published', url, published, sender });
+    if (response.of !== 'published') throw new TypeError('another answer than was asked for');
+    return response.body;
   }
 
   /** The same for evidence of `sender`, whose quota pays for the requests. */
@@ -93,11 +93,11 @@ export class MainThread implements CollateralGetter, CertificateFetcher {
     this.#send({ kind: 'judge', url, published, verified });
   }
 
-  #ask(about: Question): Promise<Answer> {
-    const question = this.#next++;
+  #ask(about: ThreadRequest): Promise<ThreadResponse> {
+    const id = this.#next++;
     return new Promise((resolve, reject) => {
-      this.#waiting.set(question, { resolve, reject });
-      this.#send({ kind: 'question', question, about });
+      this.#waiting.set(id, { resolve, reject });
+      this.#send({ kind: 'question', question: id, about });
     });
   }
 

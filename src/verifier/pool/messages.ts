@@ -12,7 +12,7 @@ export interface ThreadData {
   readonly amdKdsUrl: string;
 }
 
-/** To a thread: evidence to verify as of `now` (unix seconds), and answers to its questions. */
+/** To a thread: evidence to verify as of `now` (unix seconds), and responses to its requests. */
 export type ToThread =
   | {
       readonly kind: 'verify';
@@ -20,7 +20,7 @@ export type ToThread =
       readonly evidence: Attestation | SentEvidence;
       readonly now: number;
     }
-  | { readonly kind: 'answer'; readonly question: number; readonly answer: Answer };
+  | { readonly kind: 'answer'; readonly question: number; readonly answer: ThreadResponse };
 
 /**
  * From a thread. `read` is the attestation in its certificate form if the thread decoded it, and null if the caller
@@ -34,7 +34,7 @@ export type FromThread =
       readonly read: Attestation | null;
     }
   | { readonly kind: 'refused'; readonly job: number; readonly error: PackedError }
-  | { readonly kind: 'question'; readonly question: number; readonly about: Question }
+  | { readonly kind: 'question'; readonly question: number; readonly about: ThreadRequest }
   | {
       readonly kind: 'judge';
       readonly url: string;
@@ -42,7 +42,7 @@ export type FromThread =
       readonly verified: boolean;
     };
 
-export type Question =
+export type ThreadRequest =
   /**
    * `held`: edition of the collateral the thread has for this request, or null. `genuine`: the quote passed all checks
    * that need no collateral.
@@ -60,7 +60,7 @@ export type Question =
       readonly sender: string | null;
     };
 
-export type Answer =
+export type ThreadResponse =
   /** `collateral` is null when the thread holds that edition. */
   | { readonly of: 'collateral'; readonly edition: number; readonly collateral: QuoteCollateral | null }
   /** The collateral must be fetched. The thread first checks the quote's signatures, then asks again. */

@@ -16,7 +16,7 @@ export function serve(port: MessagePort, { roots, amdKdsUrl }: ThreadData): void
   const send = (message: FromThread): void => port.postMessage(message);
   port.on('message', (message: ToThread) => {
     if (message.kind === 'answer') {
-      main.answered(message.question, message.answer);
+      main.receive(message.question, message.answer);
       return;
     }
     const { job, evidence, now } = message;

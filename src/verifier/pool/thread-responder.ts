@@ -2,7 +2,7 @@ import { collateralKey, type QuoteCollateral, sameCollateral } from '../../attes
 import type { Sources } from '../../attestation/sources.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import type { Answer, Question } from './messages.js';
+import type { ThreadRequest, ThreadResponse } from './messages.js';
 import { packError } from './packed-error.js';
 import { TickQueue } from '../../lib/async/tick-queue.js';
 
@@ -12,8 +12,8 @@ const UNFETCHED = new Error('the quote was not looked at');
 /** Collateral editions to remember, one per kind of platform. */
 const EDITIONS = { capacity: 32, maxKeyLength: 64 };
 
-/** Answers the questions of verification threads, one per event-loop tick. Never rejects. */
-export class Answers {
+/** Answers the requests of verification threads, one per event-loop tick. Never rejects. */
+export class ThreadResponder {
   readonly #sources: Sources;
   readonly #editions = new BoundedMap<{ readonly number: number; readonly collateral: QuoteCollateral }>(EDITIONS);
   readonly #turns = new TickQueue();
@@ -23,22 +23,22 @@ export class Answers {
     this.#sources = sources;
   }
 
-  to(question: Question): Promise<Answer> {
+  respondTo(request: ThreadRequest): Promise<ThreadResponse> {
     return new Promise((resolve) => {
-      this.#turns.add(() => resolve(this.#answer(question)));
+      this.#turns.add(() => resolve(this.#respond(request)));
     });
   }
 
-  async #answer(question: Question): Promise<Answer> {
+  async #respond(request: ThreadRequest): Promise<ThreadResponse> {
     try {
-      return question.of === 'collateral' ? await this.#collateral(question) : await this.#published(question);
+      return request.of === 'collateral' ? await this.#collateral(request) : await this.#published(request);
     } catch (error) {
       if (error === UNFETCHED) return { of: 'unfetched' };
       return { of: 'failure', error: packError(error) };
     }
   }
 
-  async #collateral({ request, held, genuine }: Extract<Question, { of: 'collateral' }>): Promise<Answer> {
+  async #collateral({ request, held, genuine }: Extract<ThreadRequest, { of: 'collateral' }>): Promise<ThreadResponse> {
     const vouch = (): void => {
       if (!genuine) throw UNFETCHED;
     };
@@ -54,7 +54,7 @@ export class Answers {
     return this.#lastEdition;
   }
 
-  async #published({ url, published, sender }: Extract<Question, { of: 'published' }>): Promise<Answer> {
+  async #published({ url, published, sender }: Extract<ThreadRequest, { of: 'published' }>): Promise<ThreadResponse> {
     const isNamedByOthers = published === 'certificate' || published === 'crl';
     if (isNamedByOthers && !this.#sources.certificates.allows(url)) {
       throw new VerificationError(

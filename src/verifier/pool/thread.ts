@@ -7,8 +7,8 @@ import type { VerifiedAttestation } from '../../attestation/evidence/verified.js
 import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
 import type { Sources } from '../../attestation/sources.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import type { Answers } from './thread-responder.js';
-import type { Answer, FromThread, ThreadData, ToThread } from './messages.js';
+import type { ThreadResponder } from './thread-responder.js';
+import type { FromThread, ThreadData, ThreadResponse, ToThread } from './messages.js';
 import { packError, unpackError } from './packed-error.js';
 import type { TickQueue } from '../../lib/async/tick-queue.js';
 
@@ -23,11 +23,11 @@ export interface Job {
 
 /** Objects of the main thread that serve a verification thread. */
 export interface ThreadSurroundings {
-  readonly answers: Answers;
+  readonly responder: ThreadResponder;
   readonly sources: Sources;
   /** Spreads the thread's messages over event-loop ticks, because a port delivers them in one burst. */
   readonly turns: TickQueue;
-  /** Called when the thread finishes a job, waits for an answer, or ends. */
+  /** Called when the thread finishes a job, waits for a response, or ends. */
   readonly onIdle: () => void;
 }
 
@@ -40,7 +40,7 @@ export class VerificationThread {
   readonly #jobs = new Map<number, Job>();
   readonly #onIdle: () => void;
   #next = 0;
-  #questions = 0;
+  #requests = 0;
   #silent = false;
   /** False once the thread has ended or must get no more jobs. */
   usable = true;
@@ -48,13 +48,13 @@ export class VerificationThread {
   /**
    * @param entry module it runs: `threadEntry()`
    */
-  constructor(entry: string | URL, data: ThreadData, { answers, sources, turns, onIdle }: ThreadSurroundings) {
+  constructor(entry: string | URL, data: ThreadData, { responder, sources, turns, onIdle }: ThreadSurroundings) {
     this.#onIdle = onIdle;
     this.#worker = new Worker(entry, { workerData: data, resourceLimits: RESOURCE_LIMITS, execArgv: [], env: {} });
     this.#worker.unref();
     this.#worker.on('message', (message: FromThread) => {
       this.#silent = false;
-      turns.add(() => this.#heard(message, answers, sources));
+      turns.add(() => this.#heard(message, responder, sources));
     });
     this.#worker.on('error', (error) => this.#ended(error));
     this.#worker.on('exit', () => this.#ended(null));
@@ -64,9 +64,9 @@ export class VerificationThread {
     return this.#jobs.size;
   }
 
-  /** Jobs that do not wait for an answer of the main thread. */
+  /** Jobs that do not wait for a response of the main thread. */
   get working(): number {
-    return this.#jobs.size - this.#questions;
+    return this.#jobs.size - this.#requests;
   }
 
   run(job: Job): void {
@@ -92,10 +92,10 @@ export class VerificationThread {
     await this.#worker.terminate();
   }
 
-  #heard(message: FromThread, answers: Answers, sources: Sources): void {
+  #heard(message: FromThread, responder: ThreadResponder, sources: Sources): void {
     switch (message.kind) {
       case 'question':
-        void this.#answer(message.question, answers.to(message.about));
+        void this.#respond(message.question, responder.respondTo(message.about));
         this.#onIdle();
         return;
       case 'judge':
@@ -110,15 +110,15 @@ export class VerificationThread {
     }
   }
 
-  async #answer(question: number, coming: Promise<Answer>): Promise<void> {
-    this.#questions++;
-    const answer = await coming;
-    this.#questions--;
+  async #respond(id: number, coming: Promise<ThreadResponse>): Promise<void> {
+    this.#requests++;
+    const response = await coming;
+    this.#requests--;
     if (!this.usable) return;
     try {
-      this.#send({ kind: 'answer', question, answer });
+      this.#send({ kind: 'answer', question: id, answer: response });
     } catch (error) {
-      this.#send({ kind: 'answer', question, answer: { of: 'failure', error: packError(error) } });
+      this.#send({ kind: 'answer', question: id, answer: { of: 'failure', error: packError(error) } });
     }
   }
 

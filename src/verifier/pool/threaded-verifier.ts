@@ -10,7 +10,7 @@ import { FairLanes } from '../../lib/async/fair-lanes.js';
 import { isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Sources } from '../../attestation/sources.js';
-import { Answers } from './thread-responder.js';
+import { ThreadResponder } from './thread-responder.js';
 import type { ThreadData } from './messages.js';
 import { type Job, threadEntry, VerificationThread } from './thread.js';
 import { TickQueue } from '../../lib/async/tick-queue.js';
@@ -22,7 +22,7 @@ export interface ThreadLimits {
   /** Of these, jobs that do not wait for the main thread. */
   readonly workingPerThread: number;
   readonly queued: number;
-  /** Milliseconds from the call to its answer. */
+  /** Milliseconds from the call to its response. */
   readonly deadlineMs: number;
 }
 
@@ -69,7 +69,7 @@ class VerificationPool implements ThreadedVerifier {
   readonly #entry: string | URL;
   readonly #data: ThreadData;
   readonly #sources: Sources;
-  readonly #answers: Answers;
+  readonly #responder: ThreadResponder;
   /** One lane per sender, served in turn: a burst of one sender delays no other. */
   readonly #queue = new FairLanes<Job>();
   #threads: VerificationThread[] = [];
@@ -83,7 +83,7 @@ class VerificationPool implements ThreadedVerifier {
     this.#entry = entry;
     this.#data = { roots, amdKdsUrl };
     this.#sources = { collateral, certificates };
-    this.#answers = new Answers(this.#sources);
+    this.#responder = new ThreadResponder(this.#sources);
   }
 
   async verify(evidence: Attestation | SentEvidence): Promise<VerifiedAttestation> {
@@ -149,7 +149,7 @@ class VerificationPool implements ThreadedVerifier {
 
   #startThread(): VerificationThread {
     const started = new VerificationThread(this.#entry, this.#data, {
-      answers: this.#answers,
+      responder: this.#responder,
       sources: this.#sources,
       turns: this.#turns,
       onIdle: this.#dispatch,

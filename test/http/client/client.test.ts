@@ -6,7 +6,7 @@ import { retryAfterMs } from '../../../src/lib/encoding/retry-after.js';
 import { BodyTooLarge } from '../../../src/http/client/bounded-body.js';
 import { asFetch } from '../../../src/client/as-fetch.js';
 import { HttpClient, type HttpRequest } from '../../../src/http/client/client.js';
-import { HostBusy, NoAnswer, TimedOut } from '../../../src/http/client/failures.js';
+import { HostBusy, NoResponse, TimedOut } from '../../../src/http/client/failures.js';
 import { HostQueue } from '../../../src/http/client/host-queue.js';
 import { type FakeServer, startFakeServer, trickle } from '../../support/http-fake.js';
 
@@ -52,7 +52,7 @@ describe('limits', () => {
     const closing = new AbortController();
     const reading = text((await http.stream(server.url, { timeoutMs: 10_000, signals: [closing.signal] })).body);
     closing.abort();
-    await expect(reading).rejects.toThrow(NoAnswer);
+    await expect(reading).rejects.toThrow(NoResponse);
   });
 
   it('only downloads follow redirects, five at most', async () => {

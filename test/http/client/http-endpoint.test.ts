@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { httpPlace } from '../../../src/http/client/http-endpoint.js';
+import { httpEndpoint } from '../../../src/http/client/http-endpoint.js';
 
 it.each([
   ['http://10.0.2.2:12000', 'http://10.0.2.2:12000'],
@@ -7,5 +7,5 @@ it.each([
   ['http://127.0.0.1/containers/db/stop?t=0&', 'http://127.0.0.1/containers/db/stop'],
   ['http://127.0.0.1/containers/db/stop#', 'http://127.0.0.1/containers/db/stop'],
 ])('paths follow that of the address, whatever whoever wrote it adds: %s', (address, origin) => {
-  expect(httpPlace(address, null).origin).toBe(origin);
+  expect(httpEndpoint(address, null).origin).toBe(origin);
 });

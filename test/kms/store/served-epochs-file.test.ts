@@ -4,12 +4,16 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { ServedEpochs } from '../../../src/kms/epochs/served-epochs.js';
 import { DurableFiles } from '../../../src/lib/files/durable-files.js';
-import { readServedRecord, type ServedPlaces, servedRecordStore } from '../../../src/kms/store/served-epochs-file.js';
+import {
+  readServedRecord,
+  type ServedLocations,
+  servedRecordStore,
+} from '../../../src/kms/store/served-epochs-file.js';
 
 const ROOTS = { hashAt: (epoch: number) => String(epoch).repeat(64) };
 const idOf = (number: number): string => number.toString(16).padStart(40, '0');
 
-function places(): ServedPlaces {
+function places(): ServedLocations {
   const folder = mkdtempSync(join(tmpdir(), 'served-'));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   mkdirSync(join(folder, 'keys'));
@@ -21,7 +25,7 @@ function places(): ServedPlaces {
   };
 }
 
-async function open(at: ServedPlaces, files?: DurableFiles): Promise<ServedEpochs> {
+async function open(at: ServedLocations, files?: DurableFiles): Promise<ServedEpochs> {
   const found = await readServedRecord(at);
   return new ServedEpochs(found.record, await servedRecordStore(at, found, files));
 }

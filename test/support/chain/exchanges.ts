@@ -1,6 +1,6 @@
 import type { BootInfo } from '../../../src/attestation/evidence/boot-info.js';
 import type { AbiValue, Hex } from '../../../src/kms/policy/chain/abi.js';
-import type { Question } from '../../../src/kms/policy/chain/requests.js';
+import type { DecisionRequest } from '../../../src/kms/policy/chain/requests.js';
 import { captureText } from '../conformance.js';
 import type { RpcResponse } from './rpc-proxy.js';
 
@@ -10,7 +10,7 @@ export interface Exchange {
   readonly function?: string;
   readonly args?: readonly AbiValue[];
   readonly input?: BootInfo & {
-    operation?: Question['operation'];
+    operation?: DecisionRequest['operation'];
     requestedRootEpoch?: number;
     requestedAppEpoch?: number;
   };

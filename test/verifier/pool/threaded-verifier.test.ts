@@ -1,5 +1,5 @@
 import { afterEach, describe, expect, test } from 'vitest';
-import { Answers } from '../../../src/verifier/pool/thread-responder.js';
+import { ThreadResponder } from '../../../src/verifier/pool/thread-responder.js';
 import {
   createThreadedVerifier,
   type ThreadedVerifier,
@@ -72,12 +72,12 @@ describe('a storm', () => {
   test('is sent collateral once, and again when there is another edition', async () => {
     const given = await evidenceCollateral().getCollateral(collateralRequestOf(quote));
     let current = given;
-    const answers = new Answers({
+    const answers = new ThreadResponder({
       collateral: { getCollateral: async () => current },
       certificates: evidenceCertificates(),
     });
     const ask = (held: number | null) =>
-      answers.to({ of: 'collateral', request: collateralRequestOf(quote), held, genuine: true });
+      answers.respondTo({ of: 'collateral', request: collateralRequestOf(quote), held, genuine: true });
     expect(await ask(null)).toEqual({ of: 'collateral', edition: 1, collateral: given });
     current = { ...given };
     expect(await ask(1)).toEqual({ of: 'collateral', edition: 1, collateral: null });

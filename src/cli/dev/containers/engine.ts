@@ -20,12 +20,12 @@ export interface DockerCall {
 }
 
 /** Milliseconds. An engine that is still starting accepts connections and does not answer. */
-const ANSWER_MS = 30_000;
+const RESPONSE_MS = 30_000;
 
 /** @throws Error that says what to install or start */
 export async function findEngine(): Promise<Engine> {
   const ask = (need: string, ...args: string[]): Promise<string> =>
-    docker(args, { signal: AbortSignal.timeout(ANSWER_MS) }).catch((cause: unknown) => {
+    docker(args, { signal: AbortSignal.timeout(RESPONSE_MS) }).catch((cause: unknown) => {
       throw new Error(`--up needs ${need}`, { cause });
     });
   await ask('Docker with its Compose plugin', 'compose', 'version');

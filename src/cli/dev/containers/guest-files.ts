@@ -44,7 +44,7 @@ export class GuestFiles {
     this.#engineSocket = engineSocket;
   }
 
-  /** The place on this machine of an absolute path of the guest. */
+  /** The location on this machine of an absolute path of the guest. */
   locate(path: string): string {
     // Both are links on a guest.
     const normal = posix

@@ -61,8 +61,8 @@ export async function openSecrets({ file, agentSocket }: ComposeApplication): Pr
   if (path === undefined) return null;
   try {
     const sealed = readWholeFileSync(path, MAX_ENVELOPE_BYTES);
-    const answer = await new AgentConnection(agentSocket, {}).call('/OpenSealedEnv', { sealed_env: hex(sealed) });
-    const entries = answer.answers('env').map((entry) => [entry.text('key'), entry.text('value', '')] as const);
+    const response = await new AgentConnection(agentSocket, {}).call('/OpenSealedEnv', { sealed_env: hex(sealed) });
+    const entries = response.answers('env').map((entry) => [entry.text('key'), entry.text('value', '')] as const);
     return { name: basename(path), sealed, variables: new Map(entries) };
   } catch (cause) {
     throw new Error(`${path} does not open here (--secrets takes a .env file in its place)`, { cause });

@@ -9,7 +9,7 @@ import { SILENT } from '../../../lib/log/log.js';
 import { CollateralFile, MAX_FILE_BYTES } from '../../../verifier/collateral/collateral-file.js';
 import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
 import { HttpClient } from '../../../http/client/client.js';
-import { placeOf } from '../../../http/client/failures.js';
+import { addressOf } from '../../../http/client/failures.js';
 import { contentsOfText } from '../../collateral/contents.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 
@@ -28,7 +28,7 @@ export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Tria
   const urls = pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls;
   return urls.map((url) => {
     const asked = pccsBase(url) + ROOT_CRL_PATH;
-    return trial('collateral', `GET ${placeOf(asked)}`, async () => {
+    return trial('collateral', `GET ${addressOf(asked)}`, async () => {
       const { status } = await new HttpClient().request(asked, { maxBytes: MAX_ANSWER, timeoutMs: PATIENCE_MS });
       // Intel's own service does not have this path, and says so.
       return status >= 500 ? { status: 'failed', says: `answers ${status}` } : { says: 'answers' };

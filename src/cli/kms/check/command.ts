@@ -1,6 +1,6 @@
 import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.js';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../kms/config/kms-config.js';
-import { kmsMistakes } from '../../../app/config-errors.js';
+import { kmsConfigErrors } from '../../../app/config-errors.js';
 import { unwritableFolders } from '../../../kms/config/unwritable-folders.js';
 import { weaknessLine } from '../../../daemon/config/weakness.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
@@ -29,7 +29,7 @@ export async function checkKms(
   const { weaknesses, ...rehearsal } = await rehearseKms(await withActualAudit(config));
   // The weaknesses that an error lists below its first line follow the table.
   const problems = [
-    ...kmsMistakes(config, document),
+    ...kmsConfigErrors(config, document),
     ...rehearsal.problems.map((text) => text.replace(/\n {2}weakness .*/g, '')),
   ];
   const trials: readonly Trial[] = [

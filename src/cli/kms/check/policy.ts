@@ -13,7 +13,7 @@ import { type Trial, type TrialStatus, trial } from './trial.js';
 export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Promise<Trial> {
   switch (authApi.type) {
     case 'webhook':
-      return trial('policy', `GET ${webhookAddress(authApi.url).place('')}`, async () => {
+      return trial('policy', `GET ${webhookAddress(authApi.url).shownUrl('')}`, async () => {
         await probeWebhook(authApi.url);
         return { says: 'answers' };
       });

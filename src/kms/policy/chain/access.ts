@@ -16,7 +16,7 @@ export interface Access {
   readonly headers: Readonly<Record<string, string>>;
 }
 
-/** The measured URL and headers, with the key in the places that they mark. @throws NoVote */
+/** The measured URL and headers, with the key at the positions that they mark. @throws NoVote */
 export async function accessTo(
   url: string,
   key: ProviderKey | undefined,
@@ -31,7 +31,7 @@ export async function accessTo(
 
 async function readKey(
   { source }: ProviderKey,
-  place: keyof typeof SAFE,
+  location: keyof typeof SAFE,
   environment: NodeJS.ProcessEnv,
 ): Promise<string> {
   const name = 'variable' in source ? `the variable ${source.variable}` : source.file;
@@ -43,9 +43,9 @@ async function readKey(
         });
   const value = text.trim();
   if (value === '') throw new NoVote(`its key is missing: ${name} is empty`);
-  if (value.length > MAX_KEY || !SAFE[place].test(value))
+  if (value.length > MAX_KEY || !SAFE[location].test(value))
     throw new NoVote(
-      `${name} holds no key: that has letters, digits and ${place === 'url' ? '_ ~ = - and single dots' : '_ ~ = - . + /'} only`,
+      `${name} holds no key: that has letters, digits and ${location === 'url' ? '_ ~ = - and single dots' : '_ ~ = - . + /'} only`,
     );
   return value;
 }

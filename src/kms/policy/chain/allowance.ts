@@ -1,14 +1,14 @@
 /** Requests that one endpoint gets in any `WINDOW_MS` for calls that anybody may make. */
-export const PLACES = 14;
+export const SLOTS = 14;
 export const WINDOW_MS = 30_000;
 /** Requests by which a reading that has begun may exceed that. The next window has that many fewer. */
 const OVERDRAFT = 6;
 
-/** Limits the requests to one endpoint. Each request takes a place for the length of a window. */
+/** Limits the requests to one endpoint. Each request takes a slot for the length of a window. */
 export class Allowance {
   /** Requests since the start. */
   spent = 0;
-  /** When each request gives its place back, in order. */
+  /** When each request gives its slot back, in order. */
   #returns: number[] = [];
   readonly #now: () => number;
 
@@ -20,13 +20,13 @@ export class Allowance {
   get left(): number {
     const now = this.#now();
     this.#returns = this.#returns.filter((time) => time > now);
-    return PLACES - this.#returns.length;
+    return SLOTS - this.#returns.length;
   }
 
   /** @returns false when the request must not be sent */
   take(mayOverdraw: boolean): boolean {
     if (this.left <= (mayOverdraw ? -OVERDRAFT : 0)) return false;
-    this.#returns.push((this.#returns.at(-PLACES) ?? this.#now()) + WINDOW_MS);
+    this.#returns.push((this.#returns.at(-SLOTS) ?? this.#now()) + WINDOW_MS);
     this.spent++;
     return true;
   }

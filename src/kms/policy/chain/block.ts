@@ -1,6 +1,6 @@
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 import { type Call, type Hex, revertReason } from './abi.js';
-import { Answers } from './shared-results.js';
+import { SharedResults } from './shared-results.js';
 import { couldNotAsk, type Quorum } from './quorum.js';
 import { type Header, readBytes, readCall } from './votes.js';
 
@@ -19,18 +19,18 @@ export type Outcome<T> =
 export class Block {
   readonly header: Header;
   readonly #quorum: Quorum;
-  readonly #answers: Answers;
+  readonly #results: SharedResults;
   readonly #at: object;
 
   constructor(header: Header, quorum: Quorum, now: () => number) {
     this.header = header;
     this.#quorum = quorum;
-    this.#answers = new Answers(now);
+    this.#results = new SharedResults(now);
     this.#at = { blockHash: header.hash, requireCanonical: true };
   }
 
   call<T>(to: Hex, call: Call<T>): Promise<Outcome<T>> {
-    return this.#answers.get(to + call.data, async (): Promise<Outcome<T>> => {
+    return this.#results.get(to + call.data, async (): Promise<Outcome<T>> => {
       const { reverted, data } = await this.#quorum.agreed(this.#subject(call), (endpoint, isAwaited) =>
         endpoint.ask('eth_call', [{ to, data: call.data, gas: GAS }, this.#at], readCall, isAwaited),
       );
@@ -65,7 +65,7 @@ export class Block {
 
   /** A delegated account has code, and still obeys its key. */
   accountKind(address: Hex): Promise<'key' | 'delegated' | 'contract'> {
-    return this.#answers.get(address, () =>
+    return this.#results.get(address, () =>
       this.#quorum.agreed(`the code of ${address}`, (endpoint, isAwaited) =>
         endpoint.ask('eth_getCode', [address, this.#at], (response) => kindOf(readBytes(response)), isAwaited),
       ),

@@ -5,15 +5,15 @@ import { SYSTEM_TIMING } from '../../../lib/async/timing.js';
 import { isAboutEntry } from '../contract-advice.js';
 import type { ChainSurroundings, View } from './chain.js';
 import type { Endpoint } from './endpoint.js';
-import { PublicAnswers } from './public-results.js';
-import type { Question } from './requests.js';
+import { PublicResults } from './public-results.js';
+import type { DecisionRequest } from './requests.js';
 import type * as Reader from './reader.js';
 import type { ChainReview } from './review.js';
 import type { Denial } from './verdict.js';
 
 /** `info`, `appEpoch` and `assertUsable` decide no release, so they are answered as by `forAnybody`. */
 export interface ChainPolicy extends AppAuthorizer {
-  /** The same policy with older answers at a bounded cost. Ask it about no machine but this KMS. */
+  /** The same policy with older results at a bounded cost. Ask it about no machine but this KMS. */
   readonly forAnybody: AppAuthorizer;
   /** @throws PolicyError BACKEND_CHAIN_UNAVAILABLE when nothing can be decided */
   assertUsable(): Promise<void>;
@@ -24,7 +24,7 @@ export interface ChainPolicy extends AppAuthorizer {
 }
 
 export interface ChainPolicyOptions extends ChainSurroundings {
-  /** 1 where all callers have one address. Otherwise senders share the questions about epochs of applications. */
+  /** 1 where all callers have one address. Otherwise senders share the queries about epochs of applications. */
   readonly peerShare?: number;
 }
 
@@ -32,7 +32,7 @@ type Read<T> = (reader: typeof Reader, view: View) => Promise<T>;
 
 /** One way of reading the chain. */
 interface Source {
-  ask<T>(key: string, read: Read<T>, isGood?: (answer: T) => boolean): Promise<T>;
+  ask<T>(key: string, read: Read<T>, isGood?: (result: T) => boolean): Promise<T>;
   /** Told what the blocks say of the roots. */
   sawRoots(roots: CurrentRoot | undefined, view: View): void;
 }
@@ -43,28 +43,28 @@ export function createChainPolicy(
   { peerShare = 0.25, ...surroundings }: ChainPolicyOptions = {},
 ): ChainPolicy {
   let endpoints: readonly Endpoint[] = [];
-  let publicAnswers: PublicAnswers | undefined;
+  let publicResults: PublicResults | undefined;
   const { timing = SYSTEM_TIMING } = surroundings;
   const loaded = import('./reader.js').then((reader) => {
     const chain = new reader.Chain(config, surroundings);
     endpoints = chain.quorum.endpoints;
-    publicAnswers = new PublicAnswers(chain.withAllowances(), () => timing.now(), peerShare < 1);
-    return { reader, chain, publicAnswers };
+    publicResults = new PublicResults(chain.withAllowances(), () => timing.now(), peerShare < 1);
+    return { reader, chain, publicResults };
   });
   let publicRoots: string | undefined;
   const older: Source = {
     ask: (key, read, isGood) =>
-      loaded.then((all) => all.publicAnswers.get(key, (view) => read(all.reader, view), isGood)),
+      loaded.then((all) => all.publicResults.get(key, (view) => read(all.reader, view), isGood)),
     sawRoots: (roots) => void (publicRoots = textOf(roots)),
   };
   const fresh: Source = {
     ask: (key, read) =>
-      loaded.then(({ reader, chain }) => chain.with((view) => view.answers.get(key, () => read(reader, view)))),
+      loaded.then(({ reader, chain }) => chain.with((view) => view.results.get(key, () => read(reader, view)))),
     sawRoots(roots, view) {
-      // The KMS now serves by these roots, and would take older answers for a disagreement with its policy.
+      // The KMS now serves by these roots, and would take older results for a disagreement with its policy.
       if (publicRoots !== undefined && publicRoots !== textOf(roots)) {
         publicRoots = textOf(roots);
-        publicAnswers?.follow(view);
+        publicResults?.follow(view);
       }
     },
   };
@@ -72,8 +72,8 @@ export function createChainPolicy(
   const common: Pick<AppAuthorizer, 'development' | 'appEpoch' | 'info' | 'advise'> = {
     development: false,
     appEpoch: (appId, sender) =>
-      loaded.then(({ reader, publicAnswers: answers }) =>
-        answers.aboutApp(
+      loaded.then(({ reader, publicResults: results }) =>
+        results.aboutApp(
           appId,
           sender,
           async (view) => (await reader.generationAt(view, view.confirmed)).rootCount > 0,
@@ -102,11 +102,11 @@ function decisions(
   { ask, sawRoots }: Source,
   advice: WeakMap<Error, PolicyAdvice>,
 ): Omit<AppAuthorizer, 'development' | 'appEpoch' | 'info' | 'advise'> {
-  const authorize = async (question: Question): Promise<Authorization> => {
+  const authorize = async (request: DecisionRequest): Promise<Authorization> => {
     const verdict = await ask(
-      JSON.stringify(question),
+      JSON.stringify(request),
       async ({ decide }, view) => {
-        const found = await decide(view, question);
+        const found = await decide(view, request);
         if (found.isAllowed) sawRoots(found.authorization.epochs, view);
         return found;
       },
@@ -114,7 +114,7 @@ function decisions(
     );
     if (verdict.isAllowed) return verdict.authorization;
     const refusal = new PolicyError('NOT_REGISTERED', verdict.reason || 'refused without a reason');
-    advice.set(refusal, chainAdvice(refusal, question, verdict));
+    advice.set(refusal, chainAdvice(refusal, request, verdict));
     throw refusal;
   };
   const root = (): Promise<CurrentRoot | undefined> =>
@@ -144,8 +144,12 @@ function textOf(roots: CurrentRoot | undefined): string {
   return `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`;
 }
 
-/** The contract names only its first objection. So the advice is the command that finds them all, and knows the owners. */
-function chainAdvice(refusal: Error, { as, wanted }: Question, { info, reason, isPending }: Denial): PolicyAdvice {
+/** The contract names only its first denial reason. So the advice is the command that finds all and knows the owners. */
+function chainAdvice(
+  refusal: Error,
+  { as, wanted }: DecisionRequest,
+  { info, reason, isPending }: Denial,
+): PolicyAdvice {
   // Whoever is registered as a KMS gets the root keys, so its operator computes these values.
   const machine =
     as === 'kms'

@@ -4,7 +4,7 @@ import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { SYSTEM_TIMING, type Timing } from '../../../lib/async/timing.js';
 import { Allowance } from './allowance.js';
-import { Answers, FAILURE_MS } from './shared-results.js';
+import { SharedResults, FAILURE_MS } from './shared-results.js';
 import { Block } from './block.js';
 import { Endpoint } from './endpoint.js';
 import { couldNotAsk, Quorum, type Reached } from './quorum.js';
@@ -20,7 +20,7 @@ export interface View {
   readonly head: Block;
   readonly confirmed: Block;
   /** For results that depend on both. */
-  readonly answers: Answers;
+  readonly results: SharedResults;
 }
 
 export interface ChainSurroundings {
@@ -68,7 +68,7 @@ export class Chain {
 
   /**
    * A second reader whose requests are limited. It shares connections, counters and the highest confirmed block, but
-   * no answers: none of its limits or failures reaches this one.
+   * no results: none of its limits or failures reaches this one.
    */
   withAllowances(): Chain {
     return new Chain(this.config, this.#surroundings, this);
@@ -95,8 +95,8 @@ export class Chain {
   headOf(endpoint: Endpoint): Promise<Header> {
     return endpoint.ask('eth_getBlockByNumber', ['latest', false], (response) => {
       const header = readHeader(response);
-      const mistake = this.#ageMistake(header);
-      if (mistake !== null) throw new NoVote(mistake);
+      const problem = this.#ageProblem(header);
+      if (problem !== null) throw new NoVote(problem);
       return header;
     });
   }
@@ -105,7 +105,12 @@ export class Chain {
   viewOf(head: Header, confirmed: Header): View {
     const blockOf = (header: Header): Block =>
       this.#blocks.getOrCreate(header.hash, () => new Block(header, this.quorum, this.#now));
-    return { config: this.config, head: blockOf(head), confirmed: blockOf(confirmed), answers: new Answers(this.#now) };
+    return {
+      config: this.config,
+      head: blockOf(head),
+      confirmed: blockOf(confirmed),
+      results: new SharedResults(this.#now),
+    };
   }
 
   close(): Promise<void> {
@@ -129,8 +134,8 @@ export class Chain {
         ? heads
         : quorum.reached(`the ${blockTag} block`, (endpoint) => headerOf(endpoint, blockTag)),
     ]);
-    const mistake = this.#ageMistake(head);
-    if (mistake !== null) throw couldNotAsk(mistake);
+    const problem = this.#ageProblem(head);
+    if (problem !== null) throw couldNotAsk(problem);
     // A tag has no age limit. If it could go back, one endpoint could make a retired epoch current while another is slow.
     this.#tagged.highest = Math.min(head.number, Math.max(this.#tagged.highest, tagged.number));
     const number = Math.max(0, this.#tagged.highest - confirmations);
@@ -150,7 +155,7 @@ export class Chain {
     return header;
   }
 
-  #ageMistake({ number, timestamp }: Header): string | null {
+  #ageProblem({ number, timestamp }: Header): string | null {
     const age = this.#clock() - timestamp;
     const limit = this.config.maxBlockAgeSeconds;
     return age > limit ? `the head, block ${number}, is ${Math.ceil(age)} s old (max_block_age is ${limit} s)` : null;

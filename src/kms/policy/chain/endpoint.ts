@@ -8,7 +8,7 @@ import type { Allowance } from './allowance.js';
 import { NodeBehind, NoVote, readQuantity } from './votes.js';
 
 /** A block comes with the hashes of all its transactions. */
-const MAX_ANSWER_BYTES = 4 * 1024 * 1024;
+const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 /** Milliseconds after which the chain id and the file of a key are read again. */
 const RECHECK_MS = 60_000;
 const HEADERS = { 'content-type': 'application/json', 'user-agent': 'dstack-kms' };
@@ -21,7 +21,7 @@ const STATUSES: Readonly<Record<number, string>> = {
   429: 'the provider limits the request rate',
 };
 
-/** Since the start: requests sent, questions without a vote, and votes against the quorum. */
+/** Since the start: requests sent, queries without a vote, and votes against the quorum. */
 export type Counts = Record<'requests' | 'failures' | 'dissents', number>;
 
 export interface EndpointOptions {
@@ -107,7 +107,7 @@ export class Endpoint {
       body: JSON.stringify({ jsonrpc: '2.0', id: this.counts.requests, method, params }),
       headers: { ...HEADERS, ...headers },
       timeoutMs: this.#config.timeoutMs,
-      maxBytes: MAX_ANSWER_BYTES,
+      maxBytes: MAX_RESPONSE_BYTES,
       mayRepeat: () => this.#spend(false),
       ...(waitMs === undefined ? {} : { rateLimit: { waitMs } }),
     });

@@ -1,5 +1,5 @@
 import { ServiceError } from '../../../lib/errors/service-error.js';
-import { type Allowance, PLACES, WINDOW_MS } from './allowance.js';
+import { type Allowance, SLOTS, WINDOW_MS } from './allowance.js';
 import type { Chain, View } from './chain.js';
 
 /** Milliseconds for which blocks are used: normally, after a failure or a refusal, and for a new application. */
@@ -11,7 +11,7 @@ const APP_RESERVE = 3;
 interface Reading {
   readonly at: number;
   readonly view: Promise<View>;
-  readonly answers: Map<string, Promise<unknown>>;
+  readonly results: Map<string, Promise<unknown>>;
   /** For each endpoint: its requests before this reading. */
   readonly spentBefore: readonly number[];
   appRequests: number;
@@ -21,10 +21,10 @@ interface Reading {
 type Read<T> = (view: View) => Promise<T>;
 
 /**
- * Answers for probes and for calls that anybody may make, within each endpoint's allowance (spec/chain.md section 2.5).
+ * Results for probes and for calls that anybody may make, within each endpoint's allowance (spec/chain.md section 2.5).
  * No release depends on them.
  */
-export class PublicAnswers {
+export class PublicResults {
   readonly #chain: Chain;
   readonly #now: () => number;
   readonly #isShared: boolean;
@@ -41,16 +41,16 @@ export class PublicAnswers {
   }
 
   /**
-   * @param question one of a few that no caller can vary
-   * @param isGood false for an answer that should be asked for again soon
+   * @param key one of a few that no caller can vary
+   * @param isGood false for a result that should be asked for again soon
    */
-  get<T>(question: string, read: Read<T>, isGood: (answer: T) => boolean = () => true): Promise<T> {
+  get<T>(key: string, read: Read<T>, isGood: (result: T) => boolean = () => true): Promise<T> {
     const reading = this.#current();
-    return kept(reading, question, async (view) => {
+    return kept(reading, key, async (view) => {
       try {
-        const answer = await read(view);
-        reading.isBad ||= !isGood(answer);
-        return answer;
+        const result = await read(view);
+        reading.isBad ||= !isGood(result);
+        return result;
       } catch (error) {
         reading.isBad = true;
         throw error;
@@ -59,15 +59,15 @@ export class PublicAnswers {
   }
 
   /**
-   * An answer about any application, from what the other questions leave of the allowance.
-   * @param isNeeded false where the contract has the same answer for all
+   * A result about any application, from what the other queries leave of the allowance.
+   * @param isNeeded false where the contract has the same result for all
    * @throws ServiceError RESOURCE_EXHAUSTED, too
    */
   async aboutApp<T>(appId: string, sender: string, isNeeded: Read<boolean>, read: Read<T>): Promise<T> {
     const reading = this.#current(true);
     const view = await reading.view;
     if (!(await kept(reading, 'applications differ', isNeeded))) return read(view);
-    if (reading.answers.has(appId)) return kept(reading, appId, read);
+    if (reading.results.has(appId)) return kept(reading, appId, read);
     const cost = view.head === view.confirmed ? 1 : 2;
     this.#admit(reading, sender, cost);
     reading.appRequests += cost;
@@ -101,7 +101,7 @@ export class PublicAnswers {
     const affords = (more: number): boolean =>
       this.#quorumHas(({ left, spent }, index) => {
         const cost = spent - (reading.spentBefore[index] ?? 0) - reading.appRequests;
-        return left >= Math.min(PLACES, Math.max(1, cost)) + more;
+        return left >= Math.min(SLOTS, Math.max(1, cost)) + more;
       });
     const isDue = age >= (reading.isBad ? REUSE_MS.bad : REUSE_MS.good);
     const isWanted = isForApp && age >= REUSE_MS.app;
@@ -110,7 +110,7 @@ export class PublicAnswers {
 
   #begin(view: Promise<View>): Reading {
     const spentBefore = this.#chain.allowances.map(({ spent }) => spent);
-    const reading = { at: this.#now(), view, answers: new Map(), spentBefore, appRequests: 0, isBad: false };
+    const reading = { at: this.#now(), view, results: new Map(), spentBefore, appRequests: 0, isBad: false };
     view.catch(() => (reading.isBad = true));
     return (this.#reading = reading);
   }
@@ -120,8 +120,8 @@ export class PublicAnswers {
   }
 }
 
-function kept<T>({ answers, view }: Reading, question: string, read: Read<T>): Promise<T> {
-  const answer = (answers.get(question) as Promise<T> | undefined) ?? view.then(read);
-  answers.set(question, answer);
-  return answer;
+function kept<T>({ results, view }: Reading, key: string, read: Read<T>): Promise<T> {
+  const result = (results.get(key) as Promise<T> | undefined) ?? view.then(read);
+  results.set(key, result);
+  return result;
 }

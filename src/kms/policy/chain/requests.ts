@@ -12,17 +12,17 @@ import {
   ZERO_HASH,
 } from './abi.js';
 
-export interface Question {
+export interface DecisionRequest {
   readonly as: 'app' | 'kms';
   readonly info: BootInfo;
   readonly operation: AppOperation | KmsOperation;
   readonly wanted?: WantedEpochs | undefined;
 }
 
-export interface Answer {
+export interface ContractDecision {
   readonly isAllowed: boolean;
   readonly reason: string;
-  /** Missing in answers to the old calls. */
+  /** Missing in results of the old calls. */
   readonly epochs?: CurrentEpochs;
 }
 
@@ -42,7 +42,7 @@ const OLD = { app: oldFunction('isAppAllowed'), kms: oldFunction('isKmsAllowed')
 const WITH_EPOCHS = { app: epochFunction('authorizeApp'), kms: epochFunction('authorizeKms') };
 
 /** For contracts before dstack 0.6.4. @throws PolicyError NOT_REGISTERED for a value that no contract can list */
-export function oldCall({ as, info }: Question): Call<Answer> {
+export function oldCall({ as, info }: DecisionRequest): Call<ContractDecision> {
   const call = OLD[as](machine(info));
   return {
     ...call,
@@ -59,7 +59,7 @@ export function anyMachineCall(appId: Hex): Call {
 }
 
 /** For later contracts. @throws as `oldCall` */
-export function epochCall({ as, info, operation, wanted }: Question): Call<Answer> {
+export function epochCall({ as, info, operation, wanted }: DecisionRequest): Call<ContractDecision> {
   const call = WITH_EPOCHS[as]([
     machine(info),
     keccak(operation),

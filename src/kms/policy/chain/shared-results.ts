@@ -1,11 +1,11 @@
 import { BoundedMap } from '../../../lib/async/bounded-map.js';
 
-/** Milliseconds for which a failure is the answer, so that an outage does not turn every call into a request. */
+/** Milliseconds for which a failure is the result, so that an outage does not turn every call into a request. */
 export const FAILURE_MS = 200;
 
-/** Identical questions share one answer, whether it is still awaited or not. */
-export class Answers {
-  readonly #kept = new BoundedMap<{ answer: Promise<unknown>; until: number }>({
+/** Identical queries share one result, whether it is still awaited or not. */
+export class SharedResults {
+  readonly #kept = new BoundedMap<{ result: Promise<unknown>; until: number }>({
     capacity: 2048,
     maxKeyLength: 16_384,
   });
@@ -15,13 +15,13 @@ export class Answers {
     this.#now = now;
   }
 
-  /** @param question identifies the type of the answer too */
-  get<T>(question: string, ask: () => Promise<T>): Promise<T> {
-    const known = this.#kept.get(question);
-    if (known !== undefined && this.#now() < known.until) return known.answer as Promise<T>;
-    const entry = { answer: ask(), until: Infinity };
-    entry.answer.catch(() => (entry.until = this.#now() + FAILURE_MS));
-    this.#kept.set(question, entry);
-    return entry.answer;
+  /** @param key identifies the type of the result too */
+  get<T>(key: string, ask: () => Promise<T>): Promise<T> {
+    const known = this.#kept.get(key);
+    if (known !== undefined && this.#now() < known.until) return known.result as Promise<T>;
+    const entry = { result: ask(), until: Infinity };
+    entry.result.catch(() => (entry.until = this.#now() + FAILURE_MS));
+    this.#kept.set(key, entry);
+    return entry.result;
   }
 }

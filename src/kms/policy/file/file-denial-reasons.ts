@@ -3,23 +3,23 @@ import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { PolicyChange } from '../../app-authorizer.js';
-import { gpuObjections } from './gpu-denial-reasons.js';
-import type { Objection } from '../denial-reason.js';
+import { gpuDenialReasons } from './gpu-denial-reasons.js';
+import type { DenialReason } from '../denial-reason.js';
 import type { AppRules, GeneralRules, KmsRules } from './policy-format.js';
 import type { DeviceRules } from './policy-review.js';
 
 /** Everything that speaks against an application, in the order and the words of spec/kms.md section 16.3. */
-export function appObjections(
+export function appDenialReasons(
   info: BootInfo,
   general: GeneralRules,
   entry: AppRules | undefined,
-): readonly Objection[] {
-  const found = platformObjections(info, general);
+): readonly DenialReason[] {
+  const found = platformDenialReasons(info, general);
   const { appId, composeHash, osImageHash, deviceId } = info;
-  const place = `apps.${appId}`;
+  const path = `apps.${appId}`;
   const knowsImage = allowsImage(info, general, entry);
   if (!knowsImage)
-    found.push(denied('OS image is not allowed', entry && addition(place, 'osImages', entry.osImages, osImageHash)));
+    found.push(denied('OS image is not allowed', entry && addition(path, 'osImages', entry.osImages, osImageHash)));
   if (entry === undefined) {
     const rules = { composeHashes: [composeHash], ...(knowsImage ? {} : { osImages: [osImageHash] }) };
     found.push(
@@ -30,22 +30,22 @@ export function appObjections(
   // Whoever wants to start the application could present any ticket, so none is suggested for the list.
   if (!hasTicket(info, entry)) found.push(denied('Invalid launch ticket', undefined));
   if (!entry.composeHashes.includes(composeHash)) {
-    const change = addition(place, 'composeHashes', entry.composeHashes, composeHash);
+    const change = addition(path, 'composeHashes', entry.composeHashes, composeHash);
     found.push(denied('compose hash not allowed', change));
   }
   if (!allowsDevice(info, entry)) {
-    const change = addition(place, 'devices', entry.devices, deviceId);
+    const change = addition(path, 'devices', entry.devices, deviceId);
     found.push(denied('app is not allowed to boot on this device', change));
   }
-  return [...found, ...gpuObjections(info, entry)];
+  return [...found, ...gpuDenialReasons(info, entry)];
 }
 
 /**
  * The same for a KMS. Whoever is registered as one gets the root keys, so its measurement and image are not taken from
  * the machine: the operator has to compute them.
  */
-export function kmsObjections(info: BootInfo, general: GeneralRules, kms: KmsRules): readonly Objection[] {
-  const found = platformObjections(info, general);
+export function kmsDenialReasons(info: BootInfo, general: GeneralRules, kms: KmsRules): readonly DenialReason[] {
+  const found = platformDenialReasons(info, general);
   if (!allowsImage(info, general))
     found.push(denied('OS image is not allowed', { place: 'osImages', text: '"<hash of your image>"' }));
   if (!kms.mrAggregated.includes(info.mrAggregated)) {
@@ -67,8 +67,8 @@ export function allowsImage({ osImageHash }: BootInfo, general: GeneralRules, en
  * Enclaves have no TCB status (""), so the list of statuses does not apply to them. Any other platform's status must be
  * listed.
  */
-function platformObjections(info: BootInfo, policy: GeneralRules): Objection[] {
-  const found: Objection[] = [];
+function platformDenialReasons(info: BootInfo, policy: GeneralRules): DenialReason[] {
+  const found: DenialReason[] = [];
   if (info.teeVariant !== 'dstack-nitro-enclave' && !acceptsStatus(policy.allowedTcbStatuses, info.tcbStatus)) {
     found.push({ error: new AppraisalError('TCB_STATUS_NOT_ACCEPTED', 'TCB status is not allowed'), change: null });
   }
@@ -90,15 +90,15 @@ function allowsDevice({ deviceId, legacyDeviceId }: BootInfo, list: DeviceRules)
   );
 }
 
-function denied(reason: string, change: PolicyChange | undefined): Objection {
+function denied(reason: string, change: PolicyChange | undefined): DenialReason {
   return { error: new PolicyError('NOT_REGISTERED', reason), change: change ?? null };
 }
 
 /** One more element for a list of the file, or the list itself where it is empty and may be missing. */
-function addition(place: string, list: string, present: readonly string[], value: string): PolicyChange {
+function addition(path: string, list: string, present: readonly string[], value: string): PolicyChange {
   return present.length === 0
-    ? { place, text: member(list, [value]) }
-    : { place: `${place}.${list}`, text: JSON.stringify(value) };
+    ? { place: path, text: member(list, [value]) }
+    : { place: `${path}.${list}`, text: JSON.stringify(value) };
 }
 
 function member(name: string, value: unknown): string {

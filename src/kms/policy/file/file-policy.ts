@@ -11,7 +11,7 @@ import type {
   WantedEpochs,
 } from '../../app-authorizer.js';
 import { appEpochsOf, epochsOf, registeredRoots } from './file-epochs.js';
-import { allowsImage, appObjections, kmsObjections } from './file-denial-reasons.js';
+import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
 import type { AppRules, PolicyParts } from './policy-format.js';
 import type { WatchedJsonFile } from './watched-json-file.js';
@@ -63,10 +63,10 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
 
   /** @throws PolicyError BACKEND_… */
   advise(as: 'app' | 'kms', info: BootInfo): PolicyAdvice {
-    const { objections, imageAllowed } = this.#judge(as, info);
+    const { denialReasons, imageAllowed } = this.#judge(as, info);
     return {
-      reasons: objections.map(({ error }) => error),
-      changes: objections.flatMap(({ change }) => (change === null ? [] : [change])),
+      reasons: denialReasons.map(({ error }) => error),
+      changes: denialReasons.flatMap(({ change }) => (change === null ? [] : [change])),
       allowsImage: imageAllowed,
     };
   }
@@ -96,8 +96,8 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async #authorize(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs = {}): Promise<Authorization> {
-    const { general, entry, objections, identityNames = [] } = this.#judge(as, info);
-    const [first] = objections;
+    const { general, entry, denialReasons, identityNames = [] } = this.#judge(as, info);
+    const [first] = denialReasons;
     if (first !== undefined) throw first.error;
     return {
       gatewayAppId: general.gatewayAppId,
@@ -116,7 +116,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       if (kms === null) throw this.#file.problem;
       return {
         general,
-        objections: kmsObjections(info, rules, kms),
+        denialReasons: kmsDenialReasons(info, rules, kms),
         imageAllowed: allowsImage(info, general),
       };
     }
@@ -126,7 +126,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       general,
       entry,
       identityNames: uncontestedNames(apps, entry?.identityNames ?? []),
-      objections: appObjections(info, rules, entry),
+      denialReasons: appDenialReasons(info, rules, entry),
       imageAllowed: allowsImage(info, general, entry),
     };
   }

@@ -4,7 +4,7 @@ import { DRIVER_VERSION, isAtLeast, VBIOS_VERSION } from '../../../attestation/g
 import { PLATFORM_NAMES, type TeeVariant } from '../../../attestation/tee-variant.js';
 import { type AppraisalCode, AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import type { PolicyChange } from '../../app-authorizer.js';
-import type { Objection } from '../denial-reason.js';
+import type { DenialReason } from '../denial-reason.js';
 import type { AppRules } from './policy-format.js';
 
 const MEASURING: ReadonlySet<TeeVariant> = new Set(['dstack-tdx', 'dstack-gcp-tdx', 'dstack-aws-nitro-tpm']);
@@ -16,8 +16,8 @@ const FIRMWARE = [
 
 const NO_RECORD = 'the versions of the GPUs are unknown: gpu_boot_record is missing, unusable, or not the measured one';
 
-/** Objections to the GPUs of a machine, judged by what it measured before it asked for keys. */
-export function gpuObjections({ appId, teeVariant, gpus }: BootInfo, rules: AppRules): readonly Objection[] {
+/** Denial reasons that concern the GPUs of a machine, judged by what it measured before it asked for keys. */
+export function gpuDenialReasons({ appId, teeVariant, gpus }: BootInfo, rules: AppRules): readonly DenialReason[] {
   const wantsVersions = rules.minimumGpuDriver !== null || rules.minimumGpuVbios !== null;
   const needed = Math.max(rules.minimumGpus, wantsVersions ? 1 : 0);
   if (needed === 0) return [];
@@ -25,18 +25,18 @@ export function gpuObjections({ appId, teeVariant, gpus }: BootInfo, rules: AppR
     return [against('GPU_NOT_ATTESTED', `GPUs are needed, but ${PLATFORM_NAMES[teeVariant]} does not measure them`)];
   const tooFew = `${needed === 1 ? 'a GPU is' : `${needed} GPUs are`} needed, but the machine measured ${gpus?.count ?? 0} before it asked for keys`;
   if (gpus === undefined) return [against('GPU_NOT_ATTESTED', tooFew)];
-  const found: Objection[] = [];
+  const found: DenialReason[] = [];
   if (gpus.count < needed)
     found.push(against('GPU_NOT_ATTESTED', tooFew, { place: `apps.${appId}.minimumGpus`, text: String(gpus.count) }));
   if (!gpus.isProtected)
     found.push(
       against('GPU_NOT_PROTECTED', 'developer tools or debug mode of a GPU are on, or its firmware is unverified'),
     );
-  else if (wantsVersions) found.push(...versionObjections(gpus, rules));
+  else if (wantsVersions) found.push(...versionDenialReasons(gpus, rules));
   return found;
 }
 
-function versionObjections({ devices }: GpusAtBoot, rules: AppRules): readonly Objection[] {
+function versionDenialReasons({ devices }: GpusAtBoot, rules: AppRules): readonly DenialReason[] {
   if (devices === undefined) return [against('GPU_VERSION_NOT_ACCEPTED', NO_RECORD)];
   return FIRMWARE.flatMap(({ name, rule, claim, scheme }) => {
     const lowest = rules[rule];
@@ -50,6 +50,6 @@ function versionObjections({ devices }: GpusAtBoot, rules: AppRules): readonly O
   });
 }
 
-function against(code: AppraisalCode, detail: string, change: PolicyChange | null = null): Objection {
+function against(code: AppraisalCode, detail: string, change: PolicyChange | null = null): DenialReason {
   return { error: new AppraisalError(code, detail), change };
 }

@@ -8,8 +8,8 @@ type Apps = ReadonlyMap<string, { readonly identityNames: readonly string[] } | 
 const doubtful = perObject<Apps, Map<string, readonly string[]>>(() => new Map());
 
 /**
- * Lets an entry that could not be read go on contesting names, since a mistake must not give one to another application.
- * Every text in it counts: the mistake may be in the key `identityNames` itself.
+ * Lets an entry that could not be read go on contesting names, since a problem in it must not give a name to another
+ * application. Every text in it counts: the problem may be in the key `identityNames` itself.
  */
 export function noteMalformedEntry(apps: Apps, id: string, json: unknown): void {
   const texts = (isJsonObject(json) ? Object.values(json) : [json]).flat().filter((value) => typeof value === 'string');

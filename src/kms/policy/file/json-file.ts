@@ -13,7 +13,7 @@ export interface JsonFile {
   readonly sha256: string;
   /** Keys repeated with different values. `json` has the last, which must not be relied on. */
   readonly conflicts: readonly DuplicateKey[];
-  /** Describes each key repeated with the same value: a mistake, but not an ambiguous one. */
+  /** Describes each key repeated with the same value: a problem, but no ambiguity. */
   readonly repetitions: readonly string[];
 }
 

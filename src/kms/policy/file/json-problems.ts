@@ -5,12 +5,12 @@ import type { DuplicateKey } from '../../../lib/encoding/json.js';
 const MAX_ISSUES = 4;
 
 /**
- * Lists the schema errors of the value at `place` in a file ("" for its top), each with its path. Empty without an
+ * Lists the schema errors of the value at `location` in a file ("" for its top), each with its path. Empty without an
  * error.
  */
-export function problemsOf(error: ZodError | undefined, place: string): readonly string[] {
+export function problemsOf(error: ZodError | undefined, location: string): readonly string[] {
   return (error?.issues ?? []).slice(0, MAX_ISSUES).map(({ path, message }) => {
-    const at = [...(place === '' ? [] : [place]), ...path.map(String)].join('.');
+    const at = [...(location === '' ? [] : [location]), ...path.map(String)].join('.');
     return at === '' ? message : `${at}: ${message}`;
   });
 }

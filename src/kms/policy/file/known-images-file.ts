@@ -18,7 +18,7 @@ const launches = z
   .max(1024);
 
 type Launches = readonly (TdxLaunch | SnpLaunch)[];
-/** By image hash, lower-case hex. A malformed entry is a text that describes the mistake. */
+/** By image hash, lower-case hex. A malformed entry is a text that describes the problem. */
 export type ImageParts = { readonly images: ReadonlyMap<string, Launches | string> | null };
 
 /**

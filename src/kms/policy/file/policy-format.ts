@@ -20,7 +20,7 @@ const hex = z
   .transform(plainHex);
 const hexList = z.array(hex).max(65_536).default([]);
 /**
- * Lists written for the existing KMS name SEV-SNP machines by the whole chip id, 64 bytes, and not by its hash
+ * Lists written for upstream's KMS name SEV-SNP machines by the whole chip id, 64 bytes, and not by its hash
  * (spec/kms.md section 11.2).
  */
 const device = hex.transform((id) => (id.length === 128 ? bytesToHex(sha256(Buffer.from(id, 'hex'))) : id));
@@ -103,12 +103,12 @@ export type PolicyParts = {
   /** Rules for every application and KMS. */
   readonly general: GeneralRules | null;
   /**
-   * `allowedTcbStatuses`; null when it has nothing but mistakes. As a part of its own it gets the grace period without
+   * `allowedTcbStatuses`; null when it has nothing but problems. As a part of its own it gets the grace period without
    * holding back other changes, or stopping platforms that have no status.
    */
   readonly statuses: readonly string[] | null;
   readonly kms: KmsRules | null;
-  /** By application id, lower-case hex. A malformed entry is a text that describes the mistake. */
+  /** By application id, lower-case hex. A malformed entry is a text that describes the problem. */
   readonly apps: ReadonlyMap<string, AppRules | string> | null;
 };
 

@@ -7,7 +7,7 @@ import { readEnum } from '../../../lib/encoding/enum.js';
 import { readHex } from '../../../lib/encoding/hex.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 
-// Mistakes and surprises in a policy file that leave the rest of their entry in force.
+// Problems and surprises in a policy file that leave the rest of their entry in force.
 
 export interface DeviceRules {
   readonly devices: readonly string[];
@@ -31,12 +31,12 @@ export function statusProblems(statuses: readonly string[]): string[] {
 }
 
 /** dstack 0.5 and 0.6 disagree about an entry without devices, so the operator is told which meaning it has. */
-export function deviceWarnings(place: string, { devices, allowAnyDevice }: DeviceRules): string[] {
-  if (devices.includes(SHARED_ENCLAVE_DEVICE_ID)) return [`${place}: ${SHARED_ENCLAVE_DEVICE_WARNING}`];
+export function deviceWarnings(path: string, { devices, allowAnyDevice }: DeviceRules): string[] {
+  if (devices.includes(SHARED_ENCLAVE_DEVICE_ID)) return [`${path}: ${SHARED_ENCLAVE_DEVICE_WARNING}`];
   if (allowAnyDevice === true || devices.length > 0) return [];
   return allowAnyDevice === false
-    ? [`${place}: denies every device, since it lists none and allowAnyDevice is false`]
-    : [`${place}: allows any device, since it lists none and has no allowAnyDevice; set that to true or false`];
+    ? [`${path}: denies every device, since it lists none and allowAnyDevice is false`]
+    : [`${path}: allows any device, since it lists none and has no allowAnyDevice; set that to true or false`];
 }
 
 function elementProblems(path: string, list: readonly string[], read: (element: string) => unknown): string[] {

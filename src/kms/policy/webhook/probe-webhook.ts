@@ -3,20 +3,20 @@ import { HttpClient } from '../../../http/client/client.js';
 import { webhookAddress } from './webhook-address.js';
 
 const PROBE_MS = 5_000;
-const MAX_ANSWER_BYTES = 64 * 1024;
+const MAX_RESPONSE_BYTES = 64 * 1024;
 
 /**
- * Whether a policy service is there, without a question about anybody. Any status below 500 will do: only decisions are
+ * Whether a policy service is there, without a request about anybody. Any status below 500 will do: only decisions are
  * part of every service's API.
  * @throws PolicyError BACKEND_UNAVAILABLE
  */
 export async function probeWebhook(url: string): Promise<void> {
   const address = webhookAddress(url);
   const unavailable = (cause: unknown): PolicyError =>
-    new PolicyError('BACKEND_UNAVAILABLE', `no answer of the auth api ${address.place('')}`, { cause });
+    new PolicyError('BACKEND_UNAVAILABLE', `no answer of the auth api ${address.shownUrl('')}`, { cause });
   const { status } = await new HttpClient()
     .request(address.url(''), {
-      maxBytes: MAX_ANSWER_BYTES,
+      maxBytes: MAX_RESPONSE_BYTES,
       timeoutMs: PROBE_MS,
       mayRepeat: () => false,
     })

@@ -1,15 +1,15 @@
 import { unescape } from 'node:querystring';
-import { placeOf } from '../../../http/client/failures.js';
+import { addressOf } from '../../../http/client/failures.js';
 
 /** Address of a policy service. Keeps the secrets of its URL out of logs. */
 export interface WebhookAddress {
   /** URL of `path` below the base, or of the base itself for "". Its query may hold a token: do not log it. */
   url(path: string): string;
   /** The same URL for a log, without secrets. */
-  place(path: string): string;
+  shownUrl(path: string): string;
   /** User and password of the URL, as a header; nothing without. */
   readonly headers: Readonly<Record<string, string>>;
-  /** `text` without the secrets of the URL, which an answer may quote. */
+  /** `text` without the secrets of the URL, which a response may quote. */
   redact(text: string): string;
 }
 
@@ -33,7 +33,7 @@ export function webhookAddress(configured: string): WebhookAddress {
   };
   return {
     url,
-    place: (path) => placeOf(url(path)),
+    shownUrl: (path) => addressOf(url(path)),
     headers: hasCredentials ? { authorization: `Basic ${credentials}` } : {},
     redact: (text) => secrets.reduce((rest, secret) => rest.replaceAll(secret, '[redacted]'), text),
   };

@@ -4,7 +4,7 @@ import { identityNames } from '../../../daemon/config/identity-config.js';
 import { hexText } from '../../../lib/config/values.js';
 import type { AppOperation, Authorization, CurrentEpochs, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
 
-/** The answer to either generation of calls. */
+/** The response to either generation of calls. */
 export interface Decision extends Pick<Authorization, 'requireSessionBinding' | 'identityNames'> {
   readonly isAllowed: boolean;
   readonly gatewayAppId: string;
@@ -16,21 +16,21 @@ export interface Decision extends Pick<Authorization, 'requireSessionBinding' | 
 export interface DecisionCall {
   readonly path: string;
   readonly body: string;
-  readonly answer: z.ZodType<Decision>;
+  readonly response: z.ZodType<Decision>;
 }
 
 const epoch = z.int().min(0).max(0xffff_ffff);
 const hash = hexText(32);
-/** Members that a service may add to either answer; those of upstream dstack send none. */
+/** Members that a service may add to either response; those of upstream dstack send none. */
 const extensions = { requireSessionBinding: z.boolean().optional(), identityNames: identityNames.optional() };
 
-export const bootAuthAnswer: z.ZodType<Decision> = z.object({
+export const bootAuthResponse: z.ZodType<Decision> = z.object({
   isAllowed: z.boolean(),
   gatewayAppId: z.string(),
   reason: z.string(),
   ...extensions,
 });
-export const authorizeAnswer: z.ZodType<Decision> = z
+export const authorizeResponse: z.ZodType<Decision> = z
   .object({
     authorized: z.boolean(),
     rejectionReason: z.string(),
@@ -42,24 +42,24 @@ export const authorizeAnswer: z.ZodType<Decision> = z
     latestRootEpochHash: hash,
     ...extensions,
   })
-  .transform((answer) => ({
-    isAllowed: answer.authorized,
-    gatewayAppId: answer.gatewayAppId,
-    reason: answer.rejectionReason,
-    requireSessionBinding: answer.requireSessionBinding,
-    identityNames: answer.identityNames,
+  .transform((response) => ({
+    isAllowed: response.authorized,
+    gatewayAppId: response.gatewayAppId,
+    reason: response.rejectionReason,
+    requireSessionBinding: response.requireSessionBinding,
+    identityNames: response.identityNames,
     epochs: {
-      rootEpoch: answer.currentRootEpoch,
-      rootEpochHash: answer.currentRootEpochHash,
-      latestRootEpoch: answer.latestRootEpoch,
-      latestRootEpochHash: answer.latestRootEpochHash,
-      appEpoch: answer.currentAppEpoch,
+      rootEpoch: response.currentRootEpoch,
+      rootEpochHash: response.currentRootEpochHash,
+      latestRootEpoch: response.latestRootEpoch,
+      latestRootEpochHash: response.latestRootEpochHash,
+      appEpoch: response.currentAppEpoch,
     },
   }));
 
 /** The calls of auth services before dstack 0.6.4 (spec/kms.md section 15). */
 export function bootAuthCall(as: 'app' | 'kms', info: BootInfo): DecisionCall {
-  return { path: `bootAuth/${as}`, body: JSON.stringify(bootInfoJson(info)), answer: bootAuthAnswer };
+  return { path: `bootAuth/${as}`, body: JSON.stringify(bootInfoJson(info)), response: bootAuthResponse };
 }
 
 /** The calls since then (spec/epochs.md section 8). No policy service is told about GPUs. */
@@ -77,15 +77,15 @@ export function authorizeCall(
       requestedAppEpoch: appEpoch ?? undefined,
       requestedRootEpoch: rootEpoch ?? undefined,
     }),
-    answer: authorizeAnswer,
+    response: authorizeResponse,
   };
 }
 
-/** The answer about the generation of an application's keys. */
-export const appEpochAnswer = z.object({ currentAppEpoch: epoch });
+/** The response about the generation of an application's keys. */
+export const appEpochResponse = z.object({ currentAppEpoch: epoch });
 
 /** A service's description of itself has the current root, if one is registered. */
-export const currentRootAnswer = z
+export const currentRootResponse = z
   .object({ rootEpoch: epoch.nullable().default(null), rootEpochHash: hash.nullable().default(null) })
   .refine(({ rootEpoch, rootEpochHash }) => (rootEpoch === null) === (rootEpochHash === null))
   .transform(({ rootEpoch, rootEpochHash }) =>

@@ -4,36 +4,36 @@ import { HttpClient } from '../../../http/client/client.js';
 import { webhookAddress } from './webhook-address.js';
 import { traceHeaders } from '../../../lib/log/trace.js';
 
-const MAX_ANSWER_BYTES = 64 * 1024;
-/** Characters of a bad answer that are kept for the log. */
+const MAX_RESPONSE_BYTES = 64 * 1024;
+/** Characters of a bad response that are kept for the log. */
 export const MAX_QUOTED = 512;
 
-export interface WebhookAnswer {
+export interface WebhookResponse {
   readonly status: number;
   /** Undefined, which fits no schema, when the body is not JSON. */
   readonly json: unknown;
-  /** The value in the answer. @throws PolicyError BACKEND_UNAVAILABLE (status), BACKEND_ANSWER_INVALID */
+  /** The value in the response. @throws PolicyError BACKEND_UNAVAILABLE (status), BACKEND_ANSWER_INVALID */
   read<T>(schema: z.ZodType<T>): T;
 }
 
 /**
  * Sends `body`, or GET for null, to `path` below the configured URL; "" is the URL itself. No redirects, and
  * no retry unless the service limits the rate.
- * @throws PolicyError BACKEND_UNAVAILABLE when there is no answer
+ * @throws PolicyError BACKEND_UNAVAILABLE when there is no response
  */
-export type WebhookExchange = (path: string, body: string | null) => Promise<WebhookAnswer>;
+export type WebhookExchange = (path: string, body: string | null) => Promise<WebhookResponse>;
 
 export function createWebhookExchange(configured: string, version: string, timeoutMs: number): WebhookExchange {
   const address = webhookAddress(configured);
   const common = { 'user-agent': `dstack-kms/${version}`, accept: '*/*', ...address.headers };
   const http = new HttpClient();
   return async (path, body) => {
-    const place = address.place(path);
+    const shownUrl = address.shownUrl(path);
     const headers = body === null ? common : { ...common, ...traceHeaders(), 'content-type': 'application/json' };
     const { status, body: bytes } = await http
-      .request(address.url(path), { headers, body, timeoutMs, maxBytes: MAX_ANSWER_BYTES })
+      .request(address.url(path), { headers, body, timeoutMs, maxBytes: MAX_RESPONSE_BYTES })
       .catch((cause: unknown) => {
-        throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${place})`, { cause });
+        throw new PolicyError('BACKEND_UNAVAILABLE', `error sending request for url (${shownUrl})`, { cause });
       });
     const text = bytes.toString();
     // `slice` counts UTF-16 units, so it can end in half a character but never fail.
@@ -44,12 +44,12 @@ export function createWebhookExchange(configured: string, version: string, timeo
       json,
       read(schema) {
         if (status < 200 || status > 299)
-          throw new PolicyError('BACKEND_UNAVAILABLE', `auth api ${place} returned ${status}: ${quoted()}`);
+          throw new PolicyError('BACKEND_UNAVAILABLE', `auth api ${shownUrl} returned ${status}: ${quoted()}`);
         const parsed = schema.safeParse(json);
         if (parsed.success) return parsed.data;
         throw new PolicyError(
           'BACKEND_ANSWER_INVALID',
-          `failed to decode response from ${place}, status=${status}, body=${quoted()}`,
+          `failed to decode response from ${shownUrl}, status=${status}, body=${quoted()}`,
           { cause: parsed.error },
         );
       },

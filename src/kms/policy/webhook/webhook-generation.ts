@@ -1,8 +1,8 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { SharedQuestions } from './shared-requests.js';
-import { authorizeAnswer, authorizeCall, bootAuthAnswer, type Decision } from './webhook-calls.js';
-import type { WebhookAnswer, WebhookExchange } from './webhook-exchange.js';
+import { SharedRequests } from './shared-requests.js';
+import { authorizeResponse, authorizeCall, bootAuthResponse, type Decision } from './webhook-calls.js';
+import type { WebhookResponse, WebhookExchange } from './webhook-exchange.js';
 
 /** Calls for a decision: those since dstack 0.6.4, which know launch tickets, and those before. */
 export type WebhookGeneration = 'authorize' | 'bootAuth';
@@ -47,7 +47,7 @@ export class WebhookGenerations {
   readonly #exchange: WebhookExchange;
   readonly #onChange: (generation: WebhookGeneration) => void;
   readonly #now: () => number;
-  readonly #looks = new SharedQuestions();
+  readonly #looks = new SharedRequests();
 
   constructor(exchange: WebhookExchange, { onChange, now = () => performance.now() }: WebhookGenerationsOptions) {
     this.#exchange = exchange;
@@ -66,7 +66,7 @@ export class WebhookGenerations {
     this.hasNewerCalls ||= decision !== null;
     const found = decision === null || hasNoRoots(decision) ? 'bootAuth' : 'authorize';
     this.#lookedAt = this.#now();
-    // Two looks can overlap, and the later answer may be the older one.
+    // Two looks can overlap, and the later response may be the older one.
     if (this.known === 'authorize' || this.known === found) return this.known;
     this.known = found;
     this.#onChange(found);
@@ -74,16 +74,16 @@ export class WebhookGenerations {
   }
 }
 
-/** The answer to a newer call; null from a service without it. */
+/** The response to a newer call; null from a service without it. */
 async function lookAt(exchange: WebhookExchange): Promise<Decision | null> {
   const { path, body } = authorizeCall('app', NOBODY, 'app_get_key');
-  const answer = await exchange(path, body);
-  const decision = authorizeAnswer.safeParse(answer.json);
+  const response = await exchange(path, body);
+  const decision = authorizeResponse.safeParse(response.json);
   if (decision.success) return decision.data;
-  if (isWithoutCall(answer)) return null;
+  if (isWithoutCall(response)) return null;
   throw new PolicyError(
     'BACKEND_UNAVAILABLE',
-    `the auth api answered ${path} with ${answer.status}, which does not tell whether it has this call; core.auth_api.webhook.calls can`,
+    `the auth api answered ${path} with ${response.status}, which does not tell whether it has this call; core.auth_api.webhook.calls can`,
   );
 }
 
@@ -96,8 +96,8 @@ function hasNoRoots({ isAllowed, reason, epochs }: Decision): boolean {
 }
 
 /** A service may answer everything with an older decision, and gateways answer unknown paths with 401 or 403, not only 404. */
-function isWithoutCall({ status, json }: WebhookAnswer): boolean {
-  return bootAuthAnswer.safeParse(json).success
+function isWithoutCall({ status, json }: WebhookResponse): boolean {
+  return bootAuthResponse.safeParse(json).success
     ? status < 500
     : status === 501 || (status >= 400 && status < 500 && !NOT_ABOUT_THE_CALL.has(status));
 }

@@ -4,8 +4,8 @@ import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { AppAuthorizer, AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
 import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
-import { SharedQuestions } from './shared-requests.js';
-import { appEpochAnswer, authorizeCall, bootAuthCall, currentRootAnswer } from './webhook-calls.js';
+import { SharedRequests } from './shared-requests.js';
+import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse } from './webhook-calls.js';
 import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
 import { type WebhookGeneration, WebhookGenerations } from './webhook-generation.js';
 import { publishedSnpMinimum } from './webhook-snp-minimum.js';
@@ -13,7 +13,7 @@ import { publishedSnpMinimum } from './webhook-snp-minimum.js';
 const DEFAULT_TIMEOUT_MS = 10_000;
 
 /**
- * Texts with which existing auth services report that they could not read their chain: the current ones one sentence,
+ * Texts with which upstream's auth services report that they could not read their chain: the current ones one sentence,
  * those of 0.5 the error of their Ethereum library or of the system (spec/kms.md section 16).
  */
 const CHAIN_OUTAGE_TEXTS = [
@@ -48,7 +48,7 @@ export interface WebhookOptions {
   readonly nitroDeviceId?: 'pcr4' | 'legacy' | undefined;
   /** Told which calls decide, at the first decision and after a change. */
   readonly onGeneration?: (generation: WebhookGeneration) => void;
-  /** Part of the questions about epochs of applications that one sender may cause (default a quarter). */
+  /** Part of the requests for epochs of applications that one sender may cause (default a quarter). */
   readonly peerShare?: number;
   /** Milliseconds for a whole exchange (default 10 s). */
   readonly timeoutMs?: number;
@@ -71,7 +71,7 @@ export function createWebhookPolicy({
   now,
 }: WebhookOptions): AppAuthorizer {
   const exchange = createWebhookExchange(url, version, timeoutMs);
-  const questions = new SharedQuestions();
+  const requests = new SharedRequests();
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
   const generation = async (): Promise<WebhookGeneration> => (calls === 'auto' ? generations.current() : calls);
   const hasNewerCalls = (): boolean => calls === 'authorize' || generations.hasNewerCalls;
@@ -89,35 +89,35 @@ export function createWebhookPolicy({
     const {
       path,
       body,
-      answer: schema,
+      response: schema,
     } = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
-    const answer = await questions.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
-    const { isAllowed, gatewayAppId, reason, epochs, requireSessionBinding, identityNames } = answer;
+    const response = await requests.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
+    const { isAllowed, gatewayAppId, reason, epochs, requireSessionBinding, identityNames } = response;
     if (isAllowed)
       return { gatewayAppId, requireSessionBinding, identityNames, ...(epochs === undefined ? {} : { epochs }) };
-    if (isChainOutage(answer)) throw chainOutage(reason);
+    if (isChainOutage(response)) throw chainOutage(reason);
     const refusal = new PolicyError('NOT_REGISTERED', reason);
     refused.set(refusal, { current: epochs, wanted });
     throw refusal;
   };
   const askAbout = (appId: string): ReturnType<typeof exchange> => {
     const path = `app/0x${appId}`;
-    return questions.ask(path, () => exchange(path, null));
+    return requests.ask(path, () => exchange(path, null));
   };
   const askAppEpoch = async (appId: string): Promise<number> => {
-    const answer = await askAbout(appId);
+    const response = await askAbout(appId);
     // Services with a file know those in it only.
-    return answer.status === 404 ? 0 : answer.read(appEpochAnswer).currentAppEpoch;
+    return response.status === 404 ? 0 : response.read(appEpochResponse).currentAppEpoch;
   };
   const appEpoch = boundedAppEpochs(askAppEpoch, peerShare, now);
   return {
     development: false,
-    authorizeApp: (...question) => decide('app', ...question),
-    authorizeKms: (...question) => decide('kms', ...question),
+    authorizeApp: (...request) => decide('app', ...request),
+    authorizeKms: (...request) => decide('kms', ...request),
     appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
     hasDropped: async (appId) => (await askAbout(appId)).status === 404,
     currentRoot: async () =>
-      (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootAnswer),
+      (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootResponse),
     hasEpochs: async () => (calls === 'auto' ? generations.known : calls) === 'authorize',
     sevSnpTcbRequirements: publishedSnpMinimum(exchange, now),
     async usesLegacyDeviceIds() {
@@ -128,28 +128,28 @@ export function createWebhookPolicy({
     advise: (as, info, refusal) =>
       contractAdvice(as, sent(info), refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
     async info() {
-      const answer = await questions.ask('', async () => (await exchange('', null)).read(about));
+      const response = await requests.ask('', async () => (await exchange('', null)).read(about));
       return {
-        gatewayAppId: answer.gatewayAppId,
-        kmsContractAddress: answer.kmsContractAddr,
-        chainId: BigInt(answer.chainId),
-        appImplementation: answer.appImplementation,
-        ethRpcUrl: answer.ethRpcUrl || null,
-        rootEpoch: answer.rootEpoch ?? null,
-        authApiInfo: answer.authApiInfo,
+        gatewayAppId: response.gatewayAppId,
+        kmsContractAddress: response.kmsContractAddr,
+        chainId: BigInt(response.chainId),
+        appImplementation: response.appImplementation,
+        ethRpcUrl: response.ethRpcUrl || null,
+        rootEpoch: response.rootEpoch ?? null,
+        authApiInfo: response.authApiInfo,
       };
     },
   };
 }
 
-/** The text is that of the existing services. The cause is for the log, without URLs: they may hold an access key. */
+/** The text is that of upstream's services. The cause is for the log, without URLs: they may hold an access key. */
 function chainOutage(reason: string): PolicyError {
   const cause = new Error(reason.slice(0, MAX_QUOTED).replaceAll(/\b(https?|wss?):\/\/\S*/g, '[url]'));
   return new PolicyError('BACKEND_CHAIN_UNAVAILABLE', 'authorization backend unavailable', { cause });
 }
 
 /**
- * True when a denial means that the auth service had no decision from its chain. Existing services then leave the
+ * True when a denial means that the auth service had no decision from its chain. Upstream's services then leave the
  * gateway out. The text alone could come from the contract of an application, whose owner writes it.
  */
 function isChainOutage(denial: { readonly reason: string; readonly gatewayAppId: string }): boolean {

@@ -5,7 +5,7 @@ import { readJson } from '../../../lib/encoding/json.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { readOrThrow } from '../../../lib/errors/format-error.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { WebhookAnswer, WebhookExchange } from './webhook-exchange.js';
+import type { WebhookResponse, WebhookExchange } from './webhook-exchange.js';
 
 const KEPT_MS = 1_000;
 const published = z.object({ requirements: z.string() });
@@ -21,10 +21,10 @@ export function publishedSnpMinimum(
 ): () => Promise<SnpTcbRequirements> {
   let hasMinimum = false;
   const ask = async (): Promise<SnpTcbRequirements> => {
-    const answer = await exchange('sevSnpTcbRequirements', null);
+    const response = await exchange('sevSnpTcbRequirements', null);
     // A proxy's 404 during a deployment must not lift a minimum.
-    if (!hasMinimum && lacksRoute(answer)) return null;
-    const list = readPublishedMinimum(answer.read(published).requirements);
+    if (!hasMinimum && lacksRoute(response)) return null;
+    const list = readPublishedMinimum(response.read(published).requirements);
     hasMinimum = list !== null;
     return list;
   };
@@ -42,7 +42,7 @@ export function readPublishedMinimum(text: string): SnpTcbRequirements {
 }
 
 /** Older services refuse the path, or answer every GET with their description. */
-function lacksRoute({ status, json }: WebhookAnswer): boolean {
+function lacksRoute({ status, json }: WebhookResponse): boolean {
   if (status === 200) return !Array.isArray(json) && !(isJsonObject(json) && 'requirements' in json);
   return [400, 403, 404, 405, 501].includes(status);
 }

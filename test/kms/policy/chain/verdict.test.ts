@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { chainOf, chainTable } from '../../../../src/kms/config/chain-config.js';
 import { type AbiValue, contractFunction, type Hex, ZERO_HASH } from '../../../../src/kms/policy/chain/abi.js';
-import { Answers } from '../../../../src/kms/policy/chain/shared-results.js';
+import { SharedResults } from '../../../../src/kms/policy/chain/shared-results.js';
 import { Block } from '../../../../src/kms/policy/chain/block.js';
 import type { View } from '../../../../src/kms/policy/chain/chain.js';
 import type { Endpoint } from '../../../../src/kms/policy/chain/endpoint.js';
 import { KMS } from '../../../../src/kms/policy/chain/functions.js';
-import type { Question } from '../../../../src/kms/policy/chain/requests.js';
+import type { DecisionRequest } from '../../../../src/kms/policy/chain/requests.js';
 import { Quorum } from '../../../../src/kms/policy/chain/quorum.js';
 import { decide, usesLegacyDeviceIds } from '../../../../src/kms/policy/chain/verdict.js';
 import { filled, MACHINE } from '../../../support/chain/machines.js';
@@ -56,12 +56,12 @@ const silent = blockOf(() => ({ error: { code: -32_000 } }), 2);
 
 function viewOf(confirmed: Block, head: Block, settings = {}): View {
   const table = { rpc_urls: ['https://node.example'], kms_contract: CONTRACT, chain_id: 1, ...settings };
-  return { config: chainOf(chainTable.parse(table)), confirmed, head, answers: new Answers(() => 0) };
+  return { config: chainOf(chainTable.parse(table)), confirmed, head, results: new SharedResults(() => 0) };
 }
 
-const APP: Question = { as: 'app', info: MACHINE, operation: 'app_get_key' };
+const APP: DecisionRequest = { as: 'app', info: MACHINE, operation: 'app_get_key' };
 
-it.each<[string, confirmed: Block, head: Block, outcome: string, wanted?: Question['wanted']]>([
+it.each<[string, confirmed: Block, head: Block, outcome: string, wanted?: DecisionRequest['wanted']]>([
   ['both allow', old(true), old(true, 2), 'allowed'],
   ['the head has revoked', old(true), old(false, 2), 'refused'],
   ['only the head allows', old(false), old(true, 2), 'pending'],

@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import { type BootInfo, bootInfoJson } from '../../../../src/attestation/evidence/boot-info.js';
-import { appObjections } from '../../../../src/kms/policy/file/file-denial-reasons.js';
+import { appDenialReasons } from '../../../../src/kms/policy/file/file-denial-reasons.js';
 import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
 
 const tdx: BootInfo = {
@@ -28,7 +28,7 @@ function objectionsTo(info: BootInfo, rules: object): readonly object[] {
   });
   const entry = parts.apps?.get(info.appId);
   if (parts.general === null || typeof entry !== 'object') throw new Error(problems.join());
-  return appObjections(info, parts.general, entry);
+  return appDenialReasons(info, parts.general, entry);
 }
 
 const against = (code: string, text: string, change: object | null = null): object[] => [

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { uncontestedNames } from '../../../../src/kms/policy/file/identity-names.js';
 import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
-import { authorizeAnswer, bootAuthAnswer } from '../../../../src/kms/policy/webhook/webhook-calls.js';
+import { authorizeResponse, bootAuthResponse } from '../../../../src/kms/policy/webhook/webhook-calls.js';
 
 const [A, B] = ['aa'.repeat(20), 'bb'.repeat(20)];
 const problems = (apps: object) => POLICY_FORMAT.understand({ apps }).problems;
@@ -32,9 +32,9 @@ it.each([
 
 it('reads names and the demand for binding from both generations of policy services', () => {
   const added = { requireSessionBinding: true, identityNames: ['db'] };
-  expect(bootAuthAnswer.parse({ isAllowed: true, gatewayAppId: '', reason: '', ...added })).toMatchObject(added);
+  expect(bootAuthResponse.parse({ isAllowed: true, gatewayAppId: '', reason: '', ...added })).toMatchObject(added);
   const epochs = { currentRootEpoch: 0, currentAppEpoch: 0, latestRootEpoch: 0 };
   const hashes = { currentRootEpochHash: '00'.repeat(32), latestRootEpochHash: '00'.repeat(32) };
   const answer = { authorized: true, rejectionReason: '', gatewayAppId: '', ...epochs, ...hashes, ...added };
-  expect(authorizeAnswer.parse(answer)).toMatchObject(added);
+  expect(authorizeResponse.parse(answer)).toMatchObject(added);
 });

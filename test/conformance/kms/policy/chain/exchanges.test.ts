@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest';
 import { type AbiValue, type Call, contractFunction } from '../../../../../src/kms/policy/chain/abi.js';
 import { KMS } from '../../../../../src/kms/policy/chain/functions.js';
-import { epochCall, oldCall, type Question } from '../../../../../src/kms/policy/chain/requests.js';
+import { epochCall, oldCall, type DecisionRequest } from '../../../../../src/kms/policy/chain/requests.js';
 import { NoVote, readBytes, readCall, readHeader, readQuantity } from '../../../../../src/kms/policy/chain/votes.js';
 import { printable } from '../../../../../src/lib/encoding/printable.js';
 import { type Exchange, recorded, type RecordedTransaction } from '../../../../support/chain/exchanges.js';
@@ -11,7 +11,7 @@ import { startProxy } from '../../../../support/chain/rpc-proxy.js';
 const all = recorded('calls-old', 'calls-epochs', 'node-errors');
 const RESULTS: Readonly<Record<string, string>> = { owner: 'address', pendingOwner: 'address', getMinDelay: 'uint256' };
 
-function expectedVerdict({ decoded, response }: Exchange, as: Question['as']): object {
+function expectedVerdict({ decoded, response }: Exchange, as: DecisionRequest['as']): object {
   if (decoded === undefined)
     return { code: as === 'app' && 'error' in response ? 'NOT_REGISTERED' : 'BACKEND_CHAIN_UNAVAILABLE' };
   if (Number(decoded['currentAppEpoch']) >= 2 ** 32) return { code: 'NOT_REGISTERED' };
