@@ -8,6 +8,7 @@ import { foundryProgram } from '../../src/cli/dev/chain/anvil.js';
 import { OWNER } from '../../src/cli/dev/chain/development-chain.js';
 import { startTestChain } from '../support/chain/test-chain.js';
 import { blocksOf, follow, type Reader } from '../support/page.js';
+import { requireProgram } from '../support/require-program.js';
 import { sparePort } from '../support/spare-port.js';
 import { type LaptopFleet, laptopFleet, rootShownBy } from '../support/laptop-fleet.js';
 
