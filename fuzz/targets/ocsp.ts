@@ -1,4 +1,4 @@
-import { parseOcspAnswer } from '../../src/lib/x509/ocsp.js';
+import { parseOcspResponse } from '../../src/lib/x509/ocsp.js';
 import { mutateDer } from '../engine/der-mutator.js';
 import { checkBounded } from '../engine/properties.js';
 import type { Target } from '../engine/target.js';
@@ -20,7 +20,7 @@ export const target: Target = {
   ],
   mutators: [mutateDer],
   run: (input) => {
-    const { data, signature, signer } = parseOcspAnswer(input);
+    const { data, signature, signer } = parseOcspResponse(input);
     checkBounded([data, signature, signer?.raw ?? new Uint8Array()], input);
   },
 };

@@ -1,7 +1,7 @@
 import { VerificationError } from '../lib/errors/verification-error.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import { parseCrl } from '../lib/x509/crl.js';
-import { parseOcspAnswer } from '../lib/x509/ocsp.js';
+import { parseOcspResponse } from '../lib/x509/ocsp.js';
 import type { CertificateSourceKind } from './certificate-fetcher.js';
 import type { RecordedAnswer } from './recording.js';
 
@@ -25,7 +25,7 @@ export function recordedKindOf({ target, body }: RecordedAnswer): CertificateSou
   if (AMD_VCEK.test(target)) return 'amd-vcek';
   if (isReadBy(parseCrl, body)) return 'crl';
   if (isReadBy(parseCertificate, body)) return 'certificate';
-  return isReadBy(parseOcspAnswer, body) ? 'gpu' : null;
+  return isReadBy(parseOcspResponse, body) ? 'gpu' : null;
 }
 
 function isReadBy(parse: (der: Uint8Array) => unknown, body: Uint8Array): boolean {

@@ -1,12 +1,12 @@
 import type { GpuRoots } from '../attestation/roots/nvidia-roots.js';
 import { integer, octetString, oid, sequence } from '../lib/encoding/der-write.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
-import type { StatusQuestion } from '../lib/x509/ocsp-request.js';
+import type { StatusRequest } from '../lib/x509/ocsp-request.js';
 import { developmentCertificate } from './development-certificate.js';
 import { seededBytes, type SeededKey, seededKey } from './seeded-keys.js';
 
 /** A certificate whose issuer answers questions about its revocation. */
-export interface IssuedCertificate extends StatusQuestion {
+export interface IssuedCertificate extends StatusRequest {
   readonly issuerKey: SeededKey;
 }
 

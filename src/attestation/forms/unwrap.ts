@@ -1,4 +1,4 @@
-import { MAX_AGENT_ANSWER_BYTES } from '../../lib/encoding/compose-limits.js';
+import { MAX_AGENT_RESPONSE_BYTES } from '../../lib/encoding/compose-limits.js';
 import { unwrapResponse } from '../../lib/encoding/saved-response.js';
 import { FormatError, readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
@@ -6,7 +6,7 @@ import { MAX_EVIDENCE_BYTES, readAnswerJson } from './answer-json.js';
 import { evidenceKind } from './evidence.js';
 
 /** Bytes. Only an answer with a compose file may be longer than `MAX_EVIDENCE_BYTES`. */
-export const MAX_INPUT_BYTES = MAX_AGENT_ANSWER_BYTES;
+export const MAX_INPUT_BYTES = MAX_AGENT_RESPONSE_BYTES;
 /** Longest text of a server's error that is repeated. */
 export const MAX_ERROR_TEXT = 500;
 export const STARTS_AS_JSON = /^\s*[{["]/;

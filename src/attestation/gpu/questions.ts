@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
-import { ocspRequest, type StatusQuestion } from '../../lib/x509/ocsp-request.js';
+import { ocspRequest, type StatusRequest } from '../../lib/x509/ocsp-request.js';
 import { type CertificateStatus, verifyCertificateStatus } from '../../lib/x509/ocsp.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
 import { CertificateMemory } from '../certificate-memory.js';
@@ -59,10 +59,10 @@ export class CertificateQuestion implements GpuQuestion {
   readonly key: string;
   readonly request: Uint8Array;
   readonly chain: readonly Uint8Array[];
-  readonly #about: StatusQuestion;
+  readonly #about: StatusRequest;
   readonly #memory: GpuMemory;
 
-  constructor(about: StatusQuestion, chain: readonly Uint8Array[], memory: GpuMemory) {
+  constructor(about: StatusRequest, chain: readonly Uint8Array[], memory: GpuMemory) {
     this.chain = chain;
     this.request = ocspRequest(about);
     this.key = hex(createHash('sha256').update(this.request).digest());

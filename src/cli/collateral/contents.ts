@@ -15,7 +15,7 @@ import {
   createCertificateStore,
   IMPORTED_FILE,
   PUBLISHED_FILE,
-  type StoredAnswer,
+  type StoredResponse,
 } from '../../verifier/collateral/certificate-store.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { GPUS_FILE, loadGpuResponses } from '../../verifier/collateral/gpu-store.js';
@@ -29,7 +29,7 @@ export interface Contents {
   /** DCAP collateral, each set with the platform it is for. */
   readonly sets: readonly (readonly [CollateralRequest, QuoteCollateral])[];
   /** Certificates and revocation lists of vTPM keys and of SEV-SNP machines. */
-  readonly published: readonly StoredAnswer[];
+  readonly published: readonly StoredResponse[];
   /** Reference measurements of GPUs, and OCSP answers. */
   readonly gpus: readonly RecordedAnswer[];
   /** Files that could not be read. */
@@ -87,7 +87,7 @@ export async function contentsOfDirectory(path: string, io: CollateralCommandIo)
     const [collateral = null] = await orNothing(`${key}.json`, async () => [await directory.read(key)]);
     if (wanted !== null && collateral !== null) sets.push([wanted, collateral]);
   }
-  const published: StoredAnswer[] = [];
+  const published: StoredResponse[] = [];
   for (const name of [PUBLISHED_FILE, IMPORTED_FILE] as const)
     published.push(...(await orNothing(name, () => createCertificateStore(path, name).load())));
   const gpus = await orNothing(GPUS_FILE, () => loadGpuResponses(path));

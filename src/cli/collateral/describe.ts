@@ -4,7 +4,7 @@ import type { CollateralRequest, QuoteCollateral } from '../../attestation/colla
 import { parseQeIdentity } from '../../attestation/dcap/qe-identity.js';
 import { parseTcbInfo } from '../../attestation/dcap/tcb-info.js';
 import { hex } from '../../lib/encoding/hex.js';
-import type { StoredAnswer } from '../../verifier/collateral/certificate-store.js';
+import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
 import { certificateIn } from '../../verifier/collateral/certificate-validity.js';
 import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
@@ -42,7 +42,7 @@ export function describeCollateral(
  * Describes a certificate or revocation list: URL, subject, issuer and validity.
  * @throws VerificationError for one that cannot be read
  */
-export function describePublished({ url, kind, body }: StoredAnswer, now: number): readonly string[] {
+export function describePublished({ url, kind, body }: StoredResponse, now: number): readonly string[] {
   const from = `${NAMES[kind]} ${printable(url)}`;
   if (isRevocationList(kind)) return [from, `  ${describeList(parseCrl(body), now)}`];
   const { raw, notBefore, notAfter } = certificateIn(body, kind);

@@ -9,7 +9,7 @@ import {
   MAX_STORED_BYTES,
   PUBLISHED_FILE,
   cacheKeyOf,
-  type StoredAnswer,
+  type StoredResponse,
 } from '../../verifier/collateral/certificate-store.js';
 import { validityOf } from '../../verifier/collateral/certificate-validity.js';
 import { printable } from '../../lib/encoding/printable.js';
@@ -35,7 +35,7 @@ interface Destination {
  *   comes from a host that is not configured, and for too many; COLLATERAL_ANSWER_INVALID
  */
 export async function importablePublished(
-  answers: readonly StoredAnswer[],
+  answers: readonly StoredResponse[],
   { cacheDir, certificateHosts, explicit }: Destination,
   io: CollateralCommandIo,
 ): Promise<() => Promise<void>> {
@@ -60,7 +60,7 @@ export async function importablePublished(
   };
 }
 
-function refuseForeign(answers: readonly StoredAnswer[], hosts: readonly string[]): void {
+function refuseForeign(answers: readonly StoredResponse[], hosts: readonly string[]): void {
   const foreign = answers.find(({ url, kind }) => !isOfKeyService(kind) && !isListed(url, hosts));
   if (foreign !== undefined)
     throw new CollateralError(
@@ -84,7 +84,7 @@ function refuseOlder(
   }
 }
 
-function refuseTooMuch(answers: readonly StoredAnswer[], cacheDir: string): void {
+function refuseTooMuch(answers: readonly StoredResponse[], cacheDir: string): void {
   const bytes = answers.reduce((sum, { body }) => sum + body.length, 0);
   if (answers.length <= MAX_ANSWERS && bytes <= MAX_STORED_BYTES) return;
   throw new CollateralError(
@@ -94,7 +94,7 @@ function refuseTooMuch(answers: readonly StoredAnswer[], cacheDir: string): void
 }
 
 /** Also true for an unreadable answer. */
-function hasEnded({ url, kind, body }: StoredAnswer, now: number): boolean {
+function hasEnded({ url, kind, body }: StoredResponse, now: number): boolean {
   try {
     return now > validityOf(body, kind, url).endsAt;
   } catch (error) {
@@ -108,7 +108,7 @@ async function presentIn(
   cacheDir: string,
   file: typeof IMPORTED_FILE | typeof PUBLISHED_FILE,
   io: CollateralCommandIo,
-): Promise<readonly StoredAnswer[]> {
+): Promise<readonly StoredResponse[]> {
   try {
     return await createCertificateStore(cacheDir, file).load();
   } catch (error) {

@@ -14,7 +14,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { addressOf } from '../../http/client/failures.js';
-import type { StoredAnswer } from '../../verifier/collateral/certificate-store.js';
+import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
 import { certificateIn, type Validity, validityOf } from '../../verifier/collateral/certificate-validity.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { parseCrl } from '../../lib/x509/crl.js';
@@ -43,7 +43,7 @@ export function publishedAnchors(explicit: readonly ExplicitRoot[]): PublishedAn
  *   URL
  * @throws CollateralError COLLATERAL_ANSWER_INVALID for an answer that is neither, and for a text that is no recording
  */
-export function publishedInRecording(text: string, rootCaCrls: readonly Uint8Array[]): readonly StoredAnswer[] {
+export function publishedInRecording(text: string, rootCaCrls: readonly Uint8Array[]): readonly StoredResponse[] {
   return parseRecording(text)
     .filter(({ status }) => status === 200)
     .flatMap((recorded) => {
@@ -61,7 +61,7 @@ export function publishedInRecording(text: string, rootCaCrls: readonly Uint8Arr
 
 /** An answer with the end of its validity, or the reason why it is refused. */
 export interface PublishedVerdict {
-  readonly answer: StoredAnswer;
+  readonly answer: StoredResponse;
   readonly validity: Validity | null;
   readonly refusal: CollateralError | null;
 }
@@ -73,7 +73,7 @@ export interface PublishedVerdict {
  * @param now unix seconds
  */
 export function judgePublished(
-  answers: readonly StoredAnswer[],
+  answers: readonly StoredResponse[],
   anchors: PublishedAnchors,
   now: number,
 ): readonly PublishedVerdict[] {
@@ -85,7 +85,7 @@ export function judgePublished(
     vtpm: vouchedForAny(anchors.vtpm, [...certificates.vtpm.values()]),
     amd: vouchedForAny(anchors.amd, [...certificates.amd.values()]),
   };
-  const isVouchedFor = (answer: StoredAnswer): boolean => {
+  const isVouchedFor = (answer: StoredResponse): boolean => {
     if (answer.kind === 'crl') return isListOfAny(vouched.vtpm, parseCrl(answer.body));
     if (answer.kind === 'amd-crl') return isListOfAny(new Set(anchors.amd), parseCrl(answer.body));
     const side = isOfKeyService(answer.kind) ? 'amd' : 'vtpm';
@@ -105,9 +105,9 @@ export function judgePublished(
 }
 
 function check(
-  answer: StoredAnswer,
+  answer: StoredResponse,
   { issuedAt, endsAt }: Validity,
-  { now, isVouchedFor }: { readonly now: number; readonly isVouchedFor: (answer: StoredAnswer) => boolean },
+  { now, isVouchedFor }: { readonly now: number; readonly isVouchedFor: (answer: StoredResponse) => boolean },
 ): void {
   const { url, kind, body } = answer;
   if (body.length > MAX_PUBLISHED_BYTES[kind])
@@ -126,10 +126,10 @@ function check(
 
 /** The readable certificates. */
 function certificatesOf(
-  answers: readonly StoredAnswer[],
+  answers: readonly StoredResponse[],
   kinds: readonly CertificateSourceKind[],
-): ReadonlyMap<StoredAnswer, Certificate> {
-  const found = new Map<StoredAnswer, Certificate>();
+): ReadonlyMap<StoredResponse, Certificate> {
+  const found = new Map<StoredResponse, Certificate>();
   for (const answer of answers) {
     if (isRevocationList(answer.kind) || !kinds.includes(answer.kind)) continue;
     try {

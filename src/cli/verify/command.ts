@@ -4,7 +4,7 @@ import { assignRoots, readRoot, replacementWarnings } from '../../attestation/ro
 import { parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
 import type { Expected, JudgeOptions } from '../../attestation/verdict/options.js';
-import { MAX_AGENT_ANSWER_BYTES, MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
+import { MAX_AGENT_RESPONSE_BYTES, MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -119,7 +119,7 @@ async function judge(file: string, options: JudgeOptions, gpus: WantedGpus, io: 
   const withGpus = gpus.count !== null;
   if (isUrl(file)) return judgeServer(() => askUrl(file, withGpus), options, gpus);
   if (await isSocket(file)) return judgeServer(() => askSocket(file, withGpus), options, gpus);
-  const evidence = await readInput(file, io, MAX_AGENT_ANSWER_BYTES).catch((error: unknown) => {
+  const evidence = await readInput(file, io, MAX_AGENT_RESPONSE_BYTES).catch((error: unknown) => {
     if (!ADDRESS.test(file) || FILE_EXTENSION.test(file) || existsSync(file)) throw error;
     throw new VerifyInputError('INPUT_UNREADABLE', `there is no file ${file}; for a server, write https://${file}`);
   });

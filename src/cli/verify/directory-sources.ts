@@ -5,7 +5,7 @@ import { recordedCertificates } from '../../attestation/recorded-certificates.js
 import { recordingJson } from '../../attestation/recording.js';
 import type { Sources } from '../../attestation/sources.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { StoredAnswer } from '../../verifier/collateral/certificate-store.js';
+import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
 import { validityOf } from '../../verifier/collateral/certificate-validity.js';
 import { contentsOfDirectory } from '../collateral/contents.js';
 import type { CommandIo } from '../command-io.js';
@@ -35,7 +35,7 @@ export async function directorySources(path: string, io: CommandIo): Promise<Sou
   };
 }
 
-function issuedAt({ body, kind, url }: StoredAnswer): number {
+function issuedAt({ body, kind, url }: StoredResponse): number {
   try {
     return validityOf(body, kind, url).issuedAt;
   } catch (error) {

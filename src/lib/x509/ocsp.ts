@@ -12,7 +12,7 @@ import {
 } from '../encoding/der.js';
 import { VerificationError } from '../errors/verification-error.js';
 import { type Certificate, parseCertificate } from './certificate.js';
-import { certificateId, type StatusQuestion } from './ocsp-request.js';
+import { certificateId, type StatusRequest } from './ocsp-request.js';
 import { PKIX_OID } from './oids.js';
 import { publicKeyOf, verifyPath } from './path.js';
 import { pathConstraintsOf } from './path-constraints.js';
@@ -40,7 +40,7 @@ export interface CertificateStatus {
 }
 
 /** A decoded response, nothing about it verified. */
-export interface OcspAnswer {
+export interface OcspResponse {
   /** What is signed. */
   readonly data: Uint8Array;
   readonly algorithm: string;
@@ -57,8 +57,8 @@ export interface OcspAnswer {
  * @param now unix seconds
  * @throws VerificationError of the OCSP codes, and those of `verifyPath` for the signer's certificate
  */
-export function verifyCertificateStatus(response: Uint8Array, request: StatusQuestion, now: number): CertificateStatus {
-  const parsed = parseOcspAnswer(response);
+export function verifyCertificateStatus(response: Uint8Array, request: StatusRequest, now: number): CertificateStatus {
+  const parsed = parseOcspResponse(response);
   if (!equalBytes(parsed.certificateId, certificateId(request)))
     throw new VerificationError('OCSP_NOT_FOR_CERTIFICATE', 'the OCSP answer is about another certificate');
   const windows = [...checkSigner(parsed, request.issuer, now), parsed.window];
@@ -68,7 +68,7 @@ export function verifyCertificateStatus(response: Uint8Array, request: StatusQue
 
 /** @returns validity of the signer's own certificate, if it has one */
 function checkSigner(
-  { data, algorithm, signature, signer }: OcspAnswer,
+  { data, algorithm, signature, signer }: OcspResponse,
   issuer: Certificate,
   now: number,
 ): readonly TimeWindow[] {
@@ -108,7 +108,7 @@ function stateOf(status: DerNode): CertificateStatus['state'] {
  * Decodes an OCSPResponse (DER) with one BasicOCSPResponse about one certificate; verifies nothing.
  * @throws VerificationError OCSP_MALFORMED, and those of `parseCertificate`
  */
-export function parseOcspAnswer(bytes: Uint8Array): OcspAnswer {
+export function parseOcspResponse(bytes: Uint8Array): OcspResponse {
   if (bytes.length > MAX_OCSP_LENGTH) throw malformed(`${bytes.length} bytes, at most ${MAX_OCSP_LENGTH}`);
   return decoding(() => {
     const [outcome, wrapper] = exactly(readDer(bytes, TAG.sequence), 2);
@@ -120,7 +120,7 @@ export function parseOcspAnswer(bytes: Uint8Array): OcspAnswer {
   });
 }
 
-function basicResponse(response: DerNode): OcspAnswer {
+function basicResponse(response: DerNode): OcspResponse {
   const [data, algorithm, signature, certificates] = children(response, 4);
   const [oid] = exactly(expectTag(algorithm, TAG.sequence), 1);
   const [certificate] =
@@ -135,7 +135,7 @@ function basicResponse(response: DerNode): OcspAnswer {
 }
 
 /** ResponseData: version [0] (if not 1), responder, time, responses, extensions [1] (if any). */
-function singleResponse(data: DerNode): Pick<OcspAnswer, 'certificateId' | 'status' | 'window'> {
+function singleResponse(data: DerNode): Pick<OcspResponse, 'certificateId' | 'status' | 'window'> {
   const responses = children(data, 5).find(({ tag }) => tag === TAG.sequence);
   const [response] = exactly(expectTag(responses, TAG.sequence), 1);
   const [id, status, thisUpdate, nextUpdate] = children(expectTag(response, TAG.sequence), 5);

@@ -5,7 +5,7 @@ import { MAX_RECORDING_LENGTH, parseRecording, recordingJson, targetOf } from '.
 import { fileVersion, readFileBounded } from '../../lib/files/bounded-file.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 
-export interface StoredAnswer {
+export interface StoredResponse {
   readonly url: string;
   readonly kind: CertificateSourceKind;
   readonly body: Uint8Array;
@@ -16,11 +16,11 @@ export interface CertificateStore {
   /** Change token of the file; "" if there is none. */
   version(): Promise<string>;
   /** @throws CollateralError COLLATERAL_ANSWER_INVALID for a file that is no recording */
-  load(): Promise<readonly StoredAnswer[]>;
+  load(): Promise<readonly StoredResponse[]>;
   /**
    * Saves the responses, the most important first; those that do not fit are left out. Replaces the file atomically.
    */
-  save(responses: readonly StoredAnswer[]): Promise<void>;
+  save(responses: readonly StoredResponse[]): Promise<void>;
 }
 
 /**
@@ -45,7 +45,7 @@ const KINDS: ReadonlySet<string> = new Set<CertificateSourceKind>([
  * that the operator configured is asked for them.
  * @throws TypeError for one of AMD's kinds whose `url` is none of AMD's
  */
-export function cacheKeyOf({ url, kind }: Omit<StoredAnswer, 'body'>): string {
+export function cacheKeyOf({ url, kind }: Omit<StoredResponse, 'body'>): string {
   return `${kind} ${isOfKeyService(kind) ? targetOf(url) : url}`;
 }
 

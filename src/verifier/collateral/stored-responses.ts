@@ -1,8 +1,8 @@
-import { type CertificateStore, cacheKeyOf, type StoredAnswer } from './certificate-store.js';
+import { type CertificateStore, cacheKeyOf, type StoredResponse } from './certificate-store.js';
 import { type Validity, validityOf } from './certificate-validity.js';
 
 /** A certificate or revocation list with the validity it states. */
-export interface CachedResponse extends StoredAnswer {
+export interface CachedResponse extends StoredResponse {
   readonly validity: Validity;
 }
 
@@ -82,7 +82,7 @@ export class StoredResponses {
   }
 
   /** An unreadable response does not affect the others. */
-  #add(responses: readonly StoredAnswer[]): void {
+  #add(responses: readonly StoredResponse[]): void {
     for (const { url, kind, body } of responses) {
       try {
         const key = cacheKeyOf({ url, kind });

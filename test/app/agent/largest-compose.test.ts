@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.js';
 import { readEvidence } from '../../../src/attestation/forms/read-evidence.js';
-import { MAX_AGENT_ANSWER_BYTES, MAX_COMPOSE_BYTES } from '../../../src/lib/encoding/compose-limits.js';
+import { MAX_AGENT_RESPONSE_BYTES, MAX_COMPOSE_BYTES } from '../../../src/lib/encoding/compose-limits.js';
 import { startAgent } from '../../support/running-agent.js';
 
 const MIB = 1024 * 1024;
@@ -32,7 +32,7 @@ it.each(['python/dstack/_connection.py', 'rust/src/connection.rs', 'typescript/s
   (path) => {
     const source = readFileSync(new URL(`../../../sdk/${path}`, import.meta.url), 'utf8');
     const [, times, compose, rest] = /MAX_ANSWER.* = \((\d+) \* (\d+) \+ (\d+)\) \* 1024 \* 1024/.exec(source) ?? [];
-    expect((Number(times) * Number(compose) + Number(rest)) * MIB).toBe(MAX_AGENT_ANSWER_BYTES);
+    expect((Number(times) * Number(compose) + Number(rest)) * MIB).toBe(MAX_AGENT_RESPONSE_BYTES);
   },
 );
 

@@ -12,7 +12,7 @@ import { parseReport, readMeasurements } from '../../../src/attestation/gpu/repo
 import { FIELD, fieldValue, smallInteger, text, vbiosVersion } from '../../../src/attestation/gpu/report-fields.js';
 import { checkSet } from '../../../src/attestation/gpu/topology.js';
 import { CertificateMemory } from '../../../src/attestation/certificate-memory.js';
-import { parseOcspAnswer } from '../../../src/lib/x509/ocsp.js';
+import { parseOcspResponse } from '../../../src/lib/x509/ocsp.js';
 import { isP384Signature } from '../../../src/lib/x509/p384-signature.js';
 import { commonNameOf } from '../../../src/lib/x509/common-name.js';
 import { hex, unhex } from '../vectors.js';
@@ -158,7 +158,7 @@ function answerOf(each: GpuCase, device: GenuineDevice, { kind, key, request }: 
     kind === 'reference'
       ? each.rims?.[device.references.findIndex(({ id }) => id === key)]
       : each.ocsp?.find((name) =>
-          hex(request ?? new Uint8Array()).includes(hex(parseOcspAnswer(gpuVector(name)).certificateId)),
+          hex(request ?? new Uint8Array()).includes(hex(parseOcspResponse(gpuVector(name)).certificateId)),
         );
   return file === undefined ? null : read(each, file);
 }

@@ -1,7 +1,7 @@
 import { parseDeviceChain } from '../../../src/attestation/gpu/evidence.js';
 import type { GpuQuestion } from '../../../src/attestation/gpu/options.js';
 import { nvidiaRoots } from '../../../src/attestation/roots/nvidia-roots.js';
-import { parseOcspAnswer } from '../../../src/lib/x509/ocsp.js';
+import { parseOcspResponse } from '../../../src/lib/x509/ocsp.js';
 import { capture, captureJson } from '../conformance.js';
 import { hex, unhex } from '../vectors.js';
 import type { SampleGpu } from './sample-gpu.js';
@@ -72,5 +72,5 @@ function h100Answer({ key, request }: GpuQuestion): Uint8Array | null {
   if (reference !== undefined) return gpuVector(`h100-550/${reference}`);
   const statuses = [1, 2, 3].map((i) => gpuVector(`h100-550/ocsp-device-${i}.der`));
   const asked = hex(request ?? new Uint8Array());
-  return statuses.find((status) => asked.includes(hex(parseOcspAnswer(status).certificateId))) ?? null;
+  return statuses.find((status) => asked.includes(hex(parseOcspResponse(status).certificateId))) ?? null;
 }

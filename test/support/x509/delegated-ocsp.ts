@@ -1,13 +1,13 @@
 import { sign } from 'node:crypto';
 import { bitString, contextConstructed, octetString, oid, sequence } from '../../../src/lib/encoding/der-write.js';
-import { parseOcspAnswer } from '../../../src/lib/x509/ocsp.js';
+import { parseOcspResponse } from '../../../src/lib/x509/ocsp.js';
 import { PKIX_OID, SIGNATURE_OID } from '../../../src/lib/x509/oids.js';
 import { enumerated } from '../der.js';
 import type { TestCertificate } from '../mini-ca.js';
 
 /** An OCSP answer signed anew by a responder that encloses its certificate, as NVIDIA's do. */
 export function delegated(answer: Uint8Array, responder: TestCertificate): Uint8Array {
-  const { data } = parseOcspAnswer(answer);
+  const { data } = parseOcspResponse(answer);
   const response = sequence(
     data,
     sequence(oid(SIGNATURE_OID.ecdsaWithSha384)),
