@@ -1,5 +1,6 @@
+import { execFileSync, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { stringify } from 'smol-toml';
 import { expect, it, onTestFinished } from 'vitest';
@@ -65,6 +66,16 @@ it('whoever practises the page rotates the root in a policy file, on a chain and
     },
   });
   onTestFinished(stop);
+  const converted = readFileSync(join(folder, 'data.1.enc'));
+  const env = { ...process.env, OLD: 'a', NEW: 'b' };
+  execFileSync('openssl', ['enc', '-aes-256-cbc', '-pbkdf2', '-pass', 'env:OLD', '-out', 'other'], {
+    cwd: folder,
+    env,
+    input: 'x',
+  });
+  for (const input of ['other', 'missing'])
+    expect(spawnSync('bash', ['reencrypt.sh', input, 'data.1.enc'], { cwd: folder, env }).status).toBe(1);
+  expect(readFileSync(join(folder, 'data.1.enc'))).toEqual(converted);
   const entries = { roots: join(folder, 'root.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
   expect(await runChainCommand('check', { config, ...entries }, {})).toMatchObject({ status: 0 });
 }, 400_000);
