@@ -1,13 +1,11 @@
-import { bootstrapReportData } from '../../lib/crypto/report-data.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { aggregatedMeasurement } from '../wire/aggregated-measurement.js';
 import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.js';
 import { evidenceInPem, publicKeyInPem } from './certificate.js';
-import { type Binding, type Evidence, evidenceKind } from './evidence.js';
+import { type Evidence, evidenceKind } from './evidence.js';
 import { nestedEvidence } from './nested-evidence.js';
+import { withRootKeys } from './root-keys.js';
 import { MAX_ERROR_TEXT, noEvidence } from './unwrap.js';
 
 /**
@@ -29,30 +27,22 @@ export function evidenceInAnswer(answer: unknown): Evidence {
 
 function evidenceInFields(answer: unknown): Evidence {
   if (!isJsonObject(answer)) throw noEvidence('it is JSON, but no answer');
+  const inMeta = bootstrapIn(answer);
+  if (inMeta !== null) return inMeta;
   const found =
     attestationIn(answer) ??
     quoteIn(answer, 'intel_quote') ??
     certificateIn(answer) ??
     documentIn(answer) ??
-    quoteIn(answer, 'quote') ??
-    bootstrapIn(answer);
-  if (found !== null) return found;
+    quoteIn(answer, 'quote');
+  if (found !== null) return withRootKeys(found, answer);
   throw new VerifyInputError('INPUT_UNREADABLE', whyNone(answer));
 }
 
 /** Attest, GET /attestation, Bootstrap, GetSessionEvidence; GetQuote where there is no quote. */
 function attestationIn(answer: Fields): Evidence | null {
   const bytes = bytesIn(answer, 'attestation');
-  if (bytes === null) return null;
-  const evidence = { ...recognised(bytes, 'attestation'), binding: rootKeysIn(answer) };
-  if (evidence.binding !== null) checkMeasurement(bytesIn(answer, 'measurement'), bytes);
-  return evidence;
-}
-
-/** Operators compare this field of Bootstrap's response with their own value, and nothing signs it. */
-function checkMeasurement(stated: Uint8Array | null, attestation: Uint8Array): void {
-  if (stated !== null && !equalBytes(stated, aggregatedMeasurement(attestation)))
-    throw badField('measurement', 'is not that of the evidence beside it: the response was changed');
+  return bytes === null ? null : recognised(bytes, 'attestation');
 }
 
 /** GetTlsKey, Tappd.DeriveKey; Info. */
@@ -89,21 +79,11 @@ function quoteIn(answer: Fields, field: 'quote' | 'intel_quote'): Evidence | nul
 /** GetMeta repeats the answer of Bootstrap, whose evidence must be over the keys that the KMS names now. */
 function bootstrapIn(answer: Fields): Evidence | null {
   const inner = objectIn(answer, 'bootstrap_info');
-  if (inner === null) return null;
+  const evidence = inner === null ? null : attestationIn(inner);
+  if (inner === null || evidence === null) return null;
   const root = textIn(answer, 'ca_cert');
-  const k256 = textIn(answer, 'k256_pubkey');
-  return attestationIn({
-    ...inner,
-    ...(root === '' ? {} : { ca_pubkey: hex(publicKeyInPem(root)) }),
-    ...(k256 === '' ? {} : { k256_pubkey: k256 }),
-  });
-}
-
-/** The attestation in the answer of Bootstrap is over the two public keys beside it. */
-function rootKeysIn(answer: Fields): Binding | null {
-  const root = bytesIn(answer, 'ca_pubkey');
-  const k256 = bytesIn(answer, 'k256_pubkey');
-  return root === null || k256 === null ? null : { to: 'KMS root keys', reportData: bootstrapReportData(root, k256) };
+  const stated = [inner, answer, root === '' ? {} : { ca_pubkey: hex(publicKeyInPem(root)) }];
+  return withRootKeys(evidence, ...stated);
 }
 
 function recognised(bytes: Uint8Array, field: string): Evidence {

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { readEvidence } from '../../../src/attestation/forms/read-evidence.js';
 import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
+import { bootstrapReportData } from '../../../src/lib/crypto/report-data.js';
 import { loadCertificateAuthority } from '../../../src/lib/x509/certificate-authority.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { issueRaClient, issueRootCa } from '../../../src/lib/x509/profiles.js';
@@ -61,6 +62,26 @@ describe('evidence is told apart by content', () => {
     const changed = { ...made, measurement: '11'.repeat(32) };
     for (const response of [changed, { bootstrap_info: changed }, { ...made, attestation: hex(quote) }])
       expect(() => read(JSON.stringify(response))).toThrow(unreadable('measurement of the answer is not that of'));
+  });
+
+  it('no root key beside evidence goes unchecked, whatever is added or left out', () => {
+    const keys = { ca_pubkey: hex(ROOT_KEY.spki), k256_pubkey: '02' };
+    const made = { ...keys, publicKey: '02', attestation: hex(attestation) };
+    const bindingOf = (response: object): unknown => read(JSON.stringify(response)).binding;
+    const binding = bindingOf(made);
+    expect(binding).toEqual({ to: 'KMS root keys', reportData: bootstrapReportData(ROOT_KEY.spki, Uint8Array.of(2)) });
+    expect(bindingOf({ ...keys, quote: base64 })).toEqual(binding);
+    for (const name of Object.keys(keys))
+      for (const absent of [undefined, null, '', []])
+        expect(() => bindingOf({ ...made, [name]: absent })).toThrow(unreadable(`${name} of the answer is missing`));
+    const other = hex(OTHER_KEY.spki);
+    for (const changed of [
+      { ...made, publicKey: '03' },
+      { ...made, caPubkey: other },
+      { ca_cert: ROOT_PEM, bootstrap_info: { ...made, ca_pubkey: other } },
+      { ca_cert: OTHER_PEM, bootstrap_info: made, attestation: hex(attestation) },
+    ])
+      expect(bindingOf(changed)).toEqual({ to: 'KMS root keys', reportData: new Uint8Array() });
   });
 
   it('the answer of Bootstrap is bound to the keys in it, also inside that of GetMeta', () => {
