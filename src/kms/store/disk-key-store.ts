@@ -144,7 +144,7 @@ export async function inspectKeyDirectory(directory: string): Promise<'empty' | 
   const names = missing.map((file) => file.name).join(', ');
   throw new KeyStoreError(
     'STORE_INCOMPLETE',
-    `${directory} holds part of a key set (missing: ${names}); restore it from a backup or empty it by hand`,
+    `${directory} holds part of a key set (missing: ${names}); keep it, and restore a backup or join a replica in another directory`,
   );
 }
 

@@ -122,7 +122,9 @@ export async function inspectKeyring({ keyringDir, certDir }: KeyDirectories): P
       `${hasRoots(keyring) ? keyringDir : certDir} holds root keys in the single-directory layout: name it in core.cert_dir, and remove core.keyring_dir`,
     );
   if (keyring.includes(COMMITTED) || (await entriesOf(join(keyringDir, EARLIER))).length > 0)
-    throw incomplete(`${keyringDir} holds root keys but no ${NEWEST}; restore it from a backup or empty it by hand`);
+    throw incomplete(
+      `${keyringDir} holds root keys but no ${NEWEST}; keep it, and restore a backup or join a replica in another directory`,
+    );
   if (certs.includes('rpc.key') || certs.includes(COMMITTED))
     throw incomplete(
       `${keyringDir} is empty, but ${certDir} belongs to a KMS that had root keys: mount its keyring, or empty both by hand`,
