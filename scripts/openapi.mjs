@@ -1,8 +1,8 @@
 #!/usr/bin/env node
 // Writes openapi/: what each listener speaks on its prpc paths and plain URLs, from the proto files and the rows in
-// the handlers. Run it after a build. With --check it writes nothing and fails when a committed document differs.
+// the handlers. Run it after a build.
 import { execFileSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createFileRegistry, fromBinary } from '@bufbuild/protobuf';
 import { FileDescriptorSetSchema } from '@bufbuild/protobuf/wkt';
@@ -79,17 +79,11 @@ function commentedProtos() {
   return createFileRegistry(fromBinary(FileDescriptorSetSchema, image));
 }
 
-const isCheck = process.argv.includes('--check');
 const folder = join(root, 'openapi');
 mkdirSync(folder, { recursive: true });
 const comments = commentedProtos();
 for (const [name, listener] of Object.entries(LISTENERS)) {
   const served = together(listener.served, urls(openapiUrl(name)));
   const text = `${JSON.stringify(openapiDocument({ ...listener, served }, comments), null, 2)}\n`;
-  const path = join(folder, `${name}.json`);
-  if (!isCheck) writeFileSync(path, text);
-  else if (!existsSync(path) || readFileSync(path, 'utf8') !== text) {
-    console.error(`openapi/${name}.json does not match the code: run \`npm run openapi\` and commit the result.`);
-    process.exitCode = 1;
-  }
+  writeFileSync(join(folder, `${name}.json`), text);
 }

@@ -94,7 +94,7 @@ export const BootstrapResponseSchema: GenMessage<BootstrapResponse> = /*@__PURE_
  */
 export type OnboardRequest = Message<"dstack.kms.v1.OnboardRequest"> & {
   /**
-   * URL of the existing KMS, with its path prefix, such as `https://kms.example.com:12001/prpc`.
+   * URL of the source KMS, with its path prefix, such as `https://kms.example.com:12001/prpc`.
    *
    * @generated from field: string source_url = 1;
    */
@@ -108,7 +108,7 @@ export type OnboardRequest = Message<"dstack.kms.v1.OnboardRequest"> & {
   domain: string;
 
   /**
-   * Token for the admin listener of the existing KMS, which source_url then names; empty to use its main listener.
+   * Token for the admin listener of the source KMS, which source_url then names; empty to use its main listener.
    *
    * @generated from field: string source_token = 3;
    */
@@ -122,7 +122,7 @@ export type OnboardRequest = Message<"dstack.kms.v1.OnboardRequest"> & {
   rotate: boolean;
 
   /**
-   * Ticket that the policy of the existing KMS may ask for, 32 to 1024 bytes; empty for none.
+   * Ticket that the policy of the source KMS may ask for, 32 to 1024 bytes; empty for none.
    *
    * @generated from field: string launch_ticket = 5;
    */
