@@ -49,6 +49,11 @@ describe.each(PAGES)('docs/%s', (name) => {
     expect(onMachines.length === 0 || MACHINE_TESTS.includes(`'${page}'`)).toBe(true);
   });
 
+  it("saves one certificate only from a KMS's unauthenticated GetMeta, since the check of its key reads no more", () => {
+    const saving = commandsOf(page, () => true).filter((command) => /GetMeta[^]*\.ca_cert/.test(command));
+    expect(saving.filter((command) => !/\| openssl x509 > \S+$/.test(command))).toEqual([]);
+  });
+
   it('marks its commands only in ways that a test knows', () => {
     const known = ['', 'stays', 'machine', 'elsewhere', ...Object.keys(scripts).map((script) => `by ${script}`)];
     expect(commandsOf(page, ({ mark }) => !known.includes(mark))).toEqual([]);

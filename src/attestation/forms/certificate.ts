@@ -40,9 +40,9 @@ export function evidenceInDer(der: Uint8Array): Evidence {
       };
 }
 
-/** SubjectPublicKeyInfo (DER) of the first certificate. @throws VerifyInputError INPUT_UNREADABLE */
-export function publicKeyInPem(pem: string): Uint8Array {
-  return orUnreadable(() => parseCertificate(chainIn(pem)[0]).spki);
+/** SubjectPublicKeyInfo (DER) of each certificate. @throws VerifyInputError INPUT_UNREADABLE */
+export function publicKeysInPem(pem: string): readonly Uint8Array[] {
+  return orUnreadable(() => chainIn(pem).map((der) => parseCertificate(der).spki));
 }
 
 function chainIn(pem: string): readonly [Uint8Array, ...Uint8Array[]] {

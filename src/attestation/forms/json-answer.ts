@@ -2,7 +2,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.js';
-import { evidenceInPem, publicKeyInPem } from './certificate.js';
+import { evidenceInPem, publicKeysInPem } from './certificate.js';
 import { type Evidence, evidenceKind } from './evidence.js';
 import { nestedEvidence } from './nested-evidence.js';
 import { withRootKeys } from './root-keys.js';
@@ -82,8 +82,9 @@ function bootstrapIn(answer: Fields): Evidence | null {
   const evidence = inner === null ? null : attestationIn(inner);
   if (inner === null || evidence === null) return null;
   const root = textIn(answer, 'ca_cert');
-  const stated = [inner, answer, root === '' ? {} : { ca_pubkey: hex(publicKeyInPem(root)) }];
-  return withRootKeys(evidence, ...stated);
+  // A client that saves `ca_cert` trusts every certificate in it.
+  const roots = root === '' ? [] : publicKeysInPem(root).map((key) => ({ ca_pubkey: hex(key) }));
+  return withRootKeys(evidence, inner, answer, ...roots);
 }
 
 function recognised(bytes: Uint8Array, field: string): Evidence {

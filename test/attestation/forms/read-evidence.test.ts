@@ -79,6 +79,7 @@ describe('evidence is told apart by content', () => {
       { ...made, publicKey: '03' },
       { ...made, caPubkey: other },
       { ca_cert: ROOT_PEM, bootstrap_info: { ...made, ca_pubkey: other } },
+      { ca_cert: `${ROOT_PEM}${OTHER_PEM}`, bootstrap_info: made },
       { ca_cert: OTHER_PEM, bootstrap_info: made, attestation: hex(attestation) },
     ])
       expect(bindingOf(changed)).toEqual({ to: 'KMS root keys', reportData: new Uint8Array() });
