@@ -1,8 +1,7 @@
-import { hex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { badField, bytesIn, type Fields, jsonTextIn, listIn, objectIn, textIn } from './answer-fields.js';
-import { evidenceInPem, publicKeysInPem } from './certificate.js';
+import { evidenceInPem } from './certificate.js';
 import { type Evidence, evidenceKind } from './evidence.js';
 import { nestedEvidence } from './nested-evidence.js';
 import { withRootKeys } from './root-keys.js';
@@ -79,12 +78,9 @@ function quoteIn(answer: Fields, field: 'quote' | 'intel_quote'): Evidence | nul
 /** GetMeta repeats the answer of Bootstrap, whose evidence must be over the keys that the KMS names now. */
 function bootstrapIn(answer: Fields): Evidence | null {
   const inner = objectIn(answer, 'bootstrap_info');
-  const evidence = inner === null ? null : attestationIn(inner);
-  if (inner === null || evidence === null) return null;
-  const root = textIn(answer, 'ca_cert');
-  // A client that saves `ca_cert` trusts every certificate in it.
-  const roots = root === '' ? [] : publicKeysInPem(root).map((key) => ({ ca_pubkey: hex(key) }));
-  return withRootKeys(evidence, inner, answer, ...roots);
+  if (inner === null) return null;
+  const evidence = attestationIn(inner);
+  return evidence === null ? null : withRootKeys(evidence, inner, answer);
 }
 
 function recognised(bytes: Uint8Array, field: string): Evidence {

@@ -1,7 +1,8 @@
 import { bootstrapReportData } from '../../lib/crypto/report-data.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { aggregatedMeasurement } from '../wire/aggregated-measurement.js';
-import { badField, bytesIn, camelCase, type Fields } from './answer-fields.js';
+import { badField, bytesIn, camelCase, type Fields, textIn } from './answer-fields.js';
+import { publicKeysInPem } from './certificate.js';
 import type { Evidence } from './evidence.js';
 
 /**
@@ -12,17 +13,24 @@ import type { Evidence } from './evidence.js';
  * @throws VerifyInputError INPUT_UNREADABLE
  */
 export function withRootKeys(evidence: Evidence, ...parts: readonly Fields[]): Evidence {
-  const stated = (name: string): Uint8Array[] =>
-    parts.flatMap((part) => [name, camelCase(name)].flatMap((key) => bytesIn({ [name]: part[key] }, name) ?? []));
-  const are = (name: string, value: Uint8Array): boolean => stated(name).every((one) => equalBytes(one, value));
-  const [[root], [k256]] = [stated('ca_pubkey'), stated('k256_pubkey')];
-  if (root === undefined && k256 === undefined) return evidence;
+  const spellings = (name: string): Fields[] =>
+    parts.flatMap((part) => [name, camelCase(name)].map((key) => ({ [name]: part[key] })));
+  const stated = (name: string): Uint8Array[] => spellings(name).flatMap((field) => bytesIn(field, name) ?? []);
+  const [k256] = stated('k256_pubkey');
+  // An application may have a `ca_cert` of its own.
+  if (k256 === undefined && stated('ca_pubkey').length === 0) return evidence;
+  // A client that saves `ca_cert` trusts every certificate in it.
+  const certificates = spellings('ca_cert').map((field) => textIn(field, 'ca_cert'));
+  const roots = [...stated('ca_pubkey'), ...certificates.filter(Boolean).flatMap(publicKeysInPem)];
+  const [root] = roots;
   if (root === undefined || k256 === undefined)
     throw badField(root ? 'k256_pubkey' : 'ca_pubkey', 'is missing, so the other root key cannot be checked');
-  if (stated('measurement').length > 0 && !are('measurement', aggregatedMeasurement(evidence.bytes)))
+  if (stated('measurement').some((value) => !equalBytes(value, aggregatedMeasurement(evidence.bytes))))
     throw badField('measurement', 'is not that of the evidence beside it: the response was changed');
   // No evidence is made for two values of one key, and none has empty report data.
-  const isOnePair = are('ca_pubkey', root) && are('k256_pubkey', k256) && are('public_key', k256);
+  const isOnePair =
+    roots.every((key) => equalBytes(key, root)) &&
+    [...stated('k256_pubkey'), ...stated('public_key')].every((key) => equalBytes(key, k256));
   const reportData = isOnePair ? bootstrapReportData(root, k256) : new Uint8Array();
   return { ...evidence, binding: { to: 'KMS root keys', reportData } };
 }

@@ -1,6 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { publicKeysInPem } from '../../attestation/forms/certificate.js';
 import { type ChainConfig, chainOf, chainTable } from '../../kms/config/chain-config.js';
 import { sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
@@ -109,10 +110,14 @@ async function readRoots(path: string): Promise<Roots> {
       ),
     )}`;
   };
-  return {
-    k256: key('k256_pubkey', 33),
-    ca: typeof fields['ca_cert'] === 'string' ? publicKeyOf(fields['ca_cert']) : key('ca_pubkey', 91),
-  };
+  const k256 = key('k256_pubkey', 33);
+  const certificate = fields['ca_cert'];
+  if (typeof certificate !== 'string') return { k256, ca: key('ca_pubkey', 91) };
+  // Read as `dstack verify` reads it, so that the key which is registered is one that it has checked.
+  const [ca, ...others] = publicKeysInPem(certificate).map((spki): Hex => `0x${hex(spki)}`);
+  if (ca === undefined || others.length > 0 || ('ca_pubkey' in fields && key('ca_pubkey', 91) !== ca))
+    throw new Error(`${path} names more than one root CA`);
+  return { k256, ca };
 }
 
 async function imagesIn(auditDirectory: string): Promise<readonly Hex[] | null> {

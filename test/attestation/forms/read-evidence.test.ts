@@ -78,6 +78,8 @@ describe('evidence is told apart by content', () => {
     for (const changed of [
       { ...made, publicKey: '03' },
       { ...made, caPubkey: other },
+      { ...made, ca_cert: OTHER_PEM },
+      { ...made, caCert: OTHER_PEM },
       { ca_cert: ROOT_PEM, bootstrap_info: { ...made, ca_pubkey: other } },
       { ca_cert: `${ROOT_PEM}${OTHER_PEM}`, bootstrap_info: made },
       { ca_cert: OTHER_PEM, bootstrap_info: made, attestation: hex(attestation) },

@@ -9,6 +9,9 @@ import { runChainCommand } from '../../../src/cli/chain/command.js';
 import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
 import { OWNER } from '../../../src/cli/dev/chain/development-chain.js';
 import { contractFunction, type Hex, ZERO_ADDRESS } from '../../../src/kms/policy/chain/abi.js';
+import { P256Key } from '../../../src/lib/crypto/p256.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { issueRootCa } from '../../../src/lib/x509/profiles.js';
 import { runScript } from '../../support/chain/cast.js';
 import {
   activateRoot,
@@ -113,6 +116,23 @@ it("goes through OpenZeppelin's timelock, by cast and by Safe batches", { timeou
     expect((await run('check', IMAGE)).status).toBe(action === 'revoke' ? 1 : 0);
   }
   await expect(run('revoke', { ...IMAGE, safe: join(folder, '0.json') })).rejects.toThrow('exists already');
+});
+
+it('registers no file that names two root CAs', async () => {
+  const [one, other] = [1, 2].map((fill) => {
+    const key = new P256Key(new Uint8Array(32).fill(fill));
+    const pem = certificatePem(issueRootCa(key, { notBefore: 1_700_000_000, notAfter: 1_900_000_000 }));
+    return { ca_pubkey: Buffer.from(key.spki).toString('hex'), ca_cert: pem };
+  }) as [{ ca_pubkey: string; ca_cert: string }, { ca_pubkey: string; ca_cert: string }];
+  const roots = join(folder, 'roots.json');
+  const register = (fields: object) => {
+    writeFileSync(roots, JSON.stringify({ k256_pubkey: filled(2, 33), ...fields }));
+    return run('register', { rootEpoch: 1, roots, evidenceUrl: 'https://kms.example/root.json', ...IMAGE });
+  };
+  for (const genuine of [one, { ca_cert: one.ca_cert }])
+    expect((await register(genuine)).output).toContain(one.ca_pubkey);
+  for (const forged of [{ ...one, ca_cert: other.ca_cert }, { ca_cert: `${other.ca_cert}${one.ca_cert}` }])
+    await expect(register(forged)).rejects.toThrow('names more than one root CA');
 });
 
 it('says what no transaction of its own can mend', async () => {
