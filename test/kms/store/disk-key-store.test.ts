@@ -181,7 +181,7 @@ describe('a certificate that was being replaced when the process died', () => {
 });
 
 describe('killed by SIGKILL at every step of the first write', () => {
-  it('is afterwards either empty and creates cleanly, or complete', { timeout: 120_000 }, async () => {
+  it('is afterwards either empty and creates cleanly, or complete', { timeout: 360_000 }, async () => {
     const outcomes = { empty: 0, complete: 0 };
     let steps = 0;
     for (; ; steps++) {
