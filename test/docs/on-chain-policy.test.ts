@@ -7,11 +7,13 @@ import { startService } from '../support/bin/service.js';
 import { startTestChain } from '../support/chain/test-chain.js';
 import { createMachine } from '../support/development-machine.js';
 import { blocksOf, follow } from '../support/page.js';
+import { requireProgram } from '../support/require-program.js';
 import { TlsClient } from '../support/tls-client.js';
 
 const PAGE = 'docs/guides/on-chain-policy.md';
 
-it('an application is revoked on the development chain, and a KMS is deployed on another', async () => {
+it('an application is revoked on the development chain, and a KMS is deployed on another', async (context) => {
+  requireProgram(context, 'jq');
   const folder = mkdtempSync(join(tmpdir(), 'chain-'));
   onTestFinished(() => rmSync(folder, { recursive: true, maxRetries: 5 }));
   const kmsUrl = (): string =>
