@@ -10,7 +10,7 @@ const issuer = { name: z.string().min(1), public_keys: z.array(hexValue(32)).max
 const access = {
   /** Scopes that need no token. */
   anonymous_scopes: z.array(z.enum(SCOPES)).default([]),
-  /** Who else than the application itself may issue tokens, with Ed25519 keys. */
+  /** Token issuers other than the application, with their Ed25519 keys. */
   external_issuers: z.array(z.strictObject(issuer)).max(64).default([]),
 };
 

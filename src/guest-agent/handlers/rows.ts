@@ -14,13 +14,13 @@ export interface InGroup {
 }
 
 export interface InScope {
-  /** What a caller of the external listener needs, where access to it is limited (spec/guest-api-v1.md section 11). */
+  /** The scope that a caller needs when the external listener demands tokens (spec/guest-api-v1.md section 11). */
   readonly scope: Scope;
 }
 
 export interface OnV0 {
   /**
-   * What `/v0` does with a method of the path without a version. `/v0` is what dstack 0.6.0 kept for older clients
+   * The status of an unversioned method on `/v0`, the API that dstack 0.6.0 kept for older clients
    * (spec/guest-api-v1.md section 12). It is frozen, so a new method is `absent`. The texts are refusals.
    */
   readonly v0: 'served' | 'absent' | { readonly removed: string } | { readonly tdxOnly: string };

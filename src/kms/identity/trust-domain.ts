@@ -13,7 +13,7 @@ import { createChallenge } from './challenge.js';
 /** Not the salt of applications' keys, so no application id can lead to these. */
 const SALT = createSecretKey(Buffer.from('dstack-identity-v1'));
 
-/** What one root epoch contributes to the trust domain (spec/identity.md section 1). */
+/** One root epoch's part of the trust domain (spec/identity.md section 1). */
 interface Authority {
   readonly ca: IdentityCa;
   /** By the secp256k1 root, over the CA's public key and the trust domain. */

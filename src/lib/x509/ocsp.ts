@@ -29,7 +29,7 @@ const DEFAULT_LIFETIME = 3600;
 /** CRLReason certificateHold. */
 const ON_HOLD = 6;
 
-/** What a response says about its certificate. */
+/** The certificate status in a response. */
 export interface CertificateStatus {
   /** `on-hold` is revoked, but perhaps not for ever (RFC 5280 section 5.3.1). */
   readonly state: 'good' | 'on-hold' | 'revoked' | 'unknown';

@@ -150,7 +150,7 @@ function chainAdvice(
   { as, wanted }: DecisionRequest,
   { info, reason, isPending }: Denial,
 ): PolicyAdvice {
-  // Whoever is registered as a KMS gets the root keys, so its operator computes these values.
+  // A machine that is registered as a KMS gets the root keys, so the operator must compute these values.
   const machine =
     as === 'kms'
       ? '--mr-aggregated <measurement that you computed> --os-image <hash of your image> --kms-device'

@@ -8,7 +8,7 @@ import { KMS } from './functions.js';
 import { EPOCH_TOO_LARGE, MAX_EPOCH } from './requests.js';
 import { couldNotAsk } from './quorum.js';
 
-// What DstackKms says about itself. Every function throws PolicyError BACKEND_CHAIN_UNAVAILABLE without a response.
+// Reads the DstackKms contract. Every function throws PolicyError BACKEND_CHAIN_UNAVAILABLE without a response.
 
 export interface Generation {
   readonly gatewayAppId: string;

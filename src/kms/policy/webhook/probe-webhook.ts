@@ -6,7 +6,7 @@ const PROBE_MS = 5_000;
 const MAX_RESPONSE_BYTES = 64 * 1024;
 
 /**
- * Whether a policy service is there, without a request about anybody. Any status below 500 will do: only decisions are
+ * Checks that a policy service responds, and asks for no decision. Any status below 500 will do: only decisions are
  * part of every service's API.
  * @throws PolicyError BACKEND_UNAVAILABLE
  */
