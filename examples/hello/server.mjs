@@ -42,10 +42,14 @@ async function attest(challenge) {
   return [200, body];
 }
 
-/** @type {(incoming: import('node:http').IncomingMessage) => Promise<Reply>} */
-async function route({ url = '/', headers }) {
+/** @type {(incoming: import('node:http').IncomingMessage, response: import('node:http').ServerResponse) => Promise<Reply>} */
+async function route({ url = '/', headers }, response) {
   const { pathname, searchParams } = new URL(url, 'http://localhost');
-  if (pathname === '/attestation') return attest(searchParams.get('challenge') ?? '');
+  if (pathname === '/attestation') {
+    // Lets a verifier page on another site read the evidence, which is public, and the errors.
+    response.setHeader('access-control-allow-origin', '*');
+    return attest(searchParams.get('challenge') ?? '');
+  }
   if (pathname === '/sign') return sign(searchParams.get('message') ?? '', headers.authorization ?? '');
   return [pathname === '/' ? 200 : 404, { paths: ['/sign?message=', '/attestation?challenge='] }];
 }
@@ -55,7 +59,7 @@ for (const signal of ['SIGTERM', 'SIGINT']) process.on(signal, () => process.exi
 
 createServer(async (incoming, response) => {
   try {
-    const [status, body] = await route(incoming);
+    const [status, body] = await route(incoming, response);
     response.writeHead(status, { 'content-type': 'application/json' }).end(`${JSON.stringify(body)}\n`);
   } catch (error) {
     process.stderr.write(`${String(error)}\n`);

@@ -61,6 +61,9 @@ class Handler(BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         if status == 503:
             self.send_header("Retry-After", "1")
+        if self.path.partition("?")[0] == "/attestation":
+            # Lets a verifier page on another site read the evidence, which is public, and the errors.
+            self.send_header("Access-Control-Allow-Origin", "*")
         self.end_headers()
         self.wfile.write(body)
 

@@ -36,6 +36,9 @@ class AppTest(unittest.TestCase):
         self.addCleanup(connection.close)
         connection.request("GET", path, headers={"Authorization": f"Bearer {token}"})
         response = connection.getresponse()
+        # Pages of other sites may read evidence and its errors, and nothing else.
+        allowed = "*" if path.startswith("/attestation") else None
+        self.assertEqual(response.getheader("Access-Control-Allow-Origin"), allowed)
         return response.status, json.load(response)
 
     def test_signs_with_the_key_of_the_application(self) -> None:

@@ -23,6 +23,12 @@ it('leads from a Compose file to a verified application with its key and secret'
     ':3000': `:${port}`,
   };
   onTestFinished(await follow(PAGE, { folder, env: { HOME: folder, PORT: port }, own }));
+
+  // A verifier page on another site can read evidence and its errors, and nothing else.
+  const allowed = async (path: string): Promise<string | null> =>
+    (await fetch(`http://127.0.0.1:${port}${path}`)).headers.get('access-control-allow-origin');
+  const paths = ['/attestation?challenge=00', '/attestation', '/sign', '/'];
+  expect(await Promise.all(paths.map(allowed))).toEqual(['*', '*', null, null]);
 }, 180_000);
 
 it('takes six commands, which the README repeats', () => {
