@@ -9,10 +9,11 @@ const ENTRY = 'src/attestation/index';
 
 /**
  * Bundles a module and everything it imports into one file for browsers. `node:crypto` and `Buffer` are replaced by the
- * files in src/lib/crypto/browser/; nothing else differs from the services. Beside it goes a file with the licences of the
- * packages in it.
+ * files in src/lib/crypto/browser/; nothing else differs from the services.
+ * @param folder receives a file with the licences of the packages in the bundle
+ * @returns the code
  */
-export async function bundleForBrowsers(input, file) {
+export async function bundleForBrowsers(input, folder) {
   const bundle = await rolldown({
     input,
     platform: 'browser',
@@ -27,13 +28,17 @@ export async function bundleForBrowsers(input, file) {
       throw new Error(message);
     },
   });
-  const { output } = await bundle.write({ format: 'es', file });
+  const { output } = await bundle.generate({ format: 'es', codeSplitting: false });
   await bundle.close();
-  writeFileSync(join(dirname(file), 'third-party-licenses.txt'), licensesOf(output[0].moduleIds));
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(join(folder, 'third-party-licenses.txt'), licensesOf(output[0].moduleIds));
+  return output[0].code;
 }
 
 /** The verifier as a library. */
-export const bundleVerifier = (file) => bundleForBrowsers(join(root, `${ENTRY}.ts`), file);
+export async function bundleVerifier(file) {
+  writeFileSync(file, await bundleForBrowsers(join(root, `${ENTRY}.ts`), dirname(file)));
+}
 
 /** Copies the declarations that describe the bundle into `folder`. They come from dist/, which must be built. */
 export function copyDeclarations(folder) {

@@ -18,6 +18,6 @@ const files = reachedFiles(dist, [
   ...exported.filter((path) => !path.includes('*')).map((path) => path.replace('./dist/', '')),
   ...generated.flatMap((name) => ['js', 'd.ts'].map((extension) => join('gen', name.replace(/ts$/, extension)))),
 ]);
-// The revision is read, not imported.
-const kept = [...files, 'src/app/revision'].map((file) => `!/${file}`);
+// The revision is read, and the page is opened: nothing imports them.
+const kept = [...files, 'src/app/revision', 'verifier-page/*'].map((file) => `!/${file}`);
 writeFileSync(join(dist, '.npmignore'), ['*', '!*/', ...kept, ''].join('\n'));

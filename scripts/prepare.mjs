@@ -9,4 +9,5 @@ if (process.env['DSTACK_NODE_ADDON'] !== 'later' && existsSync(join(root, 'node_
   compile();
   run(process.execPath, ['scripts/package-files.mjs']);
   run(process.execPath, ['sdk/typescript/build.mjs']);
+  run(process.execPath, ['scripts/build-page.mjs']);
 }

@@ -109,6 +109,7 @@ for (const [folder, source] of Object.entries({ tarball, git: `git+file://${home
   void test(`as a dependency, from ${folder}`, async () => {
     sh(folder, `echo '{"type":"module"}' > package.json; npm install ${source}`);
     assert.equal(existsSync(join(home, folder, 'node_modules/dstack-node/dist/bench')), false);
+    assert.equal(existsSync(join(home, folder, 'node_modules/dstack-node/dist/verifier-page/index.html')), true);
     await tryOut(folder, 'node_modules/.bin/dstack', tryClients);
   });
 }

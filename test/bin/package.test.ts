@@ -57,6 +57,13 @@ test('its command verifies evidence', async () => {
   expect(stdout).toMatch(/^GENUINE/);
 });
 
+test('it has the verifier page as one file, with the licences of what is in it', () => {
+  const file = (name: string): string => readFileSync(join(installed, 'dist/verifier-page', name), 'utf8');
+  expect(readdirSync(join(installed, 'dist/verifier-page'))).toEqual(['index.html', 'third-party-licenses.txt']);
+  expect(file('index.html')).toMatch(/script-src 'sha256-[^]*<script type="module">/);
+  expect(file('third-party-licenses.txt')).toMatch(/^@noble\/curves$[^]*Copyright/m);
+});
+
 test('it has the files of the simulator, and no test data', () => {
   expect(readdirSync(join(installed, 'fixtures/simulator'))).toEqual(readdirSync(join(root, 'fixtures/simulator')));
   expect(existsSync(join(installed, 'test'))).toBe(false);
