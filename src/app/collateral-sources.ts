@@ -12,6 +12,9 @@ import { CollateralMetrics } from '../verifier/collateral/collateral-metrics.js'
 import { acceptanceOf, checkedSource } from '../verifier/collateral/collateral-source.js';
 import { earlyCollateral } from '../verifier/collateral/early-collateral.js';
 import { createPccs } from '../verifier/collateral/pccs.js';
+import { PckCache } from '../verifier/collateral/pck-cache.js';
+import { PckDirectory } from '../verifier/collateral/pck-directory.js';
+import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.js';
 import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
 import { CertificateMetrics } from '../verifier/collateral/certificate-metrics.js';
 import { createCertificateStore, IMPORTED_FILE, PUBLISHED_FILE } from '../verifier/collateral/certificate-store.js';
@@ -104,6 +107,22 @@ export function createCollateralSources(
     refreshSeconds: collateralCache.refreshSeconds,
     warn: (message, key, error) => log.warn({ collateral: key, error: messageChain(error) }, message),
   });
+  // A client of their own: a rate limit that made-up quotes provoke must not pause the requests for collateral.
+  const pckHttp = new HttpClient(openTransport);
+  const acceptChain = pckAcceptance([roots.tdx], clock);
+  const chains = new PckCache({
+    source: createPckSource({ ...service, accept: acceptChain, http: pckHttp }),
+    accept: acceptChain,
+    directory: directory === null ? null : new PckDirectory(directory),
+    clock,
+    peerShare,
+    warn: (error) => log.warn({ error: messageChain(error) }, 'a PCK certificate on disk is not used'),
+  });
+  const getPckChain = chains.get.bind(chains);
+  const fetched: CollateralGetter = {
+    getCollateral: (wanted, genuine) => cache.getCollateral(wanted, genuine),
+    getPckChain,
+  };
   const published = new CertificateCache({
     hosts: certificateHosts,
     amdKdsUrls: places.amdKdsUrls,
@@ -118,14 +137,14 @@ export function createCollateralSources(
     warn: (error) => log.warn({ error: messageChain(error) }, 'published certificates on disk are not used'),
   });
   return {
-    collateral: recorded === null ? cache : followingFile(recorded, cache, () => cache.refreshAll()),
-    early: recorded === null ? earlyCollateral(service) : null,
+    collateral: recorded === null ? fetched : followingFile(recorded, cache, () => cache.refreshAll()),
+    early: recorded === null ? { ...earlyCollateral(service), getPckChain } : null,
     certificates: recorded?.certificates ?? published,
     start: async () => void (await Promise.all([cache.start(), published.start()])),
     async close() {
       ending.abort();
-      await Promise.all([cache.close(), published.close()]);
-      await http.close();
+      await Promise.all([cache.close(), published.close(), chains.close()]);
+      await Promise.all([http.close(), pckHttp.close()]);
     },
     metrics: () => [...metrics.metrics(cache.state), ...certificateMetrics.metrics()],
     recovery: () => cache.recovery,

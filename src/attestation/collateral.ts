@@ -18,7 +18,7 @@ export interface QuoteCollateral {
   readonly qeIdentity: string;
   /** 64 bytes, r‖s. */
   readonly qeIdentitySignature: Uint8Array;
-  /** PEM chain that replaces the quote's own, or null. */
+  /** PEM chain of the one machine that a file was made for, or null. Only a quote without a chain is judged by it. */
   readonly pckCertificateChain: string | null;
 }
 
@@ -31,6 +31,20 @@ export interface CollateralRequest {
   readonly update?: 'early';
 }
 
+/** Identifies the PCK chain of a quote that carries none. The texts are upper-case hex, as a PCCS takes them. */
+export interface PckChainRequest {
+  /** Id of the host at a PCCS, 16 bytes. */
+  readonly qeId: string;
+  readonly encryptedPpid: string;
+  readonly cpuSvn: string;
+  /** 2 bytes each, little-endian. */
+  readonly pceSvn: string;
+  readonly pceId: string;
+  /** The key of the right chain made this signature, r‖s. */
+  readonly qeReport: Uint8Array;
+  readonly qeReportSignature: Uint8Array;
+}
+
 /** Port: fetches, caches or reads collateral. Failures are CollateralError, never a verdict. */
 export interface CollateralGetter {
   /**
@@ -39,6 +53,18 @@ export interface CollateralGetter {
    * @throws CollateralError, and whatever `genuine` throws
    */
   getCollateral(request: CollateralRequest, genuine?: () => void): Promise<QuoteCollateral>;
+  /**
+   * The PEM chain for a quote that has an encrypted platform id in its place; null when this source has none. The
+   * caller verifies it.
+   * @param sender as for `CertificateFetcher.fetch`
+   * @throws CollateralError
+   */
+  getPckChain?(request: PckChainRequest, sender?: string | null): Promise<string | null>;
+}
+
+/** The part of collateral that all machines of a kind share. No store by FMSPC may keep more. */
+export function sharedCollateral(collateral: QuoteCollateral): QuoteCollateral {
+  return collateral.pckCertificateChain === null ? collateral : { ...collateral, pckCertificateChain: null };
 }
 
 /** Cache key of a request: TEE, FMSPC in lower-case hex and CA, at most 32 characters. */
@@ -53,7 +79,7 @@ export function collateralRequestFromKey(key: string): CollateralRequest | null 
   return { tee, fmspc: Uint8Array.from(Buffer.from(fmspc, 'hex')), ca };
 }
 
-/** True when all fields that verification uses are equal. */
+/** True when all fields that `checkCollateral` uses are equal. */
 export function sameCollateral(a: QuoteCollateral, b: QuoteCollateral): boolean {
   return (
     a === b ||
@@ -61,7 +87,6 @@ export function sameCollateral(a: QuoteCollateral, b: QuoteCollateral): boolean 
       a.tcbInfoIssuerChain === b.tcbInfoIssuerChain &&
       a.qeIdentity === b.qeIdentity &&
       a.qeIdentityIssuerChain === b.qeIdentityIssuerChain &&
-      a.pckCertificateChain === b.pckCertificateChain &&
       equalBytes(a.tcbInfoSignature, b.tcbInfoSignature) &&
       equalBytes(a.qeIdentitySignature, b.qeIdentitySignature) &&
       equalBytes(a.rootCaCrl, b.rootCaCrl) &&

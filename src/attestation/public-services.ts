@@ -6,8 +6,9 @@ import {
   isOfKeyService,
   MAX_PUBLISHED_BYTES,
 } from './certificate-fetcher.js';
-import { DEFAULT_PCCS_URL, requestCollateral } from './dcap/ask-pccs.js';
+import { DEFAULT_PCCS_URL, type PccsGet, requestCollateral } from './dcap/ask-pccs.js';
 import { isSuccess, MAX_BODY_LENGTH, type PccsAnswer } from './dcap/pccs-answers.js';
+import { requestPckChain } from './dcap/pck-answers.js';
 import { gpuRequest, type GpuServices, MAX_PUBLISHED_LENGTH, NVIDIA_SERVICES, readPublished } from './gpu/published.js';
 import type { GpuAnswers } from './gpu/options.js';
 import { isListed } from './host-list.js';
@@ -65,15 +66,17 @@ export function publicServices(
     nvidiaServiceKey = '',
   }: PublicServices = {},
 ): Sources & { readonly gpus: GpuAnswers } {
+  const ofPccs: PccsGet = async (url, { mayBeMissing }) => {
+    const answer = await get(fetch, url, MAX_BODY_LENGTH);
+    return mayBeMissing ? answer : successful(answer, url);
+  };
   return {
     collateral: {
       async getCollateral(wanted, genuine) {
         genuine?.();
-        return requestCollateral(pccsUrl, wanted, async (url, { mayBeMissing }) => {
-          const answer = await get(fetch, url, MAX_BODY_LENGTH);
-          return mayBeMissing ? answer : successful(answer, url);
-        });
+        return requestCollateral(pccsUrl, wanted, ofPccs);
       },
+      getPckChain: (wanted) => requestPckChain(pccsUrl, wanted, ofPccs),
     },
     certificates: {
       allows: (url) => isListed(url, certificateHosts),

@@ -59,7 +59,7 @@ export function recordedSources(file: string): Sources & { readonly gpus: GpuAns
     };
   const collateral = parseCollateralJson(text);
   return {
-    collateral: { getCollateral: async () => collateral },
+    collateral: { getCollateral: async () => collateral, getPckChain: async () => collateral.pckCertificateChain },
     certificates: NO_CERTIFICATES,
     gpus: recordedGpuAnswers('[]'),
   };

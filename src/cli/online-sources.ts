@@ -7,6 +7,7 @@ import { publicServices } from '../attestation/public-services.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { type AcceptCollateral, acceptanceOf } from '../verifier/collateral/collateral-source.js';
 import { createPccs } from '../verifier/collateral/pccs.js';
+import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.js';
 import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
 import { asFetch } from '../client/as-fetch.js';
 import { HttpClient } from '../http/client/client.js';
@@ -40,9 +41,16 @@ export function createOnlineSources(
   { tdxRoots, clock, network }: OnlineContext,
 ): { readonly collateral: CollateralGetter; readonly certificates: CertificateFetcher; readonly gpus: GpuAnswers } {
   const accept = acceptUnderAny(tdxRoots, clock);
-  const pccs = createPccs({ urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls, accept, ...network });
+  const service = { urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls, http: new HttpClient(), ...network };
+  const pccs = createPccs({ ...service, accept });
   return {
-    collateral: { getCollateral: async (wanted) => (await pccs.fetch(wanted)).collateral },
+    collateral: {
+      async getCollateral(wanted, genuine) {
+        genuine?.();
+        return (await pccs.fetch(wanted)).collateral;
+      },
+      getPckChain: createPckSource({ ...service, accept: pckAcceptance(tdxRoots, clock) }),
+    },
     certificates: new CertificateCache({ hosts: certificateHosts, clock, ...network }),
     gpus: onlineGpuAnswers(gpus),
   };

@@ -3,10 +3,11 @@ import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import { announcedOutlook, graceOutlook, type TcbOutlook } from '../attestation/appraisal/tcb-outlook.js';
 import { type CollateralGetter, collateralKey, type CollateralRequest } from '../attestation/collateral.js';
 import { checkCollateral, type CheckedCollateral } from '../attestation/dcap/checked-collateral.js';
+import { lacksPckChain, pckChainRequestOf, withPckChain } from '../attestation/dcap/missing-chain.js';
 import { collateralRequestOf } from '../attestation/dcap/pck-chain.js';
 import { isEarly } from '../attestation/dcap/tcb-recovery.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
-import { parseQuote } from '../attestation/tdx/quote.js';
+import { parseQuote, type Quote } from '../attestation/tdx/quote.js';
 import { BoundedMap } from '../lib/async/bounded-map.js';
 import { sha256 } from '../lib/crypto/sha256.js';
 import { hex } from '../lib/encoding/hex.js';
@@ -140,12 +141,19 @@ export class TcbForecast {
     host.checkedAt = clock();
     // While the PCCS is down, a warning stands and an all-clear does not.
     if (host.announced === null) host.announced = undefined;
-    const quote = parseQuote(host.quote);
+    const quote = await this.#withChain(parseQuote(host.quote));
+    if (lacksPckChain(quote)) return;
     const early = await this.#earlyCollateral(collateralRequestOf(quote));
     if (early === null) return;
     // A PCCS that ignores `update=early` gives no all-clear either.
     const looksAhead = isEarly(early.tcbInfo.tcbLevels, early.tcbInfo.issueDate);
     host.announced = announcedOutlook(quote, early, appraisal, clock()) ?? (looksAhead ? null : undefined);
+  }
+
+  async #withChain(quote: Quote): Promise<Quote> {
+    if (!lacksPckChain(quote)) return quote;
+    const pem = (await this.#options.early?.getPckChain?.(pckChainRequestOf(quote))) ?? null;
+    return pem === null ? quote : withPckChain(quote, pem);
   }
 
   /** One attempt an hour for each kind of platform. */

@@ -126,10 +126,10 @@ describe('it is refused', () => {
     });
     await expect(
       verify(attestation, { roots: { ...roots, gcpTpm: developmentRoots(otherSeed).gcpTpm } }),
-    ).rejects.toMatchObject({ name: 'VerificationError', code: 'CRL_SIGNATURE_INVALID' });
+    ).rejects.toMatchObject({ name: 'VerificationError', code: 'CERTIFICATE_SIGNATURE_INVALID' });
     await expect(verify(attestation, { roots: vendorRoots() })).rejects.toMatchObject({
       name: 'VerificationError',
-      code: 'CRL_NOT_FOUND',
+      code: 'ISSUER_UNKNOWN',
     });
   });
 

@@ -103,7 +103,7 @@ describe('development evidence in the production verifier', () => {
 describe('development evidence is refused', () => {
   it('under the vendors’ roots', async () => {
     await expect(verify(await tdx.attest(reportData), { roots: vendorRoots })).rejects.toMatchObject({
-      code: 'CRL_NOT_FOUND',
+      code: 'ISSUER_UNKNOWN',
     });
     await expect(verify(await nitro.attest(reportData), { roots: vendorRoots })).rejects.toMatchObject({
       code: 'ISSUER_UNKNOWN',
@@ -113,7 +113,7 @@ describe('development evidence is refused', () => {
   it('under the roots of another seed', async () => {
     const roots = developmentRoots(otherSeed);
     await expect(verify(await tdx.attest(reportData), { roots })).rejects.toMatchObject({
-      code: 'CRL_SIGNATURE_INVALID',
+      code: 'CERTIFICATE_SIGNATURE_INVALID',
     });
     await expect(verify(await nitro.attest(reportData), { roots })).rejects.toMatchObject({
       code: 'CERTIFICATE_SIGNATURE_INVALID',

@@ -4,7 +4,7 @@ import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
 import { publicKeyOf } from '../../lib/x509/path.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { verifySignature } from '../../lib/x509/signature.js';
-import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
+import { type CollateralRequest, type QuoteCollateral, sharedCollateral } from '../collateral.js';
 import { pckCaOf } from '../tdx/pck-extension.js';
 import { checkCollateral } from './checked-collateral.js';
 import type { QeIdentity } from './qe-identity.js';
@@ -14,6 +14,7 @@ import type { CheckedAnchor } from './trust-anchor.js';
 
 /** Collateral whose signatures are all valid, with its parsed contents. */
 export interface AcceptedCollateral {
+  /** Without the PCK chain of any machine. */
   readonly collateral: QuoteCollateral;
   readonly tcbInfo: TcbInfo;
   readonly qeIdentity: QeIdentity;
@@ -52,7 +53,7 @@ export function acceptCollateral(
   if (pckCaOf(pckCrl.issuerRaw) !== wanted.ca)
     throw new VerificationError('CRL_NOT_FOUND', `the PCK revocation list is not of the ${wanted.ca} CA`);
   return {
-    collateral,
+    collateral: sharedCollateral(collateral),
     tcbInfo,
     qeIdentity,
     rootCaCrl: parseCrl(collateral.rootCaCrl),

@@ -1,7 +1,8 @@
 import { hex } from '../../lib/encoding/hex.js';
-import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
+import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../collateral.js';
 import type { RecordedAnswer } from '../recording.js';
 import { pccsTargets } from './pccs-answers.js';
+import { answerOfPckChain } from './pck-answers.js';
 
 type Answer = Omit<RecordedAnswer, 'target'>;
 
@@ -42,4 +43,27 @@ function answer(url: string, body: Uint8Array, chains: Readonly<Record<string, s
 /** The signed text is inserted unchanged (trap T16). */
 function signed(key: string, text: string, signature: Uint8Array): Uint8Array {
   return Buffer.from(`{"${key}":${text},"signature":"${hex(signature)}"}`, 'utf8');
+}
+
+/**
+ * A getter that hands everything it delivers to `record`, as HTTP answers.
+ * @param base as for `answersOfCollateral`
+ */
+export function recordingCollateral(
+  source: CollateralGetter,
+  base: string,
+  record: (answer: Answer) => void,
+): CollateralGetter {
+  return {
+    async getCollateral(wanted, genuine) {
+      const found = await source.getCollateral(wanted, genuine);
+      for (const one of answersOfCollateral(found, wanted, base)) record(one);
+      return found;
+    },
+    async getPckChain(wanted) {
+      const pem = (await source.getPckChain?.(wanted)) ?? null;
+      if (pem !== null) record(answerOfPckChain(pem, wanted, base));
+      return pem;
+    },
+  };
 }

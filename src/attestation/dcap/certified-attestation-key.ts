@@ -1,13 +1,11 @@
 import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
 import { assertAllWithin } from '../../lib/x509/time-window.js';
 import type { QuoteAuth } from '../tdx/quote-auth.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 import { type CheckedPck, checkPck } from './pck-chain.js';
 import { MAX_REMEMBERED_LENGTH, platformMemory } from './platform-memory.js';
 import { checkQuotingEnclave } from './qe-report.js';
-import { verifyRawP256 } from './raw-p256.js';
 import type { TcbJudgement } from './tcb-status.js';
 
 /** An attestation key certified by a genuine quoting enclave on a certified platform. */
@@ -44,7 +42,6 @@ export function checkAttestationKey(checked: CheckedCollateral, auth: QuoteAuth,
     return known;
   }
   const pck = checkPck(checked, auth.certification, now);
-  assertChainOfThisMachine(checked, auth, pck);
   const qeStatus = checkQuotingEnclave(auth, pck.key, checked.qeIdentity);
   const endorsement: CertifiedAttestationKey = {
     bytes: new Uint8Array(bytes),
@@ -54,14 +51,4 @@ export function checkAttestationKey(checked: CheckedCollateral, auth: QuoteAuth,
   };
   if (bytes.length <= MAX_REMEMBERED_LENGTH) memory.set(memoryKey, endorsement);
   return endorsement;
-}
-
-/** A chain in the collateral is that of one machine, and says nothing about the quote of another. */
-function assertChainOfThisMachine(checked: CheckedCollateral, auth: QuoteAuth, { key }: CheckedPck): void {
-  if (checked.pckCertificateChain === null || verifyRawP256(key, auth.qeReport.raw, auth.qeReportSignature)) return;
-  throw new VerificationError(
-    'QE_REPORT_SIGNATURE_INVALID',
-    'the QE report is not signed by the PCK key in the collateral, which may be that of another machine: ' +
-      'remove pck_certificate_chain from the collateral, or fetch it for this quote',
-  );
 }

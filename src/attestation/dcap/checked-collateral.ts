@@ -20,8 +20,6 @@ export interface CheckedCollateral {
   readonly anchor: CheckedAnchor;
   readonly tcbInfo: TcbInfo;
   readonly qeIdentity: QeIdentity;
-  /** PEM chain that replaces the quote's own, or null. */
-  readonly pckCertificateChain: string | null;
   /** Validity of TCB info and QE identity with their chains, in the order of the checks. */
   readonly windows: readonly TimeWindow[];
   /** Last unix second at which all of it is valid; the certificates of a quote may expire earlier. */
@@ -97,7 +95,6 @@ export function checkDocuments(collateral: QuoteCollateral, anchor: CheckedAncho
     anchor,
     tcbInfo,
     qeIdentity,
-    pckCertificateChain: collateral.pckCertificateChain,
     windows,
     validUntil: earliestEnd([...anchor.windows, ...windows]),
   };

@@ -105,7 +105,8 @@ function bodyOf(what: string, answer: PccsAnswer): Uint8Array {
   return answer.body;
 }
 
-function chainHeader(what: string, answer: PccsAnswer, names: readonly string[]): string {
+/** @param names in lower case; the first that the answer has counts */
+export function chainHeader(what: string, answer: PccsAnswer, names: readonly string[]): string {
   const headers = new Map(Object.entries(answer.headers).map(([name, value]) => [name.toLowerCase(), value]));
   const value = names.map((name) => headers.get(name)).find((found) => found !== undefined);
   if (value === undefined) throw invalid(`${what}: the answer has no header ${names.join(' or ')}`);

@@ -7,16 +7,15 @@ import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
 import type { CollateralRequest } from '../collateral.js';
 import { parsePckExtension, PCK_EXTENSION_OID, pckCaOf } from '../tdx/pck-extension.js';
 import type { PckExtension } from '../tdx/pck-extension.js';
-import type { CertificationData } from '../tdx/quote-auth.js';
+import { type CertificationData, PCK_CHAIN } from '../tdx/quote-auth.js';
 import { TEE_TYPE_TDX } from '../tdx/quote.js';
 import type { Quote } from '../tdx/quote.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 import { assertNothingElse, assertOnlyCertificates } from './exact-chain.js';
 import { MAX_REMEMBERED_LENGTH, platformMemory } from './platform-memory.js';
 import { readChain, verifyChain } from './signed-document.js';
+import { verifyEvidencePath } from '../evidence-path.js';
 
-/** Certification data type of a PEM chain. */
-const PCK_CHAIN = 5;
 const PEM_END = '-----END CERTIFICATE-----';
 /** Length of the lookup key, in characters. */
 const KEY_LENGTH = 128;
@@ -35,14 +34,13 @@ export interface CheckedPck {
 export const checkedChains = platformMemory<CheckedPck>();
 
 /**
- * Verifies the platform's PCK certificate up to Intel's root: step 5 of spec/attestation.md section 6.3. Uses the chain
- * of the collateral if it has one, else the quote's own. For a chain that passed before, only its validity in time is
- * checked again.
+ * Verifies the platform's PCK certificate up to Intel's root: step 5 of spec/attestation.md section 6.3. For a chain
+ * that passed before, only its validity in time is checked again.
  * @param now unix seconds
  * @throws VerificationError PCK_…, or of the X.509 codes
  */
 export function checkPck(checked: CheckedCollateral, certification: CertificationData, now: number): CheckedPck {
-  const pem = checked.pckCertificateChain ?? pemOf(certification);
+  const pem = pemOf(certification);
   // Lookup key: includes the leaf's serial number. A hit counts only when the whole text is equal.
   const memoryKey = pem.slice(0, KEY_LENGTH);
   const memory = checkedChains(checked);
@@ -51,13 +49,10 @@ export function checkPck(checked: CheckedCollateral, certification: Certificatio
     assertAllWithin(known.windows, now);
     return known;
   }
-  const { leaf, leafKey, windows, certificates, supplied } = verifyChain(
-    pem,
-    EMPTY,
-    checked.anchor,
-    now,
-    leaves.get(certification),
-  );
+  const { leaf, leafKey, windows, certificates, supplied } = verifyChain(pem, EMPTY, checked.anchor, now, {
+    known: leaves.get(certification),
+    verify: verifyEvidencePath,
+  });
   assertOnlyCertificates(pem);
   assertNothingElse(supplied, certificates, checked.anchor.certificate);
   const pck: CheckedPck = { pem, extension: extensionOf(leaf), key: leafKey, windows };

@@ -43,7 +43,7 @@ export function checkQeReport(auth: QuoteAuth, pckKey: VerifyingKey): void {
 }
 
 /** The first half of the enclave's report data is a digest of the key it made; the second half is not checked. */
-function checkKeyBinding(auth: QuoteAuth): void {
+export function checkKeyBinding(auth: QuoteAuth): void {
   if (auth.qeAuthData.length !== QE_AUTH_DATA_LENGTH) {
     throw new VerificationError(
       'QE_AUTH_DATA_LENGTH',

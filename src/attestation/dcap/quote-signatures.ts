@@ -2,39 +2,37 @@ import { P256PublicKey } from '../../lib/crypto/p256-public-key.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { PKIX_OID } from '../../lib/x509/oids.js';
-import { verifyPath } from '../../lib/x509/path.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
 import { pemOf } from './pck-chain.js';
-import { checkQeReport } from './qe-report.js';
+import { checkKeyBinding, checkQeReport } from './qe-report.js';
 import { checkHeader } from './quote-header.js';
 import { verifyRawP256 } from './raw-p256.js';
 import type { Quote } from '../tdx/quote.js';
+import { earliestEnd } from '../../lib/x509/time-window.js';
+import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
+import { isOfOtherRoot, verifyEvidencePath } from '../evidence-path.js';
+import { lacksPckChain } from './missing-chain.js';
 
 const MAX_CHAIN = 8;
+
+interface RootAndTime {
+  /** Unix seconds. */
+  readonly now: number;
+  /** DER of the trust anchor. */
+  readonly root: Uint8Array;
+}
 
 /**
  * Checks everything in a quote that needs no collateral: the certificate path to the root, the quoting enclave's
  * report, its key, and the quote's signature. Not a verdict (no TCB level, no revocation): it only decides whether to
- * fetch collateral.
- * @param options.now unix seconds
- * @param options.root DER of the trust anchor
+ * fetch collateral. Of a quote without a PCK chain it checks only what anybody could have signed.
  * @throws VerificationError with the code of the first check that failed
  */
-export function checkQuoteSignatures(quote: Quote, options: { readonly now: number; readonly root: Uint8Array }): void {
+export function checkQuoteSignatures(quote: Quote, options: RootAndTime): void {
   checkHeader(quote);
   const { auth } = quote;
-  const [leaf, ...intermediates] = pckChainOf(quote).map(parseCertificate);
-  if (leaf === undefined) throw new VerificationError('PCK_CHAIN_TOO_SHORT', 'the quote carries no PCK certificate');
-  const anchor = parseCertificate(options.root);
-  const { leafKey } = verifyPath({
-    leaf,
-    intermediates,
-    anchor,
-    now: options.now,
-    extendedKeyUsage: PKIX_OID.serverAuth,
-    revocation: null,
-  });
-  checkQeReport(auth, leafKey);
+  if (lacksPckChain(quote)) checkKeyBinding(auth);
+  else checkQeReport(auth, verifyPckPath(pemOf(auth.certification), options).key);
   const attestationKey = P256PublicKey.from(auth.attestationKey);
   if (attestationKey === null || !verifyRawP256(attestationKey, quote.signedRegion, auth.signature)) {
     throw new VerificationError('QUOTE_SIGNATURE_INVALID', 'the quote is not signed by its attestation key');
@@ -42,9 +40,42 @@ export function checkQuoteSignatures(quote: Quote, options: { readonly now: numb
 }
 
 /**
- * DER of the certificates in a quote, leaf first.
+ * Verifies a PCK chain up to the root, without revocation.
+ * @throws VerificationError
+ */
+export function verifyPckPath(
+  pem: string,
+  { now, root }: RootAndTime,
+): { readonly key: VerifyingKey; readonly validUntil: number } {
+  const [leaf, ...intermediates] = parsePemChain(pem, MAX_CHAIN).map(parseCertificate);
+  if (leaf === undefined) throw new VerificationError('PCK_CHAIN_TOO_SHORT', 'the quote carries no PCK certificate');
+  const { leafKey, windows } = verifyEvidencePath({
+    leaf,
+    intermediates,
+    anchor: parseCertificate(root),
+    now,
+    extendedKeyUsage: PKIX_OID.serverAuth,
+    revocation: null,
+  });
+  return { key: leafKey, validUntil: earliestEnd(windows) };
+}
+
+/**
+ * No collateral fits a quote that is signed under another root, so that is the cause to name when collateral fails.
+ * @throws VerificationError ISSUER_UNKNOWN, CERTIFICATE_SIGNATURE_INVALID
+ */
+export function assertUnderRoot({ auth }: Quote, options: RootAndTime): void {
+  try {
+    verifyPckPath(pemOf(auth.certification), options);
+  } catch (error) {
+    if (isOfOtherRoot(error) || !(error instanceof VerificationError)) throw error;
+  }
+}
+
+/**
+ * DER of the certificates in a quote, leaf first; none for an encrypted platform id.
  * @throws VerificationError PCK_CERTIFICATION_UNSUPPORTED, CERTIFICATE_MALFORMED
  */
-export function pckChainOf({ auth }: Quote): Uint8Array[] {
-  return parsePemChain(pemOf(auth.certification), MAX_CHAIN);
+export function pckChainOf(quote: Quote): Uint8Array[] {
+  return lacksPckChain(quote) ? [] : parsePemChain(pemOf(quote.auth.certification), MAX_CHAIN);
 }

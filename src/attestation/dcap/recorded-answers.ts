@@ -3,6 +3,7 @@ import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../co
 import { assembleCollateral, isSuccess, pccsTargets, rootCrlLocation } from './pccs-answers.js';
 import type { PccsAnswer } from './pccs-answers.js';
 import { parseRecording, type RecordedAnswer, targetOf } from '../recording.js';
+import { chainOfHost, type HostChain, recordedChains } from './pck-answers.js';
 
 /**
  * Collateral from recorded HTTP answers, for machines without access to a collateral service: a JSON list of {"url",
@@ -11,7 +12,11 @@ import { parseRecording, type RecordedAnswer, targetOf } from '../recording.js';
  */
 export function recordedAnswers(text: string): CollateralGetter {
   const recorded = parseRecording(text);
-  return { getCollateral: async (request) => collateralFrom(recorded, request) };
+  let chains: readonly HostChain[] | undefined;
+  return {
+    getCollateral: async (request) => collateralFrom(recorded, request),
+    getPckChain: async (request) => chainOfHost((chains ??= recordedChains(recorded)), request),
+  };
 }
 
 function collateralFrom(recorded: readonly RecordedAnswer[], request: CollateralRequest): QuoteCollateral {

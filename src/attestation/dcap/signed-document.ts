@@ -66,7 +66,7 @@ export function checkSignedDocument(
 /**
  * Verifies a PEM chain, leaf first, to the anchor.
  * @param empty error for a text without a readable certificate
- * @param known a certificate parsed before, which need not be part of the chain
+ * @param options.known a certificate parsed before, which need not be part of the chain
  * @throws VerificationError
  */
 export function verifyChain(
@@ -74,12 +74,15 @@ export function verifyChain(
   empty: { readonly code: DcapCode; readonly subject: string },
   { certificate: anchor, revocation, memory }: CheckedAnchor,
   now: number,
-  known?: Certificate,
+  {
+    known,
+    verify = verifyPath,
+  }: { readonly known?: Certificate | undefined; readonly verify?: typeof verifyPath } = {},
 ): VerifiedPath & { readonly leaf: Certificate; readonly supplied: readonly Certificate[] } {
   const [leaf, ...intermediates] = readChain(pem, empty, (der) =>
     known !== undefined && equalBytes(known.raw, der) ? known : memory.parse(der),
   );
-  const path = verifyPath({
+  const path = verify({
     leaf,
     intermediates,
     anchor,

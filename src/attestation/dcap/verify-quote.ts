@@ -7,6 +7,7 @@ import type { SgxReport } from '../tdx/sgx-report.js';
 import { checkDocuments } from './checked-collateral.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 import { checkAttestationKey } from './certified-attestation-key.js';
+import { lacksPckChain, ownChain, pckChainRequestOf, withPckChain } from './missing-chain.js';
 import type { QeIdentity } from './qe-identity.js';
 import { checkHeader } from './quote-header.js';
 import { verifyRawP256 } from './raw-p256.js';
@@ -54,6 +55,7 @@ export interface QuoteVerdict {
  * @param options.root DER of the trust anchor
  * @throws VerificationError with the code of the first check that failed
  * @throws AppraisalError DEBUG_MODE when the quote is genuine but of a debuggable TD or enclave
+ * @throws CollateralError for a quote without a PCK chain, when that of the collateral is another machine's
  */
 export function verifyQuote(
   quote: Uint8Array | Quote,
@@ -61,12 +63,18 @@ export function verifyQuote(
   options: { readonly now: number; readonly root: Uint8Array },
 ): QuoteVerdict {
   const anchor = checkAnchor(options.root, collateral, options.now);
-  const accepted = acceptQuote(quote);
-  return checkQuote(accepted, checkDocuments(collateral, anchor, options.now), options.now);
+  const { quote: parsed, teeType } = acceptQuote(quote);
+  const checked = checkDocuments(collateral, anchor, options.now);
+  checkQeIdentityKind(checked.qeIdentity, teeType);
+  const whole = lacksPckChain(parsed)
+    ? withPckChain(parsed, ownChain(pckChainRequestOf(parsed), collateral.pckCertificateChain))
+    : parsed;
+  return checkQuote({ quote: whole, teeType }, checked, options.now);
 }
 
 /**
  * Like `verifyQuote`, with collateral checked before: its signatures are not verified again, its validity in time is.
+ * The quote must carry its PCK chain (`withPckChain`).
  * @param now unix seconds
  * @throws VerificationError, AppraisalError as `verifyQuote`
  */
@@ -74,6 +82,7 @@ export function verifyQuoteWith(checked: CheckedCollateral, quote: Uint8Array | 
   assertAllWithin(checked.anchor.windows, now);
   const accepted = acceptQuote(quote);
   assertAllWithin(checked.windows, now);
+  checkQeIdentityKind(checked.qeIdentity, accepted.teeType);
   return checkQuote(accepted, checked, now);
 }
 
@@ -88,7 +97,6 @@ function acceptQuote(input: Uint8Array | Quote): AcceptedQuote {
 }
 
 function checkQuote({ quote, teeType }: AcceptedQuote, checked: CheckedCollateral, now: number): QuoteVerdict {
-  checkQeIdentityKind(checked.qeIdentity, teeType);
   const { pck, qeStatus, attestationKey } = checkAttestationKey(checked, quote.auth, now);
   if (attestationKey === null || !verifyRawP256(attestationKey, quote.signedRegion, quote.auth.signature)) {
     throw new VerificationError('QUOTE_SIGNATURE_INVALID', 'the quote is not signed by its attestation key');

@@ -4,6 +4,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import { checkCollateral, type CheckedCollateral } from '../dcap/checked-collateral.js';
 import { type CollateralRequest, type QuoteCollateral, sameCollateral } from '../collateral.js';
+import { CHAINS_BY_REPORT } from '../dcap/missing-chain.js';
 
 /** Number of platform kinds (TEE, FMSPC and CA) to remember; a fleet has a handful. */
 const REMEMBERED = { capacity: 32, maxKeyLength: 64 };
@@ -21,6 +22,8 @@ interface Entry {
 export class VerifierCache {
   /** Certificates of all platforms: a verified signature does not depend on the certificate's use. */
   readonly certificates = new CertificateMemory();
+  /** Chains of quotes that carry none, by `signedReportKey`. Each is from a quote that verified. */
+  readonly pckChains = new BoundedMap<{ readonly pem: string; readonly validUntil: number }>(CHAINS_BY_REPORT);
   readonly #entries = new BoundedMap<Entry>(REMEMBERED);
 
   /**

@@ -5,11 +5,14 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../certificate-fetcher.js';
 import type { CollateralGetter } from '../collateral.js';
+import type { CheckedCollateral } from '../dcap/checked-collateral.js';
+import { lacksPckChain, ownChain, pckChainRequestOf, signedReportKey, withPckChain } from '../dcap/missing-chain.js';
 import { collateralRequestOf } from '../dcap/pck-chain.js';
 import { type QuoteVerdict, verifyQuoteWith } from '../dcap/verify-quote.js';
 import { BOOT_MR_DONE } from '../event-log/boundary.js';
 import { replayWithMark } from '../event-log/replay.js';
 import { checkV2Events } from '../event-log/v2-events.js';
+import { isOfOtherRoot } from '../evidence-path.js';
 import { parseQuote, type Quote, type TdReport } from '../tdx/quote.js';
 import { checkPcr14 } from '../tpm/event-pcr.js';
 import { type Pcrs, quotedPcr } from '../tpm/pcrs.js';
@@ -17,7 +20,7 @@ import { verifyTpmQuote } from '../tpm/verify.js';
 import type { SnpInputs } from '../sev-snp/verify.js';
 import type { TrustRoots } from '../trust-roots.js';
 import type { Attestation, PlatformEvidence, StackEvidence } from './attestation.js';
-import { checkQuoteSignatures } from '../dcap/quote-signatures.js';
+import { assertUnderRoot, checkQuoteSignatures } from '../dcap/quote-signatures.js';
 import type { VerifiedAttestation } from './verified.js';
 import type { VerifierCache } from './verifier-cache.js';
 import { verifyNitro } from './verify-nitro.js';
@@ -81,16 +84,46 @@ export async function verifyAttestation(
  */
 export async function verifyQuoteBytes(
   quote: Uint8Array | Quote,
-  { now, roots, collateral, cache }: VerifyOptions,
+  options: VerifyOptions,
   reportData: Uint8Array | null = null,
 ): Promise<QuoteVerdict> {
   const parsed = quote instanceof Uint8Array ? parseQuote(quote) : quote;
+  const { now, roots, collateral, cache } = options;
+  if (lacksPckChain(parsed)) return verifyWithoutChain(parsed, options, reportData);
   const request = collateralRequestOf(parsed, (der) => cache.certificates.parse(der));
-  const fetched = await collateral.getCollateral(request, () => {
-    checkQuoteSignatures(parsed, { now, root: roots.tdx });
-    if (reportData !== null) checkReportData(parsed.report, reportData);
-  });
-  return verifyQuoteWith(cache.checked(request, fetched, { root: roots.tdx, now }), parsed, now);
+  let checked: CheckedCollateral;
+  try {
+    const fetched = await collateral.getCollateral(request, () => checkBeforeLookup(parsed, options, reportData));
+    checked = cache.checked(request, fetched, { root: roots.tdx, now });
+  } catch (error) {
+    if (!isOfOtherRoot(error)) assertUnderRoot(parsed, { now, root: roots.tdx });
+    throw error;
+  }
+  return verifyQuoteWith(checked, parsed, now);
+}
+
+/** Finds the PCK chain of a quote that has an encrypted platform id in its place, and judges the quote by it. */
+async function verifyWithoutChain(
+  quote: Quote,
+  options: VerifyOptions,
+  reportData: Uint8Array | null,
+): Promise<QuoteVerdict> {
+  const { now, collateral, cache } = options;
+  const request = pckChainRequestOf(quote);
+  const key = signedReportKey(request.qeReport, request.qeReportSignature);
+  const known = cache.pckChains.get(key);
+  if (known !== undefined && now <= known.validUntil)
+    return verifyQuoteBytes(withPckChain(quote, known.pem), options, reportData);
+  checkBeforeLookup(quote, options, reportData);
+  const pem = ownChain(request, (await collateral.getPckChain?.(request)) ?? null);
+  const verdict = await verifyQuoteBytes(withPckChain(quote, pem), options, reportData);
+  cache.pckChains.set(key, { pem, validUntil: verdict.validUntil });
+  return verdict;
+}
+
+function checkBeforeLookup(quote: Quote, { now, roots }: VerifyOptions, reportData: Uint8Array | null): void {
+  checkQuoteSignatures(quote, { now, root: roots.tdx });
+  if (reportData !== null) checkReportData(quote.report, reportData);
 }
 
 async function verifyTdx(

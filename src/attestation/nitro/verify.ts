@@ -5,7 +5,6 @@ import type { CborMap } from '../../lib/encoding/cbor.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import { PKIX_OID } from '../../lib/x509/oids.js';
-import { verifyPath } from '../../lib/x509/path.js';
 import type { VerifiedPath } from '../../lib/x509/path.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
 import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
@@ -13,6 +12,7 @@ import { CertificateMemory } from '../certificate-memory.js';
 import { type CoseSign1, sigStructure, splitCoseSign1 } from './cose-sign1.js';
 import { type NitroPlatform, type NsmDocument, parseNsmPayload } from './document.js';
 import { malformedDocument } from './document-cbor.js';
+import { verifyEvidencePath } from '../evidence-path.js';
 
 /** COSE header labels and the one algorithm an NSM signs with (RFC 9052 section 3.1, RFC 9053 section 2.1). */
 const LABEL_ALGORITHM = 1;
@@ -123,7 +123,7 @@ function verifyChain(
   nowMs: number,
   memory: CertificateMemory,
 ): VerifiedPath {
-  return verifyPath({
+  return verifyEvidencePath({
     leaf: memory.parse(document.certificate),
     intermediates: document.cabundle.slice(1).map((der) => memory.parse(der)),
     anchor,

@@ -2,10 +2,10 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
-import { verifyPath } from '../../lib/x509/path.js';
 import type { CertificateFile } from '../../lib/x509/certificate-file.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
+import { verifyEvidencePath } from '../evidence-path.js';
 import type { SnpRoots } from '../trust-roots.js';
 import type { CarriedCertificates, Endorsement } from './certificates.js';
 import { type EndorsedKey, endorsedKeyOf } from './endorsement-extensions.js';
@@ -107,7 +107,7 @@ async function endorseUnder(
   const intermediate =
     [carried.intermediate, ...files.certificates].find((above) => above !== null && isIssuer(above, leaf)) ??
     (await service.intermediate(product, endorsement));
-  const { leafKey, windows } = verifyPath({
+  const { leafKey, windows } = verifyEvidencePath({
     leaf,
     intermediates: [intermediate],
     anchor: root,

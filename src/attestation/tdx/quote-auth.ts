@@ -9,6 +9,9 @@ export interface CertificationData {
   readonly data: Uint8Array;
 }
 
+/** Certification data type of a PEM chain. */
+export const PCK_CHAIN = 5;
+
 /**
  * Certification data type of a QE report with its own certification: the only type in versions 4 and 5 (Intel TDX DCAP
  * quote format).

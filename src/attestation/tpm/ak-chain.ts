@@ -3,11 +3,12 @@ import { VerificationError } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import type { RevocationList } from '../../lib/x509/crl.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
-import { publicKeyOf, verifyPath } from '../../lib/x509/path.js';
+import { publicKeyOf } from '../../lib/x509/path.js';
 import { issuerCertificateUrl, revocationListUrl } from '../../lib/x509/aia-urls.js';
 import { RevocationChecker } from '../../lib/x509/revocation.js';
 import type { TimeWindow } from '../../lib/x509/time-window.js';
 import type { CertificateFetcher } from '../certificate-fetcher.js';
+import { notUnderRoot, verifyEvidencePath } from '../evidence-path.js';
 import { Published } from './published.js';
 
 /** Extended key usage of vTPM certificates that have one: tcg-kp-EKCertificate (spec/attestation.md section 8). */
@@ -52,28 +53,24 @@ interface ChainContext {
 
 async function checkChain(leaf: Certificate, { now, anchor, published }: ChainContext): Promise<readonly TimeWindow[]> {
   const intermediates = await issuersOf(leaf, anchor, published);
+  if (!equalBytes((intermediates.at(-1) ?? leaf).issuerRaw, anchor.subjectRaw)) throw notUnderRoot();
   const lists: RevocationList[] = [];
   for (const certificate of [leaf, ...intermediates, anchor]) {
     const url = revocationListUrl(certificate);
     if (url !== null) lists.push(await published.list(url));
   }
   const revocation = new RevocationChecker(lists, 'allowed-without-distribution-point');
-  const rootWindow = revocation.check(
-    anchor,
-    pathConstraintsOf(anchor),
-    { key: publicKeyOf(anchor, 'ec-or-rsa'), maySignCrls: true },
-    now,
-  );
-  const path = verifyPath({
-    leaf,
-    intermediates,
-    anchor,
-    now,
-    extendedKeyUsage: EKU_VTPM,
-    revocation,
-    keys: 'ec-or-rsa',
-  });
-  return [rootWindow, ...path.windows];
+  const path = { leaf, intermediates, anchor, now, extendedKeyUsage: EKU_VTPM, keys: 'ec-or-rsa' } as const;
+  const issuer = { key: publicKeyOf(anchor, 'ec-or-rsa'), maySignCrls: true };
+  let rootWindow: TimeWindow;
+  try {
+    rootWindow = revocation.check(anchor, pathConstraintsOf(anchor), issuer, now);
+  } catch (error) {
+    // The list of another root with the same name fails here. That root is then the cause to name.
+    verifyEvidencePath({ ...path, revocation: null });
+    throw error;
+  }
+  return [rootWindow, ...verifyEvidencePath({ ...path, revocation }).windows];
 }
 
 /**

@@ -8,6 +8,8 @@ import {
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
+import { PCK_DIRECTORY, PckDirectory } from '../../verifier/collateral/pck-directory.js';
+import { type HostChain, recordedChains } from '../../attestation/dcap/pck-answers.js';
 import { recordedKindOf } from '../../attestation/recorded-kind.js';
 import { isRecordingText, parseRecording, type RecordedAnswer } from '../../attestation/recording.js';
 import { recordedSources } from '../../attestation/sources.js';
@@ -28,6 +30,8 @@ import { subjectOf, subjectsOfRecording } from './request.js';
 export interface Contents {
   /** DCAP collateral, each set with the platform it is for. */
   readonly sets: readonly (readonly [CollateralRequest, QuoteCollateral])[];
+  /** PCK chains of hosts whose quotes carry none. */
+  readonly chains: readonly HostChain[];
   /** Certificates and revocation lists of vTPM keys and of SEV-SNP machines. */
   readonly published: readonly StoredResponse[];
   /** Reference measurements of GPUs, and OCSP answers. */
@@ -43,7 +47,7 @@ export interface Contents {
 export async function contentsOfFile(file: string, io: CollateralCommandIo): Promise<Contents> {
   const text = await readInputText(file, io);
   const contents = await contentsOfText(text);
-  if (contents.sets.length === 0 && contents.published.length === 0 && contents.gpus.length === 0)
+  if ([contents.sets, contents.chains, contents.published, contents.gpus].every(({ length }) => length === 0))
     throw new VerifyInputError('INPUT_UNREADABLE', `${file} holds no collateral`);
   return contents;
 }
@@ -53,7 +57,7 @@ export async function contentsOfText(text: string): Promise<Contents> {
   const { collateral } = recordedSources(text);
   if (!isRecordingText(text)) {
     const single = await collateral.getCollateral({ tee: 'tdx', fmspc: new Uint8Array(6), ca: 'platform' });
-    return { sets: [[subjectOf(single), single]], published: [], gpus: [], unreadable: 0 };
+    return { sets: [[subjectOf(single), single]], chains: [], published: [], gpus: [], unreadable: 0 };
   }
   // A recording does not say which CA belongs to which kind of platform. So all combinations are tried, and those that
   // are incomplete are skipped.
@@ -62,9 +66,16 @@ export async function contentsOfText(text: string): Promise<Contents> {
     const found = await collateral.getCollateral(wanted).catch(ignoreUnavailable);
     if (found !== null) sets.set(collateralKey(subjectOf(found)), [subjectOf(found), found]);
   }
-  const gpus = parseRecording(text).filter((answer) => answer.status === 200 && recordedKindOf(answer) === 'gpu');
+  const recorded = parseRecording(text);
+  const gpus = recorded.filter((answer) => answer.status === 200 && recordedKindOf(answer) === 'gpu');
   const rootCaCrls = [...sets.values()].map(([, { rootCaCrl }]) => rootCaCrl);
-  return { sets: [...sets.values()], published: publishedInRecording(text, rootCaCrls), gpus, unreadable: 0 };
+  return {
+    sets: [...sets.values()],
+    chains: recordedChains(recorded),
+    published: publishedInRecording(text, rootCaCrls),
+    gpus,
+    unreadable: 0,
+  };
 }
 
 /** Reads a cache directory. */
@@ -91,7 +102,8 @@ export async function contentsOfDirectory(path: string, io: CollateralCommandIo)
   for (const name of [PUBLISHED_FILE, IMPORTED_FILE] as const)
     published.push(...(await orNothing(name, () => createCertificateStore(path, name).load())));
   const gpus = await orNothing(GPUS_FILE, () => loadGpuResponses(path));
-  return { sets, published, gpus, unreadable };
+  const chains = await orNothing(PCK_DIRECTORY, () => new PckDirectory(path).read());
+  return { sets, chains, published, gpus, unreadable };
 }
 
 function ignoreUnavailable(error: unknown): null {

@@ -2,6 +2,9 @@ import { existsSync } from 'node:fs';
 import type { CollateralRequest } from '../../attestation/collateral.js';
 import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { collateralJson } from '../../attestation/dcap/collateral-format.js';
+import { lacksPckChain, ownChain, pckChainRequestOf, withPckChain } from '../../attestation/dcap/missing-chain.js';
+import { collateralRequestOf } from '../../attestation/dcap/pck-chain.js';
+import { tdxRoots } from '../../attestation/roots/given-roots.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
 import { gpusInAnswer, unboundGpusIn } from '../../attestation/forms/gpu-answer.js';
 import { recordingJson } from '../../attestation/recording.js';
@@ -11,7 +14,7 @@ import type { CollateralError } from '../../lib/errors/collateral-error.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { createPccs } from '../../verifier/collateral/pccs.js';
 import { readInputText } from '../command-io.js';
-import type { OnlinePlaces } from '../online-sources.js';
+import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import {
@@ -27,7 +30,7 @@ import { describeCollateral } from './describe.js';
 import { type GpuRecording, gpuRootsAmong, recordGpuAnswers } from './gpus.js';
 import { importContents } from './import.js';
 import { addToRecording, type Answer, recordAnswers, recordChip } from './record.js';
-import { wantedByEvidence, wantedByName, wantedChip, type WantedChip } from './request.js';
+import { quoteIn, wantedByName, wantedChip, type WantedChip } from './request.js';
 
 export interface FetchOptions {
   readonly fmspc: string | null;
@@ -136,17 +139,15 @@ function chipOf({ fmspc, ca, evidence, snpProduct, chipId, tcb }: Wanted): Wante
 }
 
 /** @returns the HTTP answers that make up the set */
-async function fetchSet(
-  { places, roots, out, ...source }: Wanted,
-  io: CollateralCommandIo,
-): Promise<readonly Answer[]> {
-  const wanted = wantedBy(source);
+async function fetchSet(options: Wanted, io: CollateralCommandIo): Promise<readonly Answer[]> {
+  const { places, roots, out } = options;
+  const { wanted, chain } = await wantedBy(options, io);
   const urls = places.pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : places.pccsUrls;
   const observe = (endpoint: number, error: CollateralError | null): void => {
     if (error !== null) io.err(`${urls[endpoint]}: ${error.code}: ${messageChain(error)}`);
   };
   const { collateral } = await createPccs({ urls, accept: await acceptanceUnder(roots, io), observe }).fetch(wanted);
-  if (out !== null) await replaceFile(out, `${collateralJson(collateral)}\n`);
+  if (out !== null) await replaceFile(out, `${collateralJson({ ...collateral, pckCertificateChain: chain })}\n`);
   for (const line of describeCollateral(collateral, wanted, io.now())) io.out(line);
   return answersOfCollateral(collateral, wanted, pccsBase(urls[0] ?? DEFAULT_PCCS_URL));
 }
@@ -161,12 +162,23 @@ async function present(path: string, io: CollateralCommandIo): Promise<string | 
   return existsSync(path) ? await readInputText(path, io) : null;
 }
 
-function wantedBy({ fmspc, ca, tee, evidence }: Pick<Wanted, 'fmspc' | 'ca' | 'tee' | 'evidence'>): CollateralRequest {
-  if (evidence !== null && (fmspc !== null || ca !== null))
-    throw new VerifyInputError('USAGE', '--evidence says both --fmspc and --ca');
-  if (evidence !== null) return wantedByEvidence(evidence);
-  if (fmspc === null || ca === null) throw new VerifyInputError('USAGE', '--fmspc and --ca are needed, or --evidence');
-  return wantedByName(fmspc, ca, tee);
+/** The collateral to fetch, and the PCK chain of a quote that carries none. A quote's own chain is not verified here. */
+async function wantedBy(
+  { fmspc, ca, tee, evidence, places, roots }: Wanted,
+  io: CollateralCommandIo,
+): Promise<{ readonly wanted: CollateralRequest; readonly chain: string | null }> {
+  if (evidence === null) {
+    if (fmspc === null || ca === null)
+      throw new VerifyInputError('USAGE', '--fmspc and --ca are needed, or --evidence');
+    return { wanted: wantedByName(fmspc, ca, tee), chain: null };
+  }
+  if (fmspc !== null || ca !== null) throw new VerifyInputError('USAGE', '--evidence says both --fmspc and --ca');
+  const quote = quoteIn(evidence);
+  if (!lacksPckChain(quote)) return { wanted: collateralRequestOf(quote), chain: null };
+  const online = createOnlineSources(places, { tdxRoots: tdxRoots(await explicitRoots(roots, io)), clock: io.now });
+  const request = pckChainRequestOf(quote);
+  const chain = ownChain(request, (await online.collateral.getPckChain?.(request)) ?? null);
+  return { wanted: collateralRequestOf(withPckChain(quote, chain)), chain };
 }
 
 /** Replaces the file atomically. */

@@ -3,6 +3,9 @@ import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
 import type { AcceptCollateral } from '../../verifier/collateral/collateral-source.js';
+import { PckDirectory } from '../../verifier/collateral/pck-directory.js';
+import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
+import { tdxRoots } from '../../attestation/roots/given-roots.js';
 import {
   acceptanceUnder,
   type CollateralCommandIo,
@@ -38,7 +41,7 @@ export function runCollateralImport(options: ImportOptions, io: CollateralComman
  *   read
  */
 export async function importContents(
-  { sets, published, gpus }: Contents,
+  { sets, chains, published, gpus }: Contents,
   { cacheDir, roots, certificateHosts }: Omit<ImportOptions, 'file'>,
   io: CollateralCommandIo,
 ): Promise<void> {
@@ -54,12 +57,23 @@ export async function importContents(
       );
   }
   const explicit = await explicitRoots(roots, io);
+  const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
+  for (const { pem } of chains) acceptChain(pem);
   const saveGpus = await importableGpuAnswers(gpus, { cacheDir, extraRoots: gpuRootsAmong(explicit) }, io);
   const savePublished = await importablePublished(published, { cacheDir, certificateHosts, explicit }, io);
   for (const [wanted, { collateral }] of accepted) {
     await directory.write(collateralKey(wanted), collateral);
     io.out(`imported ${collateralKey(wanted)}`);
   }
+  for (const chain of chains.toReversed()) {
+    await new PckDirectory(cacheDir).write(chain);
+    io.out(`imported the PCK certificate of host ${chain.qeId}`);
+  }
+  if (sets.some(([, { pckCertificateChain }]) => pckCertificateChain !== null))
+    io.err(
+      "The file's pck_certificate_chain is of one machine, and is left out. If that machine's quotes carry no " +
+        'certificate, fetch its collateral with --evidence and --recording, and import that.',
+    );
   await savePublished();
   await saveGpus();
 }

@@ -1,6 +1,6 @@
 import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../../attestation/collateral.js';
-import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.js';
+import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
 import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
 import { parseRecording, recordingJson, type RecordedAnswer } from '../../attestation/recording.js';
@@ -93,13 +93,7 @@ function recordingSources(
   const answers = new Map<string, Answer>();
   const online = createOnlineSources(places, { tdxRoots: tdxRoots(explicit), clock: io.now });
   const base = pccsBase(places.pccsUrls[0] ?? DEFAULT_PCCS_URL);
-  const collateral: CollateralGetter = {
-    async getCollateral(wanted) {
-      const fetched = await online.collateral.getCollateral(wanted);
-      for (const answer of answersOfCollateral(fetched, wanted, base)) answers.set(answer.url, answer);
-      return fetched;
-    },
-  };
+  const collateral = recordingCollateral(online.collateral, base, (answer) => answers.set(answer.url, answer));
   const certificates: CertificateFetcher = {
     allows: (url) => online.certificates.allows(url),
     async fetch(url, kind) {

@@ -1,10 +1,9 @@
 import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
-import { collateralRequestOf } from '../../attestation/dcap/pck-chain.js';
 import { parseTcbInfo } from '../../attestation/dcap/tcb-info.js';
 import { parseRecording } from '../../attestation/recording.js';
 import { SNP_PRODUCTS, type SnpProduct } from '../../attestation/sev-snp/product.js';
 import { pckCaOf } from '../../attestation/tdx/pck-extension.js';
-import { parseQuote } from '../../attestation/tdx/quote.js';
+import { parseQuote, type Quote } from '../../attestation/tdx/quote.js';
 import { decodeAttestation } from '../../attestation/wire/decode.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import { readHex } from '../../lib/encoding/hex.js';
@@ -14,14 +13,14 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
 
 /**
- * The collateral that evidence in a file needs, according to its own, unverified certificate.
- * @throws VerifyInputError for evidence that needs none; VerificationError
+ * The quote in a file of evidence.
+ * @throws VerifyInputError for evidence that has none; VerificationError
  */
-export function wantedByEvidence(file: Uint8Array): CollateralRequest {
+export function quoteIn(file: Uint8Array): Quote {
   const { kind, bytes } = readEvidence(file);
   const platform = kind === 'attestation' ? decodeAttestation(bytes).platform : null;
-  if (kind === 'quote') return collateralRequestOf(parseQuote(bytes));
-  if (platform?.kind === 'tdx' || platform?.kind === 'gcp-tdx') return collateralRequestOf(parseQuote(platform.quote));
+  if (kind === 'quote') return parseQuote(bytes);
+  if (platform?.kind === 'tdx' || platform?.kind === 'gcp-tdx') return parseQuote(platform.quote);
   throw new VerifyInputError('USAGE', 'evidence of this kind needs no DCAP collateral');
 }
 

@@ -1,5 +1,7 @@
 import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
+import { tdxRoots } from '../../attestation/roots/given-roots.js';
+import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import type { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
@@ -43,6 +45,15 @@ export function runCollateralShow(
       ),
     );
     const explicit = await explicitRoots(roots, io);
+    const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
+    for (const { qeId, pem } of contents.chains)
+      verdicts.push(
+        show(
+          io,
+          () => [`PCK certificate of host ${qeId}`],
+          () => acceptChain(pem),
+        ),
+      );
     for (const { answer, validity, refusal } of judgePublished(
       contents.published,
       publishedAnchors(explicit),

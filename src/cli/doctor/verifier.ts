@@ -1,5 +1,5 @@
 import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, isOfKeyService } from '../../attestation/certificate-fetcher.js';
-import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.js';
+import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { assignRoots, readRoot, replacementWarnings, tdxRoots } from '../../attestation/roots/given-roots.js';
 import type { Sources } from '../../attestation/sources.js';
 import { judgeEvidence } from '../../attestation/verdict/judge-evidence.js';
@@ -121,13 +121,7 @@ export class Verifier {
     return {
       amdKdsUrl,
       certificates: { allows: (url) => certificates.allows(url), fetch },
-      collateral: {
-        getCollateral: async (wanted) => {
-          const found = await collateral.getCollateral(wanted);
-          for (const answer of answersOfCollateral(found, wanted, RECORDED_PCCS)) this.answers.set(answer.url, answer);
-          return found;
-        },
-      },
+      collateral: recordingCollateral(collateral, RECORDED_PCCS, (answer) => this.answers.set(answer.url, answer)),
     };
   }
 }

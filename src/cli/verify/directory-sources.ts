@@ -1,5 +1,6 @@
 import { stat } from 'node:fs/promises';
 import { collateralKey } from '../../attestation/collateral.js';
+import { chainOfHost } from '../../attestation/dcap/pck-answers.js';
 import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.js';
 import { recordedCertificates } from '../../attestation/recorded-certificates.js';
 import { recordingJson } from '../../attestation/recording.js';
@@ -16,7 +17,7 @@ export async function isDirectory(path: string): Promise<boolean> {
 
 /** Collateral from a cache directory, which a service or `dstack collateral` has filled. */
 export async function directorySources(path: string, io: CommandIo): Promise<Sources> {
-  const { sets, published, gpus } = await contentsOfDirectory(path, io);
+  const { sets, chains, published, gpus } = await contentsOfDirectory(path, io);
   const byKey = new Map(sets.map(([wanted, collateral]) => [collateralKey(wanted), collateral]));
   // A revocation list may be there twice, fetched and imported. The first in a recording counts.
   const newestFirst = published.toSorted((a, b) => issuedAt(b) - issuedAt(a));
@@ -27,6 +28,7 @@ export async function directorySources(path: string, io: CommandIo): Promise<Sou
         if (found !== undefined) return found;
         throw new CollateralError('COLLATERAL_UNAVAILABLE', `${path} has no collateral for ${collateralKey(wanted)}`);
       },
+      getPckChain: async (wanted) => chainOfHost(chains, wanted),
     },
     certificates: recordedCertificates(
       recordingJson(newestFirst.map(({ url, body }) => ({ url, status: 200, headers: {}, body }))),

@@ -1,10 +1,11 @@
-import { mkdir, readdir, stat, unlink } from 'node:fs/promises';
+import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { collateralRequestFromKey, type QuoteCollateral } from '../../attestation/collateral.js';
+import { collateralRequestFromKey, type QuoteCollateral, sharedCollateral } from '../../attestation/collateral.js';
 import { parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
 import { collateralJson } from '../../attestation/dcap/collateral-format.js';
-import { isAbsent, readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
+import { readFileBounded } from '../../lib/files/bounded-file.js';
+import { DurableFiles, type StepObserver } from '../../lib/files/durable-files.js';
+import { dropOldest, namesIn, removeAbandoned, removeFile } from './cache-files.js';
 
 /** Files kept; the oldest are removed first. */
 const MAX_FILES = 64;
@@ -12,8 +13,6 @@ const MAX_FILE_BYTES = 8 * 1024 * 1024;
 /** Names examined, so that a directory configured by mistake costs little. */
 const MAX_NAMES = 1024;
 const SUFFIX = '.json';
-/** Milliseconds after which a temporary file counts as left by a crashed process. */
-const ABANDONED_MS = 600_000;
 
 /** Collateral on disk, one QuoteCollateralV3 JSON file per `collateralKey`. Whoever reads it must verify it. */
 export interface CollateralDirectory {
@@ -34,24 +33,19 @@ export function createCollateralDirectory(directory: string, observe?: StepObser
   const files = new DurableFiles(observe);
   return {
     async keys() {
-      const names = await namesIn(directory);
+      const names = await namesIn(directory, MAX_NAMES);
       await removeAbandoned(directory, names);
       return names.flatMap(keyOf).slice(0, MAX_FILES);
     },
     read: (key) => readCollateral(join(directory, key + SUFFIX)),
     async write(key, collateral) {
       await mkdir(directory, { recursive: true, mode: 0o700 });
-      await files.replace(join(directory, key + SUFFIX), `${collateralJson(collateral)}\n`, 0o644);
-      await dropOldest(directory);
+      await files.replace(join(directory, key + SUFFIX), `${collateralJson(sharedCollateral(collateral))}\n`, 0o644);
+      const names = (await namesIn(directory, MAX_NAMES)).filter((name) => keyOf(name).length > 0);
+      await dropOldest(directory, names, MAX_FILES);
     },
-    remove: (key) => unlink(join(directory, key + SUFFIX)).catch(ignoreAbsent),
+    remove: (key) => removeFile(join(directory, key + SUFFIX)),
   };
-}
-
-async function namesIn(directory: string): Promise<readonly string[]> {
-  return (
-    await readdir(directory).catch((error: unknown) => (isAbsent(error) ? [] : Promise.reject(error as Error)))
-  ).slice(0, MAX_NAMES);
 }
 
 /** The key in a file's name; empty for a file of another kind. */
@@ -60,38 +54,8 @@ function keyOf(name: string): readonly string[] {
   return collateralRequestFromKey(key) === null ? [] : [key];
 }
 
-async function removeAbandoned(directory: string, names: readonly string[]): Promise<void> {
-  for (const name of names.filter(isTemporary)) {
-    const path = join(directory, name);
-    const changedMs = await stat(path).then(
-      (found) => found.mtimeMs,
-      () => Number.MAX_SAFE_INTEGER,
-    );
-    if (Date.now() - changedMs > ABANDONED_MS) await unlink(path).catch(ignoreAbsent);
-  }
-}
-
-async function dropOldest(directory: string): Promise<void> {
-  const names = (await namesIn(directory)).filter((name) => keyOf(name).length > 0);
-  if (names.length <= MAX_FILES) return;
-  const dated = await Promise.all(
-    names.map(async (name) => ({
-      name,
-      mtimeMs: await stat(join(directory, name)).then(
-        (found) => found.mtimeMs,
-        () => 0,
-      ),
-    })),
-  );
-  for (const { name } of dated.toSorted((a, b) => b.mtimeMs - a.mtimeMs).slice(MAX_FILES))
-    await unlink(join(directory, name)).catch(ignoreAbsent);
-}
-
 async function readCollateral(path: string): Promise<QuoteCollateral | null> {
   const file = await readFileBounded(path, MAX_FILE_BYTES);
-  return file === null ? null : parseCollateralJson(file.toString('utf8'));
-}
-
-function ignoreAbsent(error: unknown): void {
-  if (!isAbsent(error)) throw error;
+  // Release 0.2.0 stored the PCK chain of one machine with it.
+  return file === null ? null : sharedCollateral(parseCollateralJson(file.toString('utf8')));
 }

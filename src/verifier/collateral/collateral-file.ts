@@ -33,8 +33,9 @@ export class CollateralFile implements Sources {
     return this.#edition;
   }
 
-  readonly collateral: CollateralGetter = {
+  readonly collateral: Required<CollateralGetter> = {
     getCollateral: async (wanted) => this.#look().collateral.getCollateral(wanted),
+    getPckChain: async (wanted) => (await this.#look().collateral.getPckChain?.(wanted)) ?? null,
   };
 
   readonly certificates: CertificateFetcher = {
@@ -85,5 +86,6 @@ export function followingFile(
       await refreshed;
       return kept.getCollateral(wanted, genuine);
     },
+    getPckChain: (wanted) => file.collateral.getPckChain(wanted),
   };
 }

@@ -1,5 +1,7 @@
-import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
+import type { CollateralRequest, PckChainRequest, QuoteCollateral } from '../../attestation/collateral.js';
 import { type PccsGet, requestCollateral } from '../../attestation/dcap/ask-pccs.js';
+import { MAX_CHAIN_LENGTH } from '../../attestation/dcap/missing-chain.js';
+import { requestPckChain } from '../../attestation/dcap/pck-answers.js';
 import { isSuccess } from '../../attestation/dcap/pccs-answers.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { BodyTooLarge } from '../../http/client/bounded-body.js';
@@ -42,10 +44,23 @@ export async function askPccs(
   }
 }
 
-function getter(http: HttpClient, options: HttpRequest): PccsGet {
+/**
+ * The PCK chain that one PCCS has for a host. Nothing is verified.
+ * @throws as `askPccs`
+ */
+export function askPckChain(
+  url: string,
+  wanted: PckChainRequest,
+  { http, waitMs, requestMs, signal }: EndpointOptions,
+): Promise<string> {
+  const request = { timeoutMs: requestMs, signals: [signal], rateLimit: { waitMs }, maxBytes: MAX_CHAIN_LENGTH };
+  return requestPckChain(url, wanted, getter(http, request));
+}
+
+function getter(http: HttpClient, options: HttpRequest & { readonly maxBytes?: number }): PccsGet {
   return async (url, { mayBeMissing }) => {
     try {
-      const response = await http.request(url, { ...options, maxBytes: MAX_BODY_BYTES });
+      const response = await http.request(url, { maxBytes: MAX_BODY_BYTES, ...options });
       if (isSuccess(response) || (mayBeMissing && response.status !== 429))
         return { ...response, body: new Uint8Array(response.body) };
       throw new UnwantedStatus(response.status);

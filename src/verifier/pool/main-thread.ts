@@ -69,6 +69,18 @@ export class MainThread implements CollateralGetter, CertificateFetcher {
     return collateral;
   }
 
+  /** The same for evidence of `sender`, whose quota pays for lookups of PCK chains. */
+  collateralFor(sender: string | null): CollateralGetter {
+    return {
+      getCollateral: (request, genuine) => this.getCollateral(request, genuine),
+      getPckChain: async (request) => {
+        const response = await this.#ask({ of: 'pck-chain', request, sender });
+        if (response.of !== 'pck-chain') throw new TypeError('another answer than was asked for');
+        return response.pem;
+      },
+    };
+  }
+
   /** The main thread has the configuration; it refuses the URL in `fetch`, with the same error. */
   allows(): boolean {
     return true;

@@ -1,5 +1,5 @@
 import type { CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
-import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
+import type { CollateralRequest, PckChainRequest, QuoteCollateral } from '../../attestation/collateral.js';
 import type { Attestation } from '../../attestation/evidence/attestation.js';
 import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import type { SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
@@ -53,6 +53,7 @@ export type ThreadRequest =
       readonly held: number | null;
       readonly genuine: boolean;
     }
+  | { readonly of: 'pck-chain'; readonly request: PckChainRequest; readonly sender: string | null }
   | {
       readonly of: 'published';
       readonly url: string;
@@ -65,5 +66,6 @@ export type ThreadResponse =
   | { readonly of: 'collateral'; readonly edition: number; readonly collateral: QuoteCollateral | null }
   /** The collateral must be fetched. The thread first checks the quote's signatures, then asks again. */
   | { readonly of: 'unfetched' }
+  | { readonly of: 'pck-chain'; readonly pem: string | null }
   | { readonly of: 'published'; readonly body: Uint8Array }
   | { readonly of: 'failure'; readonly error: PackedError };

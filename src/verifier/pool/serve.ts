@@ -33,7 +33,7 @@ export function serve(port: MessagePort, { roots, amdKdsUrl }: ThreadData): void
       roots,
       amdKdsUrl,
       cache,
-      collateral: main,
+      collateral: main.collateralFor(sender),
       certificates: main.certificatesFor(sender),
     });
   }

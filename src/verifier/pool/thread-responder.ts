@@ -31,6 +31,10 @@ export class ThreadResponder {
 
   async #respond(request: ThreadRequest): Promise<ThreadResponse> {
     try {
+      if (request.of === 'pck-chain') {
+        const pem = await this.#sources.collateral.getPckChain?.(request.request, request.sender);
+        return { of: 'pck-chain', pem: pem ?? null };
+      }
       return request.of === 'collateral' ? await this.#collateral(request) : await this.#published(request);
     } catch (error) {
       if (error === UNFETCHED) return { of: 'unfetched' };

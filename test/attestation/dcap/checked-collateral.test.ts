@@ -137,9 +137,7 @@ describe('checked collateral', () => {
   });
 });
 
-test('a quote is not called forged because the collateral has the chain of another machine', () => {
-  const withChain = { ...collateral(), pckCertificateChain: pem(pckLeaf, pckCa) };
-  const verify = (): unknown =>
-    verifyQuoteWith(checkCollateral(withChain, options), quote({ pckKey: testKey('other') }), NOW);
-  expect(verify).toThrow('the PCK key in the collateral, which may be that of another machine');
+test('a quote that carries a chain is judged by it, whatever chain the collateral has', () => {
+  const checked = checkCollateral({ ...collateral(), pckCertificateChain: 'of another machine' }, options);
+  expect(codeOf(() => verifyQuoteWith(checked, quote(), NOW))).toBe('accepted');
 });

@@ -175,7 +175,7 @@ describe('signatures of a quote without collateral', () => {
     ['a QE report about another key', { qeReport: (report) => report.fill(0, 320, 352) }, 'QE_REPORT_DATA_MISMATCH'],
     [
       'a certification without certificate',
-      { certification: { type: 2, data: new Uint8Array(256) } },
+      { certification: { type: 1, data: new Uint8Array(36) } },
       'PCK_CERTIFICATION_UNSUPPORTED',
     ],
     ['a foreign vendor', { vendor: '00'.repeat(16) }, 'QUOTE_VENDOR_UNKNOWN'],

@@ -3,7 +3,8 @@ import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
-import { wantedByEvidence } from '../../../src/cli/collateral/request.js';
+import { collateralRequestOf } from '../../../src/attestation/dcap/pck-chain.js';
+import { quoteIn } from '../../../src/cli/collateral/request.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
 import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
 import { recordedSources } from '../../../src/attestation/sources.js';
@@ -68,7 +69,7 @@ describe('for a machine with GPUs', () => {
     const { server, services } = await startNvidiaServices(await gpuQuestionsOf(published));
     fakes.push(server);
     const intel = recordedSources(recordingJson(vendorAnswers(SEED, { now: clock() }))).collateral;
-    const collateral = await intel.getCollateral(wantedByEvidence(readFileSync(page)));
+    const collateral = await intel.getCollateral(collateralRequestOf(quoteIn(readFileSync(page))));
     const options = { ...NO_OPTIONS, places: { ...places(await pccs(collateral)), gpus: services }, evidence: page };
     // As from a pipe, the evidence can be read once.
     const unread = [readFileSync(page)];

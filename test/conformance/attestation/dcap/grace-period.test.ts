@@ -9,10 +9,9 @@ it.each([
   ['2026-10-09T00:00Z', 56, 'TCB_STATUS_NOT_ACCEPTED', 'tdx/v5-td15ex.collateral.json'],
   ['2026-10-09T00:00Z', 57, undefined, 'tdx/v5-td15ex.collateral.json'],
 ])('a real machine at %s with %i days of grace: refusal %s', async (at, days, code, collateral) => {
-  const ofAnyMachine = { ...captureJson<object>(`field/${collateral}`), pck_certificate_chain: undefined };
   const { refusal, claims } = await judgeEvidence(capture('tdx/v4-uptodate.quote'), {
     at: new Date(at),
-    sources: recordedSources(JSON.stringify(ofAnyMachine)),
+    sources: recordedSources(JSON.stringify(captureJson<object>(`field/${collateral}`))),
     tcb: { tcbGraceSeconds: days * 86_400, acceptedAdvisoryIds: 'any' },
   });
   expect([claims['tcbStatus'], refusal?.code]).toEqual(['OutOfDate', code]);

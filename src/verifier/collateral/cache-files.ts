@@ -1,0 +1,40 @@
+// Housekeeping of a directory in which a cache keeps one file for each entry.
+import { readdir, stat, unlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import { isAbsent } from '../../lib/files/bounded-file.js';
+import { isTemporary } from '../../lib/files/durable-files.js';
+
+/** Milliseconds after which a temporary file counts as left by a crashed process. */
+const ABANDONED_MS = 600_000;
+
+/** @param most names examined, so that a directory configured by mistake costs little */
+export async function namesIn(directory: string, most: number): Promise<readonly string[]> {
+  return (
+    await readdir(directory).catch((error: unknown) => (isAbsent(error) ? [] : Promise.reject(error as Error)))
+  ).slice(0, most);
+}
+
+export async function removeAbandoned(directory: string, names: readonly string[]): Promise<void> {
+  for (const name of names.filter(isTemporary)) {
+    const path = join(directory, name);
+    if (Date.now() - (await changedMs(path, Number.MAX_SAFE_INTEGER)) > ABANDONED_MS) await removeFile(path);
+  }
+}
+
+/** Removes all but the `kept` newest of these files. */
+export async function dropOldest(directory: string, names: readonly string[], kept: number): Promise<void> {
+  if (names.length <= kept) return;
+  const dated = await Promise.all(names.map(async (name) => ({ name, at: await changedMs(join(directory, name), 0) })));
+  for (const { name } of dated.toSorted((a, b) => b.at - a.at).slice(kept)) await removeFile(join(directory, name));
+}
+
+export async function removeFile(path: string): Promise<void> {
+  await unlink(path).catch((error: unknown) => (isAbsent(error) ? undefined : Promise.reject(error as Error)));
+}
+
+function changedMs(path: string, ifGone: number): Promise<number> {
+  return stat(path).then(
+    (found) => found.mtimeMs,
+    () => ifGone,
+  );
+}

@@ -1,0 +1,78 @@
+import type { PckChainRequest } from '../../attestation/collateral.js';
+import { isChainOf } from '../../attestation/dcap/missing-chain.js';
+import { verifyPckPath } from '../../attestation/dcap/quote-signatures.js';
+import type { HttpClient } from '../../http/client/client.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import { askPckChain } from './pccs-endpoint.js';
+
+const REQUEST_MS = 10_000;
+
+/**
+ * Checks a PCK chain, but not its revocation, which every quote is checked for.
+ * @returns the last unix second at which it is valid
+ * @throws CollateralError COLLATERAL_REJECTED
+ */
+export type AcceptPckChain = (pem: string) => number;
+
+/** Delivers only a chain that was accepted, and whose key signed the QE report. @throws CollateralError */
+export type PckSource = (wanted: PckChainRequest) => Promise<string>;
+
+/** Accepts a chain that is valid now under one of the roots, DER. */
+export function pckAcceptance(roots: readonly Uint8Array[], clock: () => number): AcceptPckChain {
+  return (pem) => {
+    let cause: VerificationError | undefined;
+    for (const root of roots) {
+      try {
+        return verifyPckPath(pem, { root, now: clock() }).validUntil;
+      } catch (error) {
+        if (!(error instanceof VerificationError)) throw error;
+        cause ??= error;
+      }
+    }
+    throw new CollateralError('COLLATERAL_REJECTED', 'the PCK certificate does not verify', { cause });
+  };
+}
+
+export interface PckSourceOptions {
+  /** Base addresses, asked in order until one delivers. */
+  readonly urls: readonly string[];
+  readonly accept: AcceptPckChain;
+  readonly http: HttpClient;
+  /** Aborts requests in flight. */
+  readonly signal?: AbortSignal;
+}
+
+/**
+ * Asks each PCCS once for the chain of a host. Anybody can cause these requests, so none is repeated, none waits for a
+ * rate limit, and their failures open no circuit breaker.
+ */
+export function createPckSource({
+  urls,
+  accept,
+  http,
+  signal = new AbortController().signal,
+}: PckSourceOptions): PckSource {
+  const ask = async (url: string, wanted: PckChainRequest): Promise<string> => {
+    const pem = await askPckChain(url, wanted, { http, signal, waitMs: 0, requestMs: REQUEST_MS });
+    if (!isChainOf(wanted, pem))
+      throw new CollateralError(
+        'COLLATERAL_REJECTED',
+        `the quote carries no PCK certificate, and ${new URL(url).host} has that of another machine for its platform id`,
+      );
+    accept(pem);
+    return pem;
+  };
+  return async (wanted) => {
+    let failure: CollateralError | undefined;
+    for (const url of urls) {
+      try {
+        return await ask(url, wanted);
+      } catch (error) {
+        if (!(error instanceof CollateralError)) throw error;
+        failure ??= error;
+      }
+    }
+    throw failure ?? new TypeError('at least one PCCS address is needed');
+  };
+}

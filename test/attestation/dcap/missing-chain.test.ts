@@ -1,0 +1,81 @@
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
+import { judgeEvidence, publicServices, recordedSources, type Sources } from '../../../src/attestation/index.js';
+import { messageChain } from '../../../src/lib/errors/base.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.js';
+import { startFakeServer } from '../../support/http-fake.js';
+import { NOW, pki, signedCollateral } from '../../support/signed-collateral.js';
+
+const [host, neighbour] = [tdxHost(4), tdxHost(5)];
+
+async function outcome(quote: Uint8Array, sources: Sources, roots = [pki.root]): Promise<string> {
+  const { refusal } = await judgeEvidence(quote, { at: new Date(NOW * 1000), sources, roots });
+  return refusal === null ? 'accepted' : `${refusal.code}: ${messageChain(refusal)}`;
+}
+
+const fileWith = (pckCertificateChain: string | null, collateral = signedCollateral()): Sources =>
+  recordedSources(collateralJson({ ...collateral, pckCertificateChain }));
+
+async function online(...served: Parameters<typeof pccsOf>) {
+  const server = await startFakeServer();
+  onTestFinished(() => server.close());
+  server.respond = pccsOf(...served);
+  return { ...publicServices(fetch, { pccsUrl: server.url }), asked: server.asked };
+}
+
+it.each([neighbour.chain, 'no PEM', ''])('a quote that carries a chain is judged by it (%#)', async (chain) => {
+  expect(await outcome(host.quote, fileWith(chain))).toBe('accepted');
+});
+
+describe.each([2, 3] as const)('a quote of certification type %i', (type) => {
+  const quote = withoutChain(host.quote, type);
+
+  it('is accepted with its chain in a file, or at a PCCS', async () => {
+    expect(await outcome(quote, fileWith(`\n${host.chain}\0`))).toBe('accepted');
+    const pccs = await online([neighbour, host]);
+    expect(await outcome(quote, pccs)).toBe('accepted');
+    expect(pccs.asked[0]).toMatch(
+      new RegExp(`\\?qeid=${host.qeId}&encrypted_ppid=[0-9A-F]{${type * 256}}&cpusvn=(03){16}&pcesvn=0D00&pceid=0000$`),
+    );
+  });
+
+  it('is refused without a certificate, with what to do', async () => {
+    expect(await outcome(quote, fileWith(null))).toMatch(
+      /^PCK_CERTIFICATION_UNSUPPORTED: .*no certificate.*ask a PCCS/,
+    );
+    expect(await outcome(quote, await online([]))).toMatch(
+      /^COLLATERAL_UNAVAILABLE: .*has none for its host.*register/,
+    );
+    expect(await outcome(quote, await online([host], { level: '00'.repeat(18) }))).toMatch(/another TCB level/);
+  });
+
+  it("is not called forged for another machine's chain", async () => {
+    expect(await outcome(quote, fileWith(neighbour.chain))).toMatch(/^COLLATERAL_REJECTED: .*of another machine/);
+  });
+
+  it('is refused when the certificate is revoked, or under another root', async () => {
+    expect(await outcome(quote, fileWith(host.chain, signedCollateral(NOW, {}, 'pck')))).toMatch(
+      /^CERTIFICATE_REVOKED/,
+    );
+    expect(await outcome(quote, fileWith(host.chain), [])).toMatch(/^ISSUER_UNKNOWN/);
+  });
+
+  it('causes no lookup when its own signature is wrong', async () => {
+    const pccs = await online([host]);
+    expect(await outcome(quote.with(200, 1), pccs)).toMatch(/^QUOTE_SIGNATURE_INVALID/);
+    expect(pccs.asked).toEqual([]);
+  });
+});
+
+it.each([
+  ["the vendor's root", [], 'ISSUER_UNKNOWN'],
+  ['a root of the same name', [createDevelopmentTdxPki(new Uint8Array(32)).root], 'CERTIFICATE_SIGNATURE_INVALID'],
+])('simulated evidence under %s is refused for that, before any lookup', async (_, roots, code) => {
+  const pccs = await online([]);
+  for (const sources of [fileWith(null), recordedSources('[]'), pccs])
+    expect(await outcome(host.quote, sources, roots)).toContain(
+      `${code}: the evidence is not signed under the trusted root`,
+    );
+  expect(pccs.asked).toEqual([]);
+});
