@@ -1,5 +1,6 @@
 import { retryAfterMs } from '../lib/encoding/retry-after.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
+import { VerifyInputError } from '../lib/errors/verify-input-error.js';
 import {
   DEFAULT_AMD_KDS_URL,
   DEFAULT_CERTIFICATE_HOSTS,
@@ -66,6 +67,11 @@ export function publicServices(
     nvidiaServiceKey = '',
   }: PublicServices = {},
 ): Sources & { readonly gpus: GpuAnswers } {
+  if (pccsUrl.includes('#'))
+    throw new VerifyInputError(
+      'USAGE',
+      'pccsUrl cannot pin a certificate: the fetch that is given decides whom to trust',
+    );
   const ofPccs: PccsGet = async (url, { mayBeMissing }) => {
     const answer = await get(fetch, url, MAX_BODY_LENGTH);
     return mayBeMissing ? answer : successful(answer, url);

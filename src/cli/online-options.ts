@@ -2,6 +2,8 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { OnlinePlaces } from './online-sources.js';
 import type { GpuServices } from '../attestation/gpu/published.js';
 import { DEFAULT_AMD_KDS_URL, DEFAULT_CERTIFICATE_HOSTS } from '../attestation/certificate-fetcher.js';
+import { pccsPin } from '../attestation/dcap/pccs-pin.js';
+import { readOrThrow } from '../lib/errors/format-error.js';
 
 export interface OnlineOptions {
   readonly pccs: readonly string[];
@@ -33,8 +35,11 @@ export function addPlaceOptions(command: Command): Command {
 export function addCollateralServices(command: Command): Command {
   return addCertificateHosts(command, ASKING)
     .addOption(
-      new Option('--pccs <url>', 'collateral service; may be repeated, asked in order')
-        .argParser(httpUrls)
+      new Option(
+        '--pccs <url>',
+        'collateral service; may be repeated, asked in order; #sha256=<fingerprint> at its end pins its certificate',
+      )
+        .argParser(pccsUrls)
         .default([])
         .implies(ASKING),
     )
@@ -80,7 +85,11 @@ export function onlinePlaces(options: OnlineOptions & { readonly online: boolean
   return options.online ? placesOf(options) : null;
 }
 
-function httpUrls(url: string, before: readonly string[]): readonly string[] {
+function pccsUrls(url: string, before: readonly string[]): readonly string[] {
+  readOrThrow(
+    () => pccsPin(url),
+    (reason) => new InvalidArgumentError(`it ${reason}`),
+  );
   return [...before, httpUrl(url)];
 }
 

@@ -41,9 +41,10 @@ export function pccsTargets({ tee, fmspc, ca, update }: CollateralRequest): Pccs
   };
 }
 
-/** A configured PCCS URL without the trailing slash or API path that people often append. */
+/** A configured PCCS URL without its pin, and without the trailing slash or API path that people often append. */
 export function pccsBase(url: string): string {
   return url
+    .replace(/#.*/s, '')
     .replace(/\/+$/, '')
     .replace(/\/(?:sgx|tdx)\/certification\/v4$/, '')
     .replace(/\/+$/, '');

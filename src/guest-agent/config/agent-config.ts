@@ -21,6 +21,7 @@ import { socketsList } from './sockets-config.js';
 import { ignored } from '../../lib/config/unsupported.js';
 import { camelCased, hexTextOrBlank, pathValue, textValue } from '../../lib/config/values.js';
 import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
+import { checkPccsPins } from '../../verifier/config/pccs-url.js';
 
 /** The checked configuration of the Guest Agent; paths are as written. A listener that is switched off is null. */
 export type AgentConfig = ReturnType<typeof parseAgentConfig>;
@@ -87,7 +88,10 @@ const coreSchema = z.strictObject({
   /** "" for the default. */
   amd_kds_url: amdKdsUrlOrBlank.default(''),
   /** PCCS base URLs, first to last; empty for the default. */
-  pccs_url: z.union([z.array(pccs).max(8), pccs.transform((url) => [url])]).default([]),
+  pccs_url: z
+    .union([z.array(pccs).max(8), pccs.transform((url) => [url])])
+    .superRefine(checkPccsPins)
+    .default([]),
   ...collateralKeys,
   evidence_queue: evidenceQueueTable.prefault({}),
   /** TCB statuses and advisories the KMS's platform may have. */

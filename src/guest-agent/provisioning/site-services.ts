@@ -3,6 +3,8 @@ import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
 import type { AgentCore } from '../config/agent-config.js';
 import type { SysConfig } from '../../client/sys-config.js';
 import type { Log } from '../../lib/log/log.js';
+import { pccsPin } from '../../attestation/dcap/pccs-pin.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
 
 /** Services that have the collateral for verifying a KMS. */
 export interface SiteServices {
@@ -22,10 +24,11 @@ export function siteServices(
 ): SiteServices {
   const usable = (url: string): readonly string[] => {
     if (url === '') return [];
-    if (URL.canParse(url) && /^https?:$/.test(new URL(url).protocol)) return [url];
+    const hasBadPin = tryRead(() => pccsPin(url)) instanceof FormatError;
+    if (URL.canParse(url) && /^https?:$/.test(new URL(url).protocol) && !hasBadPin) return [url];
     log.warn(
       { url },
-      'the system configuration names a collateral service that is no http or https URL: it is not used',
+      `the system configuration names a collateral service that ${hasBadPin ? 'has a malformed pin' : 'is no http or https URL'}: it is not used`,
     );
     return [];
   };

@@ -25,6 +25,11 @@ export interface HttpRequest {
   readonly idleMs?: number;
   /** Any of them cancels the request. */
   readonly signals?: readonly AbortSignal[];
+  /**
+   * SHA-256 of the one certificate that the server must have, in lower-case hex. Its issuer, names and dates are then
+   * not checked.
+   */
+  readonly pin?: string | null;
   /** Asked before each repetition, for callers that count requests or repeat them by themselves. */
   readonly mayRepeat?: () => boolean;
   /** For hosts that limit by client address: a 429, or a 503 with `Retry-After`, pauses all requests to the host. */
@@ -52,7 +57,8 @@ type ReadBody<Body> = (body: Readable) => Body | Promise<Body>;
 export class HttpClient {
   readonly #openTransport: OpenTransport | undefined;
   readonly #queues = new BoundedMap<HostQueue>(HOSTS);
-  #pool: ConnectionPool | null = null;
+  /** By pin, so that a connection serves only requests that would have accepted its certificate. */
+  readonly #pools = new Map<string | null, ConnectionPool>();
 
   /** @param openTransport opens the connections; by default as `HTTPS_PROXY` and `NO_PROXY` say */
   constructor(openTransport: OpenTransport | undefined = defaultRoute()) {
@@ -92,13 +98,13 @@ export class HttpClient {
 
   /** Closes the connections. Idle ones do not keep a process alive. */
   async close(): Promise<void> {
-    await this.#pool?.destroy();
+    await Promise.all([...this.#pools.values()].map((pool) => pool.destroy()));
   }
 
   async #send<Body>(address: string, request: HttpRequest, read: ReadBody<Body>): Promise<HttpResponse<Body>> {
-    const { timeoutMs, rateLimit, signals = [] } = request;
+    const { timeoutMs, rateLimit, signals = [], pin = null } = request;
     const url = parseUrl(address);
-    const pool = this.#pool ?? (await this.#loadPool());
+    const pool = this.#pools.get(pin) ?? (await this.#loadPool(pin));
     const queue = this.#queues.getOrCreate(url.origin.slice(0, HOSTS.maxKeyLength), () => new HostQueue());
     const notAfter = performance.now() + (rateLimit?.waitMs ?? timeoutMs);
     for (let attempt = 1, notBefore = 0; ; attempt++) {
@@ -119,10 +125,12 @@ export class HttpClient {
     }
   }
 
-  async #loadPool(): Promise<ConnectionPool> {
+  async #loadPool(pin: string | null): Promise<ConnectionPool> {
     try {
       const { connectionPool } = await import('./connection-pool.js');
-      return (this.#pool ??= connectionPool(this.#openTransport));
+      const pool = this.#pools.get(pin) ?? connectionPool(this.#openTransport, pin);
+      this.#pools.set(pin, pool);
+      return pool;
     } catch (cause) {
       throw noResponse(cause);
     }

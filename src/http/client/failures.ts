@@ -34,6 +34,14 @@ export function networkError(error: unknown): unknown {
 
 const UNKNOWN_CA = /SELF_SIGNED|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)/;
 
+const CERTIFICATE_REFUSED = /CERT|UNABLE_TO_(VERIFY_LEAF|GET_ISSUER)|INVALID_(CA|PURPOSE)/;
+
+/** True when no response came because the server's certificate did not verify under the CAs. */
+export function isCertificateRefused(error: unknown): boolean {
+  const cause = error instanceof NoResponse ? error.cause : null;
+  return cause instanceof Error && 'code' in cause && CERTIFICATE_REFUSED.test(String(cause.code));
+}
+
 /** Wraps an error of the network or of TLS. */
 export function noResponse(cause: unknown): NoResponse {
   const hasUnknownCa = cause instanceof Error && 'code' in cause && UNKNOWN_CA.test(String(cause.code));

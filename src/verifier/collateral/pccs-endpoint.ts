@@ -2,11 +2,18 @@ import type { CollateralRequest, PckChainRequest, QuoteCollateral } from '../../
 import { type PccsGet, requestCollateral } from '../../attestation/dcap/ask-pccs.js';
 import { MAX_CHAIN_LENGTH } from '../../attestation/dcap/missing-chain.js';
 import { requestPckChain } from '../../attestation/dcap/pck-answers.js';
+import { pccsPin } from '../../attestation/dcap/pccs-pin.js';
 import { isSuccess } from '../../attestation/dcap/pccs-answers.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { BodyTooLarge } from '../../http/client/bounded-body.js';
-import type { HttpClient, HttpRequest } from '../../http/client/client.js';
-import { NoResponse, addressOf, UnwantedStatus } from '../../http/client/failures.js';
+import type { HttpClient, HttpRequest, HttpResponse } from '../../http/client/client.js';
+import {
+  NoResponse,
+  addressOf,
+  isCertificateRefused,
+  networkError,
+  UnwantedStatus,
+} from '../../http/client/failures.js';
 
 /** Bytes of one response; the largest list of PCK certificates Intel ever revoked takes some hundred KiB. */
 const MAX_BODY_BYTES = 8 * 1024 * 1024;
@@ -36,7 +43,7 @@ export async function askPccs(
     return await requestCollateral(
       url,
       wanted,
-      getter(http, { timeoutMs: requestMs, signals: [signal, failed.signal], rateLimit: { waitMs } }),
+      getter(http, url, { timeoutMs: requestMs, signals: [signal, failed.signal], rateLimit: { waitMs } }),
     );
   } catch (error) {
     failed.abort();
@@ -54,13 +61,39 @@ export function askPckChain(
   { http, waitMs, requestMs, signal }: EndpointOptions,
 ): Promise<string> {
   const request = { timeoutMs: requestMs, signals: [signal], rateLimit: { waitMs }, maxBytes: MAX_CHAIN_LENGTH };
-  return requestPckChain(url, wanted, getter(http, request));
+  return requestPckChain(url, wanted, getter(http, url, request));
 }
 
-function getter(http: HttpClient, options: HttpRequest & { readonly maxBytes?: number }): PccsGet {
+/**
+ * One GET on behalf of a PCCS. The pin in its address holds for its own origin alone: the root CRL may be elsewhere.
+ * @param service as configured
+ * @throws as `HttpClient.request`
+ */
+export async function getOfPccs(
+  http: HttpClient,
+  service: string,
+  url: string,
+  request: HttpRequest & { readonly maxBytes: number },
+): Promise<HttpResponse> {
+  const { origin, hostname, port } = new URL(service);
+  if (new URL(url).origin !== origin) return http.request(url, request);
+  try {
+    return await http.request(url, { ...request, pin: pccsPin(service) });
+  } catch (error) {
+    if (!isCertificateRefused(error)) throw error;
+    throw new NoResponse(
+      'its TLS certificate is not trusted (for a self-signed one, end the address with #sha256= and the fingerprint ' +
+        `from \`openssl s_client -connect ${hostname}:${port || 443} </dev/null | openssl x509 -noout -fingerprint -sha256\`; ` +
+        'for a private CA, set NODE_EXTRA_CA_CERTS)',
+      { cause: networkError(error) },
+    );
+  }
+}
+
+function getter(http: HttpClient, service: string, options: HttpRequest & { readonly maxBytes?: number }): PccsGet {
   return async (url, { mayBeMissing }) => {
     try {
-      const response = await http.request(url, { maxBytes: MAX_BODY_BYTES, ...options });
+      const response = await getOfPccs(http, service, url, { maxBytes: MAX_BODY_BYTES, ...options });
       if (isSuccess(response) || (mayBeMissing && response.status !== 429))
         return { ...response, body: new Uint8Array(response.body) };
       throw new UnwantedStatus(response.status);

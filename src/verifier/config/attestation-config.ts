@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { DEFAULT_AMD_KDS_URL } from '../../attestation/certificate-fetcher.js';
 import { certificateHosts } from './certificate-hosts.js';
 import { collateralKeys, withCollateralCache } from './collateral-config.js';
+import { checkPccsPins } from './pccs-url.js';
 import { amdKdsUrls, replacesRoots, rootCaTable, rootFilesOf } from './root-ca-config.js';
 import { snpTcbRequirementsFile } from './sev-snp-config.js';
 import { replaced } from '../../lib/config/unsupported.js';
@@ -14,7 +15,13 @@ export const attestationTable = z
   .strictObject({
     insecure_allow_external_trust_anchors: z.boolean().default(false),
     urls: z
-      .strictObject({ pccs: z.union([z.string(), pccs.min(1).max(8)]).default(''), amd_kds: amdKdsUrls })
+      .strictObject({
+        pccs: z
+          .union([z.string(), pccs.min(1).max(8)])
+          .superRefine(checkPccsPins)
+          .default(''),
+        amd_kds: amdKdsUrls,
+      })
       .prefault({}),
     root_ca: rootCaTable.prefault({}),
     /** For the CPUs that the policy has no minimum for. */

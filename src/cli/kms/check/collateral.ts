@@ -8,6 +8,7 @@ import { COLLATERAL_ENDS_SOON } from '../../../kms/readiness/checks.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { CollateralFile, MAX_FILE_BYTES } from '../../../verifier/collateral/collateral-file.js';
 import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
+import { getOfPccs } from '../../../verifier/collateral/pccs-endpoint.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { addressOf } from '../../../http/client/failures.js';
 import { contentsOfText } from '../../collateral/contents.js';
@@ -29,7 +30,10 @@ export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Tria
   return urls.map((url) => {
     const asked = pccsBase(url) + ROOT_CRL_PATH;
     return trial('collateral', `GET ${addressOf(asked)}`, async () => {
-      const { status } = await new HttpClient().request(asked, { maxBytes: MAX_ANSWER, timeoutMs: PATIENCE_MS });
+      const { status } = await getOfPccs(new HttpClient(), url, asked, {
+        maxBytes: MAX_ANSWER,
+        timeoutMs: PATIENCE_MS,
+      });
       // Intel's own service does not have this path, and says so.
       return status >= 500 ? { status: 'failed', says: `answers ${status}` } : { says: 'answers' };
     });
