@@ -61,7 +61,7 @@ export function appraise(verified: VerifiedAttestation, policy: AppraisalPolicy,
  * Stands for missing facts on TDX, where Intel always publishes them: fails every minimum edition and gets no grace
  * period.
  */
-const UNKNOWN_FACTS: TcbFacts = { tcbDate: null, evaluationDataNumber: 0 };
+const UNKNOWN_FACTS: TcbFacts = { tcbDate: null, evaluationDataNumber: 0, behind: [] };
 
 function platformClaims(verified: VerifiedAttestation, policy: AppraisalPolicy, config: string): readonly Claim[] {
   const { platform, tcbStatus, advisoryIds, tcb: facts, verifiedAt: at } = verified;

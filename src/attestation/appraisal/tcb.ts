@@ -1,4 +1,5 @@
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { behindText } from '../dcap/components-behind.js';
 import { acceptsStatus, needsConfiguration } from '../dcap/tcb-status.js';
 import type { TcbFacts } from '../dcap/verify-quote.js';
 import { type Claim, claimOf, contraindicated } from './claim.js';
@@ -47,11 +48,16 @@ function statusClaim(finding: TcbFinding, policy: AppraisalPolicy): Claim {
   return contraindicated(
     'tcb-status',
     status,
-    new AppraisalError('TCB_STATUS_NOT_ACCEPTED', `TCB status ${status} is not accepted${ended}`),
+    new AppraisalError('TCB_STATUS_NOT_ACCEPTED', `TCB status ${status} is not accepted${ended}${behindOf(finding)}`),
   );
 }
 
-function advisoryClaim({ status, advisoryIds }: TcbFinding, { acceptedAdvisoryIds }: AppraisalPolicy): Claim {
+function behindOf({ facts }: TcbFinding): string {
+  return behindText(facts?.behind ?? []);
+}
+
+function advisoryClaim(finding: TcbFinding, { acceptedAdvisoryIds }: AppraisalPolicy): Claim {
+  const { status, advisoryIds } = finding;
   if (advisoryIds === null) return claimOf('advisories', 'none', null);
   if (advisoryIds.length === 0 || status === 'UpToDate') return claimOf('advisories', 'affirming', advisoryIds);
   const unaccepted = acceptedAdvisoryIds === 'any' ? [] : advisoryIds.filter((id) => !acceptedAdvisoryIds.includes(id));
@@ -61,7 +67,7 @@ function advisoryClaim({ status, advisoryIds }: TcbFinding, { acceptedAdvisoryId
     advisoryIds,
     new AppraisalError(
       'ADVISORY_NOT_ACCEPTED',
-      `TCB status ${status} with advisories not accepted: ${unaccepted.join(', ')}`,
+      `TCB status ${status} with advisories not accepted: ${unaccepted.join(', ')}${behindOf(finding)}`,
     ),
   );
 }

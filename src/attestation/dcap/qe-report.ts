@@ -5,6 +5,7 @@ import type { VerifyingKey } from '../../lib/x509/verifying-key.js';
 import type { QuoteAuth } from '../tdx/quote-auth.js';
 import { isDebugEnclave } from '../tdx/sgx-report.js';
 import type { SgxReport } from '../tdx/sgx-report.js';
+import { behindText, quotingEnclaveBehind } from './components-behind.js';
 import { maskedEqual } from './masked-equal.js';
 import type { QeIdentity } from './qe-identity.js';
 import { verifyRawP256 } from './raw-p256.js';
@@ -25,7 +26,9 @@ export function checkQuotingEnclave(auth: QuoteAuth, pckKey: VerifyingKey, ident
   checkPolicy(auth.qeReport, identity);
   const level = identity.tcbLevels.find(({ isvSvn }) => auth.qeReport.isvSvn >= isvSvn);
   if (level === undefined) {
-    throw new VerificationError('QE_TCB_LEVEL_NOT_FOUND', `no QE TCB level for ISV SVN ${auth.qeReport.isvSvn}`);
+    const { isvSvn } = auth.qeReport;
+    const behind = behindText(quotingEnclaveBehind(identity.tcbLevels, isvSvn));
+    throw new VerificationError('QE_TCB_LEVEL_NOT_FOUND', `no QE TCB level for ISV SVN ${isvSvn}${behind}`);
   }
   return judgementOf(level, identity.tcbLevels, identity.issueDate);
 }

@@ -1,4 +1,4 @@
-import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { TcbJudgement } from './tcb-status.js';
 import { isLevelStatus } from './tcb-status.js';
@@ -34,6 +34,8 @@ export interface TdxModuleIdentity extends TdxModule {
 
 /** Intel's TCB info of a platform family (spec/attestation.md section 6.5). */
 export interface TcbInfo {
+  /** The signed text, for `componentNames`. */
+  readonly text: string;
   readonly id: string;
   readonly version: number;
   /** Unix seconds. */
@@ -71,6 +73,7 @@ export function parseTcbInfo(text: string): TcbInfo {
   fields.integer('tcbType', 0xff);
   const module = fields.optionalObject('tdxModule');
   return {
+    text,
     id: fields.string('id'),
     version: fields.integer('version', 0xff),
     issueDate: fields.time('issueDate'),
@@ -83,6 +86,26 @@ export function parseTcbInfo(text: string): TcbInfo {
       .objects('tdxModuleIdentities', MAX_MODULE_IDENTITIES, 'optional')
       .map(parseModuleIdentity),
   };
+}
+
+/** Intel's category and type of each component, such as "BIOS, Early Microcode Update"; "" where it gives none. */
+export interface ComponentNames {
+  readonly sgx: readonly string[];
+  readonly tdx: readonly string[];
+}
+
+/** Only messages need the names, so they are read apart, and an odd one is no error. @param text passed `parseTcbInfo` */
+export function componentNames(text: string): ComponentNames {
+  const { tcbLevels } = JSON.parse(text) as { tcbLevels: readonly { tcb: Readonly<Record<string, unknown>> }[] };
+  const names = (key: string): string[] =>
+    [tcbLevels[0]?.tcb[key] ?? []]
+      .flat()
+      .map((component: unknown) =>
+        (isJsonObject(component) ? [component['category'], component['type']] : [])
+          .filter((name) => typeof name === 'string' && /^[ -~]{1,64}$/.test(name))
+          .join(', '),
+      );
+  return { sgx: names('sgxtcbcomponents'), tdx: names('tdxtcbcomponents') };
 }
 
 /** Levels of an identity, in the order published. @throws VerificationError of the fields' code */

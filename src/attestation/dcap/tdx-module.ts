@@ -14,8 +14,13 @@ import type { TcbJudgement } from './tcb-status.js';
 export function judgeTdxModule(tcbInfo: TcbInfo, report: TdReport): TcbJudgement | null {
   if (tcbInfo.tdxModule === null)
     throw new VerificationError('TDX_MODULE_MISSING', 'the TCB info does not describe the TDX module');
-  const [isvSvn = 0, majorVersion = 0] = report.teeTcbSvn;
-  const identity = hasModuleIdentity(tcbInfo, report) ? findIdentity(tcbInfo.tdxModuleIdentities, majorVersion) : null;
+  const [isvSvn = 0] = report.teeTcbSvn;
+  const identity = hasModuleIdentity(tcbInfo, report) ? moduleIdentity(tcbInfo, report) : null;
+  if (identity === undefined)
+    throw new VerificationError(
+      'TDX_MODULE_IDENTITY_NOT_FOUND',
+      `the TCB info does not know TDX module ${moduleId(report)}`,
+    );
   checkModule(report, identity ?? tcbInfo.tdxModule);
   if (identity === null) return null;
   const level = identity.tcbLevels.find((candidate) => isvSvn >= candidate.isvSvn);
@@ -33,12 +38,14 @@ export function hasModuleIdentity({ tdxModuleIdentities }: TcbInfo, { teeTcbSvn 
   return teeTcbSvn[1] !== 0 && tdxModuleIdentities.length > 0;
 }
 
-function findIdentity(identities: readonly TdxModuleIdentity[], majorVersion: number): TdxModuleIdentity {
-  const id = `TDX_${majorVersion.toString(16).padStart(2, '0').toUpperCase()}`;
-  const identity = identities.find((candidate) => candidate.id.toUpperCase() === id);
-  if (identity === undefined)
-    throw new VerificationError('TDX_MODULE_IDENTITY_NOT_FOUND', `the TCB info does not know TDX module ${id}`);
-  return identity;
+/** The identity of the module's major version, if the TCB info has it. */
+export function moduleIdentity({ tdxModuleIdentities }: TcbInfo, report: TdReport): TdxModuleIdentity | undefined {
+  const id = moduleId(report);
+  return tdxModuleIdentities.find((candidate) => candidate.id.toUpperCase() === id);
+}
+
+function moduleId({ teeTcbSvn: [, majorVersion = 0] }: TdReport): string {
+  return `TDX_${majorVersion.toString(16).padStart(2, '0').toUpperCase()}`;
 }
 
 function checkModule(report: TdReport, expected: TdxModule): void {

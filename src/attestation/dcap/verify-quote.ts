@@ -7,6 +7,7 @@ import type { SgxReport } from '../tdx/sgx-report.js';
 import { checkDocuments } from './checked-collateral.js';
 import type { CheckedCollateral } from './checked-collateral.js';
 import { checkAttestationKey } from './certified-attestation-key.js';
+import { behindText, platformBehind, quotingEnclaveBehind } from './components-behind.js';
 import { lacksPckChain, ownChain, pckChainRequestOf, withPckChain } from './missing-chain.js';
 import type { QeIdentity } from './qe-identity.js';
 import { checkHeader } from './quote-header.js';
@@ -25,6 +26,8 @@ export interface TcbFacts {
   readonly outOfDateSince?: number;
   /** The lower of the numbers of TCB info and QE identity. */
   readonly evaluationDataNumber: number;
+  /** The components that are too old for a better status, such as `TDX module SVN 4 < 6`; empty for `UpToDate`. */
+  readonly behind: readonly string[];
 }
 
 /** Contents of a genuine quote. The caller decides whether the status is acceptable. */
@@ -102,10 +105,19 @@ function checkQuote({ quote, teeType }: AcceptedQuote, checked: CheckedCollatera
     throw new VerificationError('QUOTE_SIGNATURE_INVALID', 'the quote is not signed by its attestation key');
   }
   const { report } = quote;
+  const behindOf = (body: TdReport | SgxReport): readonly string[] => [
+    ...platformBehind(checked.tcbInfo, pck.extension, body),
+    ...quotingEnclaveBehind(checked.qeIdentity.tcbLevels, quote.auth.qeReport.isvSvn),
+  ];
   const statusOf = (body: TdReport | SgxReport): TcbJudgement => {
-    const platform = judgePlatform(checked.tcbInfo, pck.extension, body);
-    const module = body.kind === 'sgx' ? null : judgeTdxModule(checked.tcbInfo, body);
-    return module === null ? platform : mergeStatus(platform, module);
+    try {
+      const platform = judgePlatform(checked.tcbInfo, pck.extension, body);
+      const module = body.kind === 'sgx' ? null : judgeTdxModule(checked.tcbInfo, body);
+      return module === null ? platform : mergeStatus(platform, module);
+    } catch (error) {
+      if (!(error instanceof VerificationError) || !error.code.endsWith('TCB_LEVEL_NOT_FOUND')) throw error;
+      throw new VerificationError(error.code, error.message + behindText(behindOf(body)));
+    }
   };
   const platformStatus = statusOf(report);
   const { status: atLaunch, advisoryIds, ...dates } = mergeStatus(platformStatus, qeStatus);
@@ -116,7 +128,9 @@ function checkQuote({ quote, teeType }: AcceptedQuote, checked: CheckedCollatera
           atLaunch,
           mergeStatus(statusOf({ ...report, teeTcbSvn: report.teeTcbSvn2 }), qeStatus).status,
         );
-  if (status === 'Revoked') throw new VerificationError('TCB_REVOKED', 'TCB status is invalid: Revoked');
+  const behind = status === 'UpToDate' ? [] : behindOf(report);
+  if (status === 'Revoked')
+    throw new VerificationError('TCB_REVOKED', `TCB status is invalid: Revoked${behindText(behind)}`);
   checkAttributes(report);
   return {
     status,
@@ -127,6 +141,7 @@ function checkQuote({ quote, teeType }: AcceptedQuote, checked: CheckedCollatera
         checked.tcbInfo.tcbEvaluationDataNumber,
         checked.qeIdentity.tcbEvaluationDataNumber,
       ),
+      behind,
     },
     report,
     // Copies, so that callers cannot change remembered results.

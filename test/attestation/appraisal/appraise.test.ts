@@ -33,7 +33,7 @@ describe('TCB status', () => {
   ): TcbFinding => ({
     status,
     advisoryIds,
-    facts: { tcbDate: 1_000 * DAY, evaluationDataNumber: 17 },
+    facts: { tcbDate: 1_000 * DAY, evaluationDataNumber: 17, behind: [] },
     at: 1_010 * DAY,
     ...change,
   });
@@ -84,7 +84,7 @@ describe('TCB status', () => {
       finding('Revoked'),
       finding(''),
       finding('OutOfDate', [], { facts: null }),
-      finding('OutOfDate', [], { facts: { tcbDate: null, evaluationDataNumber: 17 } }),
+      finding('OutOfDate', [], { facts: { tcbDate: null, evaluationDataNumber: 17, behind: [] } }),
     ]) {
       expect(refusals(never, graced)).toEqual(['TCB_STATUS_NOT_ACCEPTED']);
     }

@@ -2,8 +2,8 @@ import { expect, it } from 'vitest';
 import { judgeEvidence, recordedSources } from '../../../../src/attestation/index.js';
 import { capture, captureText } from '../../../support/conformance.js';
 
-const judge = (quote: string, collateral: string, at = 1_782_892_427) =>
-  judgeEvidence(capture(quote), { at: new Date(at * 1000), sources: recordedSources(captureText(collateral)) });
+const judge = (quote: string, collateral: string) =>
+  judgeEvidence(capture(quote), { at: new Date(1_782_892_427_000), sources: recordedSources(captureText(collateral)) });
 
 it.each([
   ['other-machine.quote', 'collateral.json'],
@@ -12,6 +12,13 @@ it.each([
 ])('%s with %s is up to date', async (quote, collateral) => {
   const { refusal, claims } = await judge(`reports/tdx/${quote}`, `reports/tdx/${collateral}`);
   expect([refusal, claims['tcbStatus']]).toEqual([null, 'UpToDate']);
+});
+
+it('out-of-date.quote is refused with the components that are behind', async () => {
+  const { refusal } = await judge('reports/tdx/out-of-date.quote', 'reports/tdx/collateral.json');
+  expect(refusal?.message).toMatchInlineSnapshot(
+    `"TCB status OutOfDate is not accepted; behind: TDX module SVN 4 < 6, TDX component 3 (OS/VMM, TDX Late Microcode Update) SVN 7 < 8, SGX component 1 (BIOS, Early Microcode Update) SVN 7 < 8, SGX component 2 (OS/VMM, SGX Late Microcode Update) SVN 7 < 8, SGX component 5 (BIOS) SVN 3 < 4, SGX component 8 (OS/VMM, SEAMLDR ACM) SVN 3 < 6"`,
+  );
 });
 
 it('type3.quote is refused without a certificate', async () => {
