@@ -71,7 +71,7 @@ async function tryOut(folder: string, dstack: string, more?: (folder: string, ke
     };
     assert.match(key, /^[0-9a-f]{64}$/);
     const files = '--compose dev/agent/app-compose.json --collateral dev/collateral.json --root dev/tdx-root.pem';
-    assert.match(sh(folder, `${dstack} verify ${agentUrl} ${files}`), /^GENUINE, application as expected/);
+    assert.match(sh(folder, `${dstack} verify ${agentUrl} ${files}`), /^SIMULATED, application as expected/);
     more?.(folder, key);
   } finally {
     dev.kill();

@@ -1,4 +1,4 @@
-import { unboundGpusIn } from '../../src/attestation/forms/gpu-answer.js';
+import { unboundGpusIn } from '../../src/attestation/library/gpus.js';
 import { readEvidence } from '../../src/attestation/forms/read-evidence.js';
 import { mutateJson } from '../engine/codec-mutator.js';
 import { check, type Target } from '../engine/target.js';

@@ -1,4 +1,4 @@
-import { gpusInAnswer } from '../../src/attestation/forms/gpu-answer.js';
+import { gpusInAnswer } from '../../src/attestation/library/gpus.js';
 import { parseGpuBundle } from '../../src/attestation/gpu/evidence.js';
 import { readOpaqueData } from '../../src/attestation/gpu/opaque-data.js';
 import { referencesOf } from '../../src/attestation/gpu/report-fields.js';

@@ -139,14 +139,18 @@ async function getOnce(
   try {
     const signal = AbortSignal.timeout(TIMEOUT_MS);
     const { status, headers, body } = await fetch(url, { redirect: 'error', credentials: 'omit', signal, ...request });
-    return { status, headers: Object.fromEntries(headers), body: await bounded(body, maxBytes, host) };
+    return { status, headers: Object.fromEntries(headers), body: await boundedBody(body, maxBytes, host) };
   } catch (cause) {
     if (cause instanceof CollateralError) throw cause;
     throw new CollateralError('COLLATERAL_UNAVAILABLE', `no answer from ${host}`, { cause });
   }
 }
 
-async function bounded(body: ReadableStream<Uint8Array> | null, maxBytes: number, host: string): Promise<Uint8Array> {
+export async function boundedBody(
+  body: ReadableStream<Uint8Array> | null,
+  maxBytes: number,
+  host: string,
+): Promise<Uint8Array> {
   const chunks: Uint8Array[] = [];
   let length = 0;
   const reader = body?.getReader();

@@ -33,7 +33,7 @@ test('dstack dev prints a page of commands that work as pasted, and has the same
   const key = jsonKey(byCurl);
   expect(key).toMatch(/^[0-9a-f]{64}$/);
   expect(info).toContain('development-app');
-  expect(verdict).toMatch(/^(GENUINE|ACCEPTED)/);
+  expect(verdict).toMatch(/^SIMULATED/);
   expect(jsonKey(fromKms)).toBe(key);
   expect(jsonKey(byClient?.slice(byClient.indexOf('{')))).toBe(key);
 
@@ -52,7 +52,7 @@ test('dstack dev prints a page of commands that work as pasted, and has the same
   const [sameKey, , , editedInfo, editedVerdict] = paste(home, commandsOf(third.lines));
   expect(jsonKey(sameKey)).toBe(key);
   expect(editedInfo).toContain('edited-app');
-  expect(editedVerdict).toMatch(/^(GENUINE|ACCEPTED)/);
+  expect(editedVerdict).toMatch(/^SIMULATED/);
 });
 
 test('an application gets a certificate for localhost that OpenSSL accepts', async () => {

@@ -54,7 +54,7 @@ test('its command verifies evidence', async () => {
   const evidence = [vector('tdx.bin'), '--collateral', vector('collateral.json'), '--root', vector('roots/tdx.pem')];
   const command = [join(installed, 'bin/dstack.mjs'), 'verify', ...evidence, '--at', String(evidenceIndex.made_at)];
   const { stdout } = await promisify(execFile)(process.execPath, command);
-  expect(stdout).toMatch(/^GENUINE/);
+  expect(stdout).toMatch(/^SIMULATED/);
 });
 
 test('it has the verifier page as one file, with the licences of what is in it', () => {

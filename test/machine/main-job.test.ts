@@ -98,6 +98,6 @@ describe('the main job', () => {
     expect(JSON.parse(await sign('correct horse', `${guest.hostname}:8443`))).toEqual({ mac: macWith(key) });
     const expected = `--compose app-compose.json --app-id $APP_ID --os-image ${hash} --gcp-pcr0 ${GCP_PCR0}`;
     const verdict = await owner.run(`dstack verify https://${guest.hostname}:8443 ${expected} ${VENDOR_OPTIONS}`);
-    expect(verdict).toMatch(/^GENUINE, application/);
+    expect(verdict).toMatch(/^SIMULATED, application/);
   });
 });

@@ -2,22 +2,16 @@ import { bytesOfHex } from '../../src/attestation/forms/byte-text.ts';
 import { gpusInAnswer, judgeGpus, nvidiaRoots, parseGpuBundle } from '../../src/attestation/index.ts';
 import { parseReport } from '../../src/attestation/gpu/report.ts';
 import { readRoot } from '../../src/attestation/roots/given-roots.ts';
-import { expectedGpus } from '../../src/cli/verify/gpus.ts';
 import { messageChain } from '../../src/lib/errors/base.ts';
 import { VerificationError } from '../../src/lib/errors/verification-error.ts';
 
-/**
- * Adds the GPUs of a machine to what is demanded of it.
- * @param count null for as many as it booted with
- */
-export function withGpus(answer, count, options) {
-  const { bundles, challenge: repeated } = gpusInAnswer(answer);
+/** Unlike the command, the page checks GPUs that the machine vouches for without being asked. */
+export function withGpus(answer, options) {
+  const devices = gpusInAnswer(answer).bundles.flatMap(parseGpuBundle);
+  if (devices.length === 0) return options;
   const { challenge: _challenge, reportData: _reportData, ...expected } = options.expected;
   const challenge = challengeOf(options.expected);
-  if (bundles.length > 0 && (challenge ?? repeated) === null)
-    throw new Error('enter the challenge that this machine was sent');
-  const gpus = expectedGpus(answer, count, challenge);
-  return { demands: { ...options, expected, gpus }, freshBy: challenge === null ? 'nothing' : 'challenge' };
+  return { ...options, expected: { gpus: devices.length, ...expected, ...(challenge === null ? {} : { challenge }) } };
 }
 
 /** With GPUs, either field takes the challenge. */

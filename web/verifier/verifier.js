@@ -1,7 +1,5 @@
 import {
   ANY_TCB,
-  gpusInAnswer,
-  judgeEvidence,
   knownImages,
   parseExpectFile,
   publicServices,
@@ -11,11 +9,11 @@ import {
 import { composeHint } from '../../src/cli/verify/compose-hint.ts';
 import { amdProductOfRoot } from '../../src/attestation/roots/amd-roots.ts';
 import { readRoot } from '../../src/attestation/roots/given-roots.ts';
-import { gpuFacts } from '../../src/cli/verify/gpus.ts';
-import { isUndecided } from '../../src/cli/verify/headline.ts';
-import { judgeFile } from '../../src/cli/verify/judge-file.ts';
+import { gpuFacts } from '../../src/attestation/verdict/gpu-facts.ts';
+import { judgeAnswer } from '../../src/attestation/verdict/judge-answer.ts';
+import { isUndecided } from '../../src/attestation/verdict/summary.ts';
 import { withPublished } from '../../src/cli/verify/published.ts';
-import { hardwareOf, rowsOf } from '../../src/cli/verify/rows.ts';
+import { hardwareOf } from '../../src/attestation/verdict/rows.ts';
 import { readJson } from '../../src/lib/encoding/json.ts';
 import { decodeText } from '../../src/lib/encoding/text.ts';
 import { messageChain } from '../../src/lib/errors/base.ts';
@@ -92,28 +90,20 @@ async function judge(file) {
   const [expectFile] = element('expect').files;
   const published = expectFile === undefined ? {} : parseExpectFile(await bytesOf(expectFile), expectFile.name);
   const typedCount = element('gpus').value === '' ? null : Number(element('gpus').value);
-  const { expected, count } = withPublished(published, given.expected, typedCount);
+  const expected = withPublished(published, given.expected, typedCount);
+  const count = expected.gpus ?? null;
   const options = { ...given, expected };
   const evidence = await bytesOf(file);
   const unbound = unboundGpusIn(evidence);
   if (unbound?.isAlone && expectFile === undefined) return judgeGpuFile(unbound, count, options);
-  const { verdict, rows } = await judgeMachine(evidence, count, options);
-  const { accepted, claims } = verdict;
+  const { verdict } = await judgeAnswer(evidence, withGpus(evidence, options));
+  const { accepted, claims, rows } = verdict;
   if (accepted)
     return { ...answerOf(verdict, rows, options.roots.some(isOwnRoot)), rows, claims, gpus: gpuFacts(verdict.gpus) };
   const [compose] = element('compose').files;
   const hint = composeHint(verdict, compose === undefined ? null : await bytesOf(compose));
   const { headline, reason } = refusalOf(verdict);
   return { headline, reason: hint === null ? reason : `${reason} ${hint}`, state: 'refused', rows, claims };
-}
-
-/** Unlike the command, the page checks GPUs that the machine vouches for without being asked. */
-async function judgeMachine(evidence, count, options) {
-  if (gpusInAnswer(evidence).bundles.length === 0 && (count === null || unboundGpusIn(evidence) !== null))
-    return judgeFile(evidence, options, { count, challenge: null, tolerance: {}, allowUnbound: false });
-  const { demands, freshBy } = withGpus(evidence, count, options);
-  const verdict = await judgeEvidence(evidence, demands);
-  return { verdict, rows: rowsOf(verdict, freshBy) };
 }
 
 /** Says "this is" only if the operating system was checked too: another one can claim any application. */

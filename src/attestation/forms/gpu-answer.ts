@@ -3,7 +3,6 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { devicesInBundle, MAX_DEVICES } from '../gpu/evidence.js';
 import { badField, bytesIn, listIn, objectIn } from './answer-fields.js';
 import { bytesOfText } from './byte-text.js';
-import { jsonIn } from './unwrap.js';
 
 /** The parts of a machine's answer that concern its GPUs, unverified. */
 export interface GpusInAnswer {
@@ -18,11 +17,10 @@ const NONE: GpusInAnswer = { bundles: [], bootRecord: null, challenge: null };
 
 /**
  * Finds the evidence of GPUs in the answer of `GET /attestation?gpus=true` or `Attest`.
- * @param input an answer, or evidence in any other form, which has none
+ * @param answer its JSON; null for evidence in another form, which has none
  * @throws VerifyInputError INPUT_UNREADABLE
  */
-export function gpusInAnswer(input: Uint8Array): GpusInAnswer {
-  const answer = jsonIn(input);
+export function boundGpusOf(answer: unknown): GpusInAnswer {
   if (!isJsonObject(answer)) return NONE;
   const [bootRecord = null] = bundlesIn(listIn(answer, 'boottime_gpu_evidence'));
   const { challenge } = answer;
@@ -48,8 +46,7 @@ export interface UnboundGpus {
  * Finds a bundle of GPUs alone, or one in the field `nvidia_payload` of an inference service.
  * @throws VerifyInputError INPUT_UNREADABLE
  */
-export function unboundGpusIn(input: Uint8Array): UnboundGpus | null {
-  const answer = jsonIn(input);
+export function unboundGpusOf(answer: unknown): UnboundGpus | null {
   const isAlone = hasDevices(answer);
   const payload = isAlone || !isJsonObject(answer) ? null : objectIn(answer, 'nvidia_payload');
   if (!isAlone && payload === null) return null;

@@ -2,7 +2,7 @@ import { bytesOfNumbers, bytesOfText, isOddHex, ODD_HEX } from './byte-text.js';
 import { evidenceInDer, evidenceInPem } from './certificate.js';
 import { type Evidence, evidenceKind } from './evidence.js';
 import { evidenceInAnswer } from './json-answer.js';
-import { isBinaryForm, NO_KNOWN_FORM, noEvidence, STARTS_AS_JSON, unwrap } from './unwrap.js';
+import { isBinaryForm, NO_KNOWN_FORM, noEvidence, STARTS_AS_JSON, unwrap, type Unwrapped } from './unwrap.js';
 
 export { MAX_INPUT_BYTES } from './unwrap.js';
 
@@ -12,7 +12,11 @@ export { MAX_INPUT_BYTES } from './unwrap.js';
  * @throws VerifyInputError INPUT_UNREADABLE
  */
 export function readEvidence(input: Uint8Array): Evidence {
-  const content = unwrap(input);
+  return evidenceIn(unwrap(input));
+}
+
+/** The same for input that is unwrapped already. */
+export function evidenceIn(content: Unwrapped): Evidence {
   if (content.form === 'binary') return evidenceInBytes(content.bytes);
   if (content.form === 'text') return evidenceInText(content.text);
   // An answer, or one field of it, as tools cut it out.

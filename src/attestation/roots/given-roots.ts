@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { amdProductOfRoot } from './amd-roots.js';
+import { nvidiaRoots } from './nvidia-roots.js';
 import { vendorRoots } from './vendor-roots.js';
 import { NO_SNP_ROOTS, type TrustRoots } from '../trust-roots.js';
 import { DstackError } from '../../lib/errors/base.js';
@@ -117,6 +118,30 @@ function withRoot(set: TrustRoots, technology: keyof TrustRoots, root: Certifica
     ...set,
     sevSnp: product === null ? { Genoa: raw, Milan: raw, Turin: raw } : { ...NO_SNP_ROOTS, [product]: raw },
   };
+}
+
+let vendors: TrustRoots | undefined;
+
+/** True if each anchor that the evidence needs is the vendor's own. Under any other, it need not come from hardware. */
+export function areVendorRoots(used: TrustRoots, needed: readonly NeededAnchor[]): boolean {
+  const own = (vendors ??= vendorRoots());
+  return needed.every(({ technology }) => {
+    if (technology === 'nitroTpm') return equalBytes(used.nitroTpm ?? own.nitroEnclave, own.nitroEnclave);
+    if (technology !== 'sevSnp') return equalBytes(used[technology], own[technology]);
+    const isAmds = (root: Uint8Array): boolean =>
+      Object.values(own.sevSnp).some((amds) => amds !== null && equalBytes(root, amds)) ||
+      amdProductOfRoot(parseCertificate(root)) !== null;
+    return Object.values(used.sevSnp).every((root) => root === null || isAmds(root));
+  });
+}
+
+/** DER of the explicit roots that can certify GPUs or their firmware and are no vendor's. */
+export function foreignGpuRoots(explicit: readonly ExplicitRoot[]): readonly Uint8Array[] {
+  const given = explicitRootsOf('gpu', explicit).map(({ raw }) => raw);
+  if (given.length === 0) return given;
+  const { device, reference } = nvidiaRoots();
+  const known = [device, reference, vendorRoots().nitroEnclave];
+  return given.filter((root) => !known.some((other) => equalBytes(root, other)));
 }
 
 /** DER of the anchors for TDX and SGX evidence: the explicit ones, or Intel's. */

@@ -1,19 +1,20 @@
 import { reportDataDigest } from '../../lib/crypto/report-data-hash.js';
 import { REPORT_DATA_TAG, taggedReportData } from '../../lib/crypto/report-data.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { gpusInAnswer } from '../forms/gpu-answer.js';
+import { boundGpusOf } from '../forms/gpu-answer.js';
 import { gpuBindingReportData } from '../gpu/binding.js';
 
-const GPU_CHALLENGE_BYTES = 32;
+export const GPU_CHALLENGE_BYTES = 32;
 const RIGHT = 'SHA-512("app-data:" ‖ challenge)';
 
 /**
  * The report data that answer a challenge (spec/api.md section 1.3). An answer with GPUs binds the challenge together
  * with their evidence, which shows that it is fresh whether or not anybody judges the GPUs.
+ * @param answer its JSON
  * @throws VerifyInputError INPUT_UNREADABLE
  */
-export function answersTo(challenge: Uint8Array, answer: Uint8Array): readonly Uint8Array[] {
-  const { bundles } = gpusInAnswer(answer);
+export function answersTo(challenge: Uint8Array, answer: unknown): readonly Uint8Array[] {
+  const { bundles } = boundGpusOf(answer);
   return [
     taggedReportData(REPORT_DATA_TAG.appData, challenge),
     ...(bundles.length > 0 && challenge.length === GPU_CHALLENGE_BYTES

@@ -1,4 +1,17 @@
-import type { Check, CheckName, Refusal } from './verdict.js';
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { Confirmed } from './examine.js';
+import type { Check, CheckName, EvidenceVerdict, Refusal, TlsKey } from './verdict.js';
+
+/** The checks so far, and what a verdict needs beside them. */
+export interface Findings extends Pick<EvidenceVerdict, 'checks' | 'simulated' | 'gpus' | 'claims'> {
+  /** Texts for rows that the checks' values do not give. */
+  readonly details: { readonly challenge?: string; readonly connection?: string; readonly gpus?: string };
+  /** null unless the evidence is that of a genuine machine. */
+  readonly confirmed: Confirmed | null;
+  readonly tlsKey?: TlsKey;
+}
 
 const NAMES: readonly CheckName[] = [
   'hardware',
@@ -26,4 +39,27 @@ export function checksOfUnverified(refusal: Refusal): readonly Check[] {
 /** All checks, of which only this one was made. */
 export function checksWithOnly(check: Check): readonly Check[] {
   return NAMES.map((name) => (name === check.name ? check : { name, tier: 'none', value: null, refusal: null }));
+}
+
+/** A check that is not in the list was not made. */
+export function checkOf(checks: readonly Check[], name: CheckName): Check {
+  return checks.find((check) => check.name === name) ?? { name, tier: 'none', value: null, refusal: null };
+}
+
+export function firstRefusal(checks: readonly Check[]): Refusal | null {
+  return checks.find(({ refusal }) => refusal !== null)?.refusal ?? null;
+}
+
+export function isRefusal(error: unknown): error is Refusal {
+  return error instanceof VerificationError || error instanceof AppraisalError || error instanceof CollateralError;
+}
+
+/** True for a Nitro Enclave with the expected image, which has the application in it. */
+export function isEnclaveImage(checks: readonly Check[]): boolean {
+  const isEnclave = String(checkOf(checks, 'hardware').value).endsWith('nitro-enclave');
+  return isEnclave && checkOf(checks, 'os-image-hash').tier === 'affirming';
+}
+
+export function notAttestedConnection(reason: string): Refusal {
+  return new AppraisalError('CONNECTION_NOT_ATTESTED', reason);
 }

@@ -4,6 +4,7 @@ import type { LaunchEvidence } from '../appraisal/image.js';
 import type { AppraisalPolicy } from '../appraisal/policy.js';
 import { DEFAULT_AMD_KDS_URL, NO_CERTIFICATES } from '../certificate-fetcher.js';
 import type { Attestation, PlatformEvidence, RuntimeEvent } from '../evidence/attestation.js';
+import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
 import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import { measuredEvents } from '../evidence/measured-events.js';
 import { appInfo } from '../evidence/measurements.js';
@@ -29,7 +30,7 @@ export interface Examination {
   /** Trust anchors needed to verify it. */
   readonly anchors: readonly NeededAnchor[];
   /** @throws VerificationError, AppraisalError, CollateralError */
-  verify(options: VerifyOptions): Promise<Confirmed>;
+  readonly verify: (options: VerifyOptions) => Promise<Confirmed>;
 }
 
 /** Verified evidence. */
@@ -51,17 +52,21 @@ export interface Confirmed {
   appraise(policy: AppraisalPolicy): Verdict;
 }
 
-/** Decodes evidence of any kind. @throws VerificationError */
-export function examine({ kind, bytes, log }: Evidence): Examination {
+/**
+ * Decodes evidence of any kind.
+ * @param verifier verifies attestations in place of this thread
+ * @throws VerificationError
+ */
+export function examine({ kind, bytes, log }: Evidence, verifier: AttestationVerifier | null = null): Examination {
   switch (kind) {
     case 'quote':
-      return log === null ? examineQuote(parseQuote(bytes)) : examineAttestation(withLog(bytes, log));
+      return log === null ? examineQuote(parseQuote(bytes)) : examineAttestation(withLog(bytes, log), verifier);
     case 'snp-report':
       return examineReport(bytes);
     case 'nsm-document':
       return examineDocument(bytes);
     case 'attestation':
-      return examineAttestation(decodeAttestation(bytes));
+      return examineAttestation(decodeAttestation(bytes), verifier);
   }
 }
 
@@ -146,11 +151,11 @@ function examineDocument(bytes: Uint8Array): Examination {
   };
 }
 
-function examineAttestation(attestation: Attestation): Examination {
+function examineAttestation(attestation: Attestation, verifier: AttestationVerifier | null): Examination {
   return {
     anchors: anchorsOf(attestation.platform),
     verify: async (options) => {
-      const verified = await verifyAttestation(attestation, options);
+      const verified = await (verifier?.verify(attestation) ?? verifyAttestation(attestation, options));
       return {
         claims: attestationClaims(verified),
         reportData: verified.reportData,

@@ -2,6 +2,7 @@ import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { isAdvisory, isStatus } from './accepted-names.js';
 import { readExpected } from './expected-values.js';
 
 /** The file that an application's owner publishes for verifiers. The fields are those of `Expected`, in hex. */
@@ -11,17 +12,22 @@ export interface ExpectFile {
   readonly osImages?: readonly string[];
   readonly kmsRoots?: readonly string[];
   readonly gpus?: number;
+  readonly strict?: boolean;
+  /** TCB statuses and advisories. */
+  readonly accept?: readonly string[];
 }
 
-const KEYS = ['appId', 'composeHashes', 'osImages', 'kmsRoots', 'gpus'];
+const KEYS = ['appId', 'composeHashes', 'osImages', 'kmsRoots', 'gpus', 'strict', 'accept'];
 
 /**
  * Reads an `expect.json`, for `JudgeOptions.expected`. An unknown key is an error: it would be a check that is not made.
+ * @param file bytes, text or parsed JSON
  * @throws VerifyInputError
  */
-export function parseExpectFile(file: Uint8Array | string, name = 'expect.json'): ExpectFile {
+export function parseExpectFile(file: Uint8Array | string | object, name = 'expect.json'): ExpectFile {
   const invalid = (reason: string): Error => new VerifyInputError('INPUT_UNREADABLE', `${name} ${reason}`);
-  const json = readOrThrow(() => readJson(file), invalid);
+  const json =
+    typeof file === 'string' || file instanceof Uint8Array ? readOrThrow(() => readJson(file), invalid) : file;
   if (!isJsonObject(json) || json['version'] !== 1)
     throw invalid('must be an object with "version": 1, like the expect.json of `dstack init`');
   const { version: _version, ...expected } = json;
@@ -29,6 +35,8 @@ export function parseExpectFile(file: Uint8Array | string, name = 'expect.json')
   if (unknown !== undefined) throw invalid(`has the key ${unknown.slice(0, 64)}, which is none of ${KEYS.join(', ')}`);
   if (!('composeHashes' in expected || 'osImages' in expected))
     throw invalid('names no code: it needs composeHashes, or osImages for a Nitro Enclave');
-  readExpected(expected, name);
+  // The owner knows its firmware. Anything else is for each verifier to accept.
+  const waiver = readExpected(expected, name).accept.find((one) => !isStatus(one) && !isAdvisory(one));
+  if (waiver !== undefined) throw invalid(`accepts ${waiver}, but a file may accept only TCB statuses and advisories`);
   return expected;
 }

@@ -1,5 +1,6 @@
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { bytesOfHex } from '../forms/byte-text.js';
+import { readAccepted } from './accepted-names.js';
 import type { Expected } from './options.js';
 
 /** The accepted values; null for any. */
@@ -8,7 +9,13 @@ export type OneOf = readonly Uint8Array[] | null;
 /** `Expected`, checked and decoded. */
 export type ExpectedBytes = Readonly<
   Record<'reportData' | 'appId' | 'composeHash' | 'osImageHash' | 'kmsRoot', OneOf>
-> & { readonly challenge: Uint8Array | null };
+> & {
+  readonly challenge: Uint8Array | null;
+  readonly gpus: number | null;
+  readonly connection: boolean;
+  readonly strict: boolean;
+  readonly accept: readonly string[];
+};
 
 export const REPORT_DATA_BYTES = 64;
 const MAX_VALUES = 256;
@@ -25,13 +32,13 @@ const LENGTHS = {
   // SubjectPublicKeyInfo of a P-256 key.
   kmsRoots: [91, 91],
 } as const;
-const KEYS = [...Object.keys(LENGTHS), 'gpus'];
+export const EXPECTED_KEYS: readonly string[] = [...Object.keys(LENGTHS), 'gpus', 'connection', 'strict', 'accept'];
 type Name = keyof typeof LENGTHS;
 
 /** @throws VerifyInputError USAGE, naming the field. A value that is there but undefined is a mistake. */
 export function readExpected(expected: Expected, source = 'expected values'): ExpectedBytes {
   const usage = (detail: string): Error => new VerifyInputError('USAGE', `${source}: ${detail}`);
-  const has = (name: keyof Expected): boolean => Object.hasOwn(expected, name);
+  const has = (name: keyof Expected): boolean => name in expected;
   const bytes = (name: Name, value: unknown, place: string = name): Uint8Array => {
     const found = typeof value === 'string' ? bytesOfHex(value) : value;
     const [least, most] = LENGTHS[name];
@@ -51,8 +58,12 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
     if (has(single) && has(several)) throw usage(`give ${single} or ${several}, not both`);
     return one(single) ?? list(several);
   };
-  const unknown = Object.keys(expected).find((name) => !KEYS.includes(name));
-  if (unknown !== undefined) throw usage(`${unknown} is none of ${KEYS.join(', ')}`);
+  const flag = (name: 'connection' | 'strict'): boolean => {
+    if (has(name) && typeof expected[name] !== 'boolean') throw usage(`${name} is neither true nor false`);
+    return expected[name] === true;
+  };
+  const unknown = Object.keys(expected).find((name) => !EXPECTED_KEYS.includes(name));
+  if (unknown !== undefined) throw usage(`${unknown} is none of ${EXPECTED_KEYS.join(', ')}`);
   const { gpus = 0 } = expected;
   if (has('gpus') && !(Number.isInteger(gpus) && gpus >= 1 && gpus <= MAX_GPUS))
     throw usage(`gpus is not a number of 1 to ${MAX_GPUS}`);
@@ -64,5 +75,9 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
     composeHash: either('composeHash', 'composeHashes'),
     osImageHash: either('osImageHash', 'osImages'),
     kmsRoot: list('kmsRoots'),
+    gpus: has('gpus') ? gpus : null,
+    connection: flag('connection'),
+    strict: flag('strict'),
+    accept: has('accept') ? readAccepted(expected.accept, `${source}: accept`) : [],
   };
 }

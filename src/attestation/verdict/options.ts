@@ -1,6 +1,7 @@
 import type { ImageRules } from '../appraisal/known-images.js';
 import type { AppraisalPolicy } from '../appraisal/policy.js';
 import type { GpuOptions } from '../gpu/options.js';
+import type { Fetch } from '../public-services.js';
 import type { SnpTcbRequirement } from '../sev-snp/tcb-requirements.js';
 import type { Sources } from '../sources.js';
 
@@ -11,6 +12,15 @@ export type TcbPolicy = Partial<
     'acceptedTcbStatuses' | 'tcbGraceSeconds' | 'acceptedAdvisoryIds' | 'minimumTcbEvaluationNumber'
   >
 >;
+
+/** A file or a response: its bytes, its text, or its parsed JSON. */
+export type Input = Uint8Array | ArrayBuffer | string | object;
+
+/** Options of `verifyUrl`. */
+export interface UrlOptions extends Partial<Omit<JudgeOptions, 'expected' | 'gpus' | 'serverCertificate'>> {
+  /** Makes all requests; then the server's certificate is not seen. Without `sources`, it asks the public services. */
+  readonly fetch?: Fetch;
+}
 
 export interface JudgeOptions {
   /** The time to judge at; usually now. */
@@ -33,6 +43,15 @@ export interface JudgeOptions {
   /** Launch measurements of OS images, to compare `expected.osImageHash` with; by default none are known. */
   readonly images?: ImageRules;
   readonly expected?: Expected;
+  /**
+   * Demands current firmware, a challenge, and both application and OS image. Refuses every warning that is not accepted by
+   * name. `expected.strict` does the same.
+   */
+  readonly strict?: boolean;
+  /** With `strict`: TCB statuses, advisories and other findings to accept (docs/guides/verifying-an-application.md). */
+  readonly accept?: readonly string[];
+  /** The certificate, DER or PEM, of the TLS connection over which the evidence came. Adds the check `connection`. */
+  readonly serverCertificate?: Uint8Array | string;
   /** Demands GPUs. Then `expected` has no report data: the machine must vouch in them for the evidence of its GPUs. */
   readonly gpus?: ExpectedGpus;
 }
@@ -75,6 +94,11 @@ export interface Expected {
   readonly osImages?: readonly (Uint8Array | string)[];
   /** The machine's keys are from a KMS with one of these roots (`ca_pubkey`). Adds the check `kms-root`. */
   readonly kmsRoots?: readonly (Uint8Array | string)[];
-  /** Number of GPUs. `JudgeOptions.gpus` must have their evidence. */
+  /** Number of GPUs. Their evidence is taken from the answer, unless `JudgeOptions.gpus` has it. */
   readonly gpus?: number;
+  /** Demands that the same machine attests the key of `JudgeOptions.serverCertificate`. */
+  readonly connection?: boolean;
+  /** As in `JudgeOptions`. */
+  readonly strict?: boolean;
+  readonly accept?: readonly string[];
 }

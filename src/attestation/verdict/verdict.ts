@@ -16,7 +16,15 @@ export interface EvidenceVerdict {
   readonly accepted: boolean;
   /** The first reason against it; null when accepted. */
   readonly refusal: Refusal | null;
-  /** One of each name, in the same order for all evidence. */
+  /** The verdict in one line. It begins with GENUINE, SIMULATED, REFUSED or UNDECIDED, and names all that has not passed. */
+  readonly summary: string;
+  /** The checks in few rows, for people. */
+  readonly rows: readonly Row[];
+  /** True for evidence under a root that is not the vendor's, which need not come from hardware. */
+  readonly simulated: boolean;
+  /** The server's key, to pin; null unless the evidence is accepted and the check `connection` has passed. */
+  readonly tlsKey: TlsKey | null;
+  /** At most one of each name. Those up to `os-image-hash` always come first, in the same order, and `gpus` is last. */
   readonly checks: readonly Check[];
   /** null for evidence that is not genuine, or names no application under a hardware signature. */
   readonly application: MeasuredApplication | null;
@@ -40,7 +48,9 @@ export type Refusal = VerificationError | AppraisalError | CollateralError;
 /**
  * Claims of the appraisal; `binding`, whether evidence attests the key it came with, in a certificate or in the answer of
  * Bootstrap; one for each value that the caller may expect; and `gpus`. Its value is the number of GPUs; where nobody asked
- * for them, as the machine counted them at boot.
+ * for them, as the machine counted them at boot. The names after `gpus` are there only where they apply: AMD's revocation
+ * list, the certificate around the evidence, the server's TLS key, a root that is not the vendor's, and evidence of further
+ * machines in the same answer.
  */
 export type CheckName =
   | ClaimName
@@ -50,7 +60,41 @@ export type CheckName =
   | 'compose-hash'
   | 'os-image-hash'
   | 'kms-root'
-  | 'gpus';
+  | 'gpus'
+  | 'revocation'
+  | 'certificate'
+  | 'connection'
+  | 'vendor-root'
+  | 'other-evidence';
+
+/** One question about the evidence, for people. */
+export interface Row {
+  readonly name: RowName;
+  readonly result: 'passed' | 'warning' | 'failed' | 'not checked';
+  /** The finding, or the reason why there was no check. */
+  readonly detail: string;
+}
+export type RowName =
+  | 'evidence'
+  | 'revocation'
+  | 'firmware'
+  | 'debug mode'
+  | 'challenge'
+  | 'report data'
+  | 'certificate'
+  | 'connection'
+  | 'other evidence'
+  | 'application'
+  | 'operating system'
+  | 'KMS'
+  | 'GPUs';
+
+export interface TlsKey {
+  /** SubjectPublicKeyInfo, DER in hex. */
+  readonly spki: string;
+  /** Its hash as curl's `--pinnedpubkey` takes it: `sha256//` and base64. */
+  readonly pin: string;
+}
 
 /** One question about the evidence. `tier` is `none` where it was not asked, or could not be answered. */
 export interface Check extends Omit<Claim, 'name' | 'refusal'> {

@@ -6,7 +6,7 @@ import { lacksPckChain, ownChain, pckChainRequestOf, withPckChain } from '../../
 import { collateralRequestOf } from '../../attestation/dcap/pck-chain.js';
 import { tdxRoots } from '../../attestation/roots/given-roots.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
-import { gpusInAnswer, unboundGpusIn } from '../../attestation/forms/gpu-answer.js';
+import { gpusInAnswer, unboundGpusIn } from '../../attestation/library/gpus.js';
 import { recordingJson } from '../../attestation/recording.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
 import { messageChain } from '../../lib/errors/base.js';

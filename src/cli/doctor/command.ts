@@ -3,7 +3,7 @@ import type { CommandIo } from '../command-io.js';
 import type { CommandResult, ExitStatus } from '../command-result.js';
 import { replaceUserFile } from '../replace-file.js';
 import { table } from '../table.js';
-import { CHALLENGE_BYTES } from '../verify/ask-url.js';
+import { CHALLENGE_BYTES } from '../../attestation/verdict/judge-url.js';
 import { tryAgent } from './agent.js';
 import { Witnesses } from './clock.js';
 import { collateralFinding } from './collateral.js';

@@ -10,7 +10,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
-import { hardwareOf, rowsOf } from '../verify/rows.js';
+import { hardwareOf } from '../../attestation/verdict/rows.js';
 import type { Witnesses } from './clock.js';
 import { isOfCollateral } from './collateral.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
@@ -83,7 +83,7 @@ function checkRootIsKnown(evidence: Uint8Array, given: readonly Uint8Array[]): v
 
 function accepted(verdict: EvidenceVerdict, hasOwnRoots: boolean): Finding {
   const hardware = hardwareOf(verdict.checks.find(({ name }) => name === 'hardware') ?? { value: null });
-  const firmware = rowsOf(verdict, 'challenge').find(({ name }) => name === 'firmware');
+  const firmware = verdict.rows.find(({ name }) => name === 'firmware');
   const says = [
     hasOwnRoots
       ? `fresh, of ${hardware} under a root that is not the vendor's, so it may be simulated`

@@ -2,7 +2,7 @@ import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, isOfKeyService } from '..
 import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { assignRoots, readRoot, replacementWarnings, tdxRoots } from '../../attestation/roots/given-roots.js';
 import type { Sources } from '../../attestation/sources.js';
-import { judgeEvidence } from '../../attestation/verdict/judge-evidence.js';
+import { judgeEvidence } from '../../attestation/library/judge-evidence.js';
 import type { JudgeOptions } from '../../attestation/verdict/options.js';
 import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
 import { DstackError } from '../../lib/errors/base.js';

@@ -33,6 +33,8 @@ export function expectations(
     osImages: osImage.length > 0 ? osImage : (target.osImages ?? earlier.osImages),
     kmsRoots: target.kmsRoot === null ? undefined : listed(target.kmsRoot, roots),
     gpus: gpuCount(options.gpus ?? null) ?? target.gpus ?? earlier.gpus,
+    strict: before.expected.strict ?? true,
+    accept: earlier.accept,
   };
 
   const warnings: string[] = [];
@@ -60,7 +62,7 @@ export function expectations(
 function withoutDevelopment(expected: ExpectFile, previous: Previous | null): ExpectFile {
   if (previous?.lock.production === true) return expected;
   if (siteOf(previous, expected) === 'development') return {};
-  const { kmsRoots = [], osImages = [], gpus } = expected;
+  const { kmsRoots = [], osImages = [], gpus, accept } = expected;
   if (!kmsRoots.map(plainHex).some(isDevelopmentRoot) && !osImages.some(isDevelopmentImage)) return expected;
   // The lists are mixed, and do not say which hash belongs to which root. Only the previous file is known.
   const [images, root] = [osImages.filter((image) => !isDevelopmentImage(image)), pinOf(previous)];
@@ -70,5 +72,6 @@ function withoutDevelopment(expected: ExpectFile, previous: Previous | null): Ex
       : { composeHashes: [hex(sha256(previous.bytes))], kmsRoots: [root] }),
     ...(images.length > 0 ? { osImages: images } : {}),
     ...(gpus === undefined ? {} : { gpus }),
+    ...(accept === undefined ? {} : { accept }),
   };
 }

@@ -1,29 +1,30 @@
 import { existsSync } from 'node:fs';
 import { ANY_TCB } from '../../attestation/appraisal/policy.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
-import { parseExpectFile } from '../../attestation/verdict/expect-file.js';
-import { judgeInDetail } from '../../attestation/verdict/detailed-verdict.js';
+import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
+import { readAccepted } from '../../attestation/verdict/accepted-names.js';
+import { type ExpectFile, parseExpectFile } from '../../attestation/verdict/expect-file.js';
+import { type DetailedVerdict, judgeAnswer } from '../../attestation/verdict/judge-answer.js';
+import { ANSWER_MS, type Get, isUrl, judgeUrl } from '../../attestation/verdict/judge-url.js';
 import type { Expected, JudgeOptions } from '../../attestation/verdict/options.js';
-import { MAX_AGENT_RESPONSE_BYTES, MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
+import type { AnswerOptions } from '../../attestation/verdict/request.js';
+import { isUndecided } from '../../attestation/verdict/summary.js';
+import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { callUrl } from '../call-url.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { developmentSystem } from '../dev/system-file.js';
-import { askSocket, isSocket } from './ask-socket.js';
-import { askUrl, isUrl, type ServerEvidence } from './ask-url.js';
 import { composeHint } from './compose-hint.js';
-import { connectionRow } from './connection.js';
-import { expectedGpus, gpuCount, gpuTolerance, type WantedGpus } from './gpus.js';
-import { isUndecided } from './headline.js';
-import { judgeFile, type Judgement } from './judge-file.js';
+import { gpuCount } from './gpus.js';
 import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesOf, timeOption } from './options.js';
 import { verdictJson, verdictText } from './print.js';
 import { osImageOf } from './os-image.js';
 import { withPublished } from './published.js';
-import { rowsOf } from './rows.js';
 import { type SnpCommandOptions, snpOptionsOf } from './sev-snp.js';
+import { isSocket, judgeSocket } from './socket.js';
 import { type SourceOptions, sourcesOf } from './sources.js';
 
 /** Options of `dstack verify`; null for one that was not given. */
@@ -34,6 +35,11 @@ export interface VerifyCommandOptions extends ExpectedOptions, ImageOptions, Snp
   readonly expect?: string;
   /** Takes roots, collateral and image measurements from `dstack dev`. */
   readonly dev?: boolean;
+  readonly strict?: boolean;
+  /** Names for a strict verdict to accept; each may be a list with commas. */
+  readonly accept?: readonly string[];
+  /** Demands that the machine attests the server's TLS key. */
+  readonly connection?: boolean;
   /** Number of GPUs that the machine must have. */
   readonly gpus?: string | null;
   /** The challenge that saved evidence answers, hex. */
@@ -59,10 +65,13 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     const published = path === undefined ? {} : parseExpectFile(await readInput(path, io), path);
     const simulated = dev ? { ...developmentSystem().verification, online: null } : {};
     const given = await readOptions({ ...options, ...simulated }, compose, io);
-    const { expected, count } = withPublished(published, given.expected ?? {}, gpuCount(options.gpus ?? null));
-    const demands = { ...given, expected: { ...expected, ...(count === null ? challengeOf(options) : {}) } };
-    const judgement = await judge(options.file, demands, wantedGpus(count, options), io);
-    const { verdict, hint = composeHint(verdict, compose) } = judgement;
+    const judgement = await judge(
+      options.file,
+      { ...given, ...demandsOf(options, published, given.expected ?? {}) },
+      io,
+    );
+    const { verdict } = judgement;
+    const hint = composeHint(verdict, compose);
     for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint)) io.out(line);
     if (verdict.accepted) return 0;
     return isUndecided(verdict) ? 3 : 1;
@@ -75,6 +84,8 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
   }
 }
 
+const DEV_WARNING = 'WARNING: --dev trusts simulated hardware, whose evidence anybody can make';
+
 async function readOptions(
   options: VerifyCommandOptions,
   compose: Uint8Array | null,
@@ -83,7 +94,7 @@ async function readOptions(
   const roots = [];
   for (const path of options.roots) roots.push({ path, file: await readInput(path, io) });
   const explicit = assignRoots(roots.map(({ file, path }) => readRoot(file, path)));
-  for (const warning of replacementWarnings(explicit)) io.err(warning);
+  for (const warning of options.dev === true ? [DEV_WARNING] : replacementWarnings(explicit)) io.err(warning);
   const osImage = await osImageOf(options.osImage ?? null, options.imageUrl ?? null);
   const at = options.at === null ? new Date(io.now() * 1000) : timeOption(options.at);
   return {
@@ -91,72 +102,63 @@ async function readOptions(
     sources: await sourcesOf(options, { explicit, at }, io),
     roots: roots.map(({ file }) => file),
     ...(await snpOptionsOf(options, io)),
-    // The command shows the state of the platform and leaves it to the reader.
+    // Unless it is strict, the command shows the state of the firmware and leaves it to the reader.
     tcb: ANY_TCB,
     images: await imagesOf(options, osImage.files, io),
     expected: expectedOf({ ...options, osImage: osImage.hash }, compose),
   };
 }
 
-/** With GPUs, the challenge is part of the demands on them. */
-function challengeOf({ challenge = null, reportData }: VerifyCommandOptions): Pick<Expected, 'challenge'> {
-  if (challenge === null) return {};
-  if (reportData !== null) throw new CommandError('USAGE', 'give --challenge or --report-data, not both');
-  return { challenge: hexOption('--challenge', challenge, 1, 64) };
-}
-
-function wantedGpus(count: number | null, { challenge = null, gpuTolerate = [] }: VerifyCommandOptions): WantedGpus {
-  if (count === null && gpuTolerate.length > 0) throw new CommandError('USAGE', '--gpu-tolerate needs --gpus');
+/** Joins the expect file with the options. */
+function demandsOf(options: VerifyCommandOptions, published: ExpectFile, given: Expected): Partial<AnswerOptions> {
+  const { challenge = null, gpuTolerate = [], accept = [], connection = false, dev = false } = options;
+  const expected = withPublished(published, given, gpuCount(options.gpus ?? null));
+  const hasGpus = expected.gpus !== undefined;
+  const strict = options.strict === true || published.strict === true;
+  if (!hasGpus && gpuTolerate.length > 0) throw new CommandError('USAGE', '--gpu-tolerate needs --gpus');
+  if (challenge !== null && options.reportData !== null && !hasGpus)
+    throw new CommandError('USAGE', 'give --challenge or --report-data, not both');
+  const names = readAccepted(
+    accept.flatMap((list) => list.split(/\s*,\s*/)),
+    '--accept',
+  );
+  if (names.length > 0 && !strict)
+    throw new CommandError('USAGE', '--accept needs --strict: only a strict verdict refuses what it does not name');
   return {
-    count,
-    challenge: challenge === null || count === null ? null : hexOption('--challenge', challenge, 32),
-    tolerance: gpuTolerance(gpuTolerate),
-    allowUnbound: gpuTolerate.includes('unbound'),
+    expected: {
+      ...expected,
+      ...(challenge === null
+        ? {}
+        : {
+            challenge: hasGpus ? hexOption('--challenge', challenge, 32) : hexOption('--challenge', challenge, 1, 64),
+          }),
+      connection,
+    },
+    strict,
+    accept: strict && dev ? [...names, 'simulated'] : names,
+    gpuTolerate,
   };
 }
 
-async function judge(file: string, options: JudgeOptions, gpus: WantedGpus, io: CommandIo): Promise<Judgement> {
-  const withGpus = gpus.count !== null;
-  if (isUrl(file)) return judgeServer(() => askUrl(file, withGpus), options, gpus);
-  if (await isSocket(file)) return judgeServer(() => askSocket(file, withGpus), options, gpus);
-  const evidence = await readInput(file, io, MAX_AGENT_RESPONSE_BYTES).catch((error: unknown) => {
-    if (!ADDRESS.test(file) || FILE_EXTENSION.test(file) || existsSync(file)) throw error;
-    throw new VerifyInputError('INPUT_UNREADABLE', `there is no file ${file}; for a server, write https://${file}`);
-  });
-  return judgeFile(evidence, options, gpus);
-}
-
-/** A host with a dot or a port, and perhaps a path. */
-const ADDRESS = /^(localhost|\[[\da-f:]+\]|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?(\/|$)/i;
-const FILE_EXTENSION = /\.(json|bin|hex|pem|der|crt|txt|dat|b64|quote|report|sock)$/i;
-
-async function judgeServer(
-  ask: () => Promise<ServerEvidence>,
-  options: JudgeOptions,
-  { count, challenge: given, tolerance }: WantedGpus,
-): Promise<Judgement> {
-  const { expected = {}, ...others } = options;
-  if ((expected.reportData ?? expected.challenge) !== undefined || given !== null)
+async function judge(file: string, options: AnswerOptions, io: CommandIo): Promise<DetailedVerdict> {
+  const isServer = isUrl(file) || (await isSocket(file));
+  if (isServer && (options.expected?.reportData ?? options.expected?.challenge) !== undefined)
     throw new CommandError(
       'USAGE',
       'a machine is asked over a challenge of its own, not over --report-data or --challenge',
     );
-  const { evidence, challenge, fresh, certificate, notFound, isLocal } = await ask();
-  const demands =
-    count === null
-      ? { expected: { ...expected, ...fresh } }
-      : { expected, gpus: { ...expectedGpus(evidence, count, challenge), ...tolerance } };
-  const judged = await judgeInDetail(evidence, { ...others, ...demands }).catch((cause: unknown) => {
-    if (notFound === undefined || !(cause instanceof VerifyInputError)) throw cause;
-    throw new VerifyInputError(cause.code, `${notFound} answers 404, so the server's certificate was tried`, { cause });
+  if (isUrl(file)) return judgeUrl(file, get, options);
+  if (options.expected?.connection === true) throw new CommandError('USAGE', '--connection needs the URL of a server');
+  if (isServer) return judgeSocket(file, options);
+  const evidence = await readInput(file, io, MAX_INPUT_BYTES).catch((error: unknown) => {
+    if (!ADDRESS.test(file) || FILE_EXTENSION.test(file) || existsSync(file)) throw error;
+    throw new VerifyInputError('INPUT_UNREADABLE', `there is no file ${file}; for a server, write https://${file}`);
   });
-  const { verdict } = judged;
-  const fallback = `${notFound} answers 404: this is the evidence in the server's certificate, made earlier`;
-  const rows = rowsOf(verdict, fresh === null ? 'report data' : 'challenge').map((row) =>
-    row.name === 'challenge' && notFound !== undefined ? { ...row, detail: fallback } : row,
-  );
-  if (!verdict.accepted || isLocal) return { ...judged, rows };
-  const connection = await connectionRow(verdict, certificate, others);
-  const at = rows.findIndex(({ name }) => name === 'application');
-  return { ...judged, rows: [...rows.slice(0, at), connection, ...rows.slice(at)] };
+  return judgeAnswer(evidence, options);
 }
+
+const get: Get = (url) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_INPUT_BYTES });
+
+/** A host with a dot or a port, and perhaps a path. */
+const ADDRESS = /^(localhost|\[[\da-f:]+\]|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?(\/|$)/i;
+const FILE_EXTENSION = /\.(json|bin|hex|pem|der|crt|txt|dat|b64|quote|report|sock)$/i;

@@ -4,6 +4,9 @@ import { terminalIo } from '../terminal-io.js';
 
 interface VerifyOptions extends OnlineOptions {
   readonly expect?: string;
+  readonly strict?: boolean;
+  readonly accept: readonly string[];
+  readonly connection?: boolean;
   readonly dev?: boolean;
   readonly compose?: string;
   readonly appId?: string;
@@ -28,9 +31,9 @@ const MORE_HELP = `
 Exit status: 0 accepted, 1 refused, 2 unreadable or used wrongly, 3 no verdict because a service does not answer.
 
 Examples:
-  dstack verify https://app.example.com --expect expect.json
-  dstack verify https://app.example.com --compose app-compose.json --os-image <hash>
-  dstack verify answer.json --challenge <hex> --online --expect expect.json
+  dstack verify https://app.example.com --strict --expect expect.json
+  dstack verify https://app.example.com --strict --compose app-compose.json --os-image <hash>
+  dstack verify answer.json --strict --challenge <hex> --online --expect expect.json
   dstack quote | dstack verify - --online --compose app-compose.json`;
 
 const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
@@ -43,6 +46,14 @@ export function verifyCommand(): Command {
     )
     .argument('<evidence>', 'URL of an application, socket of a guest agent, file, or - for standard input')
     .optionsGroup('What you expect:')
+    .option('--strict', 'demand current firmware, a challenge, the application and the OS image, and refuse warnings')
+    .option(
+      '--accept <name>',
+      'with --strict: a TCB status, an advisory or another finding to accept; may be repeated',
+      several,
+      [],
+    )
+    .option('--connection', "demand that the same machine attests the server's TLS key")
     .option('--expect <file>', "the owner's expect.json: compose hashes, OS images, KMS roots and GPUs")
     .option('--compose <file>', 'its app-compose.json, to the byte')
     .option('--app-id <hex>', 'its application id; that alone proves no code')
@@ -86,8 +97,11 @@ export function verifyCommand(): Command {
     .helpOption(true)
     .addHelpText('after', MORE_HELP)
     .action(async (file: string, options: VerifyOptions) => {
-      const [{ runVerify }, { isUrl }] = await Promise.all([import('./command.js'), import('./ask-url.js')]);
-      // Whoever names a URL uses the network anyway.
+      const [{ runVerify }, { isUrl }] = await Promise.all([
+        import('./command.js'),
+        import('../../attestation/verdict/judge-url.js'),
+      ]);
+      // With a URL, the command uses the network anyway.
       const online = isUrl(file) && options.collateral === undefined ? placesOf(options) : onlinePlaces(options);
       const { collateral = null, reportData = null, at = null, root: roots, ...others } = options;
       process.exitCode = await runVerify({ ...others, file, collateral, reportData, at, roots, online }, terminalIo());

@@ -1,4 +1,4 @@
-import type { DetailedVerdict } from '../../attestation/verdict/detailed-verdict.js';
+import type { DetailedVerdict } from '../../attestation/verdict/judge-answer.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 

@@ -1,21 +1,24 @@
+import { checkOf } from '../../attestation/verdict/check.js';
+import { gpuFacts } from '../../attestation/verdict/gpu-facts.js';
+import type { DetailedVerdict } from '../../attestation/verdict/judge-answer.js';
 import type { Check, EvidenceVerdict } from '../../attestation/verdict/verdict.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { table } from '../table.js';
-import { gpuFacts } from './gpus.js';
-import { headlineOf } from './headline.js';
 import { jsonClaims } from './json-claims.js';
-import type { Judgement } from './judge-file.js';
 
 /** One object on one line. */
-export function verdictJson(judgement: Judgement, hint: string | null): string {
-  const { accepted, refusal, checks, gpus } = judgement.verdict;
-  const open = judgement.rows.filter(({ result }) => result === 'warning' || result === 'not checked');
+export function verdictJson(judgement: DetailedVerdict, hint: string | null): string {
+  const { accepted, refusal, summary, simulated, rows, checks, tlsKey, gpus } = judgement.verdict;
+  const open = rows.filter(({ result }) => result === 'warning' || result === 'not checked');
   return printableJson({
     accepted,
     code: refusal?.code ?? null,
     reason: refusal === null ? null : messageChain(refusal),
+    summary,
+    simulated,
     checks: checks.map(checkJson),
+    ...(tlsKey === null ? {} : { tlsKey }),
     ...(gpus.length === 0 ? {} : { gpus }),
     ...jsonClaims(judgement),
     notes: [
@@ -31,13 +34,13 @@ function checkJson({ name, tier, value }: Check): object {
 }
 
 /** The answer, every check, and for accepted evidence what it is of. */
-export function verdictText({ verdict, rows }: Judgement, hint: string | null): readonly string[] {
-  const headline = headlineOf(verdict, rows);
+export function verdictText({ verdict }: DetailedVerdict, hint: string | null): readonly string[] {
+  const { summary, rows } = verdict;
   const reason = verdict.refusal === null ? null : messageChain(verdict.refusal);
   const facts = verdict.accepted ? factsOf(verdict) : [];
-  const advice = hint ?? ADVICE[verdict.refusal?.code ?? ''];
+  const advice = hint ?? adviceOn(verdict);
   return [
-    headline,
+    summary,
     '',
     ...table(rows.map(({ name, result, detail }) => [result, name, detail === reason ? 'as said above' : detail])),
     ...(facts.length === 0 ? [] : ['', ...table(facts)]),
@@ -45,6 +48,27 @@ export function verdictText({ verdict, rows }: Judgement, hint: string | null): 
     ...(advice === undefined ? [] : ['', advice]),
   ].map(printable);
 }
+
+/** The check that failed says more than the code, where one code has several causes. */
+function adviceOn({ checks, refusal }: EvidenceVerdict): string | undefined {
+  const failed = checks.find((check) => check.refusal !== null);
+  if (failed === undefined || refusal === null) {
+    const { tier, value } = checkOf(checks, 'gpus');
+    return tier === 'none' && value !== null ? `To check the GPUs, add --gpus ${String(value)}.` : undefined;
+  }
+  if (failed.name === 'revocation') return "Look AMD's list up with --online, or name its file with --amd-cert.";
+  if (failed.name === 'tcb-status' && failed.value === '' && refusal.message.includes('unchecked-firmware'))
+    return 'Name a file with the minimum firmware, with --sev-snp-tcb-requirements.';
+  if (refusal.code === 'GPU_NOT_ATTESTED' && refusal.message.includes('nothing in the evidence binds'))
+    return 'To accept such GPUs, add --gpu-tolerate unbound.';
+  return refusal.code === 'EXPECTATION_MISSING' ? MISSING[failed.name] : ADVICE[refusal.code];
+}
+
+const MISSING: Readonly<Record<string, string>> = {
+  'report-data': 'For a saved response of /attestation, give the challenge that you sent with --challenge.',
+  'compose-hash': "Give the owner's expect.json with --expect, or its app-compose.json with --compose.",
+  'os-image-hash': 'Give the hash of the OS image with --os-image, or an expect file that lists it.',
+};
 
 /** Advice for refusals that an option of this command resolves. */
 const ADVICE: Readonly<Record<string, string>> = {
@@ -59,12 +83,13 @@ const ADVICE: Readonly<Record<string, string>> = {
     'A Nitro Enclave is its image: compare that with --os-image. A quote alone lacks the event log.',
 };
 
-function factsOf({ application, claims }: EvidenceVerdict): readonly (readonly [string, string])[] {
+function factsOf({ application, tlsKey, claims }: EvidenceVerdict): readonly (readonly [string, string])[] {
   const { appId = '', composeHash = '', instanceId = '' } = application ?? {};
   const facts: readonly (readonly [string, string])[] = [
     ['application id', appId],
     ['compose hash', composeHash],
     ['instance id', instanceId],
+    ['TLS key', tlsKey?.pin ?? ''],
     ['valid until', typeof claims['validUntil'] === 'string' ? claims['validUntil'] : ''],
   ];
   return facts.filter(([, value]) => value !== '');

@@ -14,11 +14,7 @@ const SAME_QUESTION = [
  * @param count the number of GPUs that the user named
  * @throws VerifyInputError USAGE
  */
-export function withPublished(
-  { gpus, ...listed }: ExpectFile,
-  given: Expected,
-  count: number | null,
-): { readonly expected: Expected; readonly count: number | null } {
+export function withPublished({ gpus, ...listed }: ExpectFile, given: Expected, count: number | null): Expected {
   // The folder of an image that the file lists adds its measurements, and narrows the list to it.
   const { osImages = [], ...withoutImages } = listed;
   const isListed = osImages.some(
@@ -27,7 +23,8 @@ export function withPublished(
   const published = isListed ? withoutImages : listed;
   for (const [inFile, option, what] of SAME_QUESTION) if (inFile in published && option in given) throw twice(what);
   if (gpus !== undefined && count !== null && gpus !== count) throw twice('number of GPUs');
-  return { expected: { ...published, ...given }, count: count ?? gpus ?? null };
+  const number = count ?? gpus;
+  return { ...published, ...given, ...(number === undefined ? {} : { gpus: number }) };
 }
 
 const plain = (value: Uint8Array | string): string => hex(typeof value === 'string' ? readHex(value) : value);

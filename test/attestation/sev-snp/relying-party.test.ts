@@ -3,7 +3,6 @@ import { ANY_TCB, judgeEvidence, type JudgeOptions } from '../../../src/attestat
 import { amdRoot } from '../../../src/attestation/roots/amd-roots.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../../src/attestation/roots/given-roots.js';
 import { readSnpTcbRequirements } from '../../../src/attestation/sev-snp/tcb-requirements.js';
-import { rowsOf } from '../../../src/cli/verify/rows.js';
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { encodePem } from '../../../src/lib/encoding/pem.js';
@@ -20,9 +19,7 @@ async function judge(made: Machine, options: Partial<JudgeOptions> = {}, report 
   const files = { roots: [chainFile(made)], amdCertificates: [made.leaf.der] };
   const verdict = await judgeEvidence(report, { at: new Date(NOW * 1000), tcb: ANY_TCB, ...files, ...options });
   if (verdict.refusal !== null) return `${verdict.refusal.code}: ${verdict.refusal.message}`;
-  return rowsOf(verdict, 'nothing')
-    .map(({ name, result }) => `${name} ${result}`)
-    .join(', ');
+  return verdict.rows.map(({ name, result }) => `${name} ${result}`).join(', ');
 }
 
 it.each([
@@ -39,7 +36,7 @@ describe('a report with certificate files', () => {
   it.each([2, 3, 4, 5])('of version %i is genuine under a VCEK or VLEK, and no more is claimed', async (version) => {
     for (const made of [milan, turin, machine({ kind: 'vlek' })])
       expect(await judge(made, {}, made.report({ version }))).toContain(
-        'evidence passed, revocation not checked, firmware not checked',
+        'evidence warning, revocation not checked, firmware not checked',
       );
   });
 
@@ -59,7 +56,9 @@ describe('a report with certificate files', () => {
   });
 
   it('finds its certificate among several, and refuses a file that is cut short', async () => {
-    expect(await judge(milan, { amdCertificates: [turin.leaf.der, pem(milan.leaf.der)] })).toContain('evidence passed');
+    expect(await judge(milan, { amdCertificates: [turin.leaf.der, pem(milan.leaf.der)] })).toContain(
+      'evidence warning',
+    );
     await expect(judge(milan, { amdCertificates: [chainFile(milan).subarray(0, -40)] })).rejects.toMatchObject({
       code: 'INPUT_UNREADABLE',
     });

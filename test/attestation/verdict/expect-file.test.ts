@@ -32,7 +32,10 @@ it.each([
   [{ composeHashes: ['ab'] }, 'composeHashes.0 is not 32 bytes'],
   [{ composeHashes: undefined, osImages: undefined }, 'names no code'],
   [{ gpus: '2' }, 'gpus is not a number'],
-  [{ gpus: 2 }, 'needs their evidence'],
+  [{ strict: 'true' }, 'strict is neither true nor false'],
+  [{ strict: true, accept: ['simulated'] }, 'may accept only TCB statuses and advisories'],
+  [{ strict: true, accept: ['outofdate'] }, 'neither an advisory'],
+  [{ accept: ['OutOfDate'] }, 'accept needs strict'],
 ])('never skips a check: %j', async (change, reason) => {
   await expect(refusal(change)).rejects.toThrow(reason);
 });

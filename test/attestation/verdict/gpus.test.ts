@@ -187,5 +187,7 @@ it.each<[string, object]>([
   ['no GPU', { gpus: { ...FRESH, count: 0 } }],
   ['a short challenge', { gpus: { ...FRESH, challenge: new Uint8Array(31) } }],
 ])('takes %s for a mistake of the caller', async (_, more) => {
-  await expect(judgeEvidence(BUNDLE, { ...OPTIONS, gpus: FRESH, ...more })).rejects.toMatchObject({ code: 'USAGE' });
+  await expect(
+    judgeEvidence(await vouched(MACHINE, [BUNDLE]), { ...OPTIONS, gpus: FRESH, ...more }),
+  ).rejects.toMatchObject({ code: 'USAGE' });
 });

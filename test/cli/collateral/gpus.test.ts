@@ -93,7 +93,7 @@ describe('for a machine with GPUs', () => {
 
   test('one file has everything about both', async () => {
     expect(await fetchWhen('good')).toEqual({ status: 0, errors: [] });
-    expect(await verdict()).toBe('GENUINE, application not checked');
+    expect(await verdict()).toMatch(/^SIMULATED, GPUs not fully proven/);
     const showing = io(clock());
     expect(await runCollateralShow({ file: at('all.json'), cacheDir: null, roots: roots() }, showing)).toBe(0);
   });
@@ -109,7 +109,7 @@ describe('for a machine with GPUs', () => {
   test('answers that could not be renewed stay, and the exit status says so', async () => {
     await fetchWhen('good');
     expect((await fetchWhen('good', { age: 2 * 86_400 })).status).toBe(1);
-    expect(await verdict()).toBe('GENUINE, application not checked');
+    expect(await verdict()).toMatch(/^SIMULATED, GPUs not fully proven/);
   });
 
   async function imported(name: string): Promise<string> {
@@ -121,7 +121,7 @@ describe('for a machine with GPUs', () => {
   test('a cache directory is filled by import, refreshed by fetch, and never set back', async () => {
     await fetchWhen('good', { age: 3_600 });
     expect(await imported('all.json')).toBe('imported');
-    expect(await verdict('cache')).toBe('GENUINE, application not checked');
+    expect(await verdict('cache')).toMatch(/^SIMULATED, GPUs not fully proven/);
 
     expect((await fetchWhen('revoked', { into: { cacheDir: at('cache') } })).status).toBe(1);
     expect(await imported('all.json')).toMatch(/^COLLATERAL_REJECTED: .* holds a newer OCSP answer/);

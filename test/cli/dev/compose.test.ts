@@ -126,7 +126,7 @@ it('survives a broken edit, and keeps id and keys over an upgrade', async () => 
   const verify = `verify ${before.agentUrl} --expect expect.json --dev`;
   expect(dstack(verify).stdout).toMatch(/^REFUSED COMPOSE_HASH_MISMATCH/);
   expect(dstack('init --force').status).toBe(0);
-  expect(dstack(verify).stdout).toMatch(/^GENUINE, application, operating system and KMS as expected\n/);
+  expect(dstack(verify).stdout).toMatch(/^SIMULATED, application, operating system and KMS as expected\n/);
 });
 
 it('upgrades when the settings or their script are saved', async () => {

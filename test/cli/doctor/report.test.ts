@@ -39,7 +39,7 @@ it.each(PLATFORMS)('of %s verifies again from the file alone, with its image', a
   expect([status, omitted, lines[0]]).toEqual([
     0,
     undefined,
-    expect.stringMatching(/^GENUINE.*operating system as expected/),
+    expect.stringMatching(/^SIMULATED.*operating system as expected/),
   ]);
   expect((await verify(machine, report, { ...again, reportData: 'ab' })).status).toBe(1);
 });

@@ -150,6 +150,7 @@ describe('settings', () => {
       appId: sha256(first).slice(0, 40),
       composeHashes: [sha256(first)],
       osImages: [OS_IMAGE],
+      strict: true,
     });
     p.write('compose.yaml', `${COMPOSE}# 2`);
     await expect(p.init()).rejects.toThrow('cannot open its disk');
@@ -229,7 +230,12 @@ describe('development and production', () => {
     const { appId } = p.expected();
     if (!isKnown) vi.stubEnv('DSTACK_DEV_DIR', '');
     const { warnings } = await p.init({ rootCa, force: true, keepPrevious: true });
-    expect(p.expected()).toEqual({ appId, composeHashes: [sha256(p.read('app-compose.json'))], kmsRoots: [rootCa] });
+    expect(p.expected()).toEqual({
+      appId,
+      composeHashes: [sha256(p.read('app-compose.json'))],
+      kmsRoots: [rootCa],
+      strict: true,
+    });
     expect(warnings[0]).toContain('keeps nothing');
   });
 

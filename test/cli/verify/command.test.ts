@@ -204,7 +204,10 @@ describe('the command itself', () => {
 
   it('prints text for people, without control characters of the evidence', async () => {
     const accepted = await verify({ ...good, json: false });
-    expect([accepted.exit, accepted.out[0]]).toEqual([0, 'GENUINE, application not checked']);
+    expect([accepted.exit, accepted.out[0]]).toEqual([
+      0,
+      'SIMULATED, application not checked, operating system not checked, challenge not checked',
+    ]);
     expect(accepted.out).toContain('  passed       firmware          up to date');
     const late = await verify({ ...good, at: String(NOW + 60 * 86_400), json: false });
     expect([late.exit, late.out[0]?.startsWith('REFUSED ')]).toEqual([1, true]);

@@ -8,6 +8,14 @@ import { formsOf, PLATFORMS, startMachine, type VerifiableMachine, verify } from
 const expectedOf = ({ composeFile, osImage }: VerifiableMachine, platform: string): Partial<VerifyCommandOptions> =>
   platform === 'nitro' ? { osImage } : { compose: composeFile };
 
+const UNCHECKED = {
+  tdx: '',
+  'gcp-tdx': '',
+  nitro: ', firmware not checked',
+  'nitro-tpm': ', firmware not checked, debug mode not checked',
+  'sev-snp': ', revocation not checked, firmware not checked',
+};
+
 describe.each(PLATFORMS)('evidence of %s', (platform) => {
   it('gets one verdict in every form in which it is handed out', async () => {
     const machine = await startMachine(platform);
@@ -22,9 +30,11 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
     }
     const verdict =
       platform === 'nitro'
-        ? '0 GENUINE, application and operating system as expected'
-        : '0 GENUINE, application as expected, operating system not checked';
-    expect(verdicts).toEqual(Object.fromEntries([...forms.keys()].map((name) => [name, verdict])));
+        ? '0 SIMULATED, application and operating system as expected'
+        : '0 SIMULATED, application as expected, operating system not checked';
+    const summaryOf = (name: string) =>
+      `${verdict}${UNCHECKED[platform]}, challenge not checked${name === 'a DER certificate' ? ', certificate not checked' : ''}`;
+    expect(verdicts).toEqual(Object.fromEntries([...forms.keys()].map((name) => [name, summaryOf(name)])));
   });
 
   it('is refused for another compose file, in words without a "true"', async () => {
@@ -45,9 +55,9 @@ describe.each(PLATFORMS)('evidence of %s', (platform) => {
     const { status, lines } = await verify(machine, machine.url, { ...expectedOf(machine, platform), osImage });
     expect({ status, headline: lines[0] }).toEqual({
       status: 0,
-      headline: 'GENUINE, application and operating system as expected',
+      headline: `SIMULATED, application and operating system as expected${UNCHECKED[platform]}`,
     });
-    expect(lines.filter((line) => /not checked|warning|failed/.test(line))).toEqual(
+    expect(lines.filter((line) => /^ +(not checked|warning(?! +evidence)|failed)/.test(line))).toEqual(
       platform === 'nitro'
         ? [expect.stringContaining('firmware')]
         : platform === 'sev-snp'

@@ -73,7 +73,7 @@ it('asks a machine for its GPUs, and says how sure each statement is', async () 
   const text = lines.join('\n');
   expect([status, lines[0]]).toEqual([
     0,
-    'GENUINE, application, operating system and GPUs as expected, connection not checked',
+    'SIMULATED, application, operating system and GPUs as expected, connection not checked',
   ]);
   expect(text).toMatch(/passed +GPUs +2, see below/);
   expect(text).toMatch(/passed +challenge/);
@@ -120,7 +120,7 @@ it('judges an answer that was kept, which proves no more than that it was made o
 
 it('shows where a machine has GPUs that nobody asked about', async () => {
   const { status, lines } = await verify({ trust }, await serve(true));
-  expect([status, lines.join('\n')]).toEqual([0, expect.stringMatching(/not checked +GPUs .*--gpus 2/)]);
+  expect([status, lines.join('\n')]).toEqual([0, expect.stringMatching(/not checked +GPUs [^]*--gpus 2/)]);
 });
 
 it('an application id names no code that could vouch for GPUs', async () => {
@@ -137,7 +137,7 @@ it('accepts a signer on hold only when told to, and then says so', async () => {
       '\n',
     );
   expect(await tolerating('9', 'trailing-zeros')).toMatch(/^REFUSED CERTIFICATE_REVOKED/);
-  expect(await tolerating('signer-on-hold')).toMatch(/^GENUINE[^]*except +NVIDIA has put a signer/);
+  expect(await tolerating('signer-on-hold')).toMatch(/^SIMULATED[^]*except +NVIDIA has put a signer/);
 });
 
 it.each([

@@ -2,7 +2,9 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { askUrl } from '../../../src/cli/verify/ask-url.js';
+import { verifyUrl } from '../../../src/verifier/library.js';
+
+const askUrl = (url: string) => verifyUrl(url, { composeHash: '00'.repeat(32) });
 
 /** Refuses the first request with these headers. */
 async function busyOnce(headers: Record<string, string>): Promise<string> {
@@ -14,8 +16,7 @@ async function busyOnce(headers: Record<string, string>): Promise<string> {
 }
 
 it.each([{}, { 'Retry-After': '1' }])('asks again after a 429 with %j', async (headers) => {
-  const { evidence } = await askUrl(await busyOnce(headers));
-  expect(Buffer.from(evidence).toString()).toBe('page');
+  await expect(askUrl(await busyOnce(headers))).rejects.toThrow('no evidence to read');
 });
 
 it('gives up at once when the pause is too long', async () => {

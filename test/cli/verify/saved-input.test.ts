@@ -75,7 +75,7 @@ describe('the answer of an application', () => {
     ['in binary, saved by curl -i', Buffer.concat([Buffer.from('HTTP/2 200\r\n\r\n'), encodeAttestation(attestation)])],
   ])('is read %s', async (_, answer) => {
     expect(await verify(answer)).toMatch(
-      /^0 GENUINE, application as expected, operating system and GPUs not checked\n/,
+      /^0 SIMULATED, application as expected, operating system not checked, GPUs not checked, challenge not checked\n/,
     );
   });
 
@@ -131,9 +131,9 @@ it.each<[Partial<VerifyCommandOptions>, RegExp]>([
   [{ file: 'host:8090' }, /^2 .*https:\/\/host:8090/],
   [{ file: 'app.example.com/attestation' }, /^2 .*https:\/\/app/],
   [{ file: 'quote.json' }, /^2 .*cannot read quote.json/],
-  [{ compose: null, appId: APP_ID }, /^0 GENUINE, application id as expected \(that alone proves no code\)/],
+  [{ compose: null, appId: APP_ID }, /^0 SIMULATED, application id as expected \(that alone proves no code\)/],
   [{ compose: null, appId: APP_ID, json: true }, /^0 .*an id alone proves no code/],
-  [{ appId: APP_ID }, /^0 GENUINE, application as expected/],
+  [{ appId: APP_ID }, /^0 SIMULATED, application as expected/],
 ])('options %j', async (options, said) => {
   expect(await verify(ANSWER, options)).toMatch(said);
 });
@@ -179,7 +179,7 @@ describe('GPUs that no machine vouches for', () => {
     ['tolerated', answer, tolerated, /^0 [^]*warning +GPUs .*binds them to this machine/],
     ['too few', answer, { ...tolerated, gpus: '3' }, /^1 REFUSED GPU_COUNT_MISMATCH/],
     ['for another challenge', answer, { ...tolerated, challenge: '00'.repeat(32) }, /^1 REFUSED GPU_NONCE/],
-    ['alone', payload, alone, /^0 GENUINE GPUs, no machine/],
+    ['alone', payload, alone, /^0 SIMULATED GPUs, no machine/],
     ['alone, with a false nonce', { ...payload, nonce: '00'.repeat(32) }, alone, /^1 REFUSED GPU_NONCE/],
     ['alone, without collateral', devices, { ...alone, collateral: null }, /^3 UNDECIDED/],
     ["alone, under NVIDIA's roots", devices, { ...alone, roots: [] }, /^1 REFUSED/],

@@ -18,7 +18,7 @@ it('over plain HTTP the connection counts as not checked, in the headline too', 
   const { status, lines } = await verify(machine, machine.url, { compose: machine.composeFile });
   expect({ status, headline: lines[0], connection: rowOf(lines, 'connection') }).toEqual({
     status: 0,
-    headline: 'GENUINE, application as expected, connection and operating system not checked',
+    headline: 'SIMULATED, application as expected, operating system not checked, connection not checked',
     connection: expect.stringContaining('not checked'),
   });
 });
@@ -33,7 +33,11 @@ it('a KMS shows its evidence in its certificate', async () => {
   const at = (name: string): string => join(workspace.directory, name);
   const trust = { collateral: at('collateral.json'), roots: Object.values(DEVELOPMENT_ROOT_FILES).map(at) };
   const { status, lines } = await verify({ trust }, `https://127.0.0.1:${portOf(app)}`);
-  expect({ status, headline: lines[0] }).toEqual({ status: 0, headline: 'GENUINE, application not checked' });
+  expect({ status, headline: lines[0] }).toEqual({
+    status: 0,
+    headline:
+      'SIMULATED, application not checked, operating system not checked, challenge not checked, certificate not checked',
+  });
   expect(rowOf(lines, 'report data')).toContain('certificate key');
   expect(rowOf(lines, 'connection')).toContain('passed');
 });

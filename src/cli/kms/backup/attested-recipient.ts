@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import { assignRoots, readRoot, replacementWarnings } from '../../../attestation/roots/given-roots.js';
-import { judgeInDetail } from '../../../attestation/verdict/detailed-verdict.js';
+import { judgeAnswer } from '../../../attestation/verdict/judge-answer.js';
 import type { JudgeOptions } from '../../../attestation/verdict/options.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { JsonFields } from '../../../lib/encoding/json-fields.js';
@@ -10,7 +10,7 @@ import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
 import { CHALLENGE_BYTES, restoreReportData } from '../../../kms/backup/share-transport.js';
 import { type CommandIo, readInput } from '../../command-io.js';
 import { type OnlineOptions, placesOf } from '../../online-options.js';
-import { isUndecided } from '../../verify/headline.js';
+import { isUndecided } from '../../../attestation/verdict/summary.js';
 import { type SnpCommandOptions, snpOptionsOf } from '../../verify/sev-snp.js';
 import { sourcesOf } from '../../verify/sources.js';
 import { callOnboard } from '../onboard-client.js';
@@ -40,7 +40,7 @@ export async function attestedRecipient(kms: URL, trust: TrustOptions, io: Comma
     refused,
   );
   const recipient = answer.string('recipient');
-  const { verdict, confirmed } = await judgeInDetail(answer.hex('attestation', null), {
+  const { verdict, confirmed } = await judgeAnswer(answer.hex('attestation', null), {
     ...options,
     at: new Date(io.now() * 1000),
     expected: { reportData: restoreReportData(challenge, recipient) },

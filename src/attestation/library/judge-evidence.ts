@@ -1,15 +1,18 @@
 // The library's entry points. Their declarations must not reach types of Node, which browsers lack.
-import { judgeInDetail } from './detailed-verdict.js';
-import type { JudgeOptions } from './options.js';
-import type { EvidenceVerdict } from './verdict.js';
+import { judgeAnswer } from '../verdict/judge-answer.js';
+import type { Input, JudgeOptions } from '../verdict/options.js';
+import type { EvidenceVerdict } from '../verdict/verdict.js';
+import { bytesOf } from './arguments.js';
+import { checkedOptions } from './judge-options.js';
 
 /**
  * Judges evidence of any kind, a TDX or SGX quote, an SEV-SNP report, an NSM document or a versioned attestation, in any
  * form in which the services hand it out. Refused evidence gets a verdict too: look at `accepted`.
  * @throws VerifyInputError INPUT_UNREADABLE for bytes that are no evidence or no root, USAGE for wrong options
  */
-export async function judgeEvidence(evidence: Uint8Array, options: JudgeOptions): Promise<EvidenceVerdict> {
-  return (await judgeInDetail(evidence, options)).verdict;
+export async function judgeEvidence(evidence: Input, options: JudgeOptions): Promise<EvidenceVerdict> {
+  const answer = bytesOf(evidence, 'the evidence');
+  return (await judgeAnswer(answer, checkedOptions(options), { takesUnboundGpus: false })).verdict;
 }
 
 /**
@@ -17,7 +20,7 @@ export async function judgeEvidence(evidence: Uint8Array, options: JudgeOptions)
  * @throws VerificationError, AppraisalError, CollateralError for refused evidence
  * @throws VerifyInputError as `judgeEvidence`
  */
-export async function verifyEvidence(evidence: Uint8Array, options: JudgeOptions): Promise<EvidenceVerdict> {
+export async function verifyEvidence(evidence: Input, options: JudgeOptions): Promise<EvidenceVerdict> {
   const verdict = await judgeEvidence(evidence, options);
   if (verdict.refusal !== null) throw verdict.refusal;
   return verdict;

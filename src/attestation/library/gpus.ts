@@ -1,0 +1,74 @@
+// The library's functions for GPUs, with their arguments checked.
+import { boundGpusOf, type GpusInAnswer, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
+import { jsonIn } from '../forms/unwrap.js';
+import { type DeviceEvidence, parseGpuBundle as parseBytes } from '../gpu/evidence.js';
+import type { GpuAnswers, GpuOptions, GpuQuestion, GpuVerdict, LookedUpVerdict } from '../gpu/options.js';
+import * as unchecked from '../gpu/verify.js';
+import type { Input } from '../verdict/options.js';
+import { bytesOf, checkKeys, kindOf, usage } from './arguments.js';
+import { checkGpuTolerance, GPU_TOLERANCE } from './judge-options.js';
+
+/**
+ * Finds the evidence of GPUs in the answer of `GET /attestation?gpus=true` or `Attest`.
+ * @param input an answer, or evidence in any other form, which has none
+ * @throws VerifyInputError
+ */
+export function gpusInAnswer(input: Input): GpusInAnswer {
+  return boundGpusOf(jsonIn(bytesOf(input, 'the answer')));
+}
+
+/**
+ * Finds a bundle of GPUs alone, or one in the field `nvidia_payload` of an inference service.
+ * @throws VerifyInputError
+ */
+export function unboundGpusIn(input: Input): UnboundGpus | null {
+  return unboundGpusOf(jsonIn(bytesOf(input, 'the answer')));
+}
+
+/** Reads the output of `AttestGpu` or `nvattest collect-evidence`. @throws VerificationError, VerifyInputError */
+export function parseGpuBundle(bundle: Input): readonly DeviceEvidence[] {
+  return parseBytes(bytesOf(bundle, 'the bundle'));
+}
+
+/**
+ * Judges the GPUs and switches of one machine by what is known.
+ * @param options.answer what is known of what NVIDIA publishes; null for anything else
+ * @throws VerificationError the first reason against them; VerifyInputError USAGE
+ */
+export function verifyGpus(
+  evidence: readonly DeviceEvidence[],
+  options: GpuOptions & { readonly answer: (question: GpuQuestion) => Uint8Array | null },
+): GpuVerdict {
+  check(evidence, options, 'answer');
+  if (typeof options.answer !== 'function') throw usage(`answer must be a function, but is ${kindOf(options.answer)}`);
+  return unchecked.verifyGpus(evidence, options);
+}
+
+/**
+ * The same, but looks up what is missing. What cannot be had remains missing in the verdict.
+ * @throws as `verifyGpus`
+ */
+export async function judgeGpus(
+  evidence: readonly DeviceEvidence[],
+  options: GpuOptions & { readonly answers: GpuAnswers },
+): Promise<LookedUpVerdict> {
+  check(evidence, options, 'answers');
+  if (typeof options.answers?.lookUp !== 'function') throw usage('answers must be the member gpus of your sources');
+  return unchecked.judgeGpus(evidence, options);
+}
+
+function check(evidence: unknown, options: GpuOptions, source: string): void {
+  if (!Array.isArray(evidence)) throw usage(`the evidence must come from parseGpuBundle, but is ${kindOf(evidence)}`);
+  checkKeys(options as unknown, 'the options', {
+    demanding: ['nonce', 'expectedGpus'],
+    others: ['now', 'roots', 'extraRoots', 'memory', source, ...GPU_TOLERANCE],
+  });
+  checkGpuTolerance(options, 'the options');
+  const { now, nonce, roots, expectedGpus = null } = options;
+  if ('count' in options)
+    throw usage('the options: count is not an option, and would not be checked: write expectedGpus');
+  if (!Number.isFinite(now)) throw usage(`now must be unix seconds, but is ${kindOf(now)}`);
+  if (!(nonce instanceof Uint8Array)) throw usage(`nonce must be bytes, but is ${kindOf(nonce)}`);
+  if (!(roots?.device instanceof Uint8Array)) throw usage('roots must come from nvidiaRoots');
+  if (expectedGpus !== null && !Number.isInteger(expectedGpus)) throw usage('expectedGpus must be a number');
+}

@@ -1,0 +1,107 @@
+import { parseExpectFile } from '../verdict/expect-file.js';
+import { EXPECTED_KEYS } from '../verdict/expected-values.js';
+import type { Expected, ExpectedGpus, JudgeOptions, TcbPolicy } from '../verdict/options.js';
+import { assertRecord, bytesOf, checkKeys, isRecord, kindOf, usage, warn } from './arguments.js';
+
+const OPTIONS = {
+  demanding: ['expected', 'strict', 'gpus', 'tcb', 'sevSnpTcbRequirements'],
+  others: ['at', 'sources', 'roots', 'amdCertificates', 'images', 'accept', 'serverCertificate'],
+} as const satisfies Record<string, readonly (keyof JudgeOptions)[]>;
+
+const TCB = {
+  demanding: ['minimumTcbEvaluationNumber'],
+  others: ['acceptedTcbStatuses', 'acceptedAdvisoryIds', 'tcbGraceSeconds'],
+} as const satisfies Record<string, readonly (keyof TcbPolicy)[]>;
+
+export const GPU_TOLERANCE = ['allowTrailingZeros', 'toleratedMeasurements', 'allowSignersOnHold'] as const;
+
+const GPUS = {
+  demanding: ['challenge', 'sessionKeyHash', 'count'],
+  others: ['bundles', 'bootRecord', ...GPU_TOLERANCE],
+} as const satisfies Record<string, readonly (keyof ExpectedGpus)[]>;
+
+/**
+ * A caller's options, with nothing in them but what the library documents.
+ * @throws VerifyInputError USAGE
+ */
+export function checkedOptions(given: JudgeOptions): JudgeOptions {
+  assertRecord(given as unknown, 'the options');
+  const known: readonly string[] = [...OPTIONS.demanding, ...OPTIONS.others];
+  const misplaced = EXPECTED_KEYS.find((key) => key in given && !known.includes(key));
+  if (misplaced !== undefined) throw usage(`the options: ${misplaced} would not be checked here: put it into expected`);
+  checkKeys(given as unknown, 'the options', OPTIONS);
+  const { at, sources, roots, amdCertificates, images, tcb, expected, gpus, serverCertificate } = given;
+  const { strict, accept, sevSnpTcbRequirements } = given;
+  if ('expected' in given && expected === undefined) warn('the options: expected is undefined, so nothing is expected');
+  if (sources !== undefined && !(isRecord(sources) && (sources.collateral ?? sources.certificates ?? sources.gpus)))
+    throw usage(`sources must come from recordedSources or publicServices, but is ${kindOf(sources)}`);
+  if (images !== undefined && typeof images?.known?.launchMeasurements !== 'function')
+    throw usage('images must come from knownImages');
+  return withoutUndefined({
+    at,
+    sources,
+    images,
+    strict,
+    accept,
+    sevSnpTcbRequirements,
+    roots: ifGiven(roots, (list) => files(list, 'roots')),
+    amdCertificates: ifGiven(amdCertificates, (list) => files(list, 'amdCertificates')),
+    serverCertificate: ifGiven(serverCertificate, (file) => bytesOf(file, 'serverCertificate')),
+    tcb: ifGiven(tcb, checkedTcb),
+    expected: ifGiven(expected, checkedExpected),
+    gpus: ifGiven(gpus, checkedGpus),
+  }) as JudgeOptions;
+}
+
+/** The parsed JSON of an expect file is taken too. Its keys are checked where its values are. */
+export function checkedExpected(expected: Expected): Expected {
+  assertRecord(expected as unknown, 'expected');
+  return 'version' in expected ? parseExpectFile(expected, 'expected') : expected;
+}
+
+function checkedTcb(tcb: TcbPolicy): TcbPolicy {
+  checkKeys(tcb as unknown, 'tcb', TCB);
+  const {
+    acceptedTcbStatuses = [],
+    acceptedAdvisoryIds = [],
+    tcbGraceSeconds = 0,
+    minimumTcbEvaluationNumber = 0,
+  } = tcb;
+  const isTexts = (list: unknown): boolean => Array.isArray(list) && list.every((item) => typeof item === 'string');
+  if (!isTexts(acceptedTcbStatuses)) throw usage('tcb.acceptedTcbStatuses must be a list of texts');
+  if (acceptedAdvisoryIds !== 'any' && !isTexts(acceptedAdvisoryIds))
+    throw usage('tcb.acceptedAdvisoryIds must be a list of texts, or "any"');
+  for (const [name, value] of Object.entries({ tcbGraceSeconds, minimumTcbEvaluationNumber }))
+    if (typeof value !== 'number' || !(value >= 0)) throw usage(`tcb.${name} must be a number that is not negative`);
+  return withoutUndefined(tcb);
+}
+
+function checkedGpus(gpus: ExpectedGpus): ExpectedGpus {
+  checkKeys(gpus as unknown, 'gpus', GPUS);
+  checkGpuTolerance(gpus, 'gpus');
+  if (!(gpus.challenge instanceof Uint8Array))
+    throw usage(`gpus.challenge must be bytes, but is ${kindOf(gpus.challenge)}`);
+  return { ...gpus, bundles: files(gpus.bundles, 'gpus.bundles'), bootRecord: gpus.bootRecord ?? null };
+}
+
+/** The text "false" is true to JavaScript. @throws VerifyInputError USAGE */
+export function checkGpuTolerance(options: Pick<ExpectedGpus, (typeof GPU_TOLERANCE)[number]>, name: string): void {
+  const { allowTrailingZeros = false, allowSignersOnHold = false, toleratedMeasurements = [] } = options;
+  for (const [key, value] of Object.entries({ allowTrailingZeros, allowSignersOnHold }))
+    if (typeof value !== 'boolean') throw usage(`${name}: ${key} is neither true nor false`);
+  if (!Array.isArray(toleratedMeasurements) || !toleratedMeasurements.every(Number.isInteger))
+    throw usage(`${name}: toleratedMeasurements must be a list of numbers`);
+}
+
+function files(list: unknown, name: string): readonly Uint8Array[] {
+  if (!Array.isArray(list)) throw usage(`${name} must be a list, but is ${kindOf(list)}`);
+  return list.map((file: unknown, index) => bytesOf(file, `${name}.${index}`));
+}
+
+function ifGiven<T, R>(value: T | undefined, read: (value: T) => R): R | undefined {
+  return value === undefined ? undefined : read(value);
+}
+
+function withoutUndefined<T extends object>(object: T): Partial<T> {
+  return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined)) as Partial<T>;
+}

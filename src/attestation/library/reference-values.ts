@@ -1,0 +1,86 @@
+// The library's functions for collateral and measurements, with their arguments checked.
+import { readHex, hex } from '../../lib/encoding/hex.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { decodeText } from '../../lib/encoding/text.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { type ImageRules, knownImages as rulesOf, type SnpLaunch, type TdxLaunch } from '../appraisal/known-images.js';
+import type { GpuAnswers } from '../gpu/options.js';
+import { type Fetch, type PublicServices, publicServices as lookUpAt } from '../public-services.js';
+import { recordedSources as sourcesIn, type Sources } from '../sources.js';
+import type { Input } from '../verdict/options.js';
+import { bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.js';
+
+const unreadable = (message: string): Error => new VerifyInputError('INPUT_UNREADABLE', message);
+
+/**
+ * Reads a file of collateral: one set as QuoteCollateralV3 JSON, or the recording of `dstack collateral fetch`.
+ * @throws CollateralError COLLATERAL_ANSWER_INVALID for any other text; VerifyInputError
+ */
+export function recordedSources(file: Input): Sources & { readonly gpus: GpuAnswers } {
+  if (typeof file === 'string') return sourcesIn(file);
+  const bytes = bytesOf(file, 'the collateral');
+  return sourcesIn(
+    readOrThrow(
+      () => decodeText(bytes),
+      (reason) => unreadable(`the collateral ${reason}`),
+    ),
+  );
+}
+
+const SERVICES = [
+  'pccsUrl',
+  'amdKdsUrl',
+  'certificateHosts',
+  'gpus',
+  'nvidiaServiceKey',
+] as const satisfies readonly (keyof PublicServices)[];
+
+/**
+ * Looks everything up when it is needed, with the `fetch` given, and keeps nothing. Each verification makes up to six
+ * requests, of GPUs some more: a program that verifies often should keep collateral itself.
+ */
+export function publicServices(fetch: Fetch, services: PublicServices = {}): Sources & { readonly gpus: GpuAnswers } {
+  if (typeof fetch !== 'function') throw usage(`publicServices needs fetch, but was given ${kindOf(fetch)}`);
+  checkKeys(services as unknown, 'publicServices', { demanding: [], others: SERVICES });
+  return lookUpAt(fetch, services);
+}
+
+/**
+ * @param file launch measurements by image hash, as for `--known-measurements`
+ * @throws VerifyInputError
+ */
+export function knownImages(file: Readonly<Record<string, readonly (TdxLaunch | SnpLaunch)[]>> | Input): ImageRules {
+  const bytes = bytesOf(file, 'the known images');
+  const json = readOrThrow(
+    () => readJson(bytes),
+    (reason) => unreadable(`the list of known images ${reason}`),
+  );
+  if (!isRecord(json))
+    throw unreadable('the list of known images must be an object, with a member for each image hash');
+  const images: Record<string, readonly (TdxLaunch | SnpLaunch)[]> = {};
+  for (const [name, launches] of Object.entries(json)) {
+    const place = `known image ${name.slice(0, 66)}`;
+    const hash = hexOf(name, 32, `the name of ${place}`);
+    if (!Array.isArray(launches)) throw unreadable(`${place} must be a list of measurements`);
+    images[hash] = [...(images[hash] ?? []), ...launches.map((launch: unknown) => launchOf(launch, place))];
+  }
+  return rulesOf(images);
+}
+
+function launchOf(launch: unknown, place: string): TdxLaunch | SnpLaunch {
+  const register = (name: string): string => hexOf(isRecord(launch) ? launch[name] : null, 48, `${name} of ${place}`);
+  return isRecord(launch) && 'measurement' in launch
+    ? { measurement: register('measurement') }
+    : { mrtd: register('mrtd'), rtmr0: register('rtmr0'), rtmr1: register('rtmr1'), rtmr2: register('rtmr2') };
+}
+
+function hexOf(value: unknown, length: number, place: string): string {
+  if (typeof value !== 'string') throw unreadable(`${place} must be ${length} bytes of hex`);
+  return hex(
+    readOrThrow(
+      () => readHex(value, length),
+      (reason) => unreadable(`${place} ${reason}`),
+    ),
+  );
+}

@@ -1,0 +1,37 @@
+import { publicServices } from '../public-services.js';
+import { parseExpectFile } from '../verdict/expect-file.js';
+import { readExpected } from '../verdict/expected-values.js';
+import { type Get, getWith, judgeUrl } from '../verdict/judge-url.js';
+import type { Expected, Input, UrlOptions } from '../verdict/options.js';
+import type { EvidenceVerdict } from '../verdict/verdict.js';
+import { assertRecord, kindOf, usage } from './arguments.js';
+import { checkedExpected, checkedOptions } from './judge-options.js';
+
+/** `verifyUrl` for any runtime. @param get for the application, unless the caller gives a `fetch`; null for `fetch` */
+export async function verifyUrlWith(
+  get: Get | null,
+  url: string | URL,
+  expect: Expected | Input,
+  given: UrlOptions,
+): Promise<EvidenceVerdict> {
+  if (typeof url !== 'string' && !(url instanceof URL)) throw usage(`the URL must be a text, but is ${kindOf(url)}`);
+  const isFile = typeof expect === 'string' || expect instanceof Uint8Array;
+  const expected = isFile ? parseExpectFile(expect) : checkedExpected(expect as Expected);
+  const { composeHash, osImageHash } = readExpected(expected);
+  if (composeHash === null && osImageHash === null)
+    throw usage('the expected values name no code: they need the compose hash, or the image of a Nitro Enclave');
+  assertRecord(given as unknown, 'the options');
+  if ('expected' in given) throw usage('the expected values are the second argument of verifyUrl, not an option');
+  const { fetch = globalThis.fetch, at, ...others } = given;
+  if (typeof fetch !== 'function') throw usage(`fetch must be a function, but is ${kindOf(fetch)}`);
+  const options = checkedOptions({ ...others, at: at ?? new Date(), expected });
+  const ask = get === null || given.fetch !== undefined ? getWith(fetch) : get;
+  const { verdict } = await judgeUrl(
+    String(url),
+    ask,
+    { sources: publicServices(fetch), ...options },
+    at === undefined,
+  );
+  if (verdict.refusal !== null) throw verdict.refusal;
+  return verdict;
+}

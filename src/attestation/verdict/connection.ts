@@ -1,0 +1,107 @@
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
+import { parsePemChain } from '../../lib/x509/pem.js';
+import { evidenceInDer } from '../forms/certificate.js';
+import type { Evidence } from '../forms/evidence.js';
+import { checkOf, type Findings, firstRefusal, notAttestedConnection } from './check.js';
+import { readExpected } from './expected-values.js';
+import { judgeMachine } from './machine.js';
+import type { Request } from './request.js';
+import type { Check, TlsKey } from './verdict.js';
+
+/** The values of the check `connection`. */
+type Found = 'same-machine' | 'other-machine' | 'key-refused' | 'key-not-attested' | 'machine-unknown' | 'not-seen';
+type Outcome = readonly [tier: Exclude<Check['tier'], 'contraindicated'>, found: Found, detail: string];
+
+const MAX_CHAIN = 16;
+
+/**
+ * Adds whether the TLS connection ends in the machine that was judged. If not, the server may have passed on the evidence
+ * of another one. That alone is no reason to refuse, since a gateway may stand between.
+ * @param given the server's certificate
+ * @param whyNone set if there was a connection, but no certificate
+ * @throws VerifyInputError INPUT_UNREADABLE
+ */
+export async function withConnection(
+  machine: Findings,
+  given: Uint8Array | string | undefined,
+  whyNone: string | undefined,
+  request: Request,
+): Promise<Findings> {
+  const isDemanded = request.expected.connection;
+  const certificate = given === undefined ? null : derOf(given);
+  const isAsked = isDemanded || certificate !== null || whyNone !== undefined;
+  if (!isAsked || firstRefusal(machine.checks) !== null) return machine;
+  const [tier, value, detail]: Outcome =
+    certificate === null
+      ? ['none', 'not-seen', whyNone ?? 'no certificate of a server was seen']
+      : await compare(machine, certificate, request);
+  const refusal = isDemanded && tier !== 'affirming' ? notAttestedConnection(detail) : null;
+  return {
+    ...machine,
+    checks: [...machine.checks, { name: 'connection', tier: refusal ? 'contraindicated' : tier, value, refusal }],
+    details: { ...machine.details, connection: detail },
+    ...(certificate !== null && tier === 'affirming' ? { tlsKey: keyOf(certificate) } : {}),
+  };
+}
+
+async function compare(machine: Findings, certificate: Uint8Array, request: Request): Promise<Outcome> {
+  const evidence = evidenceOf(certificate);
+  if (evidence === null)
+    return [
+      'none',
+      'key-not-attested',
+      'nothing attests its TLS key: evidence of another machine may have been passed on',
+    ];
+  const server = await judgeMachine(evidence, { ...request, expected: readExpected({}) }, null);
+  const refusal = firstRefusal(server.checks);
+  if (refusal !== null)
+    return ['warning', 'key-refused', `the evidence for its TLS key is refused: ${messageChain(refusal)}`];
+  if (machine.claims['appInfoBootTime'] === undefined)
+    return ['none', 'machine-unknown', 'this evidence does not tell its machine'];
+  // GPUs under another root say nothing about the key, but a key under another root must not pass for a real machine's.
+  if (identityOf(machine) !== identityOf(server) || (server.simulated && !machine.simulated))
+    return ['warning', 'other-machine', 'its TLS key is that of another machine, which passed on this evidence'];
+  // An update of the firmware does not take back a key that leaked before it.
+  const [then, now] = [checkOf(server.checks, 'tcb-status'), checkOf(machine.checks, 'tcb-status')];
+  if (then.tier === 'warning' && now.tier !== 'warning')
+    return ['warning', 'key-refused', `its TLS key was attested under firmware that is ${String(then.value)}`];
+  return ['affirming', 'same-machine', 'the same machine attests its TLS key'];
+}
+
+/** Events that the application emits after the boot do not matter. */
+function identityOf({ claims: { teeVariant, appInfoBootTime, launch } }: Findings): string {
+  // Enclaves of one image have equal measurements: the module id tells them apart.
+  return JSON.stringify([teeVariant, appInfoBootTime, isJsonObject(launch) ? launch['moduleId'] : null]);
+}
+
+/** null for a certificate without evidence, and for one that a TLS library reads but our parser does not. */
+function evidenceOf(certificate: Uint8Array): Evidence | null {
+  try {
+    return evidenceInDer(certificate);
+  } catch (error) {
+    if (error instanceof VerifyInputError) return null;
+    throw error;
+  }
+}
+
+/** Of a chain, the first certificate is the server's. */
+function derOf(given: Uint8Array | string): Uint8Array {
+  if (typeof given !== 'string' && given[0] === 0x30) return given;
+  try {
+    const [first] = parsePemChain(typeof given === 'string' ? given : new TextDecoder().decode(given), MAX_CHAIN);
+    if (first !== undefined) return first;
+  } catch (error) {
+    if (!(error instanceof DstackError)) throw error;
+  }
+  throw new VerifyInputError('INPUT_UNREADABLE', "the server's certificate is neither DER nor PEM");
+}
+
+function keyOf(certificate: Uint8Array): TlsKey {
+  const { spki } = parseCertificate(certificate);
+  return { spki: hex(spki), pin: `sha256//${Buffer.from(sha256(spki)).toString('base64')}` };
+}

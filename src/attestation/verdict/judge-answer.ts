@@ -1,0 +1,147 @@
+import { hex } from '../../lib/encoding/hex.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { boundGpusOf, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
+import { nestedEvidence } from '../forms/nested-evidence.js';
+import { evidenceIn } from '../forms/read-evidence.js';
+import { type Unwrapped, unwrap } from '../forms/unwrap.js';
+import { answersTo } from './challenge.js';
+import { checkOf, type Findings, firstRefusal } from './check.js';
+import { withConnection } from './connection.js';
+import type { Confirmed } from './examine.js';
+import { demandedGpus, withGpuBinding } from './gpu-demands.js';
+import { judgeMachine } from './machine.js';
+import type { ExpectedGpus } from './options.js';
+import { type AnswerOptions, readRequest, type Request } from './request.js';
+import { type Asked, rowsOf } from './rows.js';
+import { strictChecks } from './strict.js';
+import { summaryOf } from './summary.js';
+import { withUnboundGpus } from './unbound-gpus.js';
+import type { Check, EvidenceVerdict, MeasuredApplication } from './verdict.js';
+
+export interface DetailedVerdict {
+  readonly verdict: EvidenceVerdict;
+  /** null unless the evidence is that of a genuine machine. */
+  readonly confirmed: Confirmed | null;
+}
+
+/** Where an answer comes from. */
+export interface Origin {
+  /** False if GPUs count only where a machine vouches for them. Then a bundle of GPUs alone is unreadable. */
+  readonly takesUnboundGpus?: boolean;
+  /** Set if this verifier made the request, and so would have seen a certificate. It says why there is none. */
+  readonly withoutCertificate?: string;
+  /** True if the expected report data are a challenge of this verifier's. */
+  readonly isReportDataFresh?: boolean;
+  /** Why the verifier's challenge was not answered. */
+  readonly withoutChallenge?: string;
+}
+
+/**
+ * The one way to a verdict: command, library, page and service only present its result.
+ * @param answer evidence in any form
+ * @throws VerifyInputError
+ */
+export async function judgeAnswer(
+  answer: Uint8Array,
+  options: AnswerOptions,
+  { takesUnboundGpus = true, withoutCertificate, isReportDataFresh = false, withoutChallenge }: Origin = {},
+): Promise<DetailedVerdict> {
+  const request = readRequest(options);
+  const content = unwrap(answer);
+  const { found, asked: ofContent } = await judgeContent(content, request, options.gpus, takesUnboundGpus);
+  const asked = isReportDataFresh && ofContent === 'report data' ? 'challenge' : ofContent;
+  const connected = await withConnection(found, options.serverCertificate, withoutCertificate, request);
+  const others = nestedEvidence(jsonOf(content));
+  const all = [
+    ...connected.checks.filter(({ name }) => name !== 'gpus'),
+    ...(found.simulated ? [{ name: 'vendor-root', tier: 'warning', value: false, refusal: null } as const] : []),
+    ...(others.length > 0 ? [{ name: 'other-evidence', tier: 'none', value: others, refusal: null } as const] : []),
+    // Programs find it as the last one.
+    checkOf(connected.checks, 'gpus'),
+  ];
+  const checks = request.accepted === null ? all : strictChecks(all, request.accepted, asked);
+  const details = { ...connected.details, ...(withoutChallenge === undefined ? {} : { challenge: withoutChallenge }) };
+  return { verdict: verdictOf({ ...connected, checks, details }, asked), confirmed: found.confirmed };
+}
+
+const jsonOf = (content: Unwrapped): unknown => (content.form === 'json' ? content.value : null);
+
+async function judgeContent(
+  content: Unwrapped,
+  request: Request,
+  given: ExpectedGpus | undefined,
+  takesUnboundGpus: boolean,
+): Promise<{ readonly found: Findings; readonly asked: Asked }> {
+  const { expected } = request;
+  const { challenge, gpus: count } = expected;
+  const json = jsonOf(content);
+  const unbound = given === undefined ? unboundIn(json, takesUnboundGpus) : null;
+  if (unbound?.isAlone === true) {
+    assertOnlyGpusExpected(request);
+    return { found: await withUnboundGpus(null, unbound, request), asked: 'nothing' };
+  }
+  const evidence = evidenceIn(content);
+  const isUnbound = takesUnboundGpus && unbound !== null && (count === null || boundGpusOf(json).bundles.length === 0);
+  if (given !== undefined || (count !== null && !isUnbound)) {
+    const gpus = demandedGpus(given, json, request);
+    const found = await judgeMachine(evidence, { ...request, expected: withGpuBinding(expected, gpus) }, gpus);
+    return { found, asked: given === undefined && challenge === null ? 'nothing' : 'challenge' };
+  }
+  // Beside unbound GPUs, the challenge is the one that they were sent.
+  const isOfMachine = challenge !== null && count === null;
+  const ofMachine = isOfMachine ? { ...expected, reportData: answersTo(challenge, json) } : expected;
+  const machine = await judgeMachine(evidence, { ...request, expected: ofMachine }, null);
+  const hasGpus = unbound !== null && firstRefusal(machine.checks) === null;
+  return {
+    found: hasGpus ? await withUnboundGpus(machine, unbound, request) : machine,
+    asked: isOfMachine ? 'challenge' : 'report data',
+  };
+}
+
+function unboundIn(json: unknown, areTaken: boolean): UnboundGpus | null {
+  try {
+    const unbound = unboundGpusOf(json);
+    return areTaken || unbound?.isAlone === false ? unbound : null;
+  } catch (error) {
+    if (areTaken || !(error instanceof VerifyInputError)) throw error;
+    return null;
+  }
+}
+
+function assertOnlyGpusExpected({ expected }: Request): void {
+  const { reportData, appId, composeHash, osImageHash, kmsRoot, challenge, gpus } = expected;
+  const ofMachine = [reportData, appId, composeHash, osImageHash, kmsRoot, gpus === null ? challenge : null];
+  if (ofMachine.every((value) => value === null)) return;
+  throw new VerifyInputError(
+    'USAGE',
+    'this is evidence of GPUs alone: it has no application, image or report data, and a challenge needs the number of GPUs',
+  );
+}
+
+function verdictOf(findings: Findings, asked: Asked): EvidenceVerdict {
+  const { checks, confirmed, simulated, claims, tlsKey = null } = findings;
+  const refusal = firstRefusal(checks);
+  const rows = rowsOf(findings, asked);
+  const certificate = checks.find(({ name }) => name === 'certificate');
+  return {
+    accepted: refusal === null,
+    refusal,
+    summary: summaryOf({ refusal, checks, rows, simulated, claims }),
+    rows,
+    checks,
+    simulated,
+    application: applicationOf(confirmed, checks),
+    ...(certificate === undefined
+      ? {}
+      : { certificate: { tier: certificate.tier, value: certificate.value, refusal: certificate.refusal } }),
+    tlsKey: refusal === null ? tlsKey : null,
+    gpus: refusal === null ? findings.gpus : [],
+    claims,
+  };
+}
+
+function applicationOf(confirmed: Confirmed | null, checks: readonly Check[]): MeasuredApplication | null {
+  if (!confirmed?.appInfo || checkOf(checks, 'application-measured').tier !== 'affirming') return null;
+  const { appId, composeHash, instanceId } = confirmed.appInfo;
+  return { appId: hex(appId), composeHash: hex(composeHash), instanceId: hex(instanceId) };
+}

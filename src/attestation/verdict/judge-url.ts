@@ -1,0 +1,112 @@
+import { hex } from '../../lib/encoding/hex.js';
+import { retryAfterMs } from '../../lib/encoding/retry-after.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { MAX_INPUT_BYTES } from '../forms/read-evidence.js';
+import { boundedBody, type Fetch } from '../public-services.js';
+import { type DetailedVerdict, judgeAnswer } from './judge-answer.js';
+import { type AnswerOptions, readRequest } from './request.js';
+
+/** Milliseconds to wait for evidence. A guest agent answers within 30 seconds, if only with the reason why it has none. */
+export const ANSWER_MS = 35_000;
+export const CHALLENGE_BYTES = 32;
+/** HTTP statuses of a machine without GPUs. */
+export const NO_GPUS: readonly number[] = [400, 501];
+const MAX_REFUSAL = 300;
+
+export interface UrlResponse {
+  readonly status: number;
+  readonly body: Uint8Array;
+  readonly retryAfterMs?: number;
+  /** Certificate of the TLS server, DER; null over plain HTTP, and where the client does not show it. */
+  readonly certificate: Uint8Array | null;
+}
+
+/** Port: one request, within `ANSWER_MS` and `MAX_INPUT_BYTES`, that follows no redirect. */
+export type Get = (url: URL) => Promise<UrlResponse>;
+
+/**
+ * Requests `GET /attestation` with a challenge of its own, and judges the response. A server without that page, such as a
+ * KMS, may have evidence in its certificate instead.
+ * @param isAtPresent judges when the response comes, not at `options.at`. A Nitro Enclave dates its evidence
+ * @throws VerifyInputError as `judgeAnswer`, and UNAVAILABLE when the server gives no evidence; errors of `get`
+ */
+export async function judgeUrl(
+  address: string,
+  get: Get,
+  options: AnswerOptions,
+  isAtPresent = false,
+): Promise<DetailedVerdict> {
+  const { expected } = readRequest(options);
+  if (expected.challenge !== null || expected.reportData !== null || (options.gpus ?? options.serverCertificate))
+    throw new VerifyInputError('USAGE', 'a server is sent a new challenge: give neither a challenge nor report data');
+  const challenge = crypto.getRandomValues(new Uint8Array(CHALLENGE_BYTES));
+  const url = attestationUrl(address, challenge, expected.gpus !== null);
+  let response = await getWhenFree(url, get);
+  if (expected.gpus !== null && NO_GPUS.includes(response.status))
+    response = await getWhenFree(attestationUrl(address, challenge, false), get);
+  const { status, body, certificate } = response;
+  const page = url.origin + url.pathname;
+  const at = isAtPresent ? new Date() : options.at;
+  const seen = { ...options, at, ...(certificate === null ? {} : { serverCertificate: certificate }) };
+  const origin = { takesUnboundGpus: false, withoutCertificate: url.protocol === 'http:' ? PLAIN_HTTP : NOT_SHOWN };
+  if (status === 200) return judgeAnswer(body, { ...seen, expected: { ...options.expected, challenge } }, origin);
+  if (status !== 404 || certificate === null)
+    throw new VerifyInputError('UNAVAILABLE', `${page} gives no evidence: ${refusalOf(response)}`);
+  const withoutChallenge = `${page} answers 404: this is the evidence in the server's certificate, made earlier`;
+  return judgeAnswer(certificate, seen, { ...origin, withoutChallenge }).catch((cause: unknown) => {
+    if (!(cause instanceof VerifyInputError)) throw cause;
+    throw new VerifyInputError(cause.code, `${page} answers 404, so the server's certificate was tried`, { cause });
+  });
+}
+
+const PLAIN_HTTP = 'plain HTTP: anybody on the way may have answered';
+const NOT_SHOWN = "this client does not see the server's TLS key: evidence of another machine may have been passed on";
+
+/** The address of an application stands for its page. @throws VerifyInputError USAGE */
+export function attestationUrl(address: string, challenge: Uint8Array, withGpus: boolean): URL {
+  if (!isUrl(address) || !URL.canParse(address))
+    throw new VerifyInputError('USAGE', `${address} is not a URL that begins with https:// or http://`);
+  const url = new URL(address);
+  url.pathname = url.pathname.replace(/^\/+$|\/+attestation\/*$/, '/attestation');
+  url.searchParams.set('challenge', hex(challenge));
+  if (withGpus) url.searchParams.set('gpus', 'true');
+  return url;
+}
+
+export function isUrl(text: string): boolean {
+  return /^https?:\/\//i.test(text);
+}
+
+/** Waits out a rate limit for up to ANSWER_MS. A 503 that names no pause is an outage. */
+async function getWhenFree(url: URL, get: Get): Promise<UrlResponse> {
+  const until = performance.now() + ANSWER_MS;
+  for (let least = 125; ; least *= 2) {
+    const response = await get(url);
+    const { status, retryAfterMs: told } = response;
+    // The random part keeps clients that were refused together from returning together.
+    const pause = Math.max(told ?? 0, least) + Math.random() * 250;
+    const isBusy = status === 429 || (status === 503 && told !== undefined);
+    if (!isBusy || performance.now() + pause > until) return response;
+    await new Promise((resolve) => setTimeout(resolve, pause));
+  }
+}
+
+export function refusalOf({ status, body }: UrlResponse): string {
+  const text = new TextDecoder().decode(body).replaceAll(/\s+/g, ' ').trim();
+  return text === '' ? `status ${status}` : `status ${status}, ${text.slice(0, MAX_REFUSAL)}`;
+}
+
+/** `fetch` checks the server's certificate against the system's CAs, and does not show it. */
+export function getWith(fetch: Fetch): Get {
+  return async (url) => {
+    try {
+      const signal = AbortSignal.timeout(ANSWER_MS);
+      const { status, headers, body } = await fetch(url.href, { redirect: 'error', credentials: 'omit', signal });
+      const pause = retryAfterMs(Object.fromEntries(headers));
+      const head = { status, certificate: null, ...(pause === null ? {} : { retryAfterMs: pause }) };
+      return { ...head, body: await boundedBody(body, MAX_INPUT_BYTES, url.host) };
+    } catch (cause) {
+      throw new VerifyInputError('UNAVAILABLE', `${url.origin} gives no answer`, { cause });
+    }
+  };
+}

@@ -1,0 +1,96 @@
+import { DEFAULT_AMD_KDS_URL } from '../certificate-fetcher.js';
+import { VerifierCache } from '../evidence/verifier-cache.js';
+import type { Evidence } from '../forms/evidence.js';
+import { areVendorRoots, candidateRoots } from '../roots/given-roots.js';
+import { certificateCheck } from './certificate.js';
+import { checksOfUnverified, type Findings, isRefusal } from './check.js';
+import { type Confirmed, examine } from './examine.js';
+import { bindingCheck, expectedChecks } from './expected.js';
+import { judgeMachineGpus } from './gpus.js';
+import type { ExpectedGpus } from './options.js';
+import type { Request } from './request.js';
+import type { Check } from './verdict.js';
+
+/**
+ * Verifies the evidence of one machine, and compares it with what is expected.
+ * @param gpus evidence of GPUs that the machine must vouch for
+ */
+export async function judgeMachine(evidence: Evidence, request: Request, gpus: ExpectedGpus | null): Promise<Findings> {
+  try {
+    return await findingsOn(await verifyUnderAny(evidence, request), evidence, request, gpus);
+  } catch (error) {
+    if (!isRefusal(error)) throw error;
+    return { checks: checksOfUnverified(error), details: {}, confirmed: null, simulated: false, gpus: [], claims: {} };
+  }
+}
+
+interface Verified {
+  readonly confirmed: Confirmed;
+  readonly simulated: boolean;
+}
+
+/**
+ * Verifies under the first anchor that accepts the evidence. When none does, throws the error of the most promising
+ * one.
+ */
+async function verifyUnderAny(
+  evidence: Evidence,
+  { explicit, engine, now, sources, sevSnp }: Request,
+): Promise<Verified> {
+  const { anchors, verify } = examine(evidence, engine?.verifier ?? null);
+  const { collateral, certificates, amdKdsUrl = DEFAULT_AMD_KDS_URL } = sources;
+  const options = { now, collateral, certificates, amdKdsUrl, sevSnp, cache: engine?.cache ?? new VerifierCache() };
+  let reason: unknown = null;
+  for (const roots of engine === null ? candidateRoots(anchors, explicit) : [engine.roots]) {
+    try {
+      return { confirmed: await verify({ ...options, roots }), simulated: !areVendorRoots(roots, anchors) };
+    } catch (error) {
+      reason ??= error;
+    }
+  }
+  throw reason;
+}
+
+async function findingsOn(
+  { confirmed, simulated }: Verified,
+  { binding, certificates = [] }: Evidence,
+  request: Request,
+  expectedGpus: ExpectedGpus | null,
+): Promise<Findings> {
+  const { policy, sevSnp, expected, images, now } = request;
+  const hasMinimum = confirmed.launch?.kind === 'sev-snp' && sevSnp.requirements !== null;
+  const appraisal = confirmed.appraise(hasMinimum ? { ...policy, acceptedTcbStatuses: ['UpToDate'] } : policy);
+  const bound = bindingCheck(binding, confirmed);
+  const certificate = certificateCheck(certificates, now);
+  const ofMachine: readonly Check[] = [
+    ...appraisal.claims,
+    bound.refusal === null && certificate?.tier === 'contraindicated' ? { ...bound, ...certificate } : bound,
+    ...(await expectedChecks(expected, confirmed, {
+      claims: appraisal.claims,
+      images,
+      vouchesForGpus: expectedGpus !== null,
+    })),
+  ];
+  const ofGpus = await judgeMachineGpus(expectedGpus, confirmed, request, ofMachine);
+  return {
+    checks: [
+      ...ofMachine,
+      ofGpus.check,
+      ...revocationCheck(confirmed),
+      ...(certificate === null ? [] : [{ name: 'certificate', ...certificate } as const]),
+    ],
+    details: {},
+    confirmed,
+    simulated: simulated || ofGpus.simulated,
+    gpus: ofGpus.gpus,
+    claims: confirmed.claims,
+  };
+}
+
+/** Only SEV-SNP evidence has this claim: it is verified even when AMD's list is unavailable. */
+function revocationCheck({ claims: { revocation } }: Confirmed): readonly Check[] {
+  if (typeof revocation !== 'string') return [];
+  return [
+    { name: 'revocation', tier: revocation === 'not revoked' ? 'affirming' : 'none', value: revocation, refusal: null },
+  ];
+}

@@ -1,0 +1,124 @@
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { type ImageRules, NO_KNOWN_IMAGES } from '../appraisal/known-images.js';
+import { ANY_MEASUREMENT, type AppraisalPolicy, STRICT_POLICY } from '../appraisal/policy.js';
+import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
+import type { VerifierCache } from '../evidence/verifier-cache.js';
+import { assignRoots, type ExplicitRoot, readRoot } from '../roots/given-roots.js';
+import { readAmdFiles } from '../sev-snp/given-files.js';
+import { readSnpTcbRequirements } from '../sev-snp/tcb-requirements.js';
+import type { SnpInputs } from '../sev-snp/verify.js';
+import { NO_SOURCES, type Sources } from '../sources.js';
+import type { TrustRoots } from '../trust-roots.js';
+import { isAdvisory, isStatus, readAccepted } from './accepted-names.js';
+import { type ExpectedBytes, readExpected } from './expected-values.js';
+import type { ExpectedGpus, JudgeOptions, TcbPolicy } from './options.js';
+
+/** The roots, caches and threads that a service keeps between verdicts. */
+export interface Engine {
+  readonly roots: TrustRoots;
+  /** For bare quotes, reports and documents. */
+  readonly cache: VerifierCache;
+  /** For attestations. It must trust the same roots. */
+  readonly verifier: AttestationVerifier;
+}
+
+/** The library's options, and those of the command, the page and the service. */
+export interface AnswerOptions extends JudgeOptions {
+  /** Deviations of GPUs that are accepted, in the words of `--gpu-tolerate`. */
+  readonly gpuTolerate?: readonly string[];
+  /** With one, `roots` count only for GPUs. */
+  readonly engine?: Engine;
+}
+
+export type GpuTolerance = Pick<ExpectedGpus, 'allowSignersOnHold' | 'allowTrailingZeros' | 'toleratedMeasurements'>;
+
+/** `AnswerOptions`, checked and decoded. */
+export interface Request {
+  /** Unix seconds. */
+  readonly now: number;
+  readonly sources: Sources;
+  readonly explicit: readonly ExplicitRoot[];
+  readonly engine: Engine | null;
+  readonly sevSnp: Required<SnpInputs>;
+  readonly policy: AppraisalPolicy;
+  readonly expected: ExpectedBytes;
+  readonly images: ImageRules;
+  /** The names that a strict verdict accepts; null if it is not strict. */
+  readonly accepted: readonly string[] | null;
+  readonly gpuTolerance: GpuTolerance;
+  /** Accepts GPUs that the machine does not vouch for. */
+  readonly allowUnboundGpus: boolean;
+}
+
+/** @throws VerifyInputError */
+export function readRequest(options: AnswerOptions): Request {
+  const { at, sources = NO_SOURCES, roots = [], amdCertificates = [], tcb = {}, gpuTolerate = [] } = options;
+  const now = at instanceof Date ? at.getTime() / 1000 : Number.NaN;
+  if (Number.isNaN(now)) throw new VerifyInputError('USAGE', 'the time to judge at is not a valid Date');
+  const expected = readExpected(options.expected ?? {});
+  const accepted = acceptedNames(options, expected);
+  if (gpuTolerate.length > 0 && expected.gpus === null)
+    throw new VerifyInputError('USAGE', 'deviations of GPUs are tolerated, but no number of GPUs is expected');
+  return {
+    now,
+    sources,
+    explicit: assignRoots(roots.map((root, i) => readRoot(root, `root ${i + 1}`))),
+    engine: options.engine ?? null,
+    sevSnp: { files: readAmdFiles(amdCertificates, roots), requirements: snpRequirements(options) },
+    policy: {
+      ...STRICT_POLICY,
+      ...tcb,
+      ...(accepted === null ? {} : strictTcb(tcb, accepted)),
+      measurements: ANY_MEASUREMENT,
+      insecureAllowDebug: false,
+    },
+    expected,
+    images: options.images ?? NO_KNOWN_IMAGES,
+    accepted,
+    gpuTolerance: gpuTolerance(gpuTolerate),
+    allowUnboundGpus: gpuTolerate.includes('unbound'),
+  };
+}
+
+/** Either the verifier or the expect file makes a verdict strict, and neither can undo that. */
+function acceptedNames({ strict = false, accept = [] }: JudgeOptions, expected: ExpectedBytes): Request['accepted'] {
+  if (typeof strict !== 'boolean') throw new VerifyInputError('USAGE', 'strict is neither true nor false');
+  const names = [...readAccepted(accept, 'accept'), ...expected.accept];
+  if (strict || expected.strict) return names;
+  if (names.length === 0) return null;
+  throw new VerifyInputError('USAGE', 'accept needs strict: only a strict verdict refuses what it does not name');
+}
+
+/** Only names count: neither a grace period nor the blanket `ANY_TCB` does. */
+function strictTcb(tcb: TcbPolicy, accepted: readonly string[]): TcbPolicy {
+  const { acceptedTcbStatuses: statuses = [], acceptedAdvisoryIds: advisories = [] } = tcb;
+  const names = advisories === 'any' ? { statuses: [], advisories: [] } : { statuses, advisories };
+  return {
+    acceptedTcbStatuses: ['UpToDate', ...names.statuses, ...accepted.filter(isStatus)],
+    acceptedAdvisoryIds: [...names.advisories, ...accepted.filter(isAdvisory)],
+    tcbGraceSeconds: 0,
+  };
+}
+
+function snpRequirements({ sevSnpTcbRequirements: list }: JudgeOptions): Request['sevSnp']['requirements'] {
+  if (list === undefined) return null;
+  return readOrThrow(
+    () => readSnpTcbRequirements(list),
+    (reason) => new VerifyInputError('USAGE', `sevSnpTcbRequirements ${reason}`),
+  );
+}
+
+function gpuTolerance(words: readonly string[]): GpuTolerance {
+  const indices = words.filter((word) => !['signer-on-hold', 'trailing-zeros', 'unbound'].includes(word));
+  if (!indices.every((word) => /^\d{1,3}$/.test(word)))
+    throw new VerifyInputError(
+      'USAGE',
+      'a tolerated deviation of GPUs is the index of a measurement, signer-on-hold, trailing-zeros or unbound',
+    );
+  return {
+    toleratedMeasurements: indices.map(Number),
+    allowSignersOnHold: words.includes('signer-on-hold'),
+    allowTrailingZeros: words.includes('trailing-zeros'),
+  };
+}

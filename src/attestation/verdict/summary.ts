@@ -1,0 +1,61 @@
+import { messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { checkOf } from './check.js';
+import type { Check, EvidenceVerdict, Row, RowName } from './verdict.js';
+
+/** Something needed for the verdict is not to be had now. Says nothing about the evidence. */
+export function isUndecided({ refusal }: Pick<EvidenceVerdict, 'refusal'>): boolean {
+  return refusal instanceof CollateralError && refusal.revokedBy === null;
+}
+
+const IDENTITY: readonly RowName[] = ['application', 'operating system', 'KMS', 'GPUs'];
+
+/** The verdict in one line. For accepted evidence it names every row that has not passed, warnings first. */
+export function summaryOf(
+  verdict: Pick<EvidenceVerdict, 'refusal' | 'checks' | 'rows' | 'simulated' | 'claims'>,
+): string {
+  const { refusal, checks, rows, simulated, claims } = verdict;
+  if (refusal !== null)
+    return `${isUndecided(verdict) ? 'UNDECIDED' : 'REFUSED'} ${refusal.code}: ${messageChain(refusal)}`;
+  const origin = simulated ? 'SIMULATED' : 'GENUINE';
+  const having = (wanted: Row['result']): readonly RowName[] =>
+    rows.filter(({ result }) => result === wanted).map(({ name }) => name);
+  const warnings = having('warning').flatMap((name) => (name === 'evidence' ? [] : warningOf(name, checks)));
+  if (claims['kind'] === 'gpu-bundle')
+    return [`${origin} GPUs`, 'no machine or application checked', ...warnings].join(', ');
+  const asExpected = having('passed').filter((name) => IDENTITY.includes(name));
+  const open = having('not checked').toSorted((a, b) => Number(IDENTITY.includes(b)) - Number(IDENTITY.includes(a)));
+  return [
+    origin,
+    ...warnings,
+    ...(asExpected.length === 0 ? [] : [`${listed(asExpected)} as expected`]),
+    ...open.map((name) => `${name} not checked`),
+  ].join(', ');
+}
+
+function warningOf(name: RowName, checks: readonly Check[]): string {
+  switch (name) {
+    case 'firmware': {
+      const { value: advisories } = checkOf(checks, 'advisories');
+      const open = Array.isArray(advisories) && advisories.length > 0 ? ` (${advisories.join(', ')})` : '';
+      return `firmware ${String(checkOf(checks, 'tcb-status').value)}${open}`;
+    }
+    case 'connection':
+      return checkOf(checks, 'connection').value === 'other-machine'
+        ? 'TLS key of another machine'
+        : 'evidence for the TLS key refused';
+    case 'application':
+      return 'application id as expected (that alone proves no code)';
+    case 'operating system':
+      return 'operating system as expected but for unchecked ACPI tables';
+    case 'GPUs':
+      return 'GPUs not fully proven';
+    default:
+      return `${name} with a warning`;
+  }
+}
+
+/** `a, b and c` */
+function listed(names: readonly string[]): string {
+  return [names.slice(0, -1).join(', '), ...names.slice(-1)].filter((part) => part !== '').join(' and ');
+}

@@ -1,0 +1,82 @@
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
+import type { UnboundGpus } from '../forms/gpu-answer.js';
+import type { DeviceClaims } from '../gpu/claims.js';
+import { parseGpuBundle } from '../gpu/evidence.js';
+import { parseReport } from '../gpu/report.js';
+import { judgeGpus } from '../gpu/verify.js';
+import { foreignGpuRoots } from '../roots/given-roots.js';
+import { nvidiaRoots } from '../roots/nvidia-roots.js';
+import { checksWithOnly, type Findings } from './check.js';
+import { gpuChallenge } from './gpu-demands.js';
+import { notAttested } from './gpus-at-boot.js';
+import { isTolerated, NO_ANSWERS } from './gpus.js';
+import type { Request } from './request.js';
+import type { Check, Refusal } from './verdict.js';
+
+const NOT_ASKED =
+  'nvidia_payload has reports, which nothing binds to this machine; name the number of GPUs to check them';
+
+/**
+ * Judges GPUs that no machine vouches for. Anyone can put the reports of genuine GPUs beside a quote, so with a machine
+ * they are refused unless the caller tolerates that.
+ * @param machine the accepted machine that they came with; null for a bundle alone
+ */
+export async function withUnboundGpus(
+  machine: Findings | null,
+  gpus: UnboundGpus,
+  request: Request,
+): Promise<Findings> {
+  if (machine !== null && request.expected.gpus === null) return { ...machine, details: { gpus: NOT_ASKED } };
+  const { devices, refusal: ofDevices } = await judgeDevices(gpus, request);
+  const fresh = request.expected.challenge === null ? 'possibly recorded earlier' : 'answering your challenge';
+  const tolerated = devices.some(isTolerated) ? ', with deviations that you tolerate' : '';
+  const found = `${summaryOf(devices)}, ${fresh}${tolerated}; nothing in the evidence binds them to ${machine === null ? 'a' : 'this'} machine`;
+  const refusal = ofDevices ?? (machine === null || request.allowUnboundGpus ? null : notAttested(found));
+  const check: Check =
+    refusal === null
+      ? { name: 'gpus', tier: 'warning', value: devices.filter(({ kind }) => kind === 'gpu').length, refusal }
+      : { name: 'gpus', tier: 'contraindicated', value: null, refusal };
+  const alone = devices.length === 0 ? {} : { kind: 'gpu-bundle', devices: devices.map(({ ueid }) => ueid) };
+  return {
+    checks: machine?.checks.map((other) => (other.name === 'gpus' ? check : other)) ?? checksWithOnly(check),
+    details: { gpus: found },
+    confirmed: machine?.confirmed ?? null,
+    simulated: machine?.simulated === true || (devices.length > 0 && foreignGpuRoots(request.explicit).length > 0),
+    gpus: [],
+    claims: machine?.claims ?? alone,
+  };
+}
+
+async function judgeDevices(
+  { bundle, nonce }: UnboundGpus,
+  request: Request,
+): Promise<{ readonly devices: readonly DeviceClaims[]; readonly refusal: Refusal | null }> {
+  const { now, sources, explicit, expected, gpuTolerance: tolerance } = request;
+  const challenge = gpuChallenge(request);
+  try {
+    const evidence = parseGpuBundle(bundle);
+    const { verified, devices, missing, failures } = await judgeGpus(evidence, {
+      ...tolerance,
+      now,
+      // Without an expected nonce, the devices must at least agree on one.
+      nonce: challenge ?? nonce ?? parseReport(evidence[0]?.report ?? new Uint8Array(), tolerance).nonce,
+      roots: nvidiaRoots(),
+      extraRoots: foreignGpuRoots(explicit),
+      expectedGpus: expected.gpus,
+      answers: sources.gpus ?? NO_ANSWERS,
+    });
+    if (verified) return { devices, refusal: null };
+    const reason = `${summaryOf(devices)}, which nothing binds to a machine; ${missing.length} of NVIDIA's answers about firmware and revocation are missing`;
+    return { devices: [], refusal: new CollateralError('COLLATERAL_UNAVAILABLE', reason, { cause: failures[0] }) };
+  } catch (error) {
+    if (!(error instanceof VerificationError)) throw error;
+    return { devices: [], refusal: error };
+  }
+}
+
+function summaryOf(devices: readonly DeviceClaims[]): string {
+  const gpus = devices.filter(({ kind }) => kind === 'gpu');
+  const models = new Set(gpus.map(({ chip, driverVersion }) => `${chip}, driver ${driverVersion}`));
+  return `reports of ${gpus.length} genuine ${gpus.length === 1 ? 'GPU' : 'GPUs'} (${[...models].join('; ')})`;
+}

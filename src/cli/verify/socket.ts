@@ -1,0 +1,35 @@
+import { randomBytes } from 'node:crypto';
+import { stat } from 'node:fs/promises';
+import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
+import { type DetailedVerdict, judgeAnswer } from '../../attestation/verdict/judge-answer.js';
+import { ANSWER_MS, CHALLENGE_BYTES, NO_GPUS, refusalOf } from '../../attestation/verdict/judge-url.js';
+import type { AnswerOptions } from '../../attestation/verdict/request.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { callUrl, type UrlAnswer } from '../call-url.js';
+
+export async function isSocket(path: string): Promise<boolean> {
+  return (await stat(path).catch(() => null))?.isSocket() ?? false;
+}
+
+/** Asks the guest agent of this machine for evidence over a challenge of our own. @throws CommandError UNAVAILABLE */
+export async function judgeSocket(socket: string, options: AnswerOptions): Promise<DetailedVerdict> {
+  const challenge = randomBytes(CHALLENGE_BYTES);
+  const hex = challenge.toString('hex');
+  const attest = (message: object): Promise<UrlAnswer> =>
+    callUrl(new URL('http://localhost/v1/Attest'), {
+      message,
+      socket,
+      timeoutMs: ANSWER_MS,
+      maxAnswer: MAX_INPUT_BYTES,
+    });
+  const ofGpus =
+    options.expected?.gpus === undefined
+      ? null
+      : await attest({ gpu_challenge: hex, include_boottime_gpu_evidence: true });
+  const answer = ofGpus === null || NO_GPUS.includes(ofGpus.status) ? await attest({ report_data: hex }) : ofGpus;
+  if (answer.status !== 200) throw new CommandError('UNAVAILABLE', `${socket} gives no evidence: ${refusalOf(answer)}`);
+  // A machine that lacks the expected GPUs is refused for that.
+  const fresh = answer === ofGpus ? { challenge } : ofGpus === null ? { reportData: challenge } : {};
+  const origin = { takesUnboundGpus: false, isReportDataFresh: true };
+  return judgeAnswer(answer.body, { ...options, expected: { ...options.expected, ...fresh } }, origin);
+}
