@@ -12,8 +12,19 @@ import { acceptanceOf } from '../../src/verifier/collateral/collateral-source.js
 import { earlyCollateral } from '../../src/verifier/collateral/early-collateral.js';
 import { pccsAnswer } from '../../src/simulator/pccs-answers.js';
 import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx-machine.js';
-import { collateral, level, NOW, PPID, quote, root, tcbInfo } from '../support/attestation/mini-platform.js';
+import {
+  collateral,
+  level,
+  NOW,
+  pckCa,
+  pckLeaf,
+  PPID,
+  quote,
+  root,
+  tcbInfo,
+} from '../support/attestation/mini-platform.js';
 import { startFakeServer } from '../support/http-fake.js';
+import { pem } from '../support/mini-ca.js';
 
 const DAY = 86_400;
 const dated = (day: string, more = {}): object => ({ ...level(more), tcbDate: `${day}T00:00:00Z` });
@@ -24,7 +35,13 @@ const EARLY = withLevels(dated('2026-02-11', { pcesvn: 12 }), OLD);
 const GRACE = { tcbGraceSeconds: 10 * DAY, acceptedAdvisoryIds: 'any' } as const;
 
 /** A forecast on 2027-01-15 that has seen one host, and its PCCS. */
-async function start(early: QuoteCollateral, policy: Partial<AppraisalPolicy> = {}, standard = STANDARD) {
+async function start(
+  early: QuoteCollateral,
+  policy: Partial<AppraisalPolicy> = {},
+  standard = STANDARD,
+  sent = quote(),
+) {
+  const getPckChain = async (): Promise<string> => pem(pckLeaf, pckCa);
   const world = { now: NOW, early: early as QuoteCollateral | null, requests: 0, warnings: [] as object[] };
   const clock = (): number => world.now;
   const pccs = await startFakeServer();
@@ -36,7 +53,10 @@ async function start(early: QuoteCollateral, policy: Partial<AppraisalPolicy> = 
     response.writeHead(answer?.status ?? 404, answer?.headers).end(answer?.body);
   };
   const forecast = new TcbForecast({
-    early: earlyCollateral({ urls: [pccs.url], accept: acceptanceOf({ root: root.der, clock, maxAgeSeconds: null }) }),
+    early: {
+      ...earlyCollateral({ urls: [pccs.url], accept: acceptanceOf({ root: root.der, clock, maxAgeSeconds: null }) }),
+      getPckChain,
+    },
     root: root.der,
     appraisal: { ...STRICT_POLICY, ...policy },
     clock,
@@ -44,10 +64,10 @@ async function start(early: QuoteCollateral, policy: Partial<AppraisalPolicy> = 
   });
   onTestFinished(() => [forecast, pccs].forEach((part) => part.close()));
   forecast.observe(
-    await verifyAttestation(legacyAttestation(quote(), '[]'), {
+    await verifyAttestation(legacyAttestation(sent, '[]'), {
       now: NOW,
       roots: { ...vendorRoots(), tdx: root.der },
-      collateral: { getCollateral: async () => standard },
+      collateral: { getCollateral: async () => standard, getPckChain },
       cache: new VerifierCache(),
     }),
   );
@@ -111,4 +131,9 @@ it('asks hourly, warns daily, keeps a warning through an outage, and forgets a r
   expect((await after(90 * DAY)).state).toBeUndefined();
   // The clock was only ahead.
   expect((await after(-90 * DAY)).state).toBe('announced');
+});
+
+it('a host whose quotes carry no certificate is announced too', async () => {
+  const sent = quote({ certification: { type: 3, data: new Uint8Array(404) } });
+  expect(await (await start(EARLY, {}, STANDARD, sent)).after(0)).toMatchObject({ state: 'announced' });
 });

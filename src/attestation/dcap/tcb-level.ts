@@ -1,4 +1,5 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { PckExtension } from '../tdx/pck-extension.js';
 import type { TdReport } from '../tdx/quote.js';
@@ -17,7 +18,11 @@ const COMPONENTS = 16;
  */
 export function judgePlatform(tcbInfo: TcbInfo, pck: PckExtension, report: TdReport | SgxReport): TcbJudgement {
   if (!equalBytes(tcbInfo.fmspc, pck.fmspc))
-    throw new VerificationError('FMSPC_MISMATCH', 'Fmspc mismatch: the TCB info is of another platform family');
+    throw new VerificationError(
+      'FMSPC_MISMATCH',
+      `Fmspc mismatch: the collateral is for another kind of machine (FMSPC ${hex(tcbInfo.fmspc)}, not ${hex(pck.fmspc)}): ` +
+        'fetch the collateral for this evidence',
+    );
   checkKind(tcbInfo, report);
   // Components 0 and 1 are SVN and major version of the TDX module, for which its identity has levels (trap T11).
   const first = report.kind !== 'sgx' && hasModuleIdentity(tcbInfo, report) ? 2 : 0;

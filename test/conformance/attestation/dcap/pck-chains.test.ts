@@ -1,9 +1,13 @@
-import { expect, it } from 'vitest';
-import { judgeEvidence, recordedSources } from '../../../../src/attestation/index.js';
+import { expect, it, onTestFinished } from 'vitest';
+import { answersOfCollateral } from '../../../../src/attestation/dcap/answers-of-collateral.js';
+import { parseCollateralJson } from '../../../../src/attestation/dcap/collateral-format.js';
+import { judgeEvidence, publicServices, recordedSources } from '../../../../src/attestation/index.js';
 import { capture, captureText } from '../../../support/conformance.js';
+import { startFakeServer } from '../../../support/http-fake.js';
 
+const AT = new Date(1_782_892_427_000);
 const judge = (quote: string, collateral: string) =>
-  judgeEvidence(capture(quote), { at: new Date(1_782_892_427_000), sources: recordedSources(captureText(collateral)) });
+  judgeEvidence(capture(quote), { at: AT, sources: recordedSources(captureText(collateral)) });
 
 it.each([
   ['other-machine.quote', 'collateral.json'],
@@ -32,4 +36,38 @@ it('type3.quote is refused without a certificate', async () => {
 it("type3.quote is not called forged for another machine's chain", async () => {
   const { refusal } = await judge('reports/tdx/type3.quote', 'field/answers/collateral.json');
   expect(refusal).toMatchObject({ code: 'COLLATERAL_REJECTED', message: expect.stringContaining('another machine') });
+});
+
+it('a quote with the collateral of another kind of machine is told so', async () => {
+  const { refusal } = await judgeEvidence(capture('images/tdx-lite-getquote.json'), {
+    at: new Date('2026-08-14T00:00Z'),
+    sources: recordedSources(captureText('field/answers/collateral.json')),
+  });
+  expect(refusal).toMatchObject({
+    code: 'FMSPC_MISMATCH',
+    message: expect.stringContaining('another kind of machine'),
+  });
+});
+
+it('type3.quote is up to date with a PCCS that has its certificate', async () => {
+  const collateral = parseCollateralJson(captureText('reports/tdx/collateral-with-chain.json'));
+  const answers = answersOfCollateral(
+    collateral,
+    { tee: 'tdx', fmspc: Buffer.from('00806F050000', 'hex'), ca: 'platform' },
+    '',
+  );
+  const [leaf, ...issuers] = (collateral.pckCertificateChain ?? '').split(/(?=-----BEGIN)/);
+  const level = '08080202040100060000000000000000';
+  const pccs = await startFakeServer();
+  onTestFinished(() => pccs.close());
+  pccs.respond = ({ url = '' }, response) => {
+    const found = answers.find((answer) => answer.url === url);
+    if (found !== undefined) return void response.writeHead(200, found.headers).end(found.body);
+    if (!url.endsWith(`&cpusvn=${level}&pcesvn=0B00&pceid=0000`)) return void response.writeHead(404).end();
+    const chain = encodeURIComponent(issuers.join(''));
+    response.writeHead(200, { 'SGX-TCBm': `${level}0B00`, 'SGX-PCK-Certificate-Issuer-Chain': chain }).end(leaf);
+  };
+  const sources = publicServices(fetch, { pccsUrl: pccs.url });
+  const { refusal, claims } = await judgeEvidence(capture('reports/tdx/type3.quote'), { at: AT, sources });
+  expect([refusal, claims['tcbStatus']]).toEqual([null, 'UpToDate']);
 });
