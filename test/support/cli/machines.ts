@@ -1,13 +1,18 @@
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { GuestAgent } from '../../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
+import type { TcbStatus } from '../../../src/attestation/dcap/tcb-status.js';
+import { type JudgeOptions, knownImages, recordedSources } from '../../../src/attestation/index.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
 import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
 import { DEVELOPMENT_ROOT_FILES, writeDevelopmentRoots } from '../../../src/simulator/roots.js';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { bytes, hex } from '../agent-fixture.js';
 import { SEED } from '../agent-directory.js';
@@ -125,4 +130,29 @@ export async function formsOf({ agent, url }: VerifiableMachine): Promise<Readon
       typeof form === 'string' || form instanceof Uint8Array ? form : JSON.stringify(form),
     ]),
   );
+}
+
+/** What `trust` is to the command, as options of the library. */
+export function libraryOptions({ trust }: Pick<VerifiableMachine, 'trust'>): JudgeOptions {
+  return {
+    at: new Date(clock() * 1000),
+    sources: recordedSources(readFileSync(trust.collateral ?? '')),
+    roots: trust.roots.map((path) => readFileSync(path)),
+    images: { ...knownImages(readFileSync(trust.knownMeasurements ?? '')), gcpFirmware: trust.gcpPcr0 ?? [] },
+  };
+}
+
+/** Has Intel give the TDX machine this status. Returns the collateral file. */
+export function collateralWith(
+  { agent }: VerifiableMachine,
+  status: TcbStatus,
+  advisoryIds: readonly string[],
+): string {
+  const path = join(agent.directory.path, `${status}-${advisoryIds.length}.json`);
+  const verdict = { status, advisoryIds, revoked: null };
+  writeFileSync(
+    path,
+    collateralJson(createDevelopmentCollateral(createDevelopmentTdxPki(bytes(SEED)), { now: clock() }, verdict)),
+  );
+  return path;
 }

@@ -31,6 +31,15 @@ describe('evidence from production', { timeout: 60_000 }, () => {
     expect(dstack('field', `verify answers/${name}.json ${ofAnswers}`)).toMatch(/^0 GENUINE, application as expected/);
   });
 
+  it('outdated firmware is in the first line, and a strict verdict refuses it', () => {
+    const line = 'verify out-of-date.quote --at 1782892427 --collateral collateral.json';
+    const advisories = ['01010', '01036', '01076', '01079', '01099', '01103', '01111'].map((id) => `INTEL-SA-${id}`);
+    const [first = ''] = dstack('reports/tdx', line).split('\n');
+    expect(first).toMatch(/^0 GENUINE, firmware OutOfDate \(/);
+    expect(first.match(/INTEL-SA-\d+/g)?.toSorted()).toEqual(advisories);
+    expect(dstack('reports/tdx', `${line} --strict`)).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED/);
+  });
+
   it('a GPU whose chain ends in zeros is the same GPU', () => {
     expect(parseGpuBundle(capture('field/gpu/chain-with-zeros.json'))).toEqual([
       {

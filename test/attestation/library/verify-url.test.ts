@@ -1,0 +1,62 @@
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { expect, it } from 'vitest';
+import { ANY_TCB, recordedSources, verifyUrl as withFetch } from '../../../src/attestation/index.js';
+import { verifyUrl } from '../../../src/verifier/library.js';
+import { collateralWith, libraryOptions, startMachine, type VerifiableMachine } from '../../support/cli/machines.js';
+
+function expectFileOf({ composeFile, osImage }: VerifiableMachine) {
+  const composeHashes = [createHash('sha256').update(readFileSync(composeFile)).digest('hex')];
+  return { version: 1, composeHashes, osImages: [osImage], strict: true };
+}
+const optionsOf = (machine: VerifiableMachine) => ({ ...libraryOptions(machine), accept: ['simulated'] });
+
+it('makes the challenge, takes the expect file in any form, and sees the TLS key', async () => {
+  const machine = await startMachine('tdx');
+  const file = expectFileOf(machine);
+  const reportData = new Set();
+  for (const form of [file, JSON.stringify(file), Buffer.from(JSON.stringify(file))]) {
+    const verdict = await verifyUrl(machine.url, form, optionsOf(machine));
+    expect(verdict).toMatchObject({
+      summary: 'SIMULATED, application and operating system as expected',
+      tlsKey: { pin: expect.stringMatching(/^sha256\/\//) },
+    });
+    reportData.add(verdict.claims['reportData']);
+  }
+  expect(reportData.size).toBe(3);
+});
+
+it('with fetch, says that it does not see the key', async () => {
+  const machine = await startMachine('tdx', { tls: 'off' }, 2);
+  const { version: _, ...expected } = { ...expectFileOf(machine), gpus: 2 };
+  expect((await withFetch(machine.url, expected, optionsOf(machine))).summary).toBe(
+    'SIMULATED, application, operating system and GPUs as expected, connection not checked',
+  );
+  await expect(withFetch(machine.url, { ...expected, connection: true }, optionsOf(machine))).rejects.toMatchObject({
+    code: 'CONNECTION_NOT_ATTESTED',
+  });
+});
+
+it('throws for outdated firmware under strict, whatever blanket or grace period is given', async () => {
+  const machine = await startMachine('tdx');
+  const sources = recordedSources(readFileSync(collateralWith(machine, 'OutOfDate', [])));
+  const verify = (tcb: object) =>
+    verifyUrl(machine.url, expectFileOf(machine), { ...optionsOf(machine), sources, tcb });
+  for (const tcb of [ANY_TCB, { tcbGraceSeconds: 1e10 }])
+    await expect(verify(tcb)).rejects.toMatchObject({ code: 'TCB_STATUS_NOT_ACCEPTED' });
+  expect((await verify({ acceptedTcbStatuses: ['OutOfDate'] })).summary).toContain('firmware OutOfDate');
+});
+
+it.each<[string, unknown, object, string]>([
+  ['https://127.0.0.1:1', undefined, {}, 'USAGE'],
+  ['https://127.0.0.1:1', {}, {}, 'USAGE'],
+  ['https://127.0.0.1:1', { appId: 'a0'.repeat(20) }, {}, 'USAGE'],
+  ['https://127.0.0.1:1', { composeHash: '00'.repeat(32), challenge: '00' }, {}, 'USAGE'],
+  ['https://127.0.0.1:1', { composeHash: '00'.repeat(32) }, { expected: {} }, 'USAGE'],
+  ['https://127.0.0.1:1', { composeHash: '00'.repeat(32) }, { stric: true }, 'USAGE'],
+  ['127.0.0.1:1', { composeHash: '00'.repeat(32) }, {}, 'USAGE'],
+  ['https://127.0.0.1:1', { composeHash: '00'.repeat(32) }, {}, 'UNAVAILABLE'],
+])('%s with %j and %j throws %s', async (url, expected, options, code) => {
+  for (const verify of [verifyUrl, withFetch])
+    await expect(verify(url, expected as object, options)).rejects.toMatchObject({ name: 'VerifyInputError', code });
+});

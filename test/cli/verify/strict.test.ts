@@ -1,0 +1,135 @@
+import { createHash, X509Certificate } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, expect, it } from 'vitest';
+import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
+import { collateralWith, formsOf, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
+import { relayTo, tlsKeyOf } from '../../support/cli/relay.js';
+
+type Options = Partial<VerifyCommandOptions>;
+
+/** Exit status and first line of a strict verdict that expects this machine. */
+async function strictly(machine: VerifiableMachine, more: Options = {}, target = machine.url): Promise<string> {
+  const { accept = [], ...others } = more;
+  const all = { strict: true, compose: machine.composeFile, osImage: machine.osImage, ...others };
+  const { status, lines } = await verify(machine, target, { ...all, accept: ['simulated', ...accept] });
+  return `${status} ${lines[0] ?? ''}`;
+}
+
+function saved(machine: VerifiableMachine, name: string, content: string | Uint8Array): string {
+  const path = join(machine.agent.directory.path, name);
+  writeFileSync(path, content);
+  return path;
+}
+
+it('demands both application and OS, and that simulated hardware is named', async () => {
+  const machine = await startMachine('tdx');
+  expect(await strictly(machine)).toBe('0 SIMULATED, application and operating system as expected');
+  expect(await strictly(machine, { compose: null })).toMatch(/^1 REFUSED EXPECTATION_MISSING: no compose file/);
+  const appId = createHash('sha256').update(readFileSync(machine.composeFile)).digest('hex').slice(0, 40);
+  expect(await strictly(machine, { compose: null, appId })).toMatch(/^1 REFUSED EXPECTATION_MISSING/);
+  expect(await strictly(machine, { osImage: null })).toMatch(/^1 REFUSED EXPECTATION_MISSING: no OS image/);
+  const { composeFile: compose, osImage } = machine;
+  const { status, lines } = await verify(machine, machine.url, { strict: true, compose, osImage });
+  expect(`${status} ${lines[0]}`).toMatch(/^1 REFUSED SIMULATED_HARDWARE/);
+});
+
+it('demands a challenge, or that the key which stands in for one is named', async () => {
+  const machine = await startMachine('tdx');
+  const forms = await formsOf(machine);
+  const attest = saved(machine, 'attest.json', forms.get('Attest') ?? '');
+  const chain = saved(machine, 'chain.pem', forms.get('a PEM chain') ?? '');
+  const refused = /^1 REFUSED EXPECTATION_MISSING: the evidence answers no challenge/;
+  expect(await strictly(machine, {}, attest)).toMatch(refused);
+  expect(await strictly(machine, { accept: ['root-keys,certificate-key'] }, attest)).toMatch(refused);
+  expect(await strictly(machine, { reportData: '01' }, attest)).toMatch(/^0 /);
+  expect(await strictly(machine, { accept: ['root-keys'] }, chain)).toMatch(refused);
+  expect(await strictly(machine, { accept: ['certificate-key'] }, chain)).toMatch(/^0 .*challenge not checked/);
+  expect(await strictly(machine, {}, `${machine.url}/no/such/page`)).toMatch(refused);
+  expect(await strictly(machine, {}, machine.agent.directory.dstackSock)).toMatch(/^0 /);
+});
+
+it('accepts outdated firmware only with its status and each advisory named', async () => {
+  const machine = await startMachine('tdx');
+  const collateral = collateralWith(machine, 'OutOfDate', ['INTEL-SA-01010', 'INTEL-SA-01036']);
+  const named = 'SIMULATED, firmware OutOfDate (INTEL-SA-01010, INTEL-SA-01036)';
+  expect((await verify(machine, machine.url, { collateral })).lines[0]).toContain(named);
+  const accepting = (...accept: string[]) => strictly(machine, { collateral, accept });
+  expect(await accepting()).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED/);
+  expect(await accepting('INTEL-SA-01010', 'INTEL-SA-01036')).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED/);
+  expect(await accepting('OutOfDate', 'INTEL-SA-01010')).toMatch(/^1 REFUSED ADVISORY_NOT_ACCEPTED.*01036$/);
+  expect(await accepting('OutOfDate', 'INTEL-SA-01010, INTEL-SA-01036')).toContain(`0 ${named}`);
+});
+
+it('is switched on by the expect file, which cannot switch it off', async () => {
+  const machine = await startMachine('tdx');
+  const collateral = collateralWith(machine, 'SWHardeningNeeded', []);
+  const composeHashes = [createHash('sha256').update(readFileSync(machine.composeFile)).digest('hex')];
+  const statusWith = async (keys: object, options: Options) => {
+    const file = JSON.stringify({ version: 1, composeHashes, osImages: [machine.osImage], ...keys });
+    const path = saved(machine, 'expect.json', file);
+    return (await verify(machine, machine.url, { expect: path, collateral, ...options })).status;
+  };
+  const accept = ['simulated'];
+  expect(await statusWith({}, {})).toBe(0);
+  expect(await statusWith({ strict: true }, { accept })).toBe(1);
+  expect(await statusWith({ strict: false }, { strict: true, accept })).toBe(1);
+  expect(await statusWith({ strict: true, accept: ['SWHardeningNeeded'] }, { accept })).toBe(0);
+  expect(await statusWith({}, { accept })).toBe(2);
+  expect(await statusWith({ strict: true }, { accept: ['Revoked'] })).toBe(2);
+});
+
+it('on the other platforms, demands what can be had there', async () => {
+  const enclave = await startMachine('nitro');
+  expect(await strictly(enclave, { compose: null })).toMatch(/^0 .*firmware not checked/);
+  const tpm = await startMachine('nitro-tpm');
+  expect(await strictly(tpm)).toMatch(/^1 REFUSED WARNING_NOT_ACCEPTED.*"nitro-tpm"/);
+  expect(await strictly(tpm, { accept: ['nitro-tpm'] })).toMatch(/^0 .*debug mode not checked/);
+  const snp = await startMachine('sev-snp');
+  expect(await strictly(snp)).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED.*"unchecked-firmware"/);
+  expect(await strictly(snp, { accept: ['unchecked-firmware'] })).toMatch(/^3 UNDECIDED.*"unchecked-revocation"/);
+  expect(await strictly(snp, { accept: ['unchecked-firmware', 'unchecked-revocation'] })).toMatch(/^0 /);
+});
+
+it('checks GPUs over its own challenge only', async () => {
+  const machine = await startMachine('tdx', { tls: 'off' }, 2);
+  expect(await strictly(machine, { gpus: '2' })).toMatch(/^0 .*GPUs as expected/);
+  const challenge = '07'.repeat(32);
+  const response = await fetch(`${machine.url}/attestation?gpus=true&challenge=${challenge}`);
+  const file = saved(machine, 'answer.json', JSON.stringify({ ...((await response.json()) as object), challenge }));
+  expect(await strictly(machine, { gpus: '2' }, file)).toMatch(/^1 REFUSED EXPECTATION_MISSING/);
+  expect(await strictly(machine, { gpus: '2', challenge }, file)).toMatch(/^0 /);
+});
+
+describe('the connection', () => {
+  it('gives the TLS key to pin where the same machine attests it', async () => {
+    const machine = await startMachine('tdx');
+    const tls = await tlsKeyOf(machine);
+    const spki = new X509Certificate(tls.cert).publicKey.export({ type: 'spki', format: 'der' });
+    const { lines } = await verify(machine, await relayTo(machine, tls), { connection: true, json: true });
+    expect(JSON.parse(lines.join(''))).toMatchObject({
+      accepted: true,
+      checks: expect.arrayContaining([{ name: 'connection', tier: 'affirming', value: 'same-machine' }]),
+      tlsKey: { spki: spki.toString('hex'), pin: `sha256//${createHash('sha256').update(spki).digest('base64')}` },
+    });
+  });
+
+  it("names another machine's key in the first line, and gives no key", async () => {
+    const [machine, other] = [await startMachine('tdx'), await startMachine('gcp-tdx')];
+    const url = await relayTo(machine, await tlsKeyOf(other));
+    const { status, lines } = await verify(machine, url);
+    expect([status, lines[0]]).toEqual([0, expect.stringMatching(/^SIMULATED, TLS key of another machine/)]);
+    expect(lines.join('\n')).not.toContain('sha256//');
+    expect(await strictly(machine, {}, url)).toMatch(/^1 REFUSED CONNECTION_NOT_ATTESTED/);
+    expect(await strictly(machine, { accept: ['forwarded'] }, url)).toMatch(/^0 .*TLS key of another machine/);
+    expect(await strictly(machine, { accept: ['forwarded'], connection: true }, url)).toMatch(/^1 REFUSED CONNECTION/);
+  });
+
+  it('can be demanded of a server that attests no key', async () => {
+    const machine = await startMachine('tdx');
+    const url = await relayTo(machine, await tlsKeyOf(machine, false));
+    expect(await strictly(machine, {}, url)).toMatch(/^0 .*connection not checked/);
+    expect(await strictly(machine, { connection: true }, url)).toMatch(/^1 REFUSED CONNECTION_NOT_ATTESTED/);
+    expect(await strictly(machine, { connection: true }, machine.agent.directory.dstackSock)).toBe('2 ');
+  });
+});
