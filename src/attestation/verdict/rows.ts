@@ -107,7 +107,9 @@ function notGenuine(detail: string): readonly Row[] {
 
 function failed(name: RowName, ...checks: readonly Check[]): Row | null {
   const reasons = checks.flatMap(({ refusal }) => (refusal === null ? [] : [messageChain(refusal)]));
-  return reasons.length === 0 ? null : { name, result: 'failed', detail: reasons.join('; ') };
+  // The refusals for a status and for its advisories both end with the components that are behind.
+  const detail = [...new Set(reasons.flatMap((reason) => reason.split('; ')))].join('; ');
+  return reasons.length === 0 ? null : { name, result: 'failed', detail };
 }
 
 function firmware({ tier, value: status }: Check, { value: advisories }: Check): Row {
