@@ -23,7 +23,7 @@ type Outcome = readonly [status: number, output: string];
 
 const CURL = 'curl -s --unix-socket "$DSTACK_SIMULATOR_ENDPOINT"';
 const KEY_OF_A = { sameAs: `${CURL} http://localhost/GetKey -d '{"path":"a"}'` };
-const ACCEPTED = /^(ACCEPTED|GENUINE)/m;
+const ACCEPTED = /^(GENUINE|SIMULATED)/m;
 
 /** Text that only one case has; exit or HTTP status; the output, or a command with the same output. */
 const RESULTS: readonly (readonly [string, number, RegExp | { readonly sameAs: string }])[] = [

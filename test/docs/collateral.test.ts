@@ -8,6 +8,7 @@ import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
 import { machineOf, NOW, SEED, testApp } from '../support/development-kms.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { follow } from '../support/page.js';
+import { simulatedVerdict } from '../support/simulated-verdict.js';
 
 vi.setConfig({ testTimeout: 60_000 });
 
@@ -29,6 +30,7 @@ it('what one machine fetches verifies evidence on another', async () => {
   const stop = await follow('docs/guides/collateral.md', {
     folder,
     own: {
+      ...simulatedVerdict(''),
       '--recording collateral.json': `--recording collateral.json --pccs ${vendor.url} --root tdx-root.pem`,
       'show collateral.json': 'show collateral.json --root tdx-root.pem',
       '--collateral collateral.json': '--collateral collateral.json --root tdx-root.pem',

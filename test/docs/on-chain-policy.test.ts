@@ -8,6 +8,7 @@ import { startTestChain } from '../support/chain/test-chain.js';
 import { createMachine } from '../support/development-machine.js';
 import { blocksOf, follow } from '../support/page.js';
 import { requireProgram } from '../support/require-program.js';
+import { simulatedVerdict } from '../support/simulated-verdict.js';
 import { TlsClient } from '../support/tls-client.js';
 
 const PAGE = 'docs/guides/on-chain-policy.md';
@@ -27,6 +28,7 @@ it('an application is revoked on the development chain, and a KMS is deployed on
     .replace(/0x\w{40}/, node.kms)
     .replace('8453', '31337\nblock_tag = "latest"');
   writeFileSync(join(folder, 'kms.toml'), `[core]\ncert_dir = "keys"\n${policy}${settings}`);
+  writeFileSync(join(folder, 'app-compose.json'), 'dstack-node development KMS compose file');
   await startService(['kms'], { cwd: folder }).logged('serving Onboard');
   const shown = await fetch(`http://127.0.0.1:${port}/prpc/Onboard.GetAttestationInfo?json`);
   const { device_id: DEVICE } = (await shown.json()) as { device_id: string };
@@ -41,7 +43,9 @@ it('an application is revoked on the development chain, and a KMS is deployed on
       [firstStep]: `cd .. && ${firstStep}`,
       // The KMS sees a transaction a second after it at the latest.
       '--ledger': '--unlocked > receipt && sleep 1',
-      '--online': `--collateral ${workspace.paths.collateral} --root ${workspace.paths.rootCa.tdx}`,
+      ...simulatedVerdict(
+        `--collateral ${workspace.paths.collateral} --root ${workspace.paths.rootCa.tdx} --known-measurements machine/images.json`,
+      ),
       'kms.example:8000': `localhost:${port}`,
       'kms.example': 'localhost',
     },

@@ -28,7 +28,6 @@ async function guestChanges({ interrupt }: LaptopFleet): Promise<NonNullable<Rea
     '/var/lib/kms/keys': () => String(names.shift()),
     'kms-c.example.com:8001': `localhost:${adminPorts[0]}`,
     'address = "0.0.0.0", port = 8001': () => `address = "127.0.0.1", port = ${adminPorts.shift()}`,
-    ' --expect expect.json': '',
     'openssl rand -hex 32': `echo ${TOKEN}`,
     '<SHA-256 of the new token>': createHash('sha256').update(TOKEN).digest('hex'),
     '<public key of security>': 'age19v58plhcwgqwwmf9sw8lxvpy6lqgyk5qpcry92e2yvk6nxvzudyqqsrfzh',

@@ -77,7 +77,7 @@ describe('the main job', () => {
     expect(JSON.parse(await sign('correct horse'))).toEqual({ mac: macWith(key) });
     expect(await greeting()).toBe('welcome');
     expect(guest.deployment.kmsUrls).toHaveLength(2);
-    const asBefore = `dstack verify "https://$DOMAIN" --expect first.json ${VENDOR_OPTIONS} >/dev/null; echo $?`;
+    const asBefore = `dstack verify "https://$DOMAIN" --expect first.json --accept simulated ${VENDOR_OPTIONS} >/dev/null; echo $?`;
     expect(await owner.run(asBefore)).toBe('1');
   });
 
@@ -96,7 +96,7 @@ describe('the main job', () => {
     expect(config).toBe(`{"spec_version":2,"os_image_hash":"${hash}"}`);
     expect(await keyOf(guest)).toBe(key);
     expect(JSON.parse(await sign('correct horse', `${guest.hostname}:8443`))).toEqual({ mac: macWith(key) });
-    const expected = `--compose app-compose.json --app-id $APP_ID --os-image ${hash} --gcp-pcr0 ${GCP_PCR0}`;
+    const expected = `--strict --accept simulated --compose app-compose.json --app-id $APP_ID --os-image ${hash} --gcp-pcr0 ${GCP_PCR0}`;
     const verdict = await owner.run(`dstack verify https://${guest.hostname}:8443 ${expected} ${VENDOR_OPTIONS}`);
     expect(verdict).toMatch(/^SIMULATED, application/);
   });

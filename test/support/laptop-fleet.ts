@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { onTestFinished } from 'vitest';
 import type { Reader } from './page.js';
+import { simulatedVerdict } from './simulated-verdict.js';
 import { sparePort } from './spare-port.js';
 
 const DSTACK = fileURLToPath(new URL('../../bin/dstack.mjs', import.meta.url));
@@ -29,7 +30,7 @@ export async function laptopFleet(): Promise<LaptopFleet> {
 
   const own: Record<string, string | (() => string)> = {
     'accept = [': 'accept = ["simulated-evidence", ',
-    '--online': '--collateral collateral.json --root tdx-root.pem',
+    ...simulatedVerdict('--collateral collateral.json --root tdx-root.pem --known-measurements images.json'),
     // The reader waits a few seconds for the agent's keys.
     'dstack key get': `${AGENT_ANSWERS}; dstack key get`,
   };

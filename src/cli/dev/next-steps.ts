@@ -1,20 +1,27 @@
 import type { System } from './bring-up.js';
 import type { Rehearsal } from './containers/compose-project.js';
-import { MACHINE_KINDS } from './platforms.js';
+import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
 import { environmentFile, typed } from './shell.js';
 import type { Workspace } from './workspace.js';
 
-/** Commands for a new user to try next. Each works as printed, in any folder. */
+/** Simulated SEV-SNP has neither a minimum firmware nor a revocation list. No NitroTPM shows that debugging is off. */
+const ACCEPTED: Partial<Record<DevelopmentPlatform, string>> = {
+  'sev-snp': 'unchecked-firmware,unchecked-revocation',
+  'nitro-tpm': 'nitro-tpm',
+};
+
+const strictOn = (platform: DevelopmentPlatform): string =>
+  platform in ACCEPTED ? `--strict --accept ${ACCEPTED[platform]}` : '--strict';
+
+/** Commands for a new user to try next. They work as printed and in this order, in any folder. */
 export function newcomerLines(
-  { agentSocket, agentUrl, kmsUrl, kmsCa, clients, chainUrl, appId, verification }: System,
+  { agentSocket, agentUrl, kmsUrl, kmsCa, clients, chainUrl, appId, osImage }: System,
   { platform, gpus, directory, paths, image }: Workspace,
   logFile: string,
 ): readonly string[] {
-  const kind = MACHINE_KINDS[platform];
-  const { composeHash, osImageHash } = kind.image(image);
+  const { composeHash } = MACHINE_KINDS[platform].image(image);
   // An enclave measures its image, and no compose file.
-  const expected = composeHash === null ? `--compose ${typed(paths.compose)}` : `--os-image ${osImageHash}`;
-  const roots = verification.roots.map((file) => `--root ${typed(file)}`).join(' ');
+  const expected = composeHash === null ? ` --compose ${typed(paths.compose)}` : '';
   const withGpus = gpus > 0 ? ` --gpus ${gpus}` : '';
   const client = `--cacert ${typed(kmsCa)} --cert ${typed(clients.app.cert)} --key ${typed(clients.app.key)}`;
   const simulated = `--agent ${typed(agentSocket)} --collateral ${typed(paths.collateral)} --insecure-tdx-root ${typed(paths.rootCa.tdx)}`;
@@ -28,7 +35,7 @@ export function newcomerLines(
     '  dstack key get my-api-key',
     '  dstack info',
     ...(chainUrl === undefined ? [] : [`  dstack chain check --config ${typed(paths.kmsConfig)} --app-id ${appId}`]),
-    `  dstack verify ${agentUrl} ${expected}${withGpus} --collateral ${typed(paths.collateral)} ${roots}`,
+    `  dstack verify ${agentUrl} ${strictOn(platform)} --dev${expected} --os-image ${osImage}${withGpus}`,
     `  curl ${client} '${kmsUrl}/prpc/GetKey?json' -d '{"name":"my-api-key"}'`,
     `  dstack get-key my-api-key --json -k ${kmsUrl} --root-ca ${typed(kmsCa)} ${simulated}`,
     '',
@@ -40,7 +47,7 @@ export function newcomerLines(
 /** The same with `--compose`. */
 export function composeLines(
   { kmsUrl, kmsCa }: System,
-  { directory, agentPort }: Workspace,
+  { platform, directory, agentPort }: Workspace,
   logFile: string,
   rehearsal: Rehearsal | undefined,
 ): readonly string[] {
@@ -52,7 +59,7 @@ export function composeLines(
     '  dstack init',
     ...(rehearsal?.secretsFile === undefined ? ['  dstack env seal .env'] : []),
     ...(rehearsal === undefined ? [run] : []),
-    `  dstack verify https://127.0.0.1:${agentPort} --expect expect.json --dev`,
+    `  dstack verify https://127.0.0.1:${agentPort} ${strictOn(platform)} --expect expect.json --dev`,
     '',
     rehearsal === undefined
       ? 'No containers are started without --up. Saving a file restarts its agent, with the same application id and keys.'

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
 import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
+import { simulatedVerdict } from '../simulated-verdict.js';
 import { IMAGE_URL, startFront } from './front.js';
 import { LOCAL_KEY_PROVIDER } from './guest/launch.js';
 import { CHECKOUT, startLaptop } from './laptop.js';
@@ -18,7 +19,7 @@ export const KMS_URL = 'https://kms.example.com:12001';
 const OWN = {
   '~/.local/lib/node_modules/dstack-node': CHECKOUT,
   '<MRENCLAVE of the key provider>': LOCAL_KEY_PROVIDER,
-  '--online': VENDOR_OPTIONS,
+  ...simulatedVerdict(VENDOR_OPTIONS),
 };
 
 /** One terminal of the laptop. */
