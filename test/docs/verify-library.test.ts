@@ -1,4 +1,5 @@
 import { execFile, spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { copyFile, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
@@ -9,19 +10,15 @@ import { NOW as QUOTED_AT, root as quoteRoot } from '../support/attestation/mini
 import { nvidiaRecording } from '../support/attestation/nvidia-services.js';
 import { sampleGpu } from '../support/attestation/sample-gpu.js';
 import { TDX_SAMPLE } from '../support/attestation/sample-quotes.js';
+import { startMachine } from '../support/cli/machines.js';
 import { NOW } from '../support/development-kms.js';
 import { installPacked, root } from '../support/packed-package.js';
+import { call } from '../support/running-agent.js';
 import { hex } from '../support/vectors.js';
 
 // The library as another project installs it: from the packed package, in an otherwise empty folder.
 
 const run = promisify(execFile);
-const VECTORS = join(root, 'test/vectors');
-const FILES = {
-  'attestation.bin': 'evidence/tdx.bin',
-  'recording.json': 'evidence/collateral.json',
-  'development-root.pem': 'evidence/roots/tdx.pem',
-};
 
 /** This Node, and any older one of the machine. */
 const nodes = new Map([[process.version, process.execPath]]);
@@ -35,7 +32,6 @@ const QUOTE_ROOTS = `roots: [Uint8Array.of(${quoteRoot.der.join()})]`;
 /** Puts the roots and the nonce of generated evidence into the examples for real hardware. */
 const adapted = (code: string): string =>
   code
-    .replace("readFile('quote.bin'), {", `$& ${QUOTE_ROOTS},`)
     .replace('nvidiaRoots()', "{ device: await readFile('device.der'), reference: await readFile('reference.der') }")
     .replace(/(?<=nonce: Buffer.from\(')\w+/, hex(sampleGpu.nonce));
 
@@ -45,11 +41,10 @@ let examples: readonly string[] = [];
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), 'library-'));
   await installPacked(folder);
-  for (const [name, vector] of Object.entries(FILES)) await copyFile(join(VECTORS, vector), join(folder, name));
   await writeFile(join(folder, 'gpus.json'), sampleGpu.bundle);
   await writeFile(join(folder, 'nvidia.json'), nvidiaRecording(sampleGpu));
   await writeFile(join(folder, 'quote.bin'), TDX_SAMPLE.quote);
-  await writeFile(join(folder, 'collateral.json'), TDX_SAMPLE.collateral);
+  await writeFile(join(folder, 'quote-collateral.json'), TDX_SAMPLE.collateral);
   await writeMachineWithGpus(folder);
   const page = await readFile(join(root, 'docs/guides/verify-library.md'), 'utf8');
   examples = [...page.matchAll(/```js\n(.*?)```/gs)].map(([, code]) => adapted(code ?? ''));
@@ -57,30 +52,58 @@ beforeAll(async () => {
 
 afterAll(() => rm(folder, { recursive: true, force: true }));
 
+/**
+ * Starts a simulated machine, and writes the files that the first two examples read.
+ * @returns a function that points an example at that machine and its vendor
+ */
+async function startApplication(): Promise<(code: string) => string> {
+  const { url, trust, composeFile, osImage } = await startMachine('tdx');
+  const composeHashes = [
+    createHash('sha256')
+      .update(await readFile(composeFile))
+      .digest('hex'),
+  ];
+  await writeFile(join(folder, 'expect.json'), JSON.stringify({ version: 1, composeHashes, osImages: [osImage] }));
+  await copyFile(String(trust.collateral), join(folder, 'collateral.json'));
+  await writeFile(join(folder, 'sent.bin'), 'sent');
+  const { json } = await call(null, `${url}/attestation?challenge=${hex(Buffer.from('sent'))}`);
+  await writeFile(join(folder, 'response.json'), JSON.stringify(json));
+  const simulated = `accept: ['simulated'],
+    roots: await Promise.all(${JSON.stringify(trust.roots)}.map((file) => readFile(file))),
+    images: library.knownImages(await readFile('${trust.knownMeasurements}')),
+    sources: library.recordedSources(await readFile('collateral.json'))`;
+  return (code) =>
+    `import * as library from 'dstack-node/verify';\n${code}`
+      .replace('https://app.example.com', url)
+      .replace("'challenge.bin'", "'sent.bin'")
+      .replace('strict: true', `$&, ${simulated}`);
+}
+
 describe.each([...nodes])('on Node %s', (_, node) => {
   /** Runs an example at the time its evidence is from. */
-  async function example(index: number, at: number, flags: readonly string[] = []): Promise<string> {
+  async function example(index: number, at: number): Promise<string> {
     const program = join(folder, `example-${index}.mjs`);
     await writeFile(program, (examples[index] ?? '').replace('new Date()', `new Date(${at * 1000})`));
-    return (await run(node, [...flags, program], { cwd: folder })).stdout;
+    return (await run(node, [program], { cwd: folder })).stdout;
   }
 
-  test('the first example of the page accepts a quote', async () => {
-    expect(await example(0, QUOTED_AT)).toBe('tdx-quote UpToDate\n');
-  });
+  async function output(code: string): Promise<string> {
+    await writeFile(join(folder, 'application.mjs'), code);
+    return (await run(node, ['application.mjs'], { cwd: folder })).stdout;
+  }
 
-  test('and throws when collateral has expired', async () => {
-    await expect(example(0, QUOTED_AT + 60 * 86_400)).rejects.toMatchObject({
-      stderr: expect.stringMatching(/VerificationError.*_EXPIRED/s) as string,
-    });
-  });
+  test('the first example of the page gives the TLS key of an application, and throws for another', async () => {
+    const code = (await startApplication())(examples[0] ?? '');
+    expect(await output(code)).toMatch(/^SIMULATED, application and operating system as expected sha256\/\/\S{44}\n$/);
+    await writeFile(join(folder, 'expect.json'), JSON.stringify({ version: 1, composeHashes: ['00'.repeat(32)] }));
+    await expect(output(code)).rejects.toThrow('COMPOSE_HASH_MISMATCH');
+  }, 60_000);
 
-  test('the second one names the application, and every check', async () => {
-    const [first, ...checks] = (await example(1, 1_795_448_992)).trim().split('\n');
-    expect(first).toBe(`application ${'a0'.repeat(20)}`);
-    expect(checks).toContain('affirming app-id');
-    expect(checks).toContain('none image-measured');
-  });
+  test('the second one judges a saved response, and prints its rows', async () => {
+    const [first, ...rows] = (await output((await startApplication())(examples[1] ?? ''))).split('\n');
+    expect(first).toBe('true SIMULATED, application and operating system as expected');
+    expect(rows).toContain('passed challenge the evidence was made for this question');
+  }, 60_000);
 
   test('the third one judges a GPU, and says how much is missing', async () => {
     expect(await example(2, sampleGpu.at)).toBe('false GH100 A01 GSP BROM 550.90.07 3\n');
@@ -95,7 +118,7 @@ describe.each([...nodes])('on Node %s', (_, node) => {
     const text = (name: string): string => JSON.stringify(name);
     const [quote, collateral] = await Promise.all([
       readFile(join(folder, 'quote.bin'), 'base64'),
-      readFile(join(folder, 'collateral.json'), 'utf8'),
+      readFile(join(folder, 'quote-collateral.json'), 'utf8'),
     ]);
     await writeFile(
       program,

@@ -1,46 +1,38 @@
+import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, vi } from 'vitest';
-import { call } from '../support/running-agent.js';
-import { dstack } from '../support/bin/run-dstack.js';
+import { expect, it, onTestFinished } from 'vitest';
+import { WAIVERS } from '../../src/attestation/verdict/accepted-names.js';
 import { startMachine } from '../support/cli/machines.js';
+import { scratch } from '../support/native/addon.js';
+import { follow } from '../support/page.js';
+import { requireProgram } from '../support/require-program.js';
+import { simulatedVerdict } from '../support/simulated-verdict.js';
 
-vi.setConfig({ testTimeout: 60_000 });
+const PAGE = 'docs/guides/verifying-an-application.md';
 
-const page = readFileSync(new URL('../../docs/guides/verifying-an-application.md', import.meta.url), 'utf8');
-const examples = [...page.matchAll(/```console\n\$ (.*)\n([^]*?)```/g)].map(([, command = '', output = '']) => ({
-  command,
-  output,
-}));
-
-/** Without hashes and dates. */
-const general = (text: string): string =>
-  text.replaceAll(/\b[0-9a-f]{8}(…|[0-9a-f]{32,})/g, '<hash>').replaceAll(/\d{4}-[\d-]+T[\d:]+Z/g, '<date>');
-
-it('every command on the page gives the answer below it', async () => {
-  const { agent, url, trust, composeFile, osImage } = await startMachine('tdx');
-  const other = join(agent.directory.path, 'other.json');
-  writeFileSync(other, '{"manifest_version":2}');
-  const names: Readonly<Record<string, string>> = {
+it('every command on the page gives the output below it', async (context) => {
+  requireProgram(context, 'jq');
+  const { url, trust, composeFile, osImage } = await startMachine('tdx');
+  const folder = await scratch();
+  const composeHashes = [createHash('sha256').update(readFileSync(composeFile)).digest('hex')];
+  writeFileSync(join(folder, 'expect.json'), JSON.stringify({ version: 1, composeHashes, osImages: [osImage] }));
+  writeFileSync(join(folder, 'other-compose.json'), '{"manifest_version":2}');
+  const roots = trust.roots.map((root) => `--root ${root}`).join(' ');
+  const vendor = `--collateral ${trust.collateral} --known-measurements ${trust.knownMeasurements} ${roots}`;
+  const own = {
+    ...simulatedVerdict(''),
+    'dstack verify': `dstack verify ${vendor}`,
     'https://app.example.com': url,
-    'app-compose.json': composeFile,
-    'other-compose.json': other,
-    'images.json': String(trust.knownMeasurements),
-    '67549a6d…': osImage,
+    '--os-image 67549a6d…': `--os-image ${osImage}`,
+    // The word in this row is longer, which moves the others.
+    'passed  evidence          signed by Intel TDX': 'warning  evidence          simulates Intel TDX: …',
+    'passed  ': 'passed   ',
   };
-  expect(examples).toHaveLength(3);
-  for (const { command, output } of examples) {
-    const [first = '', second] = command.split(' | ');
-    const { json: quote } = await call(agent.directory.dstackSock, 'http://localhost/GetQuote');
-    const input = second === undefined ? '' : JSON.stringify(quote);
-    const given = (second ?? first)
-      .split(' ')
-      .slice(1)
-      .filter((word) => word !== '--online');
-    const args = given.map((word) => names[word] ?? word);
-    // What the vendor publishes about a machine of the development platform, in place of the network.
-    const vendor = ['--collateral', String(trust.collateral), ...trust.roots.flatMap((root) => ['--root', root])];
-    const { stdout } = await dstack([...args, ...vendor], { input });
-    expect(general(stdout.toString())).toBe(general(output));
-  }
+  onTestFinished(await follow(PAGE, { folder, own }));
+}, 180_000);
+
+it('explains every name that can be accepted', () => {
+  const page = readFileSync(new URL(`../../${PAGE}`, import.meta.url), 'utf8');
+  expect(WAIVERS.filter((name) => !page.includes(`\n| \`${name}\` | `))).toEqual([]);
 });
