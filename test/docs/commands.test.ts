@@ -61,7 +61,7 @@ describe.each(PAGES)('docs/%s', (name) => {
 
   it('names commands and options that exist, also where they are not run', () => {
     const named = commandsOf(page, (block) => !isFollowed(block)).flatMap((command) => [
-      ...command.matchAll(/(?<![\w/.-])dstack ([^|>)]*)/g),
+      ...command.matchAll(/(?<![\w/.-])dstack ([^|>)&]*)/g),
     ]);
     expect(named.map(([, words = '']) => mistake(words.trim().split(/\s+/))).filter(Boolean)).toEqual([]);
     const run = [...readFileSync(join(root, page), 'utf8').matchAll(/npm run ([\w:]+)/g)].map(([, script]) => script);
