@@ -22,7 +22,14 @@ export interface TcbFinding {
  * TCB_STATUS_NOT_ACCEPTED, ADVISORY_NOT_ACCEPTED, TCB_EVALUATION_TOO_OLD.
  */
 export function tcbClaims(finding: TcbFinding, policy: AppraisalPolicy): Claim[] {
-  return [statusClaim(finding, policy), advisoryClaim(finding, policy), evaluationClaim(finding, policy)];
+  const behind = behindText(finding.facts?.behind ?? []);
+  const status = statusClaim(finding, policy, behind);
+  // Both refusals are shown together, so only the first says what is behind.
+  return [
+    status,
+    advisoryClaim(finding, policy, status.refusal === null ? behind : ''),
+    evaluationClaim(finding, policy),
+  ];
 }
 
 /** The last unix second of the grace period of a status that is not accepted otherwise; null where it has none. */
@@ -37,7 +44,7 @@ export function graceEnd(
   return start === null ? null : start + tcbGraceSeconds;
 }
 
-function statusClaim(finding: TcbFinding, policy: AppraisalPolicy): Claim {
+function statusClaim(finding: TcbFinding, policy: AppraisalPolicy, behind: string): Claim {
   const { status, at } = finding;
   // Verification already refuses `Revoked`; no list of accepted statuses can allow it.
   if (status !== 'Revoked' && acceptsStatus(policy.acceptedTcbStatuses, status))
@@ -48,16 +55,15 @@ function statusClaim(finding: TcbFinding, policy: AppraisalPolicy): Claim {
   return contraindicated(
     'tcb-status',
     status,
-    new AppraisalError('TCB_STATUS_NOT_ACCEPTED', `TCB status ${status} is not accepted${ended}${behindOf(finding)}`),
+    new AppraisalError('TCB_STATUS_NOT_ACCEPTED', `TCB status ${status} is not accepted${ended}${behind}`),
   );
 }
 
-function behindOf({ facts }: TcbFinding): string {
-  return behindText(facts?.behind ?? []);
-}
-
-function advisoryClaim(finding: TcbFinding, { acceptedAdvisoryIds }: AppraisalPolicy): Claim {
-  const { status, advisoryIds } = finding;
+function advisoryClaim(
+  { status, advisoryIds }: TcbFinding,
+  { acceptedAdvisoryIds }: AppraisalPolicy,
+  behind: string,
+): Claim {
   if (advisoryIds === null) return claimOf('advisories', 'none', null);
   if (advisoryIds.length === 0 || status === 'UpToDate') return claimOf('advisories', 'affirming', advisoryIds);
   const unaccepted = acceptedAdvisoryIds === 'any' ? [] : advisoryIds.filter((id) => !acceptedAdvisoryIds.includes(id));
@@ -67,7 +73,7 @@ function advisoryClaim(finding: TcbFinding, { acceptedAdvisoryIds }: AppraisalPo
     advisoryIds,
     new AppraisalError(
       'ADVISORY_NOT_ACCEPTED',
-      `TCB status ${status} with advisories not accepted: ${unaccepted.join(', ')}${behindOf(finding)}`,
+      `TCB status ${status} with advisories not accepted: ${unaccepted.join(', ')}${behind}`,
     ),
   );
 }

@@ -48,6 +48,8 @@ export interface Confirmed {
   readonly vmConfig: string;
   /** The container, of which only parts are signed; absent for bare evidence. */
   readonly attestation?: Attestation;
+  /** As in `TcbFacts`; absent on other platforms than Intel's. */
+  readonly behind?: readonly string[] | undefined;
   /** @throws VerificationError VM_CONFIG_MALFORMED */
   appraise(policy: AppraisalPolicy): Verdict;
 }
@@ -91,6 +93,7 @@ function examineQuote(quote: Quote): Examination {
         launch: report.kind === 'sgx' ? null : { kind: 'tdx', report, eventLog: [] },
         measuredEvents: [],
         vmConfig: '',
+        behind: verdict.tcb.behind,
         appraise: (policy) => judgeQuote(verdict, options.now, policy),
       };
     },
@@ -164,6 +167,7 @@ function examineAttestation(attestation: Attestation, verifier: AttestationVerif
         measuredEvents: measuredEvents(verified),
         vmConfig: attestation.stack.config,
         attestation,
+        behind: verified.tcb?.behind,
         appraise: (policy) => judge(verified, policy),
       };
     },

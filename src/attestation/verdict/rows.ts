@@ -1,4 +1,5 @@
 import { messageChain } from '../../lib/errors/base.js';
+import { behindText } from '../dcap/components-behind.js';
 import { checkOf, type Findings, isEnclaveImage } from './check.js';
 import { isTolerated } from './gpus.js';
 import type { Check, CheckName, Row, RowName } from './verdict.js';
@@ -47,7 +48,7 @@ export function rowsOf(findings: Findings, asked: Asked): readonly Row[] {
     evidence(hardware, at('vendor-root')),
     ...ifMade('revocation', (check) => plain('revocation', check, check.tier === 'none' ? NO_LIST : NOT_REVOKED)),
     failed('firmware', at('tcb-status'), at('advisories'), at('tcb-evaluation-number')) ??
-      firmware(at('tcb-status'), at('advisories')),
+      firmware(at('tcb-status'), at('advisories'), findings.confirmed?.behind ?? []),
     failed('debug mode', at('debug-disabled'), at('page-removal-hidden')) ?? debugMode(at('debug-disabled')),
     freshness(at('report-data'), asked, details.challenge),
     ...(isCertificateRefused ? [] : binding(at('binding'))),
@@ -112,12 +113,12 @@ function failed(name: RowName, ...checks: readonly Check[]): Row | null {
   return reasons.length === 0 ? null : { name, result: 'failed', detail };
 }
 
-function firmware({ tier, value: status }: Check, { value: advisories }: Check): Row {
+function firmware({ tier, value: status }: Check, { value: advisories }: Check, behind: readonly string[]): Row {
   if (tier === 'none' && status === '')
     return notChecked('firmware', 'AMD publishes no status, and no minimum TCB was given');
   if (tier === 'none') return notChecked('firmware', 'its vendor publishes no status');
   if (tier === 'affirming') return passed('firmware', 'up to date');
-  const detail = [status, ...(Array.isArray(advisories) ? advisories : [])].join(', ');
+  const detail = [status, ...(Array.isArray(advisories) ? advisories : [])].join(', ') + behindText(behind);
   return { name: 'firmware', result: 'warning', detail };
 }
 

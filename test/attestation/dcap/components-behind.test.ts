@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { platformBehind } from '../../../src/attestation/dcap/components-behind.js';
 import { parseTcbInfo } from '../../../src/attestation/dcap/tcb-info.js';
 import { verifyQuote } from '../../../src/attestation/dcap/verify-quote.js';
-import { judgeEvidence } from '../../../src/attestation/index.js';
+import { ANY_TCB, judgeEvidence } from '../../../src/attestation/index.js';
 import { NO_SOURCES } from '../../../src/attestation/sources.js';
 import { parseQuote, type TdReport } from '../../../src/attestation/tdx/quote.js';
 import { DEVELOPMENT_MACHINE } from '../../../src/simulator/tdx-machine.js';
@@ -85,4 +85,16 @@ it('a TDX module with an identity is compared with that, and an update since the
     ['TDX module SVN 4 < 6'],
     ['TDX module SVN 4 < 6 at launch (now 7)'],
   ]);
+});
+
+it.each([
+  ['warning', ANY_TCB],
+  ['failed', {}],
+  ['failed', { acceptedTcbStatuses: ['OutOfDate'] }],
+])('the %s row of a verdict says once what is behind', async (result, tcb) => {
+  const tcbLevels = [level('UpToDate', { pcesvn: 14 }), { ...level('OutOfDate'), advisoryIDs: ['INTEL-SA-1'] }];
+  const sources = { ...NO_SOURCES, collateral: { getCollateral: async () => signedCollateral(NOW, { tcbLevels }) } };
+  const { rows } = await judgeEvidence(quote, { at: new Date(NOW * 1000), roots: [pki.root], sources, tcb });
+  const row = rows.find(({ name }) => name === 'firmware');
+  expect([row?.result, row?.detail.match(/behind: PCESVN 13 < 14/g)?.length]).toEqual([result, 1]);
 });
