@@ -46,12 +46,14 @@ export function newcomerLines(
 
 /** The same with `--compose`. */
 export function composeLines(
-  { kmsUrl, kmsCa }: System,
+  { kmsUrl, kmsCa, osImage }: System,
   { platform, directory, agentPort }: Workspace,
   logFile: string,
   rehearsal: Rehearsal | undefined,
 ): readonly string[] {
   const run = '  dstack run --key MY_KEY=my-key --sealed-env .sealed-env -- <your program>';
+  // An enclave measures its image, and nothing else that `dstack init` expects.
+  const expected = platform === 'nitro' ? `--os-image ${osImage}` : '--expect expect.json';
   return [
     '',
     'In a second terminal, beside the Compose file:',
@@ -59,7 +61,7 @@ export function composeLines(
     '  dstack init',
     ...(rehearsal?.secretsFile === undefined ? ['  dstack env seal .env'] : []),
     ...(rehearsal === undefined ? [run] : []),
-    `  dstack verify https://127.0.0.1:${agentPort} ${strictOn(platform)} --expect expect.json --dev`,
+    `  dstack verify https://127.0.0.1:${agentPort} ${strictOn(platform)} ${expected} --dev`,
     '',
     rehearsal === undefined
       ? 'No containers are started without --up. Saving a file restarts its agent, with the same application id and keys.'
