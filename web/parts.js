@@ -8,6 +8,18 @@ export function show(id, text) {
   if (target.textContent !== text) target.textContent = text;
 }
 
+/** Quotes what a shell would not take as it is, such as the brackets of an IPv6 address. */
+export const shellWord = (text) => (/^[\w./:-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`);
+
+/** A command on one line, which a narrow screen breaks between its parts. Empty parts are left out. */
+export function showWords(id, parts) {
+  const spans = parts
+    .filter((part) => part !== '')
+    .map((part) => Object.assign(document.createElement('span'), { textContent: part }));
+  if (element(id).textContent !== spans.map((span) => span.textContent).join(' '))
+    element(id).replaceChildren(...spans.flatMap((span) => [' ', span]).slice(1));
+}
+
 /** Rows of a `dl.values`. */
 export function showValues(id, values) {
   const rows = Object.entries(values).map(([name, value]) => {

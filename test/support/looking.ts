@@ -14,13 +14,40 @@ export async function shows(page: Page, text: string): Promise<void> {
   })`);
 }
 
+export const text = (page: Page, id: string): Promise<string> =>
+  page.evaluate(`document.getElementById('${id}').innerText`);
+
+export const click = (page: Page, id: string): Promise<void> =>
+  page.evaluate(`document.getElementById('${id}').click()`);
+
+export const enter = (page: Page, id: string, value: string): Promise<void> =>
+  page.evaluate(`{
+    document.getElementById('${id}').value = ${JSON.stringify(value)};
+    document.getElementById('${id}').dispatchEvent(new Event('input', { bubbles: true }));
+  }`);
+
+/** The text that a Copy button would take from that element. */
+export const copied = (page: Page, id: string): Promise<string> =>
+  page.evaluate(`{
+    getSelection().selectAllChildren(document.getElementById('${id}'));
+    const selected = getSelection().toString();
+    getSelection().empty();
+    selected;
+  }`);
+
+export async function navigate(page: Page, url: string): Promise<void> {
+  const loaded = page.event('Page.loadEventFired');
+  await page.send('Page.navigate', { url });
+  await loaded;
+}
+
 export async function reload(page: Page): Promise<void> {
   const loaded = page.event('Page.loadEventFired');
   await page.send('Page.reload');
   await loaded;
 }
 
-const WIDTHS = [390, 1280] as const;
+const WIDTHS = [375, 1280] as const;
 const THEMES = ['light', 'dark'] as const;
 
 /**

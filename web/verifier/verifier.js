@@ -1,191 +1,138 @@
-import {
-  ANY_TCB,
-  knownImages,
-  parseExpectFile,
-  publicServices,
-  recordedSources,
-  unboundGpusIn,
-} from '../../src/attestation/index.ts';
-import { composeHint } from '../../src/cli/verify/compose-hint.ts';
-import { amdProductOfRoot } from '../../src/attestation/roots/amd-roots.ts';
-import { readRoot } from '../../src/attestation/roots/given-roots.ts';
-import { gpuFacts } from '../../src/attestation/verdict/gpu-facts.ts';
-import { judgeAnswer } from '../../src/attestation/verdict/judge-answer.ts';
-import { isUndecided } from '../../src/attestation/verdict/summary.ts';
-import { withPublished } from '../../src/cli/verify/published.ts';
-import { hardwareOf } from '../../src/attestation/verdict/rows.ts';
-import { readJson } from '../../src/lib/encoding/json.ts';
-import { decodeText } from '../../src/lib/encoding/text.ts';
+// Reads the form, and verifies when the visitor asks for it. A change of any field takes the verdict off the page.
+import { CHALLENGE_BYTES } from '../../src/attestation/verdict/judge-url.ts';
 import { messageChain } from '../../src/lib/errors/base.ts';
-import { readOrThrow } from '../../src/lib/errors/format-error.ts';
-import { judgeGpuFile, withGpus } from './gpus.js';
+import { element, shellWord, show } from '../parts.js';
+import { judgeForm } from './judge-form.ts';
+import { showResult } from './result.js';
 
-const element = (id) => document.getElementById(id);
-const bytesOf = async (file) => new Uint8Array(await file.arrayBuffer());
-/** Google's certificates name http URLs, which a page loaded over https may not ask. */
-const secureFetch = (url, options) => fetch(url.replace(/^http:/, 'https:'), options);
+const value = (id) => element(id).value;
+const read = async (file) => ({ name: file.name, bytes: new Uint8Array(await file.arrayBuffer()) });
+const files = (id) => Promise.all([...element(id).files].map(read));
+const file = async (id) => (await files(id))[0];
+const pasted = (id) => (value(id).trim() === '' ? undefined : new TextEncoder().encode(value(id).trim()));
+const newChallenge = () => crypto.getRandomValues(new Uint8Array(CHALLENGE_BYTES));
 
-const RESULTS = {
-  passed: '✓ Passed',
-  warning: '! Look at it',
-  failed: '✗ Failed',
-  'not checked': '○ Not checked',
-};
+/** Aborted when its inputs change. */
+let running = new AbortController();
+/** The challenge in the link for the visitor. It stays until it was answered, since that link may be open already. */
+let byHand = { challenge: newChallenge(), isAnswered: false };
 
-async function readWith(reader, file) {
-  const bytes = await bytesOf(file);
-  return readOrThrow(
-    () => reader(bytes),
-    (reason) => new Error(`${file.name} ${reason}`),
-  );
+async function readSource() {
+  if (element('from-saved').checked) {
+    const evidence = pasted('pasted') ?? (await file('evidence'))?.bytes ?? new Uint8Array();
+    return { evidence, challenge: value('challenge'), reportData: value('report-data') };
+  }
+  const response = pasted('response');
+  if (response === undefined && byHand.isAnswered) forgetRequestByHand();
+  byHand.isAnswered = response !== undefined;
+  return { url: value('url'), challenge: byHand.challenge, response };
 }
 
-const isOwnRoot = (file) => amdProductOfRoot(readRoot(file, 'a root')) === null;
-
-async function optionsFromForm() {
-  const [compose] = element('compose').files;
-  const [measurements] = element('measurements').files;
-  const [collateral] = element('collateral').files;
-  const [minimum] = element('snp-minimum').files;
-  const texts = { challenge: 'challenge', appId: 'app-id', reportData: 'report-data', osImageHash: 'os-image' };
-  const given = Object.entries(texts).filter(([, id]) => element(id).value.trim() !== '');
-  const expected = Object.fromEntries(given.map(([name, id]) => [name, element(id).value]));
-  if (compose !== undefined)
-    expected.composeHash = new Uint8Array(await crypto.subtle.digest('SHA-256', await compose.arrayBuffer()));
-  const at = element('at').value;
+async function readForm() {
   return {
-    at: at === '' ? new Date() : new Date(`${at}Z`),
-    sources:
-      collateral === undefined ? publicServices(secureFetch) : recordedSources(await readWith(decodeText, collateral)),
-    roots: await Promise.all([...element('roots').files].map(bytesOf)),
-    amdCertificates: await Promise.all([...element('amd-certificates').files].map(bytesOf)),
-    sevSnpTcbRequirements: minimum === undefined ? undefined : await readWith(readJson, minimum),
-    tcb: ANY_TCB,
-    expected,
-    images: knownImages(measurements === undefined ? {} : await readWith(readJson, measurements)),
+    source: await readSource(),
+    strict: element('strict').checked,
+    accept: value('accept'),
+    expect: await file('expect'),
+    compose: await file('compose'),
+    osImage: value('os-image'),
+    appId: value('app-id'),
+    measurements: await file('measurements'),
+    snpMinimum: await file('snp-minimum'),
+    gpus: value('gpus'),
+    gpuTolerate: value('gpu-tolerate'),
+    collateral: await file('collateral'),
+    roots: await files('roots'),
+    amdCertificates: await files('amd-certificates'),
+    at: value('at'),
   };
 }
 
-const INVITATION = { headline: [element('headline').textContent], reason: element('reason').textContent, state: '' };
-
-/** Number of the newest run; an older one that ends later is not shown. */
-let latest = 0;
-
-async function run() {
-  const pasted = element('pasted').value.trim();
-  const [file] = pasted === '' ? element('evidence').files : [new Blob([pasted])];
-  const number = ++latest;
-  if (file === undefined) return show(INVITATION);
-  show({ headline: ['Checking …'], reason: '', state: '' });
-  const shown = await judge(file).catch((error) => ({
-    headline: [`This cannot be checked: ${messageChain(error)}`],
-    reason: '',
-    state: 'refused',
-  }));
-  if (number === latest) show(shown);
-}
-
-async function judge(file) {
-  const given = await optionsFromForm();
-  const [expectFile] = element('expect').files;
-  const published = expectFile === undefined ? {} : parseExpectFile(await bytesOf(expectFile), expectFile.name);
-  const typedCount = element('gpus').value === '' ? null : Number(element('gpus').value);
-  const expected = withPublished(published, given.expected, typedCount);
-  const count = expected.gpus ?? null;
-  const options = { ...given, expected };
-  const evidence = await bytesOf(file);
-  const unbound = unboundGpusIn(evidence);
-  if (unbound?.isAlone && expectFile === undefined) return judgeGpuFile(unbound, count, options);
-  const { verdict } = await judgeAnswer(evidence, withGpus(evidence, options));
-  const { accepted, claims, rows } = verdict;
-  if (accepted)
-    return { ...answerOf(verdict, rows, options.roots.some(isOwnRoot)), rows, claims, gpus: gpuFacts(verdict.gpus) };
-  const [compose] = element('compose').files;
-  const hint = composeHint(verdict, compose === undefined ? null : await bytesOf(compose));
-  const { headline, reason } = refusalOf(verdict);
-  return { headline, reason: hint === null ? reason : `${reason} ${hint}`, state: 'refused', rows, claims };
-}
-
-/** Says "this is" only if the operating system was checked too: another one can claim any application. */
-function answerOf({ application, checks }, rows, hasOwnRoots) {
-  const name = hardwareOf(checks.find((check) => check.name === 'hardware'));
-  const hardware = `${hasOwnRoots ? 'hardware that your root certificate vouches for' : 'genuine hardware'} (${name})`;
-  if (application === null) return { headline: [`This runs on ${hardware}`], reason: '', state: 'accepted' };
-  const isProven = rows.some((row) => row.name === 'operating system' && row.result === 'passed');
-  const reason = isProven ? '' : 'Whether that is true depends on the operating system, which was not checked.';
-  return {
-    headline: [
-      isProven ? 'This is application ' : 'This says it is application ',
-      tagged('code', application.appId),
-      `, on ${hardware}`,
-    ],
-    reason,
-    state: isProven ? 'accepted' : 'unproven',
-  };
-}
-
-function refusalOf(verdict) {
-  const { refusal } = verdict;
-  const kinds = {
-    VerificationError: 'The evidence is not genuine',
-    AppraisalError: 'The hardware is genuine, but this is not acceptable',
-    CollateralError: 'Something that the maker of the hardware publishes is missing or invalid',
-  };
-  return {
-    headline: [`${isUndecided(verdict) ? 'Undecided' : 'Refused'}: ${messageChain(refusal)}`],
-    reason: `${kinds[refusal.name]} (${refusal.code}).`,
-  };
-}
-
-function tagged(tag, text) {
-  const made = document.createElement(tag);
-  made.textContent = text;
-  return made;
-}
-
-function show({ headline, reason, state, rows = [], claims = null, gpus = [] }) {
-  element('verdict').className = `verdict ${state}`;
-  element('headline').replaceChildren(...headline);
-  element('reason').textContent = reason;
-  element('checks').replaceChildren(...rows.map(itemOf));
-  element('gpu-section').hidden = gpus.length === 0;
-  element('gpu-facts').replaceChildren(...gpus.map(factOf));
-  element('details').hidden = claims === null || Object.keys(claims).length === 0;
-  element('claims').textContent = JSON.stringify(claims, null, 2);
-}
-
-function factOf([name, text]) {
-  const fact = document.createElement('div');
-  fact.append(tagged('dt', name), tagged('dd', text));
-  return fact;
-}
-
-function itemOf({ name, result, detail }) {
-  const item = document.createElement('li');
-  item.className = result.replace(' ', '-');
-  item.append(
-    tagged('strong', RESULTS[result]),
-    tagged('span', name),
-    tagged('small', detail.replace(/--gpus (\d+) checks them/, 'enter $1 as the number of its GPUs to check them')),
-  );
-  return item;
-}
-
-element('pasted').addEventListener('input', () => {
-  element('evidence').value = '';
-  void run();
-});
-element('form').addEventListener('change', ({ target }) => {
-  if (target.id === 'evidence') element('pasted').value = '';
-  if (target.id !== 'pasted') void run();
-});
-element('form').addEventListener('submit', (event) => event.preventDefault());
-for (const kind of ['dragover', 'dragleave', 'drop'])
-  document.addEventListener(kind, (event) => {
-    event.preventDefault();
-    document.body.classList.toggle('over', kind === 'dragover');
-    if (kind !== 'drop' || event.dataTransfer.files.length === 0) return;
-    element('pasted').value = '';
-    element('evidence').files = event.dataTransfer.files;
-    void run();
+/** Without cookies or a referrer, and only while `signal` lasts. */
+const privateFetch = (signal) => (url, options) =>
+  fetch(url, {
+    ...options,
+    credentials: 'omit',
+    referrerPolicy: 'no-referrer',
+    signal: AbortSignal.any([signal, options.signal]),
   });
+
+async function verify() {
+  running.abort();
+  running = new AbortController();
+  const { signal } = running;
+  showResult({ headline: 'Checking …' });
+  const shown = await readForm()
+    .then((form) => judgeForm(form, { fetch: privateFetch(signal), now: new Date() }))
+    .catch((error) => ({ headline: 'No verdict: this page failed', state: 'refused', summary: messageChain(error) }));
+  if (signal.aborted) return;
+  if (shown.requestByHand) return offerRequestByHand(shown.requestByHand);
+  if (shown.verdict && !byHand.isAnswered) forgetRequestByHand();
+  showResult(shown);
+  element('verdict').scrollIntoView();
+}
+
+function offerRequestByHand(url) {
+  showResult({ headline: '' });
+  element('by-hand-link').href = url;
+  // -g leaves the brackets of an IPv6 address alone.
+  show('curl', `curl -gk ${shellWord(url)}`);
+  element('by-hand').hidden = false;
+  element('by-hand-title').focus();
+  element('by-hand-title').scrollIntoView();
+}
+
+function forgetRequestByHand() {
+  byHand = { challenge: newChallenge(), isAnswered: false };
+  element('by-hand').hidden = true;
+  element('response').value = '';
+}
+
+function changed({ id }) {
+  running.abort();
+  showResult({ headline: '' });
+  if (['url', 'from-url', 'from-saved'].includes(id)) forgetRequestByHand();
+  if (id === 'pasted') element('evidence').value = '';
+  if (id === 'evidence') element('pasted').value = '';
+  element('live').hidden = element('from-saved').checked;
+  element('saved').hidden = !element('from-saved').checked;
+  for (const box of document.querySelectorAll('.file')) box.classList.toggle('chosen', box.firstChild.value !== '');
+  for (const section of element('form').querySelectorAll('details')) {
+    const filled = [...section.querySelectorAll('input')].filter((input) => input.value !== '').length;
+    if (filled === 0) delete section.firstElementChild.dataset.filled;
+    else section.firstElementChild.dataset.filled = filled;
+  }
+}
+
+/** A browser has no way of its own to empty a file field. */
+function addRemoveButton(input) {
+  const box = Object.assign(document.createElement('div'), { className: 'file' });
+  const button = Object.assign(document.createElement('button'), { type: 'button', className: 'second' });
+  button.textContent = 'Remove';
+  button.ariaLabel = `Remove: ${input.labels[0].textContent.trim()}`;
+  button.addEventListener('click', () => {
+    input.value = '';
+    input.focus();
+    changed(input);
+  });
+  input.replaceWith(box);
+  box.append(input, button);
+}
+
+for (const input of document.querySelectorAll('input[type=file]')) addRemoveButton(input);
+element('form').addEventListener('input', ({ target }) => changed(target));
+element('form').addEventListener('submit', (event) => {
+  event.preventDefault();
+  void verify();
+});
+// A file that is dropped beside the file fields is evidence. The browser would leave the page to show it.
+for (const kind of ['dragover', 'drop'])
+  document.addEventListener(kind, (event) => {
+    if (event.target.type === 'file' || !event.dataTransfer.types.includes('Files')) return;
+    event.preventDefault();
+    if (kind !== 'drop') return;
+    element('from-saved').click();
+    element('evidence').files = event.dataTransfer.files;
+    changed(element('evidence'));
+  });
+changed(element('form'));

@@ -1,0 +1,63 @@
+import { checkOf } from '../../src/attestation/verdict/check.js';
+import type { AnswerOptions } from '../../src/attestation/verdict/request.js';
+import type { CheckName, EvidenceVerdict, Refusal } from '../../src/attestation/verdict/verdict.js';
+import { composeHint } from '../../src/cli/verify/compose-hint.js';
+import type { Form } from './form.js';
+
+const MORE = 'under “Expect more, or accept a finding”';
+const SOURCES = 'under “Collateral, roots and time”';
+const BY_NAME = `If you accept the risk of one of Intel's statuses or advisories, enter its name ${MORE}.`;
+const MEASUREMENTS = `Choose a file with measurements of OS images that you trust, ${MORE}.`;
+const EXPECT = "Choose the owner's expect.json. To see what can be checked without it, turn off Strict.";
+const CONNECTION = 'A browser cannot check that its connection ends in this machine. “dstack verify --connection” can.';
+
+/** Advice for refusals that a field of the page resolves. */
+const BY_CODE: Readonly<Partial<Record<Refusal['code'], string>>> = {
+  SIMULATED_HARDWARE: `For a test on simulated hardware, enter “simulated” ${MORE}.`,
+  ISSUER_UNKNOWN: `Only simulated hardware has a root other than its vendor's. For a test, choose that root ${SOURCES}.`,
+  TCB_STATUS_NOT_ACCEPTED: BY_NAME,
+  ADVISORY_NOT_ACCEPTED: BY_NAME,
+  COLLATERAL_UNAVAILABLE: `The vendor's service may be down, or closed to browsers. Try again, or choose a file of “dstack collateral fetch” ${SOURCES}.`,
+  SNP_ROOT_NOT_CONFIGURED:
+    "Your root certificate is of another line of processors. Remove it: AMD's roots are built in.",
+  IMAGE_NOT_VERIFIABLE: `The evidence does not describe its image. ${MEASUREMENTS}`,
+  ACPI_TABLES_NOT_COMPUTABLE: MEASUREMENTS,
+  APPLICATION_NOT_MEASURED:
+    'A Nitro Enclave is its image: expect the hash of that, and no compose file. A quote alone lacks the event log.',
+};
+
+/** By the check that lacks an expectation. */
+const MISSING: Readonly<Partial<Record<CheckName, string>>> = {
+  'report-data': 'Enter the challenge that you sent for this evidence, or verify the live address.',
+  'compose-hash': EXPECT,
+  'os-image-hash': `Choose an expect.json that lists OS images, or enter the hash of the image ${MORE}.`,
+};
+
+/** Sentences under the summary: what the visitor can do, and what they might overlook. */
+export function notesOf(verdict: EvidenceVerdict, form: Form, { at, expected }: AnswerOptions): readonly string[] {
+  const { refusal, simulated } = verdict;
+  const saysSimulated = refusal === null || refusal.code === 'SIMULATED_HARDWARE';
+  return [
+    composeHint(verdict, form.compose?.bytes ?? null) ?? adviceOn(verdict),
+    refusal === null && !simulated && 'url' in form.source ? CONNECTION : null,
+    simulated && !saysSimulated ? 'This evidence is of simulated hardware.' : null,
+    !form.strict && expected?.strict === true ? 'The verdict is strict, because the expect file demands that.' : null,
+    form.at ? `This was judged at ${at.toISOString().slice(0, 19).replace('T', ' ')} UTC, not now.` : null,
+  ].filter((note) => note !== null);
+}
+
+function adviceOn({ checks, refusal, claims }: EvidenceVerdict): string | null {
+  const failed = checks.find((check) => check.refusal !== null);
+  if (failed === undefined || refusal === null) {
+    const { tier, value } = checkOf(checks, 'gpus');
+    return tier === 'none' && value !== null
+      ? `To check the GPUs, enter ${String(value)} as their number ${MORE}.`
+      : null;
+  }
+  if (refusal.code === 'EXPECTATION_MISSING') return MISSING[failed.name] ?? null;
+  if (failed.name === 'revocation') return `Choose AMD's revocation list ${SOURCES}.`;
+  // Only SEV-SNP has this claim, and its firmware is judged by a minimum in place of a status.
+  if (failed.name === 'tcb-status' && claims['revocation'] !== undefined)
+    return `The firmware of SEV-SNP is compared with the file of minimum firmware ${MORE}.`;
+  return BY_CODE[refusal.code] ?? null;
+}
