@@ -1,10 +1,15 @@
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { sha256 } from '../../src/lib/crypto/sha256.js';
+import { hex } from '../../src/lib/encoding/hex.js';
 import { needChromium, withPage } from '../support/chromium.js';
 import { cleanups } from '../support/cleanups.js';
-import { expectAccessible, shows } from '../support/looking.js';
+import { PLATFORMS, startMachine } from '../support/cli/machines.js';
+import { copied, expectAccessible, navigate, shows, text } from '../support/looking.js';
 import { startFakeServer } from '../support/http-fake.js';
 import { agentDirectory, call, type RunningAgent, startAgent } from '../support/running-agent.js';
+import { runShown } from '../support/shown-command.js';
 
 function pageOf({ listeners }: RunningAgent): string {
   const address = listeners.external?.address;
@@ -14,6 +19,8 @@ function pageOf({ listeners }: RunningAgent): string {
 const CONTAINERS = [
   { Id: '1', Names: ['/app-web-1'], State: 'running', Status: 'Up 2 hours (healthy)' },
   { Id: '2', Names: ['/app-db-1'], State: 'exited', Status: 'Exited (1) 5 minutes ago' },
+  { Id: '3', Names: ['/app-migrate-1'], State: 'exited', Status: 'Exited (0) 2 hours ago' },
+  { Id: '4', Names: ['/app-cache-1'], State: 'running', Status: 'Up 2 hours (unhealthy)' },
 ];
 
 test('the page of the agent says which application this is, and how to check it', async (context) => {
@@ -22,13 +29,26 @@ test('the page of the agent says which application this is, and how to check it'
   const engine = await startFakeServer(engineSocket);
   cleanups.push(() => engine.close());
   engine.respond = (_request, response) => void response.end(JSON.stringify(CONTAINERS));
-  const agent = await startAgent({ compose: { public_logs: true, public_sysinfo: true } }, {}, { engineSocket });
+  const keys_file = join(agentDirectory().path, 'keys.json');
+  const keys = JSON.parse(readFileSync(keys_file, 'utf8'));
+  const mr = 'c5'.repeat(32);
+  writeFileSync(keys_file, JSON.stringify({ ...keys, key_provider: { Local: { ...keys.key_provider.None, mr } } }));
+  const compose = { public_logs: true, public_sysinfo: true, key_provider: 'local', key_provider_id: mr };
+  const agent = await startAgent({ compose }, { default: { core: { keys_file } } }, { engineSocket });
   await withPage(pageOf(agent), join(agent.directory.path, 'browser'), async (page) => {
     await shows(page, 'Verify this yourself');
     const { json } = await call(null, `${pageOf(agent)}/status.json`);
     expect(json).toMatchObject({ development: true, shows_measurements: true });
-    await shows(page, `dstack verify ${pageOf(agent)} --compose app-compose.json --os-image ${json['os_image_hash']}`);
-    await shows(page, 'Download app-compose.json');
+    expect(await copied(page, 'command')).toBe(`dstack verify ${pageOf(agent)} --expect expect.json --strict --dev`);
+    expect(await text(page, 'values')).toMatch(/local key provider; its measurement ends in (c5){8}\n/);
+    const badges =
+      "[...document.querySelectorAll('#containers .badge')].map((it) => `${it.className}: ${it.innerText}`)";
+    expect(await page.evaluate(badges)).toEqual([
+      'badge good: running',
+      'badge bad: exited',
+      'badge quiet: exited',
+      'badge bad: unhealthy',
+    ]);
     expect(await page.evaluate("document.querySelector('#values').textContent")).not.toContain('e3b0c442');
     await shows(page, 'what it signs proves nothing');
     await shows(page, 'Exited (1) 5 minutes ago');
@@ -36,14 +56,45 @@ test('the page of the agent says which application this is, and how to check it'
     expect(await page.evaluate("document.querySelector('#containers a').getAttribute('href')")).toBe(
       '/logs/app-web-1?text&bare&timestamps&follow&tail=20',
     );
+    await expectAccessible(page, 'agent');
     await page.evaluate("for (const part of document.querySelectorAll('details')) part.open = true");
     await shows(page, 'compose-hash');
-    await expectAccessible(page, 'agent');
+    await expectAccessible(page, 'agent-unfolded');
   });
 }, 180_000);
 
-test('it hides what the compose file hides', async () => {
+test('its command works as shown on every platform, and refuses another application', async (context) => {
+  needChromium(context);
+  await withPage('about:blank', join(agentDirectory().path, 'browser'), async (page) => {
+    for (const platform of PLATFORMS) {
+      const { url, trust, composeFile, osImage } = await startMachine(platform, {}, 0, {
+        public_tcbinfo: platform !== 'nitro',
+      });
+      const folder = agentDirectory().path;
+      const save = (name: string, json: unknown): void => writeFileSync(join(folder, name), JSON.stringify(json));
+      const unused = { directory: '', agentSocket: '', kmsUrl: '', kmsRoot: '', policyFile: '', osImage, gpus: 0 };
+      save('system.json', { ...unused, verification: trust });
+      await navigate(page, url);
+      await shows(page, 'dstack verify');
+      const verified = async (published: object): Promise<string> => {
+        save('expect.json', { version: 1, ...published });
+        return runShown(await copied(page, 'command'), folder, { DSTACK_DEV_DIR: folder });
+      };
+      const compose = platform === 'nitro' ? {} : { composeHashes: [hex(sha256(readFileSync(composeFile)))] };
+      expect(await verified({ ...compose, osImages: [osImage] }), platform).toMatch(/^0 SIMULATED/);
+      expect(await verified({ ...compose, osImages: ['00'.repeat(32)] }), platform).toMatch(/^1 REFUSED/);
+    }
+  });
+}, 180_000);
+
+test('it hides what the compose file hides, and then offers no command that would fail', async (context) => {
   const agent = await startAgent({ compose: { public_tcbinfo: false } });
   const { json } = await call(null, `${pageOf(agent)}/status.json`);
   expect(json).toMatchObject({ shows_measurements: false, event_log: '', app_compose: '', key_provider: '' });
-});
+  needChromium(context);
+  await withPage(pageOf(agent), join(agent.directory.path, 'browser'), async (page) => {
+    await shows(page, 'it cannot prove what runs here');
+    expect(await page.evaluate('document.body.innerText')).not.toContain('dstack verify');
+    await expectAccessible(page, 'agent-private');
+  });
+}, 180_000);

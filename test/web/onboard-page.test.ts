@@ -1,12 +1,20 @@
-import { writeFileSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, expect, test } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
+import { readBackup, writeBackup } from '../../src/kms/backup/backup-file.js';
+import { sealBackup } from '../../src/kms/backup/seal.js';
+import { generateRootKeys } from '../../src/kms/roots/generate-keys.js';
+import { hex } from '../../src/lib/encoding/hex.js';
+import { developmentRoots } from '../../src/simulator/roots.js';
 import { needChromium, type Page, withPage } from '../support/chromium.js';
-import { clock, configOf, createWorkspace } from '../support/development-kms.js';
+import { clock, configOf, createWorkspace, IMAGE, machineOf, SEED, testApp } from '../support/development-kms.js';
 import { start, startSource, stopAll } from '../support/kms/replicas.js';
-import { expectAccessible, reload, shows } from '../support/looking.js';
+import { click, copied, enter, expectAccessible, navigate, reload, shows, text } from '../support/looking.js';
+import { root as checkout } from '../support/packed-package.js';
 import { portOf } from '../support/recorded-kms.js';
+import { runShown } from '../support/shown-command.js';
 
 let kms: KmsApp | null = null;
 afterEach(async () => {
@@ -14,13 +22,12 @@ afterEach(async () => {
   await stopAll();
 });
 
-const text = (page: Page, id: string): Promise<string> => page.evaluate(`document.getElementById('${id}').innerText`);
-const click = (page: Page, id: string): Promise<void> => page.evaluate(`document.getElementById('${id}').click()`);
-const enter = (page: Page, id: string, value: string): Promise<void> =>
-  page.evaluate(`{
-    document.getElementById('${id}').value = ${JSON.stringify(value)};
-    document.getElementById('${id}').dispatchEvent(new Event('input'));
-  }`);
+/** Saves what the page's link downloads. */
+async function download(page: Page, folder: string): Promise<void> {
+  await page.send('Page.setDownloadBehavior', { behavior: 'allow', downloadPath: folder });
+  await click(page, 'download');
+  await expect.poll(() => existsSync(join(folder, 'bootstrap.json')), { timeout: 20_000 }).toBe(true);
+}
 
 test('a KMS is set up in a browser: refused, registered, with a reload after every step and a second browser', async (context) => {
   needChromium(context);
@@ -33,6 +40,7 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
 
   await withPage(url, join(directory, 'first'), async (page) => {
     await shows(page, 'Not registered');
+    expect(await text(page, 'headline')).toBe('Set up this KMS (simulated hardware)');
     expect(await text(page, 'site')).toBe('<b>Berlin</b>');
     expect(await text(page, 'about-os_image_hash')).toBe('Not in your policy');
     await enter(page, 'computed', 'ab'.repeat(32));
@@ -45,6 +53,7 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
     await shows(page, 'Your policy knows this machine');
     await reload(page);
     await shows(page, 'Your policy knows this machine');
+    expect(await text(page, 'choice')).not.toContain('restore');
     await expectAccessible(page, 'onboard-2-registered');
 
     await enter(page, 'domain', 'not_a_name');
@@ -57,6 +66,9 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
     await reload(page);
     await shows(page, root);
     await expectAccessible(page, 'onboard-3-made');
+    await download(page, directory);
+    expect(readFileSync(join(directory, 'bootstrap.json'), 'utf8')).toContain(`"${await copied(page, 'ca_pubkey')}"`);
+    expect(await runShown(await copied(page, 'verify-command'), directory)).toMatch(/^0 SIMULATED/);
 
     await withPage(url, join(directory, 'second'), async (other) => {
       await shows(other, root);
@@ -65,11 +77,12 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
       await shows(other, 'The KMS is up');
     });
     expect(await text(page, 'address')).toBe(`https://kms.example.com:${new URL(url).port}`);
+    expect(await text(page, 'headline')).toBe('The KMS is up (simulated hardware)');
     await expectAccessible(page, 'onboard-4-up');
     await reload(page);
     await shows(page, 'This address speaks HTTPS only');
   });
-}, 120_000);
+}, 180_000);
 
 test('a KMS joins another in a browser', async (context) => {
   needChromium(context);
@@ -91,7 +104,7 @@ test('a KMS joins another in a browser', async (context) => {
     await click(page, 'finish');
     await shows(page, 'The KMS is up');
   });
-}, 120_000);
+}, 180_000);
 
 test('the page says why a machine cannot prove what it is', async (context) => {
   needChromium(context);
@@ -102,5 +115,68 @@ test('the page says why a machine cannot prove what it is', async (context) => {
   await withPage(`http://127.0.0.1:${portOf(kms)}/`, join(workspace.directory, 'browser'), async (page) => {
     await shows(page, 'the guest agent at /var/run/dstack.sock is away');
     await expectAccessible(page, 'onboard-no-evidence');
+  });
+}, 180_000);
+
+test('on hardware, the page has the new keys verified strictly', async (context) => {
+  needChromium(context);
+  const [workspace, app] = [createWorkspace(), testApp('the KMS')];
+  const { directory, policyFile } = workspace;
+  writeFileSync(policyFile, '{}');
+  // The simulator stands in for the vendor, and the configuration knows nothing of that.
+  const attestation = { collateral_file: join(directory, 'collateral.json') };
+  const config = configOf(workspace, { evidence: {}, attestation, enforce_self_authorization: false });
+  kms = createKmsApp(config, { clock, evidence: machineOf(app), roots: developmentRoots(SEED) });
+  await kms.start();
+  await withPage(`http://127.0.0.1:${portOf(kms)}/`, join(directory, 'browser'), async (page) => {
+    await shows(page, 'It has no root keys yet');
+    await click(page, 'make');
+    await shows(page, 'Verify these keys');
+    expect(await page.evaluate('document.body.innerText')).not.toMatch(/simulated/i);
+    await expectAccessible(page, 'onboard-hardware');
+    await download(page, directory);
+    const command = await copied(page, 'verify-command');
+    expect(command).toBe('dstack verify bootstrap.json --online --expect expect.json --strict --accept root-keys');
+    const vendor =
+      '--collateral collateral.json --root tdx-root.pem --accept simulated --known-measurements images.json';
+    const verified = (composeHash: Uint8Array): Promise<string> => {
+      const published = { version: 1, composeHashes: [hex(composeHash)], osImages: [hex(IMAGE)] };
+      writeFileSync(join(directory, 'expect.json'), JSON.stringify(published));
+      return runShown(command.replace('--online', vendor), directory);
+    };
+    expect(await verified(app.composeHash)).toMatch(/^0 SIMULATED/);
+    expect(await verified(testApp('another').composeHash)).toMatch(/^1 REFUSED/);
+  });
+}, 180_000);
+
+test('a KMS with backup holders is restored by the command on its page', async (context) => {
+  needChromium(context);
+  const vector = (name: string): string => join(checkout, 'test/vectors/backup', name);
+  const { threshold, holders } = readBackup(readFileSync(vector('version-1.json'), 'utf8'));
+  const backup = { threshold, holders: holders.map(({ name, recipient }) => ({ name, recipient })) };
+  const lost = generateRootKeys(randomBytes, clock());
+  const sealed = await sealBackup({ tmpCaKey: lost.tmpCaKey, roots: [lost] }, backup, {
+    random: randomBytes,
+    now: clock(),
+  });
+  const ROOT = hex(lost.k256.publicKey);
+  const [unpinned, { port, workspace }] = [await start({ backup }), await start({ backup, expected_root: ROOT })];
+  const { directory, policyFile } = workspace;
+  writeFileSync(join(directory, 'backup.json'), writeBackup(sealed));
+  const identities = readFileSync(vector('identities.txt'), 'utf8').match(/^AGE-SECRET.*/gm) ?? [];
+  const [MR] = JSON.parse(readFileSync(policyFile, 'utf8')).kms.mrAggregated;
+  await withPage(`http://127.0.0.1:${unpinned.port}/`, join(directory, 'browser'), async (page) => {
+    await shows(page, 'First write the lost root public key');
+    await navigate(page, `http://127.0.0.1:${port}/`);
+    await shows(page, '2 backup holders each run this');
+    await expectAccessible(page, 'onboard-restore');
+    const command = await copied(page, 'restore-command');
+    expect(command).not.toMatch(/[0-9a-f]{40}/);
+    for (const identity of identities.slice(0, threshold)) {
+      writeFileSync(join(directory, 'holder.key'), identity, { mode: 0o600 });
+      expect(await runShown(command, directory, { ROOT, MR })).toContain('Sent the share');
+    }
+    await shows(page, 'It has its root keys');
+    expect(await text(page, 'k256_pubkey')).toBe(ROOT);
   });
 }, 180_000);

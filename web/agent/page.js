@@ -1,4 +1,4 @@
-import { element, show, showValues } from './parts.js';
+import { element, shellWord, show, showValues, showWords } from './parts.js';
 
 const NAMES = {
   app_id: 'Application',
@@ -8,6 +8,29 @@ const NAMES = {
   device_id: 'Device',
   key_provider: 'Key provider',
   cloud: 'Cloud',
+};
+
+/** On these platforms a strict verdict needs one more option. */
+const STRICT_NEEDS = {
+  'AMD SEV-SNP': [
+    '--sev-snp-tcb-requirements minimum.json',
+    'AMD publishes no firmware status. Write the oldest firmware that you accept into minimum.json, as docs/guides/sev-snp.md shows.',
+  ],
+  'AWS NitroTPM': [
+    '--accept nitro-tpm',
+    'With --accept nitro-tpm you trust AWS: a NitroTPM measures the boot, but does not hide memory from the hypervisor.',
+  ],
+};
+const SIMULATED_SNP = [
+  '--accept unchecked-firmware,unchecked-revocation',
+  'Simulated SEV-SNP has neither a minimum firmware nor a revocation list, so the command accepts both gaps.',
+];
+
+const KEY_PROVIDERS = {
+  kms: ['A KMS', 'its CA key'],
+  'local-sgx': ["The host's local key provider", 'its measurement'],
+  tpm: ["The machine's TPM", 'its id'],
+  none: ['None', 'its id'],
 };
 
 /** The device id of a machine that cannot see its own. The KMS sees another, so this one must not be registered. */
@@ -25,7 +48,7 @@ async function start() {
   showIdentity({ ...status, key_provider: readableProvider(key_provider) });
   showContainers(status);
   showSystem(status.system);
-  showText('compose', 'compose-text', readableCompose(status.app_compose));
+  showCompose(status.app_compose);
   showEvents(status.event_log === '' ? [] : JSON.parse(status.event_log));
   element('content').hidden = false;
 }
@@ -40,13 +63,24 @@ function sentences({ platform, development, unhealthy }) {
   ];
 }
 
-function showCommand({ platform, os_image_hash, app_compose }) {
-  // An enclave measures its image, and no compose file.
-  const compose = platform.includes('Enclave') ? '' : ' --compose app-compose.json';
-  show('command', `dstack verify ${location.origin}${compose} --os-image ${os_image_hash || 'IMAGE_HASH'}`);
-  element('download').hidden = compose === '' || app_compose === '';
+/** The command holds nothing that the machine says about its code: that is what it is there to check. */
+function showCommand({ platform, development, shows_measurements }) {
+  const [option, why] =
+    development && platform === 'AMD SEV-SNP' ? SIMULATED_SNP : (STRICT_NEEDS[platform] ?? ['', '']);
+  const words = ['dstack verify', shellWord(location.origin), '--expect expect.json --strict', option];
+  showWords('command', [...words, development ? '--dev' : '']);
+  show('about-platform', why);
+  element('about-dev').hidden = !development;
+  // An enclave is its image, which its evidence names even when the rest is private.
+  const isVerifiable = shows_measurements || platform === 'AWS Nitro Enclave';
+  element('verifiable').hidden = !isVerifiable;
+  element('unverifiable').hidden = isVerifiable;
+}
+
+function showCompose(json) {
+  showText('compose', 'compose-text', readableCompose(json));
   // The exact text, since its hash is what was measured.
-  element('compose-file').href = URL.createObjectURL(new Blob([app_compose], { type: 'application/json' }));
+  element('compose-file').href = URL.createObjectURL(new Blob([json], { type: 'application/json' }));
 }
 
 function showIdentity(status) {
@@ -62,9 +96,10 @@ function showIdentity(status) {
 function showContainers({ containers, shows_logs }) {
   element('containers').hidden = containers.length === 0;
   showValues('container-values', Object.fromEntries(containers.map(({ name, status }) => [name, status])));
-  if (!shows_logs) return;
   for (const row of element('container-values').children) {
     const name = row.firstChild.textContent;
+    row.firstChild.append(' ', badgeOf(containers.find((container) => container.name === name)));
+    if (!shows_logs) continue;
     const place = row.appendChild(document.createElement('dd'));
     place.className = 'action';
     const link = place.appendChild(document.createElement('a'));
@@ -72,6 +107,16 @@ function showContainers({ containers, shows_logs }) {
     link.textContent = 'Log';
     link.ariaLabel = `Log of ${name}`;
   }
+}
+
+/** A job that has ended well is no fault, and a container that runs may still be ill. */
+function badgeOf({ state, status }) {
+  const isIll = status.endsWith('(unhealthy)');
+  const badge = document.createElement('span');
+  badge.textContent = isIll ? 'unhealthy' : state;
+  if (state === 'running' && !isIll) badge.className = 'badge good';
+  else badge.className = state === 'created' || status.startsWith('Exited (0)') ? 'badge quiet' : 'badge bad';
+  return badge;
 }
 
 function showSystem(system) {
@@ -123,7 +168,9 @@ function readableCompose(json) {
 function readableProvider(json) {
   if (json === '') return '';
   const { name, id } = JSON.parse(json);
-  return `${name} ${id}`.trim();
+  const [provider, what] = KEY_PROVIDERS[name] ?? [name, 'its id'];
+  // The last digits, as `dstack verify` shows them: all P-256 public keys begin alike.
+  return id === '' ? provider : `${provider}; ${what} ends in ${id.slice(-16)}`;
 }
 
 /** Events of the firmware have no name. */

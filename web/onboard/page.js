@@ -1,5 +1,6 @@
+import { showRestoring, showVerifying } from './commands.js';
 import { showMachine } from './machine.js';
-import { element, show, showValues } from './parts.js';
+import { element, shellWord, show } from './parts.js';
 
 /** Milliseconds between questions to the KMS: it alone knows how far it is. */
 const AGAIN = 3000;
@@ -19,7 +20,7 @@ async function look() {
   const answer = await fetch('/status.json').catch(() => null);
   if (answer === null) return showSilence();
   // Only a KMS that has started answers so: it refuses plain HTTP.
-  if (answer.status === 400) return showServing('The KMS is up', 'Setup is over. You can close this page.', 'accepted');
+  if (answer.status === 400) return showServing('The KMS is up', 'Setup is over. You can close this page.');
   const text = await answer.text();
   if (text === shownText) return;
   shownText = text;
@@ -29,8 +30,10 @@ async function look() {
 }
 
 function say(headline, reason, state = '') {
-  element('verdict').className = `verdict ${state}`;
-  show('headline', headline);
+  const isSimulated = state === '' && status?.simulated === true;
+  element('verdict').className = `verdict ${isSimulated ? 'unproven' : state}`;
+  element('simulated').hidden = !isSimulated;
+  show('headline', isSimulated ? `${headline} (simulated hardware)` : headline);
   show('reason', reason);
 }
 
@@ -42,6 +45,8 @@ function showStatus() {
   element('make').disabled = no_new_root !== null || keys !== null;
   element('take').disabled = keys !== null;
   showMachine(status);
+  showRestoring(status);
+  showVerifying(status);
   if (keys !== null) showKeys(keys);
   element('steps').hidden = false;
   if (isFinishing) return;
@@ -50,9 +55,10 @@ function showStatus() {
   openSteps(ids);
 }
 
-function currentSteps({ keys, machine, no_new_root, registration }) {
+function currentSteps({ keys, machine, no_new_root, registration, backup_threshold }) {
   if (keys !== null) return [['keep', 'switch'], 'It has its root keys. Keep what identifies them, then start it.'];
-  if (no_new_root !== null) return [['choice'], 'It does not find the root keys that its configuration names.'];
+  const ways = backup_threshold === null ? '' : ' It can join a KMS that has them, or restore them from a backup.';
+  if (no_new_root !== null) return [['choice'], `It does not find the root keys that its configuration names.${ways}`];
   if (machine === null) return [['machine'], 'This machine cannot prove what it is, so it gets no root keys.'];
   const states = {
     allowed: [['choice'], 'Your policy knows this machine. It has no root keys yet.'],
@@ -72,18 +78,17 @@ function openSteps(ids) {
   const hadFocus = steps.some((step) => step.contains(document.activeElement));
   for (const [index, step] of steps.entries()) {
     step.open = ids.includes(step.id);
-    step.classList.toggle('done', index < next);
+    step.classList.toggle('done', index < next && (step.id !== 'machine' || status.registration.state === 'allowed'));
   }
   if (hadFocus) steps[next].querySelector('summary').focus();
 }
 
-function showKeys({ ca_pubkey, attestation, ...keys }) {
+function showKeys({ attestation, ...keys }) {
   show('k256_pubkey', keys.k256_pubkey);
   // Keys of another KMS come without its attestation.
   for (const part of document.querySelectorAll('.made-here')) part.hidden = attestation === undefined;
   if (attestation === undefined) return;
-  for (const name of ['measurement', 'ca_fingerprint']) show(name, keys[name]);
-  showValues('raw', { ca_pubkey, attestation });
+  for (const name of ['ca_pubkey', 'measurement', 'ca_fingerprint']) show(name, keys[name]);
   const all = `${JSON.stringify(status.keys, null, 2)}\n`;
   element('download').href = URL.createObjectURL(new Blob([all], { type: 'application/json' }));
 }
@@ -97,14 +102,14 @@ function showSilence() {
   showServing('Setup is over', 'The KMS starts on another port, which this page cannot ask.');
 }
 
-function showServing(headline, reason, state) {
+function showServing(headline, reason) {
   const name = status?.keys?.domain ?? nameIn(location.host);
   const port = status?.kms_port ?? (location.port || 80);
   const origin = `https://${name.includes(':') ? `[${name}]` : name}:${port}`;
-  say(headline, reason, state);
+  say(headline, reason);
   element('address').href = origin;
   show('address', origin);
-  show('commands', `curl -k ${origin}/health\ncurl -k ${origin}/prpc/GetMeta`);
+  show('commands', ['health', 'prpc/GetMeta'].map((path) => `curl -k ${shellWord(`${origin}/${path}`)}`).join('\n'));
   element('up').hidden = false;
   for (const id of ['machine', 'choice', 'switch']) element(id).hidden = true;
   element('keep').classList.add('done');

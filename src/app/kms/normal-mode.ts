@@ -38,6 +38,7 @@ import type { RequestHandler } from '../../http/connection.js';
 import { LateHandler } from '../../http/late-handler.js';
 import type { ServedRoots } from '../../kms/epochs/served-roots.js';
 import { acrossActivation } from '../../kms/handlers/across-activation.js';
+import { trustsSimulatedHardware } from '../../kms/config/weaknesses.js';
 import { readAdminTls } from '../../kms/config/admin-tls.js';
 
 /**
@@ -126,7 +127,8 @@ function handlerOf(
 ): RequestHandler {
   const { metricsEnabled, rpc } = services.config;
   const text = metricsEnabled ? kmsExposition(() => [...metricsOf(services), ...more()], services.readiness) : null;
-  const { releasing, ...served } = together(kmsService(decisions, text), urls(openapiUrl('kms'), ...pageUrls('kms')));
+  const page = pageUrls('kms', trustsSimulatedHardware(services.config) ? 'simulated.html' : 'index.html');
+  const { releasing, ...served } = together(kmsService(decisions, text), urls(openapiUrl('kms'), ...page));
   return createRequestHandler({
     ...served,
     bindings: resume(served.bindings),

@@ -7,6 +7,7 @@ import { together, urls } from '../../http/rpcs.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
 import { createRequestHandler } from '../../http/request-handler.js';
+import { trustsSimulatedHardware } from '../../kms/config/weaknesses.js';
 import { Restore } from '../../kms/backup/restore.js';
 import type { ServedRecord } from '../../kms/epochs/served-epochs.js';
 import { type KeyOrigin, Onboarding } from '../../onboard/onboarding.js';
@@ -93,6 +94,8 @@ export async function openOnboardLife(
     getProgress: createProgress({ ...info, appraisal: rules.appraisal, enforceSelfAuthorization }),
     siteName,
     kmsPort: rpc.port === onboard.port ? null : rpc.port,
+    simulated: trustsSimulatedHardware(config),
+    backupThreshold: config.backup?.threshold ?? null,
   });
   const restore = new Restore({
     ...config,

@@ -31,9 +31,10 @@ export function agentStatusUrl(getStatus: () => Promise<PublicStatus>): PlainRou
         event_log: status.eventLog,
         certificate_end: status.certificateEnd,
         unhealthy: status.health.unhealthy,
-        containers: (may('guest:containers') ? status.containers : []).map(({ id, names, status: state }) => ({
-          name: names[0]?.replace(/^\//, '') ?? id,
-          status: state,
+        containers: (may('guest:containers') ? status.containers : []).map((container) => ({
+          name: container.names[0]?.replace(/^\//, '') ?? container.id,
+          state: container.state,
+          status: container.status,
         })),
         shows_logs: status.showsLogs && may('guest:logs'),
         system: status.system === null || !may('guest:metrics') ? null : systemJson(status.system),

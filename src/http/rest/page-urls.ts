@@ -20,15 +20,15 @@ const TYPES: Readonly<Record<string, string>> = {
 /**
  * `GET /` and what that page loads: its folder in web/, and what all pages share. The files are read once, at start.
  * Where they are missing only the page fails, not the service.
+ * @param index the one HTML file of the folder that is served
  */
-export function pageUrls(page: 'onboard' | 'agent' | 'kms'): readonly PlainRoute[] {
+export function pageUrls(page: 'onboard' | 'agent' | 'kms', index = 'index.html'): readonly PlainRoute[] {
   const web = join(packageFolder(), 'web');
   try {
-    const own = readdirSync(join(web, page)).map((name) =>
-      fileUrl(name === 'index.html' ? '/' : `/${name}`, join(web, page, name)),
-    );
+    const loaded = readdirSync(join(web, page)).filter((name) => extname(name) !== '.html');
     return [
-      ...own,
+      fileUrl('/', join(web, page, index)),
+      ...loaded.map((name) => fileUrl(`/${name}`, join(web, page, name))),
       fileUrl('/style.css', join(web, 'style.css')),
       fileUrl('/parts.js', join(web, 'parts.js')),
       fileUrl('/favicon.ico', join(web, 'icon.svg')),

@@ -81,7 +81,7 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
     remedy: 'list SHA-256(PCR4) of each in core.appraisal.measurements.device_id',
   },
   'simulated-evidence': {
-    applies: (kms) => kms.attestation.insecureAllowExternalTrustAnchors || kms.evidence.source === 'development',
+    applies: trustsSimulatedHardware,
     says: 'evidence need not come from hardware',
     remedy: 'remove core.attestation.insecure_allow_external_trust_anchors and core.evidence.source = "development"',
   },
@@ -184,4 +184,9 @@ export const kmsWeaknesses = (kms: KmsConfig): Weakness[] => weaknessesOf(KMS_WE
 /** @throws ConfigError CONFIG_INVALID */
 export function assertKmsProfile(kms: KmsConfig): void {
   assertAccepted(KMS_WEAKNESSES, kmsWeaknesses(kms), kms.profile, 'core');
+}
+
+/** True when evidence, the KMS's own or that of its callers, need not come from hardware. */
+export function trustsSimulatedHardware({ attestation, evidence }: KmsConfig): boolean {
+  return attestation.insecureAllowExternalTrustAnchors || evidence.source === 'development';
 }

@@ -13,10 +13,14 @@ export interface OnboardStatusOptions {
   readonly siteName: string;
   /** Where the KMS will listen; null for the port of Onboard. */
   readonly kmsPort: number | null;
+  readonly simulated: boolean;
+  /** Number of holders who can restore a backup together; null without holders. */
+  readonly backupThreshold: number | null;
 }
 
 /** `GET /status.json`: all that the Onboard page shows. It changes nothing. */
-export function onboardStatusUrl({ onboarding, getProgress, siteName, kmsPort }: OnboardStatusOptions): PlainRoute {
+export function onboardStatusUrl(options: OnboardStatusOptions): PlainRoute {
+  const { onboarding, getProgress, siteName, kmsPort, simulated, backupThreshold } = options;
   return {
     procedure: 'plain/onboard-status',
     verb: 'GET',
@@ -30,6 +34,8 @@ export function onboardStatusUrl({ onboarding, getProgress, siteName, kmsPort }:
         no_new_root: onboarding.noNewRoot,
         keys: onboarding.made === null ? null : keysJson(onboarding.made),
         kms_port: kmsPort,
+        simulated,
+        backup_threshold: backupThreshold,
       });
     },
   };

@@ -1,0 +1,32 @@
+// The commands that do what this page cannot, since it comes over plain HTTP from a machine that nobody has verified yet.
+import { element, shellWord, show, showWords } from './parts.js';
+
+/** The files that `dstack dev` writes into its folder. */
+const SIMULATOR = ['--collateral collateral.json', '--root tdx-root.pem'];
+const SNP_MINIMUM = '--sev-snp-tcb-requirements minimum.json';
+const STRICT_NEEDS = { 'dstack-amd-sev-snp': SNP_MINIMUM, 'dstack-aws-nitro-tpm': '--accept nitro-tpm' };
+
+export function showVerifying({ simulated, machine }) {
+  const strict = ['--online', '--expect expect.json', '--strict', '--accept root-keys'];
+  // A KMS that simulates its own machine has no compose file, so there is nothing that a strict verdict could expect.
+  const options = simulated ? SIMULATOR : [...strict, STRICT_NEEDS[machine?.tee_variant] ?? ''];
+  showWords('verify-command', ['dstack verify bootstrap.json', ...options]);
+  element('on-hardware').hidden = simulated;
+  element('on-simulator').hidden = !simulated;
+}
+
+export function showRestoring({ simulated, machine, backup_threshold, no_new_root, keys }) {
+  element('restore').hidden = backup_threshold === null || keys !== null;
+  element('no-pin').hidden = no_new_root !== null;
+  show('threshold', String(backup_threshold));
+  showWords('restore-command', [
+    'dstack kms restore',
+    shellWord(location.origin),
+    '--backup backup.json',
+    '--identity holder.key',
+    '--expected-root "${ROOT:?}"',
+    '--measurement "${MR:?}"',
+    machine?.tee_variant === 'dstack-amd-sev-snp' ? SNP_MINIMUM : '',
+    ...(simulated ? SIMULATOR : []),
+  ]);
+}
