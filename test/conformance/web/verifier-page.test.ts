@@ -17,10 +17,11 @@ test('the page judges a real GPU under the built-in roots', async (context) => {
     await judgeAt(page, h100.at);
     await click(page, 'strict');
     await choose(page, 'collateral', [join(folder, 'nvidia.json')]);
+    // The capture lacks some of NVIDIA's answers, so the page is undecided, as the command is.
     expect(await verifySaved(page, join(folder, 'gpus.json'))).toMatchObject({
       state: 'unproven',
-      headline: 'Genuine GPUs, but no machine checked',
-      rows: { GPUs: expect.stringMatching(/^Warning: reports of 1 genuine GPU/) },
+      headline: "No verdict: the vendor's data is missing",
+      summary: expect.stringMatching(/^UNDECIDED .*reports of 1 genuine GPU.* of NVIDIA's answers .* are missing/),
     });
   });
 }, 180_000);
