@@ -11,7 +11,7 @@ import { PolicyError } from '../../src/lib/errors/policy-error.js';
 import { describeMachine } from '../../src/onboard/attestation-info.js';
 import { FilePolicy } from '../../src/kms/policy/file/file-policy.js';
 import { POLICY_FORMAT } from '../../src/kms/policy/file/policy-format.js';
-import { WatchedJsonFile } from '../../src/kms/policy/file/watched-json-file.js';
+import { WatchedJsonFile } from '../../src/lib/config/watched-json-file.js';
 import { createWebhookPolicy } from '../../src/kms/policy/webhook/webhook-policy.js';
 import { nitro, outcomeOf, tdx, verified } from '../support/kms/callers.js';
 import { scratch } from '../support/native/addon.js';

@@ -1,5 +1,5 @@
 // What a TDX guest measures beside its files depends on its release and its host (spec/image-measurement.md section 7).
-import type { ImageRelease } from '../../kms/images/image-folder.js';
+import type { ImageRelease } from '../../verifier/images/image-folder.js';
 import type { Launch } from './launch-events.js';
 
 /** 0 for an empty MRCONFIGID. */

@@ -14,7 +14,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { FileError, readWholeFile } from '../../lib/files/read-file.js';
-import { ImageFolder } from '../../kms/images/image-folder.js';
+import { ImageFolder } from '../../verifier/images/image-folder.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import { type ApplicationValues, applicationValues, type Launches } from './application-values.js';

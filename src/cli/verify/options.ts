@@ -6,7 +6,7 @@ import { readJson } from '../../lib/encoding/json.js';
 import { readTime } from '../../lib/encoding/time.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { IMAGES_FORMAT } from '../../kms/policy/file/known-images-file.js';
+import { IMAGES_FORMAT } from '../../verifier/images/known-images-file.js';
 import { type CommandIo, readInput } from '../command-io.js';
 
 /** Options that say what the evidence should be of; null or absent for one that was not given. */

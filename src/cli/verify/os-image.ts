@@ -5,9 +5,9 @@ import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { measureImage } from '../../kms/images/fetch-image.js';
-import { HASH_PLACEHOLDER } from '../../kms/images/image-cache.js';
-import { ImageFolder } from '../../kms/images/image-folder.js';
+import { measureImage } from '../../verifier/images/fetch-image.js';
+import { HASH_PLACEHOLDER } from '../../verifier/images/image-cache.js';
+import { ImageFolder } from '../../verifier/images/image-folder.js';
 
 /** The OS image that evidence is expected to be of. */
 export interface OsImage {

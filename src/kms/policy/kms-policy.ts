@@ -8,12 +8,12 @@ import { ANY_KEY_NAME, type AppAuthorizer, type KeyNames } from '../app-authoriz
 import type { ImageRules } from '../../attestation/appraisal/known-images.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
-import { ImageCache } from '../images/image-cache.js';
+import { ImageCache } from '../../verifier/images/image-cache.js';
 import { chainMetrics, startChainPolicy } from './chain/start.js';
 import { FilePolicy } from './file/file-policy.js';
-import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from './file/known-images-file.js';
+import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
 import { POLICY_FORMAT } from './file/policy-format.js';
-import { type FileNews, type Format, type Parts, WatchedJsonFile } from './file/watched-json-file.js';
+import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { probeWebhook } from './webhook/probe-webhook.js';
 import type { WebhookGeneration } from './webhook/webhook-generation.js';
 import { createWebhookPolicy } from './webhook/webhook-policy.js';

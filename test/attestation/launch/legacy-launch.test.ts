@@ -7,7 +7,7 @@ import { sha384 } from '../../../src/attestation/launch/sha384.js';
 import { checkTdxLaunch, type Unchecked } from '../../../src/attestation/launch/tdx-launch.js';
 import { type AcpiDigests, tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
 import { tdReportOf } from '../../../src/attestation/tdx/quote.js';
-import { ImageFolder } from '../../../src/kms/images/image-folder.js';
+import { ImageFolder } from '../../../src/verifier/images/image-folder.js';
 import { quote } from '../../support/attestation/mini-platform.js';
 import {
   changedAt,

@@ -10,7 +10,7 @@ import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-
 import { parseSnpReport } from '../../../src/attestation/sev-snp/report.js';
 import { type TdReport, tdReportOf } from '../../../src/attestation/tdx/quote.js';
 import { cborBytes, cborMap, cborText, cborUint } from '../../../src/lib/encoding/cbor-write.js';
-import { ImageFolder } from '../../../src/kms/images/image-folder.js';
+import { ImageFolder } from '../../../src/verifier/images/image-folder.js';
 import { createMachine } from '../../../src/simulator/machines.js';
 import { developmentOsImage } from '../../../src/simulator/os-image.js';
 import { imageWith, METADATA, UNPATCHED_RTMR1 } from '../../support/images/image-variants.js';

@@ -5,7 +5,7 @@ import type { TdxRegisters } from '../../../src/attestation/launch/tdx-registers
 import { applicationValues } from '../../../src/cli/image/application-values.js';
 import { readCompose } from '../../../src/cli/image/compose-file.js';
 import { bootVariants } from '../../../src/cli/image/boot-variants.js';
-import { IMAGES_FORMAT } from '../../../src/kms/policy/file/known-images-file.js';
+import { IMAGES_FORMAT } from '../../../src/verifier/images/known-images-file.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { changedAt, hashOf, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
 import { root } from '../../support/packed-package.js';

@@ -1,11 +1,11 @@
 import { describeChain } from '../../../kms/config/chain-config.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
-import { IMAGES_FORMAT } from '../../../kms/policy/file/known-images-file.js';
-import { readJsonFile } from '../../../kms/policy/file/json-file.js';
+import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
+import { readJsonFile } from '../../../lib/config/json-file.js';
 import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
 import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
-import type { Format, Parts } from '../../../kms/policy/file/watched-json-file.js';
+import type { Format, Parts } from '../../../lib/config/watched-json-file.js';
 import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
 import { type Trial, type TrialStatus, trial } from './trial.js';
 

@@ -10,7 +10,7 @@ import { registeredRival, registryProblem } from '../../../kms/epochs/epoch-repo
 import { currentRootEpoch, hashesOf, missingRoot, type PublicRoots } from '../../../kms/keyring.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
 import { appEpochsOf, registeredRoots } from '../../../kms/policy/file/file-epochs.js';
-import { readJsonFile } from '../../../kms/policy/file/json-file.js';
+import { readJsonFile } from '../../../lib/config/json-file.js';
 import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
 import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.js';
 import { foldersSetAside } from '../../../kms/store/add-root.js';

@@ -2,7 +2,7 @@ import { NO_SNP_MINIMUM, type SnpTcbRequirements } from '../../../attestation/se
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
-import { readJsonFile } from '../../../kms/policy/file/json-file.js';
+import { readJsonFile } from '../../../lib/config/json-file.js';
 import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
 import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';

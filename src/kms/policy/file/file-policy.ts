@@ -14,7 +14,7 @@ import { appEpochsOf, epochsOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
 import type { AppRules, PolicyParts } from './policy-format.js';
-import type { WatchedJsonFile } from './watched-json-file.js';
+import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
 
 /**
  * Release policy from a JSON file, read again whenever it changes. A refused caller gets the first reason, the operator

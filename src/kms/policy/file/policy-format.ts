@@ -8,9 +8,9 @@ import { hex as bytesToHex } from '../../../lib/encoding/hex.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 import { contestedNameProblems, noteMalformedEntry } from './identity-names.js';
-import { duplicateProblem, problemsOf } from './json-problems.js';
+import { duplicateProblem, problemsOf } from '../../../lib/config/json-problems.js';
 import { deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
-import type { Format } from './watched-json-file.js';
+import type { Format } from '../../../lib/config/watched-json-file.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
 /** Hex with or without 0x in either case, compared without and in lower case. */

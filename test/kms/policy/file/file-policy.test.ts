@@ -6,9 +6,9 @@ import { join } from 'node:path';
 import { beforeEach, describe, expect, it } from 'vitest';
 import type { BootInfo } from '../../../../src/attestation/evidence/boot-info.js';
 import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
-import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../../../src/kms/policy/file/known-images-file.js';
+import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../../../src/verifier/images/known-images-file.js';
 import { POLICY_FORMAT, type PolicyParts } from '../../../../src/kms/policy/file/policy-format.js';
-import { WatchedJsonFile } from '../../../../src/kms/policy/file/watched-json-file.js';
+import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.js';
 
 const tdx: BootInfo = {
   teeVariant: 'dstack-tdx',

@@ -7,7 +7,7 @@ import { tryPolicy } from '../../../../src/cli/kms/check/policy.js';
 import { parseKmsConfig } from '../../../../src/kms/config/kms-config.js';
 import { FilePolicy } from '../../../../src/kms/policy/file/file-policy.js';
 import { POLICY_FORMAT } from '../../../../src/kms/policy/file/policy-format.js';
-import { WatchedJsonFile } from '../../../../src/kms/policy/file/watched-json-file.js';
+import { WatchedJsonFile } from '../../../../src/lib/config/watched-json-file.js';
 
 const [APP, HASH, GRACE_MS] = ['ab'.repeat(20), 'c0'.repeat(32), 1000];
 const machine: BootInfo = {

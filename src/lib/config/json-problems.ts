@@ -1,5 +1,5 @@
 import type { ZodError } from 'zod';
-import type { DuplicateKey } from '../../../lib/encoding/json.js';
+import type { DuplicateKey } from '../encoding/json.js';
 
 /** Problems reported for one value. */
 const MAX_ISSUES = 4;

@@ -1,9 +1,9 @@
-import { sha256 } from '../../../lib/crypto/sha256.js';
-import { hex } from '../../../lib/encoding/hex.js';
-import { type DuplicateKey, readJson } from '../../../lib/encoding/json.js';
-import { FormatError } from '../../../lib/errors/format-error.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { FileError, readWholeFileSync } from '../../../lib/files/read-file.js';
+import { sha256 } from '../crypto/sha256.js';
+import { hex } from '../encoding/hex.js';
+import { type DuplicateKey, readJson } from '../encoding/json.js';
+import { FormatError } from '../errors/format-error.js';
+import { PolicyError } from '../errors/policy-error.js';
+import { FileError, readWholeFileSync } from '../files/read-file.js';
 import { duplicateProblem } from './json-problems.js';
 
 const MAX_BYTES = 16 * 1024 * 1024;

@@ -1,7 +1,7 @@
 import { readdirSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { expect, it } from 'vitest';
-import { unpack } from '../../../src/kms/images/unpack.js';
+import { unpack } from '../../../src/verifier/images/unpack.js';
 import { temporaryFolder } from '../../support/images/small-image.js';
 import { tarOf } from '../../support/tar.js';
 

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
 import { describe, expect, it } from 'vitest';
 import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { measureImage } from '../../../src/kms/images/fetch-image.js';
+import { measureImage } from '../../../src/verifier/images/fetch-image.js';
 import {
   archiveOf,
   changedAt,

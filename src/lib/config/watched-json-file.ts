@@ -1,8 +1,8 @@
 import { statSync } from 'node:fs';
-import type { DuplicateKey } from '../../../lib/encoding/json.js';
-import { messageChain } from '../../../lib/errors/base.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import { versionOf } from '../../../lib/files/bounded-file.js';
+import type { DuplicateKey } from '../encoding/json.js';
+import { messageChain } from '../errors/base.js';
+import { PolicyError } from '../errors/policy-error.js';
+import { versionOf } from '../files/bounded-file.js';
 import { readJsonFile } from './json-file.js';
 
 /** Milliseconds between two reminders that a file cannot be used. */

@@ -3,7 +3,7 @@ import type { ServerResponse } from 'node:http';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
-import { ImageCache, type ImageCacheOptions } from '../../../src/kms/images/image-cache.js';
+import { ImageCache, type ImageCacheOptions } from '../../../src/verifier/images/image-cache.js';
 import { fakeTiming } from '../../support/fake-timing.js';
 import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
 import { vector } from '../../support/vectors.js';

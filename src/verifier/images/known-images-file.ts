@@ -1,10 +1,10 @@
 import { z } from 'zod';
-import { hexText } from '../../../lib/config/values.js';
-import { isJsonObject } from '../../../lib/encoding/json-fields.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { KnownImages, SnpLaunch, TdxLaunch } from '../../../attestation/appraisal/known-images.js';
-import { duplicateProblem, problemsOf } from './json-problems.js';
-import type { Format, WatchedJsonFile } from './watched-json-file.js';
+import { hexText } from '../../lib/config/values.js';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import type { KnownImages, SnpLaunch, TdxLaunch } from '../../attestation/appraisal/known-images.js';
+import { duplicateProblem, problemsOf } from '../../lib/config/json-problems.js';
+import type { Format, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
 const register = hexText(48);
