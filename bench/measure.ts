@@ -18,7 +18,7 @@ export interface Figure {
 }
 
 /** CPU milliseconds a process has used so far: utime and stime of proc(5), 100 ticks a second on Linux. */
-function cpuMillis(pid: number): number {
+export function cpuMillis(pid: number): number {
   const fields = readFileSync(`/proc/${pid}/stat`, 'utf8')
     .replace(/^.*\) /, '')
     .split(' ');

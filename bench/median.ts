@@ -47,7 +47,7 @@ function eachOf<Name extends string, T>(names: readonly Name[], value: (name: Na
   return Object.fromEntries(names.map((name) => [name, value(name)])) as Record<Name, T>;
 }
 
-function timesInARow({ prepare, work, inARow = IN_A_ROW }: Case): number[] {
+export function timesInARow({ prepare, work, inARow = IN_A_ROW }: Case): number[] {
   return Array.from({ length: inARow }, () => cpuMs(work as (input: unknown) => unknown, prepare()));
 }
 

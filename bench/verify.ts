@@ -1,5 +1,5 @@
 // `npm run bench -- --verify`: verifies evidence with this project, with @phala/dcap-qvl, and with the
-// signature checks alone.
+// signature checks alone. Then measures the Verifier service.
 import { createPublicKey, KeyObject, verify } from 'node:crypto';
 import dcapQvl from '@phala/dcap-qvl';
 import { CertificateMemory } from '../src/attestation/certificate-memory.js';
@@ -16,14 +16,15 @@ import { parseQuote } from '../src/attestation/tdx/quote.js';
 import { useNativeP256 } from '../src/verifier/pool/native-p256.js';
 import { p256Jwk, P256PublicKey } from '../src/lib/crypto/p256-public-key.js';
 import { publicKeyOf } from '../src/lib/x509/path.js';
-import { medians } from './median.js';
+import { medians, percentile, timesInARow } from './median.js';
 import { nsmSample, ORIGIN, type Sample, tdxSample } from './verify-evidence.js';
 import { gpus } from './verify-gpus.js';
+import { service } from './verify-service.js';
 
-function tdx(native: boolean): string[] {
-  const { bytes, json, root, now } = tdxSample();
+/** Verifies the sample with what a cache knows. */
+function wholeQuote({ bytes, json, root, now } = tdxSample()): (cache: VerifierCache) => unknown {
   const collateral = parseCollateralJson(json);
-  const whole = (cache: VerifierCache): unknown => {
+  return (cache) => {
     const quote = parseQuote(bytes);
     return verifyQuoteWith(
       cache.checked(
@@ -35,6 +36,19 @@ function tdx(native: boolean): string[] {
       now,
     );
   };
+}
+
+/** The case `cold` of `tdx` again, for one round of another measurement. Its code must be warm. */
+export function coldQuote(): () => number {
+  const work = wholeQuote();
+  return () => percentile(timesInARow({ prepare: () => new VerifierCache(), work, inARow: 48 }), 50);
+}
+
+function tdx(native: boolean): string[] {
+  const sample = tdxSample();
+  const { bytes, json, root, now } = sample;
+  const collateral = parseCollateralJson(json);
+  const whole = wholeQuote(sample);
   const known = new VerifierCache();
   whole(known);
   const checked = known.checked(collateralRequestOf(parseQuote(bytes)), collateral, { root, now });
@@ -134,4 +148,5 @@ export async function benchVerification(): Promise<void> {
   process.stdout.write(
     `${[...tdx(useNativeP256()), '', ...nsm(await nsmSample()), '', ...(await gpus())].join('\n')}\n`,
   );
+  process.stdout.write(`\n${(await service(coldQuote())).join('\n')}\n`);
 }

@@ -21,6 +21,7 @@ import { together, urls } from '../dist/src/http/rpcs.js';
 import { tappdService } from '../dist/src/guest-agent/handlers/tappd.js';
 import { workerService } from '../dist/src/guest-agent/handlers/worker.js';
 import { workerV1Service } from '../dist/src/guest-agent/handlers/worker-v1.js';
+import { VERIFIER_MOUNTS, verifierService } from '../dist/src/verifier/handlers/verifier.js';
 import { openapiDocument } from './openapi/document.mjs';
 import { root } from './setup.mjs';
 
@@ -69,6 +70,12 @@ const LISTENERS = {
     description: 'For operators, on a unix socket of the KMS.',
     served: adminService(NOTHING),
     mounts: ADMIN_MOUNTS,
+  },
+  verifier: {
+    title: 'dstack Verifier',
+    description: 'Verdicts on attestation evidence, over plain HTTP. It holds no keys.',
+    served: together(verifierService(NOTHING), urls(metricsUrl())),
+    mounts: VERIFIER_MOUNTS,
   },
 };
 

@@ -32,7 +32,9 @@ export function openapiDocument({ title, description, served, mounts }, comments
   for (const route of served.plain) {
     const operation = PLAIN_URLS[route.procedure];
     if (operation === undefined) throw new Error(`scripts/openapi/plain-urls.mjs lacks ${route.procedure}`);
-    paths[route.withName ? `${route.path}{name}` : route.path] = { get: { ...operation, tags: ['plain URLs'] } };
+    paths[route.withName ? `${route.path}{name}` : route.path] = {
+      [route.verb.toLowerCase()]: { ...operation, tags: ['plain URLs'] },
+    };
   }
   for (const mount of mounts) Object.assign(paths, prpcPaths(mount, served, paths, schemas, comments));
   const isAttested = [...served.access.values()].some(({ kind }) => kind === 'attested');
@@ -66,9 +68,14 @@ function prpcPaths({ mount, service, absent = [], removed = {}, statuses = {} },
       responses: responses(method, options, statuses, schemas),
     };
     const fields = prpcFields(method.input);
-    const post = { operationId: id, ...common, ...body(method.input, fields, EXAMPLES[procedure], schemas) };
+    const post = {
+      operationId: id,
+      ...common,
+      ...body(method.input, fields, EXAMPLES[procedure], schemas, options.exact),
+    };
     const get = { operationId: `${id}.get`, ...common, ...parameters(method.input, fields, schemas) };
-    const hasGet = options.postOnly !== true && taken[path]?.get === undefined && fields.every(isScalar);
+    const hasGet =
+      options.postOnly !== true && options.exact !== true && taken[path]?.get === undefined && fields.every(isScalar);
     paths[path] = { ...taken[path], ...(hasGet ? { get } : {}), post };
   }
   return paths;
@@ -77,11 +84,11 @@ function prpcPaths({ mount, service, absent = [], removed = {}, statuses = {} },
 const isScalar = ({ value, repeated }) => value.message === null && !repeated;
 
 /** Required even without fields: a POST that has no content type is answered in protobuf. */
-function body(input, fields, example, schemas) {
+function body(input, fields, example, schemas, isExact) {
   const required = (json) => ({ requestBody: { required: true, content: { 'application/json': json } } });
   if (fields.length === 0) return required({ schema: { type: 'object' }, example: {} });
   if (example === undefined) throw new Error(`scripts/openapi/examples.mjs lacks one with a ${input.typeName}`);
-  return required({ schema: schemas.refer(input, true), example });
+  return required({ schema: schemas.refer(input, isExact ? 'exact' : true), example });
 }
 
 function parameters(input, fields, schemas) {

@@ -27,6 +27,13 @@ export const EXAMPLES = {
   'dstack.guestagent.v1.Tappd/TdxQuote': { report_data: REPORT_DATA },
   'dstack.guestagent.v1.Tappd/RawQuote': { report_data: '00'.repeat(64) },
   'dstack.guestagent.v1.Worker/GetAttestationForAppKey': { algorithm: 'ed25519' },
+  'dstack.verifier.v1.Verifier/Verify': {
+    evidence_text: '{"attestation":"00"}',
+    challenge: REPORT_DATA,
+    compose_hash: '11'.repeat(32),
+    os_image_hash: '22'.repeat(32),
+    strict: true,
+  },
   'dstack.kms.v1.KMS/GetKey': { name: 'my-api-key' },
   'dstack.kms.v1.KMS/GetAppKey': { api_version: 1, vm_config: '' },
   'dstack.kms.v1.KMS/GetKmsKey': { vm_config: '', launch_ticket: '' },

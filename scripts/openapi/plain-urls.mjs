@@ -124,6 +124,32 @@ export const PLAIN_URLS = {
     ),
   },
   'plain/health': { operationId: 'health', summary: '`OK` as long as the process answers.', responses: plain('`OK`') },
+  'plain/verifier-health': {
+    operationId: 'health',
+    summary: 'Answers as long as the process does.',
+    responses: answers({ status: text('`ok`.'), service: text('`dstack-verifier`.') }),
+  },
+  'plain/verify': {
+    operationId: 'upstream.verify',
+    summary: "The route of upstream's `dstack-verifier`. It takes no expectations: new callers use /prpc/Verify.",
+    requestBody: {
+      required: true,
+      ...json('`attestation`, or `quote` with `event_log` and `vm_config`.', {
+        type: 'object',
+        properties: {
+          attestation: text('A versioned attestation in hex. With it, the other fields are not used.'),
+          quote: text('A TDX quote in hex.'),
+          event_log: text('Its event log, JSON text.'),
+          vm_config: text('Its VM configuration, JSON text.'),
+        },
+      }),
+    },
+    responses: answers({
+      is_valid: { type: 'boolean', description: 'The evidence is genuine, and of the OS image that it names.' },
+      details: { type: 'object', description: 'See docs/reference/verifier-configuration.md.' },
+      reason: { type: ['string', 'null'], description: 'Why it is not valid.' },
+    }),
+  },
   'plain/ready': {
     operationId: 'ready',
     summary: 'Whether load balancers should send callers here: 200 or 503.',

@@ -20,6 +20,7 @@ import { policyCommand } from './policy/definition.js';
 import { relayCommand } from './relay/definition.js';
 import { runProgramCommand } from './run/definition.js';
 import { simulatorCommand } from './simulator/definition.js';
+import { verifierCommand } from './verifier/definition.js';
 import { verifyCommand } from './verify/definition.js';
 
 /**
@@ -39,6 +40,7 @@ export function createProgram(): Command {
     .addCommand(envCommand())
     .commandsGroup('For verifiers:')
     .addCommand(verifyCommand())
+    .addCommand(verifierCommand())
     .addCommand(collateralCommand())
     .addCommand(imageCommand())
     .commandsGroup('Inside a confidential machine:')

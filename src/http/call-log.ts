@@ -5,6 +5,7 @@ import type { Audit } from './audit-record.js';
 /** What balancers, kubelets and Prometheus call every few seconds. */
 export const PROBES: ReadonlySet<string> = new Set([
   'plain/health',
+  'plain/verifier-health',
   'plain/ready',
   'plain/metrics',
   'grpc.health.v1.Health/Check',

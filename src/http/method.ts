@@ -46,6 +46,11 @@ export interface MethodOptions<O extends DescMessage> {
    * refused, since that field is misspelt (default: unknown fields are ignored).
    */
   readonly mainFields?: readonly string[];
+  /**
+   * Refuses every unknown, repeated or null field, and every parameter in the query, for a method that must not leave
+   * part of a request unread. Implies `postOnly`.
+   */
+  readonly exact?: boolean;
   /** Further members of the JSON answer to a GET on the prpc route at `/`. Versioned routes are frozen. */
   readonly moreForGet?: (response: MessageShape<O>) => Readonly<Record<string, string>>;
   /** Body for `Accept: application/octet-stream` on the prpc route; JSON and protobuf only when absent. */

@@ -2,6 +2,7 @@ import type { DescField, DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { fromBinary, ScalarType } from '@bufbuild/protobuf';
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire';
 import { invalidArgument } from '../lib/errors/service-error.js';
+import { checkExactBinary } from './exact-request.js';
 import type { UnreadData } from './unread-data.js';
 
 /**
@@ -19,7 +20,8 @@ export function decodeProtobuf<D extends DescMessage>(desc: D, body: Uint8Array,
     const reason = error instanceof Error ? error.message : String(error);
     throw invalidArgument(`failed to decode Protobuf message: ${reason}`);
   }
-  if (unknown !== null) unread?.checkNames(message, new Set([String(unknown)]));
+  if (unread?.exact === true) checkExactBinary(desc, body);
+  else if (unknown !== null) unread?.checkNames(message, new Set([String(unknown)]));
   return message;
 }
 

@@ -2,6 +2,8 @@ import type { DescField, DescMethodUnary, Message } from '@bufbuild/protobuf';
 import { isFieldSet } from '@bufbuild/protobuf';
 import { hex } from '../lib/encoding/hex.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
+import { checkExactQuery } from './exact-request.js';
+import type { MethodOptions } from './method.js';
 
 /** Longest part of an unknown name that an error repeats, in characters. */
 const MAX_ECHO = 64;
@@ -17,13 +19,15 @@ export const normalizedName = (name: string): string => name.replaceAll(/[_-]|\[
  * names, or evidence over nothing. Each check throws INVALID_ARGUMENT.
  */
 export class UnreadData {
+  /** See `MethodOptions`. */
+  readonly exact: boolean;
   readonly #method: DescMethodUnary;
   readonly #main: readonly DescField[];
   readonly #names: ReadonlySet<string>;
 
-  /** @param mainFields see `MethodOptions` */
-  constructor(method: DescMethodUnary, mainFields: readonly string[] = []) {
+  constructor(method: DescMethodUnary, { mainFields = [], exact = false }: MethodOptions<never>) {
     const { input } = method;
+    this.exact = exact;
     this.#method = method;
     this.#names = new Set(input.fields.map(({ name }) => name));
     this.#main = input.fields.filter(({ name }) => mainFields.includes(name));
@@ -55,6 +59,7 @@ export class UnreadData {
   checkPostQuery(message: Message, query: string | null): void {
     const { fields } = this.#method.input;
     if (query === null || query === 'json') return;
+    if (this.exact) return checkExactQuery(query);
     if (fields.length === 0) return this.checkNoEpoch(new URLSearchParams(query).keys());
     const lacksMain = !hasAny(message, this.#main.length > 0 ? this.#main : fields);
     for (const [name, value] of new URLSearchParams(query)) {

@@ -17,6 +17,8 @@ import {
 import { type DescribedCall, OpenapiDocument, type ReceivedAnswer } from '../support/openapi.js';
 import { portOf } from '../support/recorded-kms.js';
 import { agentDirectory, startAgent } from '../support/running-agent.js';
+import { attestationOf, machineOn } from '../support/verifier/machines.js';
+import { startTestVerifier } from '../support/verifier/running-verifier.js';
 
 type Send = (call: DescribedCall) => Promise<ReceivedAnswer>;
 
@@ -137,11 +139,28 @@ describe('what the services answer is what openapi/ says', () => {
     ];
     await checkAll('admin', sender('http://localhost', { connect: { socketPath } }), [...needTls, ...needSetup]);
   });
+
+  it('Verifier', async () => {
+    const { url, post } = await startTestVerifier();
+    await checkAll('verifier', sender(url, {}));
+    const attestation = await attestationOf(machineOn('tdx').machine);
+    for (const [path, example] of [
+      ['/verify', { attestation }],
+      ['/prpc/Verify', { evidence_text: attestation }],
+    ] as const) {
+      const { status, json } = await post(path, example);
+      const answer = { status, contentType: 'application/json', body: JSON.stringify(json) };
+      new OpenapiDocument('verifier').check({ path, verb: 'post', example }, answer);
+    }
+  });
 });
 
-it.each(['guest-agent', 'tappd', 'worker', 'kms', 'onboard'])('openapi/%s.json is OpenAPI 3.1', async (name) => {
-  const { valid, errors } = await new Validator().validate(
-    JSON.parse(new OpenapiDocument(name).text) as Record<string, unknown>,
-  );
-  expect([valid, errors]).toEqual([true, undefined]);
-});
+it.each(['guest-agent', 'tappd', 'worker', 'kms', 'onboard', 'verifier'])(
+  'openapi/%s.json is OpenAPI 3.1',
+  async (name) => {
+    const { valid, errors } = await new Validator().validate(
+      JSON.parse(new OpenapiDocument(name).text) as Record<string, unknown>,
+    );
+    expect([valid, errors]).toEqual([true, undefined]);
+  },
+);

@@ -10,6 +10,7 @@ import { file_dstack_guestagent_v1_tappd } from '../../gen/dstack/guestagent/v1/
 import { file_dstack_guestagent_v1_worker } from '../../gen/dstack/guestagent/v1/worker_pb.js';
 import { file_dstack_kms_v1_admin } from '../../gen/dstack/kms/v1/admin_pb.js';
 import { file_dstack_kms_v1_backup } from '../../gen/dstack/kms/v1/backup_pb.js';
+import { file_dstack_verifier_v1_verifier } from '../../gen/dstack/verifier/v1/verifier_pb.js';
 import { file_dstack_kms_v1_kms } from '../../gen/dstack/kms/v1/kms_pb.js';
 import { file_dstack_kms_v1_onboard } from '../../gen/dstack/kms/v1/onboard_pb.js';
 import { omit_empty, prpc_name } from '../../gen/dstack/options/v1/options_pb.js';
@@ -35,6 +36,7 @@ const FILES = [
   file_dstack_kms_v1_backup,
   file_dstack_guest_v1_guest,
   file_dstack_guest_v1_worker,
+  file_dstack_verifier_v1_verifier,
 ];
 const ALL_MESSAGES = FILES.flatMap((file) => file.messages);
 const ALL_SERVICES = FILES.flatMap((file) => file.services);

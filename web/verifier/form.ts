@@ -7,7 +7,7 @@ import { parseExpectFile } from '../../src/attestation/verdict/expect-file.js';
 import { readExpected } from '../../src/attestation/verdict/expected-values.js';
 import type { Expected } from '../../src/attestation/verdict/options.js';
 import type { AnswerOptions } from '../../src/attestation/verdict/request.js';
-import { withPublished } from '../../src/cli/verify/published.js';
+import { withPublished } from '../../src/attestation/verdict/published.js';
 import { sha256 } from '../../src/lib/crypto/sha256.js';
 import { readJson } from '../../src/lib/encoding/json.js';
 import { CollateralError } from '../../src/lib/errors/collateral-error.js';

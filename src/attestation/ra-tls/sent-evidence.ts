@@ -9,7 +9,8 @@ import { legacyAttestation } from './legacy-evidence.js';
 
 /** Evidence as a peer sent it, not decoded yet: that is done on a worker thread. */
 export interface SentEvidence {
-  readonly evidence: CertificateEvidence;
+  /** `decoded` where the receiver had to read the evidence itself. */
+  readonly evidence: CertificateEvidence | { readonly kind: 'decoded'; readonly attestation: Attestation };
   /** 64 bytes of report data that the evidence must be bound to. */
   readonly reportData: Uint8Array;
   /** Identifies the peer whose quota pays for look-ups; null for evidence this process asked for itself. */
@@ -23,7 +24,10 @@ export interface SentEvidence {
  * @returns null when the certificate has no evidence
  * @throws VerificationError CERTIFICATE_…, EXTENSION_MALFORMED
  */
-export function evidenceInCertificate(der: Uint8Array, sender: string | null): SentEvidence | null {
+export function evidenceInCertificate(
+  der: Uint8Array,
+  sender: string | null,
+): (SentEvidence & { readonly evidence: CertificateEvidence }) | null {
   const certificate = parseCertificate(der);
   const evidence = readEvidence(certificate);
   return evidence === null ? null : { evidence, reportData: certificateReportData(certificate.spki), sender };
@@ -34,13 +38,16 @@ export function evidenceInCertificate(der: Uint8Array, sender: string | null): S
  * @throws VerificationError ATTESTATION_MALFORMED, EVENT_LOG_MALFORMED, QUOTE_…, REPORT_DATA_MISMATCH
  */
 export function decodeSentEvidence({ evidence, reportData }: SentEvidence): Attestation {
-  const attestation =
-    evidence.kind === 'versioned'
-      ? decodeAttestation(evidence.attestation)
-      : legacyAttestation(evidence.quote, evidence.eventLog);
+  const attestation = attestationIn(evidence);
   if (!equalBytes(attestation.stack.reportData, reportData))
     throw new VerificationError('REPORT_DATA_MISMATCH', 'report data mismatch');
   return attestation;
+}
+
+function attestationIn(evidence: SentEvidence['evidence']): Attestation {
+  if (evidence.kind === 'decoded') return evidence.attestation;
+  if (evidence.kind === 'versioned') return decodeAttestation(evidence.attestation);
+  return legacyAttestation(evidence.quote, evidence.eventLog);
 }
 
 export function isSent(evidence: Attestation | SentEvidence): evidence is SentEvidence {

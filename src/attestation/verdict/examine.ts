@@ -16,6 +16,8 @@ import { nitroRoot } from '../nitro/root.js';
 import { verifyNsmDocument } from '../nitro/verify.js';
 import { legacyAttestation } from '../ra-tls/legacy-evidence.js';
 import { carriedCertificates } from '../sev-snp/certificates.js';
+import type { VerifiedAttestation } from '../evidence/verified.js';
+import { judgeFirmware } from '../sev-snp/firmware.js';
 import { parseSnpReport } from '../sev-snp/report.js';
 import { verifySnpReport } from '../sev-snp/verify.js';
 import { parseQuote, type Quote } from '../tdx/quote.js';
@@ -158,7 +160,10 @@ function examineAttestation(attestation: Attestation, verifier: AttestationVerif
   return {
     anchors: anchorsOf(attestation.platform),
     verify: async (options) => {
-      const verified = await (verifier?.verify(attestation) ?? verifyAttestation(attestation, options));
+      const verified =
+        verifier === null
+          ? await verifyAttestation(attestation, options)
+          : withMinimum(await verifier.verify(attestation), options);
       return {
         claims: attestationClaims(verified),
         reportData: verified.reportData,
@@ -172,6 +177,14 @@ function examineAttestation(attestation: Attestation, verifier: AttestationVerif
       };
     },
   };
+}
+
+/** A verifier knows no minimum TCB for SEV-SNP. */
+function withMinimum(verified: VerifiedAttestation, { sevSnp }: VerifyOptions): VerifiedAttestation {
+  const { platform } = verified;
+  if (platform.kind !== 'sev-snp') return verified;
+  const { tcbStatus, tcbProblem } = judgeFirmware(platform.report, sevSnp?.requirements ?? null);
+  return { ...verified, tcbStatus, platform: { ...platform, tcbProblem } };
 }
 
 function anchorsOf(platform: PlatformEvidence): readonly NeededAnchor[] {

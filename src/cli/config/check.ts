@@ -8,11 +8,12 @@ import { weaknessLine } from '../../daemon/config/weakness.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
+import { readVerifierConfig } from '../../verifier/config/verifier-config.js';
 import type { CommandResult } from '../command-result.js';
 import { tryKeyDirectory } from '../kms/check/key-directory.js';
 import type { Rehearsal } from './rehearsal.js';
 
-export type ServiceName = 'kms' | 'agent';
+export type ServiceName = 'kms' | 'agent' | 'verifier';
 
 /**
  * `dstack config check`: whether a service would start with this configuration.
@@ -24,10 +25,7 @@ export async function checkConfig(
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<CommandResult> {
   try {
-    const document = service === 'kms' ? readKmsConfig(file) : readConfigFiles(file, DEFAULT_CONFIG_FILES);
-    const { problems, notes, weaknesses } = await (service === 'kms'
-      ? checkKms(document, environment)
-      : checkAgent(document));
+    const [document, { problems, notes, weaknesses }] = await rehearse(service, file, environment);
     if (problems.length > 0) throw new ConfigError('CONFIG_INVALID', `${sourceOf(document)}: ${problems.join('; ')}`);
     const traces = otlpSettings(environment);
     if (traces !== null) notes.push(`traces go to ${new URL(traces.url).origin}, which was not contacted`);
@@ -42,6 +40,19 @@ export async function checkConfig(
     if (!(error instanceof ConfigError)) throw error;
     throw new CommandError(error.code === 'CONFIG_INVALID' ? 'REFUSED' : 'USAGE', messageChain(error));
   }
+}
+
+async function rehearse(
+  service: ServiceName,
+  file: string | null,
+  environment: Readonly<Record<string, string | undefined>>,
+): Promise<readonly [ConfigDocument, Rehearsal]> {
+  if (service === 'verifier') {
+    const document = readVerifierConfig(file, environment);
+    return [document, await (await import('./rehearse-verifier.js')).rehearseVerifier(document)];
+  }
+  const document = service === 'kms' ? readKmsConfig(file) : readConfigFiles(file, DEFAULT_CONFIG_FILES);
+  return [document, await (service === 'kms' ? checkKms(document, environment) : checkAgent(document))];
 }
 
 async function checkKms(

@@ -5,7 +5,7 @@ import { terminalIo } from '../terminal-io.js';
 export function configCommand(): Command {
   const check = new Command('check')
     .description('whether a service would start with this configuration; lists every mistake')
-    .addArgument(new Argument('<service>').choices(['kms', 'agent']))
+    .addArgument(new Argument('<service>').choices(['kms', 'agent', 'verifier']))
     .argument('[file]', 'as for --config of the service')
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', '\nExit status: 0 valid, 1 invalid, 2 unreadable or used wrongly.')

@@ -22,7 +22,7 @@ import { gpuCount } from './gpus.js';
 import { type ExpectedOptions, expectedOf, hexOption, type ImageOptions, imagesOf, timeOption } from './options.js';
 import { verdictJson, verdictText } from './print.js';
 import { osImageOf } from './os-image.js';
-import { withPublished } from './published.js';
+import { withPublished } from '../../attestation/verdict/published.js';
 import { type SnpCommandOptions, snpOptionsOf } from './sev-snp.js';
 import { isSocket, judgeSocket } from './socket.js';
 import { type SourceOptions, sourcesOf } from './sources.js';

@@ -9,7 +9,7 @@ interface Count {
   value: number;
 }
 
-/** What agent and KMS both measure. Methods are those of our tables, so no client can add a time series. */
+/** What every service measures. Methods are those of our tables, so no client can add a time series. */
 export class ServerMetrics {
   readonly #build: Sample;
   readonly #durations = new DurationHistogram(
@@ -21,7 +21,7 @@ export class ServerMetrics {
   readonly #counts = new Map<string, Count[]>();
   readonly #shares = new Map<string, Shares>();
 
-  constructor(component: 'agent' | 'kms', { version, rev }: BuildVersion) {
+  constructor(component: 'agent' | 'kms' | 'verifier', { version, rev }: BuildVersion) {
     this.#build = { labels: { component, version, revision: rev }, value: 1 };
   }
 

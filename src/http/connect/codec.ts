@@ -3,6 +3,7 @@ import { create, createRegistry, fromJsonString, toBinary, toJsonString } from '
 import { checkJsonLimits } from '../../lib/encoding/json-limits.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { jsonFieldNames, jsonText } from '../rest/json-request.js';
+import { checkExactJson } from '../exact-request.js';
 import type { UnreadData } from '../unread-data.js';
 
 const registries = new WeakMap<DescFile, Registry>();
@@ -17,16 +18,17 @@ export function registryOf({ file }: DescMessage): Registry {
 /** Decodes a request in canonical protobuf JSON. @throws ServiceError INVALID_ARGUMENT */
 export function decodeJson(input: DescMessage, body: Uint8Array, unread: UnreadData): MessageShape<DescMessage> {
   let message: MessageShape<DescMessage>;
-  let sent: ReadonlySet<string>;
+  let sent: ReadonlySet<string> | null = null;
   try {
     const text = jsonText(body);
     checkJsonLimits(text);
-    sent = jsonFieldNames(text);
+    if (unread.exact) checkExactJson(input, text, true);
+    else sent = jsonFieldNames(text);
     message = fromJsonString(input, text, { ignoreUnknownFields: true, registry: registryOf(input) });
   } catch (error) {
     throw invalidArgument(`failed to decode JSON message: ${error instanceof Error ? error.message : String(error)}`);
   }
-  unread.checkNames(message, sent, true);
+  if (sent !== null) unread.checkNames(message, sent, true);
   return message;
 }
 

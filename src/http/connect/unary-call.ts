@@ -47,7 +47,7 @@ export class UnaryMethod {
     this.procedure = procedureName(method);
     this.#handler = handler;
     this.#maxBody = options.maxBody ?? limits.size;
-    this.#unread = new UnreadData(method, options.mainFields);
+    this.#unread = new UnreadData(method, options);
     this.#pipeline = pipeline;
     this.#limits = limits;
   }

@@ -1,6 +1,7 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { checkExactJson } from '../exact-request.js';
 import { decodeProtobuf } from '../protobuf-request.js';
 import { hasByteOrderMark, jsonFieldNames, jsonText } from '../rest/json-request.js';
 import type { UnreadData } from '../unread-data.js';
@@ -31,6 +32,7 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
   if (mode.open === true && (body[0] ?? 0) <= 0x20 && isProtobuf(method.input, body))
     throw invalidArgument('the body is valid as JSON and as protobuf: send a Content-Type');
   const text = jsonText(body);
+  if (unread.exact) checkExactJson(method.input, text, false);
   return decodePrpcJson(method.input, text, (message) => unread.checkNames(message, jsonFieldNames(text)));
 }
 

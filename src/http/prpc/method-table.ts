@@ -41,10 +41,10 @@ export function methodTable(mount: PrpcMount, bindings: readonly MethodBinding[]
       procedure: procedureName(method),
       method,
       handler: refusing(removed[method.name]) ?? handler,
-      postOnly: options.postOnly ?? false,
+      postOnly: options.postOnly === true || options.exact === true,
       moreForGet: mount.mount === '/' ? (options.moreForGet ?? null) : null,
       rawBody: options.rawBody ?? null,
-      unread: new UnreadData(method, options.mainFields),
+      unread: new UnreadData(method, options),
       statuses,
     };
     for (const name of [method.name, ...(options.prpcAliases ?? [])]) {

@@ -1,5 +1,5 @@
 import { Readable } from 'node:stream';
-import { RateLimitedError } from '../../lib/errors/service-error.js';
+import { PayloadTooLargeError, RateLimitedError } from '../../lib/errors/service-error.js';
 import { type BodyLimits, NO_BODY, readBody } from '../body.js';
 import type { Exchange } from '../exchange.js';
 import type { Pipeline } from '../pipeline.js';
@@ -8,7 +8,7 @@ import { encodePrpcErrorJson } from '../prpc/encode-error.js';
 import type { Responder } from '../respond.js';
 import { checkGetBody } from '../unread-data.js';
 
-/** The documented plain URLs: exact path, or one with a name at its end; GET and HEAD (spec/api.md sections 1.1 to 1.3, 3.2). */
+/** The documented plain URLs: exact path, or one with a name at its end (spec/api.md sections 1.1 to 1.3, 3.2). */
 export class PlainHandler {
   readonly #pipeline: Pipeline;
   readonly #responder: Responder;
@@ -31,7 +31,7 @@ export class PlainHandler {
   serve(exchange: Exchange): boolean {
     const { request, target } = exchange;
     const route = this.#routes.get(target.path) ?? this.#named.find((named) => isBelow(target.path, named.path));
-    if (route === undefined || (request.method !== 'GET' && request.method !== 'HEAD')) return false;
+    if (route === undefined || (request.method === 'HEAD' ? 'GET' : request.method) !== route.verb) return false;
     const query = new URLSearchParams(target.query ?? '');
     if (route.declines?.(query) === true) return false;
     this.#call(exchange, route, query);
@@ -46,7 +46,7 @@ export class PlainHandler {
       if (wire !== null)
         this.#responder.send(
           exchange,
-          wire.httpStatus,
+          route.verb === 'POST' && error instanceof PayloadTooLargeError ? 413 : wire.httpStatus,
           'application/json',
           `${encodePrpcErrorJson(wire.message, wire.code)}\n`,
           wire.code === 'RESOURCE_EXHAUSTED'
@@ -71,6 +71,7 @@ export class PlainHandler {
           method: request.method ?? 'GET',
           path: target.path,
           query,
+          body: route.verb === 'POST' ? body : NO_BODY,
           scopes: exchange.scopes,
           call,
         });
@@ -78,8 +79,8 @@ export class PlainHandler {
       this.#pipeline.perform(call, work, null, done, fail);
     };
     const read = (): void => {
-      if (parameters === undefined) arrived(NO_BODY);
-      else readBody(request, call, this.#limits.size, this.#limits, arrived, fail);
+      if (parameters === undefined && route.verb === 'GET') arrived(NO_BODY);
+      else readBody(request, call, route.maxBody ?? this.#limits.size, this.#limits, arrived, fail);
     };
     this.#pipeline.admit(call, read, fail);
   }

@@ -4,7 +4,15 @@ import type { PlainRoute } from './plain-route.js';
 import { packageFolder } from '../../lib/files/build-version.js';
 
 /** The documents in `openapi/`, one for each listener. */
-export type OpenapiDocument = 'guest-agent' | 'tappd' | 'worker' | 'guest-api' | 'kms' | 'onboard' | 'admin';
+export type OpenapiDocument =
+  | 'guest-agent'
+  | 'tappd'
+  | 'worker'
+  | 'guest-api'
+  | 'kms'
+  | 'onboard'
+  | 'admin'
+  | 'verifier';
 
 /**
  * `GET /openapi.json`: what the listener speaks, for people and generators.

@@ -7,6 +7,8 @@ export interface PlainRequest {
   /** Path without query. */
   readonly path: string;
   readonly query: URLSearchParams;
+  /** Empty unless the route takes POST. */
+  readonly body: Uint8Array;
   /** As in `Exchange`. */
   readonly scopes: ReadonlySet<string> | null;
   readonly call: CallContext;
@@ -26,7 +28,10 @@ export interface PlainResponse {
 export interface PlainRoute {
   /** Name in the access table, audit records and metrics, e.g. `plain/GetQuote`. */
   readonly procedure: string;
-  readonly verb: 'GET';
+  /** `GET` also serves HEAD. */
+  readonly verb: 'GET' | 'POST';
+  /** Largest body of a POST in bytes (default: the listener's limit). */
+  readonly maxBody?: number;
   readonly path: string;
   /** `path` ends in a slash, and one more segment follows. */
   readonly withName?: true;

@@ -8,7 +8,7 @@ import { authApiOf, authApiTable } from './auth-api-config.js';
 import { backupTable } from './backup-config.js';
 import { type ConfigDocument, readConfigFiles } from '../../lib/config/config-files.js';
 import { evidenceQueueTable, quoteLimitsOf } from '../../daemon/config/evidence-queue-config.js';
-import { imageOf, imageTable } from './image-config.js';
+import { imageOf, imageTable } from '../../verifier/config/image-config.js';
 import { kmsEvidenceOf, kmsEvidenceTable } from './kms-evidence-config.js';
 import type { HandoverMode } from '../handover.js';
 import { foldListeners } from './kms-listeners.js';

@@ -17,4 +17,12 @@ export type PolicyCode =
 export class PolicyError extends DstackError<PolicyCode> {}
 
 /** The files of the caller's own OS image cannot be fetched. The message is for the caller, the cause for the log. */
-export class ImageUnavailable extends PolicyError {}
+export class ImageUnavailable extends PolicyError {
+  /** The end of the message, which names neither the service nor the image. */
+  readonly reason: string;
+
+  constructor(code: PolicyCode, message: string, options: { readonly cause?: unknown; readonly reason?: string } = {}) {
+    super(code, message, options);
+    this.reason = options.reason ?? message;
+  }
+}

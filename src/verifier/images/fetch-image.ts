@@ -26,15 +26,25 @@ export interface ImageJob {
   readonly url: string | null;
 }
 
+/** What the files of an image measure, and what its `metadata.json` says. */
+export interface MeasuredImage extends TdxImage {
+  /** "" when the image does not say. */
+  readonly version: string;
+  readonly isForDevelopment: boolean;
+}
+
 /**
  * Measures the image in `folder`. If there is none, or not the right one, fetches it first. The folder is replaced at
  * once, and only by an image that was measured. Files are not synced: they are compared with the hash at each use.
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; UnwantedStatus; errors of network and file system
  */
-export async function measureImage(job: ImageJob): Promise<TdxImage> {
+export async function measureImage(job: ImageJob): Promise<MeasuredImage> {
   const { osImageHash, memorySize, folder, url } = job;
-  const measure = async (path: string): Promise<TdxImage> =>
-    (await ImageFolder.open(path)).tdxImage(osImageHash, memorySize);
+  const measure = async (path: string): Promise<MeasuredImage> => {
+    const files = await ImageFolder.open(path);
+    const image = await files.tdxImage(osImageHash, memorySize);
+    return { ...image, version: (await files.release()).version, isForDevelopment: await files.isForDevelopment() };
+  };
   try {
     return await measure(folder);
   } catch (error) {

@@ -1,11 +1,11 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { TdxImage } from '../../attestation/launch/tdx-document.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { addressOf } from '../../http/client/failures.js';
+import type { MeasuredImage } from './fetch-image.js';
 import { measureOnThread } from './image-thread.js';
 
 /** Stands for the hash of the image in a download URL. */
@@ -39,9 +39,9 @@ export interface ImageCacheOptions {
 export class ImageCache implements ImageSource {
   readonly #options: ImageCacheOptions;
   /** By hash and memory size. */
-  readonly #measured = new BoundedMap<TdxImage>({ capacity: 256, maxKeyLength: 96 });
+  readonly #measured = new BoundedMap<MeasuredImage>({ capacity: 256, maxKeyLength: 96 });
   /** The latest request for each image that is being measured. */
-  readonly #running = new Map<string, Promise<TdxImage>>();
+  readonly #running = new Map<string, Promise<MeasuredImage>>();
   readonly #failed = new BoundedMap<{ readonly error: unknown; readonly at: number }>({
     capacity: 256,
     maxKeyLength: 96,
@@ -54,7 +54,7 @@ export class ImageCache implements ImageSource {
     this.#options = options;
   }
 
-  async tdxImage(osImageHash: string, memorySize: number): Promise<TdxImage> {
+  async tdxImage(osImageHash: string, memorySize: number): Promise<MeasuredImage> {
     const key = `${osImageHash} ${memorySize}`;
     const known = this.#measured.get(key);
     if (known !== undefined) return known;
@@ -68,6 +68,14 @@ export class ImageCache implements ImageSource {
     } finally {
       if (this.#running.get(osImageHash) === result) this.#running.delete(osImageHash);
     }
+  }
+
+  /** True when `tdxImage` would begin to fetch or measure an image, and not wait for or repeat an earlier result. */
+  needsWork(osImageHash: string, memorySize: number): boolean {
+    const key = `${osImageHash} ${memorySize}`;
+    if (this.#measured.get(key) !== undefined || this.#running.has(osImageHash)) return false;
+    const failure = this.#failed.get(key);
+    return failure === undefined || this.#options.now() - failure.at >= REST_MS;
   }
 
   /** Ends what is being measured. */
@@ -95,7 +103,7 @@ export class ImageCache implements ImageSource {
     this.#failed.clear();
   }
 
-  async #measure(osImageHash: string, memorySize: number, key: string): Promise<TdxImage> {
+  async #measure(osImageHash: string, memorySize: number, key: string): Promise<MeasuredImage> {
     const { directory, downloadUrl, timeoutMs, log, now } = this.#options;
     const failure = this.#failed.get(key);
     if (failure !== undefined && now() - failure.at < REST_MS) throw failure.error;

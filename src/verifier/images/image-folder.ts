@@ -98,6 +98,11 @@ export class ImageFolder implements ImageSource {
     };
   }
 
+  /** `is_dev` of `metadata.json`: such an image lets the host log in. */
+  async isForDevelopment(): Promise<boolean> {
+    return (await this.#metadata()).boolean('is_dev', false);
+  }
+
   /** Names of the files that measurements are computed from. */
   async bootFiles(): Promise<readonly string[]> {
     const metadata = await this.#metadata();

@@ -2,15 +2,14 @@ import { existsSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Worker } from 'node:worker_threads';
-import type { TdxImage } from '../../attestation/launch/tdx-document.js';
 import { type AppraisalCode, AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { ImageUnavailable } from '../../lib/errors/policy-error.js';
 import { proxyVariables } from '../../http/client/environment.js';
-import type { ImageJob } from './fetch-image.js';
+import type { ImageJob, MeasuredImage } from './fetch-image.js';
 
 /** What a thread says at its end. */
 export type JobResult =
-  | { readonly kind: 'measured'; readonly image: TdxImage }
+  | { readonly kind: 'measured'; readonly image: MeasuredImage }
   | { readonly kind: 'refused'; readonly code: AppraisalCode; readonly reason: string }
   /** `reason` is for the caller. `detail` may have addresses and paths, and is for the log. */
   | { readonly kind: 'failed'; readonly reason: string; readonly detail?: string };
@@ -26,7 +25,7 @@ const STOPPING = 'the service stops';
  * @param closing ends it too
  * @throws AppraisalError as `measureImage`; PolicyError BACKEND_UNAVAILABLE when the image cannot be had
  */
-export async function measureOnThread(job: ImageJob, timeoutMs: number, closing: AbortSignal): Promise<TdxImage> {
+export async function measureOnThread(job: ImageJob, timeoutMs: number, closing: AbortSignal): Promise<MeasuredImage> {
   if (closing.aborted) throw unavailable(job, STOPPING);
   const env = proxyVariables(process.env);
   const worker = new Worker(entry(), { workerData: job, resourceLimits: RESOURCE_LIMITS, execArgv: [], env });
@@ -61,6 +60,7 @@ function unavailable({ osImageHash }: ImageJob, reason: string, detail?: string)
   const cause = detail === undefined ? undefined : new Error(detail);
   return new ImageUnavailable('BACKEND_UNAVAILABLE', `the KMS cannot get OS image ${osImageHash}: ${reason}`, {
     cause,
+    reason,
   });
 }
 

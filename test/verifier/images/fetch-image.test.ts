@@ -21,6 +21,8 @@ const HASH = hashOf(SMALL_IMAGE);
 const MEASURED = {
   ...parseTdxImage(vector('images/image/measurement.tdx.cbor')),
   unpatchedKernel: expect.any(Uint8Array) as Uint8Array,
+  version: '0.6.0',
+  isForDevelopment: false,
 };
 const BOOT_FILES = ['bzImage', 'initramfs.cpio.gz', 'metadata.json', 'ovmf.fd', 'sha256sum.txt'];
 

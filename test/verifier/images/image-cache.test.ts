@@ -12,6 +12,8 @@ const HASH = hashOf(SMALL_IMAGE);
 const MEASURED = {
   ...parseTdxImage(vector('images/image/measurement.tdx.cbor')),
   unpatchedKernel: expect.any(Uint8Array) as Uint8Array,
+  version: '0.6.0',
+  isForDevelopment: false,
 };
 const MEMORY = 2 ** 32;
 

@@ -1,12 +1,16 @@
-import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
-import type { Expected } from '../../attestation/verdict/options.js';
-import { hex, readHex } from '../../lib/encoding/hex.js';
+import type { ExpectFile } from './expect-file.js';
+import type { Expected } from './options.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { bytesOfHex } from '../forms/byte-text.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 
 const SAME_QUESTION = [
   ['appId', 'appId', 'application id'],
   ['composeHashes', 'composeHash', 'compose file'],
+  ['composeHashes', 'composeHashes', 'compose file'],
   ['osImages', 'osImageHash', 'OS image'],
+  ['osImages', 'osImages', 'OS image'],
+  ['kmsRoots', 'kmsRoots', 'KMS'],
 ] as const;
 
 /**
@@ -27,7 +31,8 @@ export function withPublished({ gpus, ...listed }: ExpectFile, given: Expected, 
   return { ...published, ...given, ...(number === undefined ? {} : { gpus: number }) };
 }
 
-const plain = (value: Uint8Array | string): string => hex(typeof value === 'string' ? readHex(value) : value);
+const plain = (value: Uint8Array | string): string =>
+  hex((typeof value === 'string' ? bytesOfHex(value) : value) ?? new Uint8Array());
 
 function twice(what: string): VerifyInputError {
   return new VerifyInputError('USAGE', `the expect file already names the ${what}: leave out one of the two`);

@@ -5,7 +5,7 @@ import { camelCased, hexText, pathValue } from '../../lib/config/values.js';
 
 const hash = hexText(32);
 
-const downloadUrl = z
+export const downloadUrl = z
   .string()
   .refine((text) => /^https?:\/\//.test(text) && URL.canParse(text) && text.includes('{OS_IMAGE_HASH}'), {
     error: 'must be an http or https URL with {OS_IMAGE_HASH} in it',

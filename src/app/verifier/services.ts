@@ -1,0 +1,110 @@
+import type { KnownImages } from '../../attestation/appraisal/known-images.js';
+import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
+import type { TrustRoots } from '../../attestation/trust-roots.js';
+import { logEnvironmentProxy } from '../../http/client/route.js';
+import { HttpClient } from '../../http/client/client.js';
+import { senderTurns } from '../../lib/async/sender-turns.js';
+import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { type Log, SILENT } from '../../lib/log/log.js';
+import type { Metric } from '../../lib/metrics/metric.js';
+import { trustRoots } from '../../verifier/config/trust.js';
+import type { VerifierConfig } from '../../verifier/config/verifier-config.js';
+import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
+import { NamedImages } from '../../verifier/images/named-images.js';
+import type { Judge } from '../../verifier/judge.js';
+import { createThreadedVerifier } from '../../verifier/pool/threaded-verifier.js';
+import { VerdictMetrics } from '../../verifier/verdict-metrics.js';
+import { createCollateralSources } from '../collateral-sources.js';
+import { gpuAnswers } from './gpu-answers.js';
+
+/** Milliseconds for which the last valid list of known images stays in force when its file becomes unusable. */
+const IMAGES_GRACE_MS = 600_000;
+
+/**
+ * The pause after reading a request, as a multiple of the time it took: others get half of the main thread. Ordinary
+ * evidence takes turns too, so the long pause of the KMS would limit the rate of verdicts.
+ */
+export const PAUSE = 1;
+
+/** Replacements for real parts, for tests and `--dev`. */
+export interface VerifierOverrides {
+  readonly log?: Log;
+  /** `process.env` of the process. */
+  readonly environment?: Readonly<Record<string, string | undefined>>;
+  /** Metrics of the process itself. */
+  readonly processMetrics?: () => readonly Metric[];
+  /** Unix seconds. */
+  readonly clock?: () => number;
+  readonly roots?: TrustRoots;
+  /** Trust anchors of simulated GPUs, DER. */
+  readonly gpuRoots?: readonly Uint8Array[];
+}
+
+/** The parts of the Verifier service behind its listener. */
+export interface VerifierServices {
+  readonly judge: Judge;
+  readonly verdicts: VerdictMetrics;
+  /** Loads stored collateral and starts the first thread. */
+  start(): Promise<void>;
+  close(): Promise<void>;
+  metrics(): readonly Metric[];
+}
+
+/** Reads the files that the configuration names, and contacts nobody. @throws ConfigError, CollateralError */
+export function createVerifierServices(config: VerifierConfig, overrides: VerifierOverrides): VerifierServices {
+  const { log = SILENT, clock = (): number => Date.now() / 1000, environment = {}, gpuRoots = [] } = overrides;
+  const { attestation, peerShare } = config;
+  logEnvironmentProxy(environment, log);
+  const roots = overrides.roots ?? trustRoots(attestation.rootCa, log, true);
+  const known = knownImagesIn(config.knownMeasurements, log);
+  const kept = createCollateralSources(attestation, { roots, clock, log, peerShare });
+  const sources = { collateral: kept.collateral, certificates: kept.certificates, amdKdsUrl: attestation.amdKdsUrl };
+  const verifier = createThreadedVerifier({ ...sources, roots, clock });
+  const http = new HttpClient();
+  const images = new NamedImages({
+    directory: config.imageCacheDir,
+    downloadUrl: config.imageDownloadUrl,
+    timeoutMs: config.imageDownloadTimeoutSecs * 1000,
+    log,
+    clock,
+    peerShare,
+  });
+  const verdicts = new VerdictMetrics(log);
+  return {
+    judge: {
+      roots,
+      gpuRoots,
+      sources: { ...sources, gpus: gpuAnswers(attestation, { http, environment, clock, log }) },
+      cache: new VerifierCache(),
+      verifier,
+      sevSnpTcbRequirements: attestation.sevSnpTcbRequirements ?? undefined,
+      references: { known, gcpFirmware: config.gcpFirmware },
+      images,
+      inTurn: senderTurns(PAUSE),
+      clock,
+    },
+    verdicts,
+    async start() {
+      await kept.start();
+      verifier.start();
+    },
+    async close() {
+      images.close();
+      await Promise.all([verifier.close(), kept.close(), http.close()]);
+    },
+    metrics: () => [verdicts.counter, ...kept.metrics()],
+  };
+}
+
+/** The file is read again whenever it changes. @throws ConfigError when it cannot be used now */
+function knownImagesIn(path: string | null, log: Log): KnownImages {
+  if (path === null) return NO_KNOWN_IMAGES;
+  const file = new WatchedJsonFile(
+    { path, graceMs: IMAGES_GRACE_MS, log, now: () => performance.now() },
+    IMAGES_FORMAT,
+  );
+  const { problem } = file.news();
+  if (problem !== null) throw new ConfigError('CONFIG_INVALID', `image.known_measurements: ${problem}`);
+  return new KnownImagesFile(file);
+}

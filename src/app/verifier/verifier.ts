@@ -1,0 +1,57 @@
+import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
+import { auditTo } from '../../http/call-log.js';
+import { loadConnectLibrary } from '../../http/connect/library-door.js';
+import type { Listener } from '../../http/listen/listener.js';
+import { listenTcp } from '../../http/listen/tcp.js';
+import { createRequestHandler } from '../../http/request-handler.js';
+import { metricsUrl } from '../../http/rest/metrics-url.js';
+import { openapiUrl } from '../../http/rest/openapi-url.js';
+import { together, urls } from '../../http/rpcs.js';
+import { senderTurns } from '../../lib/async/sender-turns.js';
+import { appVersionHeader, buildVersion } from '../../lib/files/build-version.js';
+import { SILENT } from '../../lib/log/log.js';
+import { metricsText } from '../../lib/metrics/metric.js';
+import type { VerifierConfig } from '../../verifier/config/verifier-config.js';
+import { processExposition } from '../../verifier/handlers/process-exposition.js';
+import { VERIFIER_MOUNTS, verifierService } from '../../verifier/handlers/verifier.js';
+import { createVerifierServices, PAUSE, type VerifierOverrides } from './services.js';
+
+/** Milliseconds that a call has beside the download of an image: the deadline of the thread pool. */
+const VERIFY_MS = 60_000;
+
+/**
+ * Starts the Verifier service. `stop` of the result also ends its threads and downloads.
+ * @throws ConfigError, CollateralError for a file that the configuration names; ListenError. Nothing is left running.
+ */
+export async function startVerifier(config: VerifierConfig, overrides: VerifierOverrides = {}): Promise<Listener> {
+  const { log = SILENT, processMetrics = () => [] } = overrides;
+  const { address: host, port, peerShare, trustedProxies } = config;
+  const build = buildVersion();
+  const services = createVerifierServices(config, overrides);
+  const server = new ServerMetrics('verifier', build);
+  const text = async (): Promise<string> =>
+    metricsText([...services.metrics(), ...processMetrics(), ...server.metrics()]) + (await processExposition());
+  const more = urls(openapiUrl('verifier'), ...(config.metricsEnabled ? [metricsUrl({ text })] : []));
+  const { watchShares } = server;
+  try {
+    const handler = createRequestHandler({
+      ...together(verifierService(services), more),
+      prpc: VERIFIER_MOUNTS,
+      audit: server.counting(auditTo(log)),
+      watchShares,
+      limits: { peerShare, callMs: config.imageDownloadTimeoutSecs * 1000 + VERIFY_MS },
+      inTurn: senderTurns(PAUSE),
+      headers: { 'X-App-Version': appVersionHeader(build) },
+    });
+    await Promise.all([services.start(), loadConnectLibrary()]);
+    const listener = await listenTcp(
+      { host, port },
+      { handler, limits: { peerShare }, trustedProxies, log, watchShares },
+    );
+    log.info({ address: listener.address }, 'serving the Verifier over plain HTTP');
+    return { address: listener.address, stop: (graceMs) => listener.stop(graceMs).finally(() => services.close()) };
+  } catch (error) {
+    await services.close();
+    throw error;
+  }
+}

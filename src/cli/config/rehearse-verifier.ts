@@ -1,0 +1,17 @@
+import { createVerifierServices } from '../../app/verifier/services.js';
+import { SILENT } from '../../lib/log/log.js';
+import { parseVerifierConfig, type VerifierDocument } from '../../verifier/config/verifier-config.js';
+import { Rehearsal } from './rehearsal.js';
+
+/** Reads every file that the Verifier service reads at its start. @throws ConfigError CONFIG_INVALID */
+export async function rehearseVerifier(document: VerifierDocument): Promise<Rehearsal> {
+  const config = parseVerifierConfig(document);
+  const rehearsal = new Rehearsal();
+  const { problems, notes } = rehearsal;
+  problems.push(...document.errors);
+  notes.push(...document.variables.used.map((name) => `${name} is set, and overrides the file`));
+  notes.push(...document.variables.unused.map((name) => `${name} names no setting`));
+  const log = { ...SILENT, warn: (_fields: object, text: string) => void notes.push(text) };
+  await rehearsal.step(null, () => createVerifierServices(config, { log }).close());
+  return rehearsal;
+}

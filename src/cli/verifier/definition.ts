@@ -1,0 +1,40 @@
+import { Command, Option } from 'commander';
+import { limitKmsHeap } from '../../daemon/heap-limits.js';
+import { logLevelOption } from '../option-values.js';
+
+interface Options {
+  readonly config?: string;
+  readonly dev: boolean;
+  readonly logLevel: string;
+  readonly verify?: string;
+  readonly verifyCert?: string;
+}
+
+export function verifierCommand(): Command {
+  return new Command('verifier')
+    .description('run the Verifier service: the verdicts of `dstack verify` over HTTP and gRPC')
+    .option('-c, --config <file>', "TOML, such as upstream's dstack-verifier.toml")
+    .option('--dev', 'trust the simulated hardware of your `dstack dev`', false)
+    .addOption(logLevelOption('info'))
+    .action(act);
+}
+
+/** The program `dstack-verifier`, which also has upstream's options for one file. */
+export function upstreamVerifierCommand(): Command {
+  return verifierCommand()
+    .name('dstack-verifier')
+    .option('--verify <file>', 'answer one request of POST /verify, also into <file>.verification.json, and exit')
+    .addOption(new Option('--verify-cert <file>').hideHelp());
+}
+
+async function act({ config, dev, logLevel, verify, verifyCert }: Options, command: Command): Promise<void> {
+  if (verifyCert !== undefined) command.error('error: in place of --verify-cert, run: dstack verify --online <file>');
+  const { rustLogLevel } = await import('../../daemon/rust-log.js');
+  const isGiven = command.getOptionValueSource('logLevel') !== 'default';
+  const level = (isGiven ? null : rustLogLevel(process.env['RUST_LOG'])) ?? logLevel;
+  const options = { file: config ?? null, dev, logLevel: level };
+  if (verify === undefined) limitKmsHeap();
+  const { runVerifier, verifyOnce } = await import('./run.js');
+  if (verify === undefined) await runVerifier(options);
+  else process.exitCode = (await verifyOnce(verify, options)) ? 0 : 1;
+}

@@ -1,0 +1,66 @@
+import { writeFile } from 'node:fs/promises';
+import { createVerifierServices, type VerifierOverrides } from '../../app/verifier/services.js';
+import { startVerifier } from '../../app/verifier/verifier.js';
+import { serve } from '../../daemon/serve.js';
+import { becomeService, type ServiceProcess } from '../../daemon/service-process.js';
+import { startTracing } from '../../daemon/telemetry/tracing.js';
+import type { Listener } from '../../http/listen/listener.js';
+import { mergeDocuments } from '../../lib/config/merge.js';
+import { readWholeFile } from '../../lib/files/read-file.js';
+import { parseVerifierConfig, readVerifierConfig, type VerifierConfig } from '../../verifier/config/verifier-config.js';
+import { upstreamVerify } from '../../verifier/handlers/upstream-verify.js';
+import { MAX_REQUEST_BYTES } from '../../verifier/handlers/verifier.js';
+import { useNativeP256 } from '../../verifier/pool/native-p256.js';
+
+export interface VerifierOptions {
+  /** Configuration, or null for the default file or none. */
+  readonly file: string | null;
+  /** Trusts the simulated hardware of `dstack dev`. */
+  readonly dev: boolean;
+  readonly logLevel: string;
+}
+
+/** Runs the Verifier service until it is stopped. */
+export async function runVerifier(options: VerifierOptions): Promise<void> {
+  const service = becomeService(options.logLevel);
+  const { config, overrides } = await prepare(options, service);
+  const stopTracing = await startTracing('dstack-verifier', service.log);
+  let listener: Listener | undefined;
+  await serve(service, {
+    start: async () => void (listener = await startVerifier(config, overrides)),
+    stop: async (graceMs) => listener?.stop(graceMs).finally(stopTracing),
+  });
+}
+
+/** Upstream's `--verify`: answers the request in a file. @returns `is_valid` */
+export async function verifyOnce(path: string, options: VerifierOptions): Promise<boolean> {
+  const { config, overrides } = await prepare(options, becomeService(options.logLevel));
+  const request = await readWholeFile(path, MAX_REQUEST_BYTES);
+  const services = createVerifierServices(config, overrides);
+  try {
+    await services.start();
+    const { json } = await upstreamVerify('', request, services.judge, services.verdicts);
+    await writeFile(`${path}.verification.json`, JSON.stringify(json, null, 2));
+    process.stdout.write(`${JSON.stringify(json)}\n`);
+    return json['is_valid'] === true;
+  } finally {
+    await services.close();
+  }
+}
+
+async function prepare(
+  { file, dev }: VerifierOptions,
+  { log, metrics: processMetrics }: ServiceProcess,
+): Promise<{ readonly config: VerifierConfig; readonly overrides: VerifierOverrides }> {
+  useNativeP256();
+  const document = readVerifierConfig(file, process.env);
+  const { files, errors, variables } = document;
+  log.info({ files, variables: variables.used }, `configuration: ${files.join(', ') || 'no file'}`);
+  for (const error of errors) log.warn({}, `mistake in the configuration: ${error}`);
+  if (variables.unused.length > 0) log.warn({ variables: variables.unused }, 'these variables name no setting');
+  const simulated = dev ? (await import('../dev/verifier-settings.js')).developmentVerifier() : null;
+  return {
+    config: parseVerifierConfig({ ...document, value: mergeDocuments(document.value, simulated?.settings ?? {}) }),
+    overrides: { log, processMetrics, environment: process.env, gpuRoots: simulated?.gpuRoots ?? [] },
+  };
+}

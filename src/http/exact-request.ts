@@ -1,0 +1,55 @@
+import type { DescField, DescMessage } from '@bufbuild/protobuf';
+import { BinaryReader } from '@bufbuild/protobuf/wire';
+import { invalidArgument } from '../lib/errors/service-error.js';
+import { JsonReader, OPEN_OBJECT } from './prpc/json-parse.js';
+import { shortened } from './prpc/json-scalar.js';
+
+// For methods with the option `exact`: a request in which a decoder would drop anything is refused, at any depth. Each
+// function throws INVALID_ARGUMENT.
+
+const NULL = 0x6e;
+
+/** @param camelCase the codec also reads the JSON names of fields */
+export function checkExactJson(desc: DescMessage, text: string, camelCase: boolean): void {
+  checkObject(desc, new JsonReader(text), camelCase);
+}
+
+function checkObject(desc: DescMessage, reader: JsonReader, camelCase: boolean): void {
+  if (reader.peek() !== OPEN_OBJECT) throw invalidArgument(`${desc.name} must be a JSON object`);
+  const seen = new Set<DescField>();
+  reader.enter();
+  for (let key = reader.nextKey(true); key !== null; key = reader.nextKey(false)) {
+    const field = desc.fields.find(({ name, jsonName }) => name === key || (camelCase && jsonName === key));
+    if (field === undefined) throw unknownField(desc, shortened(key));
+    if (seen.has(field)) throw invalidArgument(`duplicate field \`${key}\``);
+    seen.add(field);
+    reader.colon();
+    if (reader.peek() === NULL) throw invalidArgument(`\`${key}\` is null: give it a value, or leave it out`);
+    if (field.fieldKind === 'message') checkObject(field.message, reader, camelCase);
+    else reader.skip();
+  }
+}
+
+/** @param body has been decoded, so it is well formed */
+export function checkExactBinary(desc: DescMessage, body: Uint8Array): void {
+  const seen = new Set<DescField>();
+  for (const reader = new BinaryReader(body); reader.pos < reader.len;) {
+    const [number, type] = reader.tag();
+    const field = desc.fields.find((candidate) => candidate.number === number);
+    if (field === undefined) throw unknownField(desc, String(number));
+    if (seen.has(field) && field.fieldKind !== 'list') throw invalidArgument(`duplicate field \`${field.name}\``);
+    seen.add(field);
+    if (field.fieldKind === 'message') checkExactBinary(field.message, reader.bytes());
+    else reader.skip(type, number);
+  }
+}
+
+/** The query of a POST is not read. */
+export function checkExactQuery(query: string): void {
+  const name = [...new URLSearchParams(query).keys()].find((key) => key !== 'json');
+  if (name !== undefined) throw invalidArgument(`parameter \`${shortened(name)}\` is not read: send it in the body`);
+}
+
+function unknownField({ name, fields }: DescMessage, sent: string): Error {
+  return invalidArgument(`unknown field \`${sent}\`: ${name} has ${fields.map((field) => field.name).join(', ')}`);
+}

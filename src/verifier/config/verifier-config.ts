@@ -1,0 +1,89 @@
+import { existsSync } from 'node:fs';
+import { z } from 'zod';
+import {
+  checkProxyProtocol,
+  proxyProtocolKeys,
+  withTrustedProxies,
+} from '../../daemon/config/proxy-protocol-config.js';
+import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
+import { parseConfig } from '../../lib/config/load-file.js';
+import { mergeDocuments } from '../../lib/config/merge.js';
+import { ignored } from '../../lib/config/unsupported.js';
+import { camelCased, listenHost, pathValue } from '../../lib/config/values.js';
+import { attestationTable, trustOf } from './attestation-config.js';
+import { downloadUrl, imageTable } from './image-config.js';
+import { type Environment, settingsIn } from './verifier-environment.js';
+
+/** The checked configuration of the Verifier service. */
+export type VerifierConfig = ReturnType<typeof parseVerifierConfig>;
+
+/** Read when `--config` names no other, as by upstream's `dstack-verifier`. */
+const DEFAULT_FILE = 'dstack-verifier.toml';
+
+/** The keys down to `pccs_url` are those of upstream's `dstack-verifier`, with its defaults. The others are the KMS's. */
+const keys = {
+  address: listenHost.optional(),
+  port: z.number().int().min(0).max(65_535).default(8080),
+  image_cache_dir: pathValue.default('/tmp/dstack-verifier/cache'),
+  /** "" to fetch no images. */
+  image_download_url: z
+    .preprocess((text) => (text === '' ? null : text), downloadUrl.nullable())
+    .default('https://download.dstack.org/os-images/mr_{OS_IMAGE_HASH}.tar.gz'),
+  image_download_timeout_secs: z.number().int().min(1).max(86_400).default(300),
+  attestation: attestationTable.prefault({}),
+  /** The name of `attestation.urls.pccs` in dstack 0.5. */
+  pccs_url: z
+    .url({ protocol: /^https?$/ })
+    .or(z.literal(''))
+    .default(''),
+  image: imageTable.pick({ known_measurements: true, gcp_pcr0: true }).prefault({}),
+  metrics: z.strictObject({ enabled: z.boolean().default(true) }).prefault({}),
+  /** Part of connections, calls, bytes of requests and lookups that one client may hold. */
+  peer_share: z.number().positive().max(1).default(0.25),
+  ...proxyProtocolKeys,
+  // Settings of the web framework of dstack 0.5.
+  workers: ignored,
+  keep_alive: ignored,
+  limits: ignored,
+};
+
+const schema = z
+  .strictObject(keys)
+  .superRefine(checkProxyProtocol)
+  .refine(({ pccs_url: old, attestation }) => old === '' || attestation.urls.pccs === '', {
+    path: ['pccs_url'],
+    error: 'is the older name of attestation.urls.pccs; keep one',
+  });
+
+export interface VerifierDocument extends ConfigDocument {
+  /** Names of the environment variables that changed a setting, and of those that only look as if they did. */
+  readonly variables: { readonly used: readonly string[]; readonly unused: readonly string[] };
+}
+
+/**
+ * Reads `file`, else the default file if it exists, and then the environment.
+ * @throws ConfigError CONFIG_UNREADABLE, CONFIG_MALFORMED
+ */
+export function readVerifierConfig(file: string | null, environment: Environment): VerifierDocument {
+  const document = readConfigFiles(file ?? (existsSync(DEFAULT_FILE) ? DEFAULT_FILE : null), []);
+  const { settings, ...variables } = settingsIn(environment, Object.keys(keys));
+  return { ...document, value: mergeDocuments(document.value, settings), variables };
+}
+
+/** @throws ConfigError CONFIG_INVALID naming every offending key */
+export function parseVerifierConfig(document: ConfigDocument & Partial<VerifierDocument>) {
+  const source = [sourceOf(document), ...(document.variables?.used ?? [])].join(', ');
+  // The tables that the KMS has too are below `core` there.
+  const raw = parseConfig(schema, document.value, source, (text) => text.replaceAll('core.attestation', 'attestation'));
+  const { address, pccs_url: pccs, attestation, image, metrics, ...rest } = withTrustedProxies(raw);
+  const { workers: _workers, keep_alive: _alive, limits: _limits, ...settings } = rest;
+  return camelCased({
+    ...settings,
+    // A file that names no address means upstream's default.
+    address: address ?? (document.files.length === 0 ? '127.0.0.1' : '0.0.0.0'),
+    attestation: trustOf(pccs === '' ? attestation : { ...attestation, urls: { ...attestation.urls, pccs } }),
+    knownMeasurements: image.known_measurements,
+    gcpFirmware: image.gcp_pcr0,
+    metricsEnabled: metrics.enabled,
+  });
+}

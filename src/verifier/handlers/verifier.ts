@@ -1,0 +1,63 @@
+import { Verifier } from '../../../gen/dstack/verifier/v1/verifier_pb.js';
+import { rateLimitKey } from '../../http/caller/peer-key.js';
+import type { PrpcMount } from '../../http/handler-options.js';
+import { jsonResponse } from '../../http/rest/json-response.js';
+import type { PlainRoute } from '../../http/rest/plain-route.js';
+import { anonymous, rpcs, type Served } from '../../http/rpcs.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
+import { type Judge, judgeFor } from '../judge.js';
+import type { VerdictMetrics } from '../verdict-metrics.js';
+import { upstreamVerify } from './upstream-verify.js';
+import { demandsOf, evidenceOf } from './verify-request.js';
+import { responseOf } from './verify-response.js';
+
+export const VERIFIER_MOUNTS: readonly PrpcMount[] = [{ mount: '/prpc', trimPrefix: 'Verifier.', service: Verifier }];
+
+/** Bytes: the largest attestation in hex, and as much again. The main thread reads it, so it is not larger. */
+export const MAX_REQUEST_BYTES = 2 * 1024 * 1024;
+
+export interface VerifierDependencies {
+  readonly judge: Judge;
+  readonly verdicts: VerdictMetrics;
+}
+
+/** `Verify`, and the two routes of upstream's `dstack-verifier`. */
+export function verifierService({ judge, verdicts }: VerifierDependencies): Served {
+  const health: PlainRoute = {
+    procedure: 'plain/verifier-health',
+    verb: 'GET',
+    path: '/health',
+    handle: () => jsonResponse({ status: 'ok', service: 'dstack-verifier' }),
+  };
+  const upstream: PlainRoute = {
+    procedure: 'plain/verify',
+    verb: 'POST',
+    path: '/verify',
+    maxBody: MAX_REQUEST_BYTES,
+    async handle({ body, call }) {
+      const { status, json } = await upstreamVerify(rateLimitKey(call.caller.peer), body, judge, verdicts);
+      return { ...jsonResponse(json), status };
+    },
+  };
+  return rpcs(
+    Verifier,
+    {
+      verify: anonymous(
+        async (request, call) => {
+          const sender = rateLimitKey(call.caller.peer);
+          try {
+            const { verdict } = await judgeFor(sender, evidenceOf(request), demandsOf(request), judge);
+            verdicts.count(verdict, sender);
+            return responseOf(verdict);
+          } catch (error) {
+            throw error instanceof VerifyInputError ? invalidArgument(messageChain(error)) : error;
+          }
+        },
+        { exact: true, maxBody: MAX_REQUEST_BYTES },
+      ),
+    },
+    [health, upstream],
+  );
+}

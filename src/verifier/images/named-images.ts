@@ -1,0 +1,114 @@
+import { existsSync } from 'node:fs';
+import { readdir, rm, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { ImageUnavailable } from '../../lib/errors/policy-error.js';
+import { type Lookup, LookupShares } from '../collateral/lookup-shares.js';
+import type { MeasuredImage } from './fetch-image.js';
+import { ImageCache, type ImageCacheOptions } from './image-cache.js';
+
+/** Downloaded images that stay on disk. What an image measures stays in memory after its files are gone. */
+export const MAX_DOWNLOADED_IMAGES = 16;
+
+/** File in the folder of a downloaded image. Folders without it are the operator's, and are never removed. */
+const DOWNLOADED = '.downloaded';
+
+const IMAGE_HASH = /^[0-9a-f]{64}$/;
+
+export interface NamedImagesOptions extends Omit<ImageCacheOptions, 'now'> {
+  /** Unix seconds. */
+  readonly clock: () => number;
+  /** Part of the downloads that one sender may cause. */
+  readonly peerShare: number;
+}
+
+/**
+ * OS images that unauthenticated clients name. The KMS fetches only images that its policy allows. Here anybody with a
+ * genuine quote chooses the hash, so downloads are shared among senders and the disk that they take is bounded.
+ */
+export class NamedImages {
+  readonly #cache: ImageCache;
+  readonly #shares: LookupShares;
+  readonly #options: NamedImagesOptions;
+  readonly #folder: string;
+
+  constructor(options: NamedImagesOptions) {
+    this.#options = options;
+    this.#cache = new ImageCache({ ...options, now: () => performance.now() });
+    this.#shares = new LookupShares(options.clock, options.peerShare);
+    this.#folder = join(options.directory, 'images');
+  }
+
+  /** @throws AppraisalError as `ImageSource`; CollateralError COLLATERAL_UNAVAILABLE when the image cannot be had now */
+  async get(osImageHash: string, memorySize: number, sender: string): Promise<MeasuredImage> {
+    // It becomes part of a URL and of a path.
+    if (!IMAGE_HASH.test(osImageHash)) throw new TypeError('not the hash of an image');
+    try {
+      if (!this.#cache.needsWork(osImageHash, memorySize)) return await this.#cache.tdxImage(osImageHash, memorySize);
+      return await this.#measure(osImageHash, memorySize, this.#begin(osImageHash, sender));
+    } catch (error) {
+      throw error instanceof ImageUnavailable ? unavailable(osImageHash, error.reason) : error;
+    }
+  }
+
+  /** False when the image is not on disk and nothing may be fetched. */
+  mayHave(osImageHash: string): boolean {
+    return this.#options.downloadUrl !== null || existsSync(join(this.#folder, osImageHash));
+  }
+
+  close(): void {
+    this.#cache.close();
+  }
+
+  #begin(osImageHash: string, sender: string): Lookup {
+    try {
+      return this.#shares.begin(sender);
+    } catch (error) {
+      throw error instanceof CollateralError
+        ? unavailable(osImageHash, 'too many images were asked for lately')
+        : error;
+    }
+  }
+
+  async #measure(osImageHash: string, memorySize: number, lookup: Lookup): Promise<MeasuredImage> {
+    const folder = join(this.#folder, osImageHash);
+    const isNew = !existsSync(folder);
+    lookup.asks();
+    try {
+      return await this.#cache.tdxImage(osImageHash, memorySize);
+    } finally {
+      if (isNew) await this.#tidy(folder);
+      lookup.ends();
+    }
+  }
+
+  /** After a download, successful or not. Never rejects. */
+  async #tidy(folder: string): Promise<void> {
+    try {
+      // A thread that is ended at the deadline leaves it.
+      await rm(`${folder}.new`, { recursive: true, force: true });
+      if (!existsSync(folder)) return;
+      await writeFile(join(folder, DOWNLOADED), '');
+      const old = (await this.#downloaded()).slice(MAX_DOWNLOADED_IMAGES);
+      for (const path of old) await rm(path, { recursive: true, force: true });
+    } catch (error) {
+      this.#options.log.warn({ folder, error: messageChain(error) }, 'old OS images cannot be removed');
+    }
+  }
+
+  /** Their folders, the newest first. */
+  async #downloaded(): Promise<readonly string[]> {
+    const found = [];
+    for (const name of await readdir(this.#folder)) {
+      const path = join(this.#folder, name);
+      const mark = IMAGE_HASH.test(name) ? await stat(join(path, DOWNLOADED)).catch(() => null) : null;
+      if (mark !== null) found.push({ path, at: mark.mtimeMs });
+    }
+    return found.toSorted((a, b) => b.at - a.at).map(({ path }) => path);
+  }
+}
+
+function unavailable(osImageHash: string, reason: string): CollateralError {
+  return new CollateralError('COLLATERAL_UNAVAILABLE', `OS image ${osImageHash} cannot be had: ${reason}`);
+}

@@ -1,0 +1,99 @@
+import { ANY_TCB } from '../attestation/appraisal/policy.js';
+import type { ImageRules } from '../attestation/appraisal/known-images.js';
+import type { CertificateFetcher } from '../attestation/certificate-fetcher.js';
+import type { CollateralGetter } from '../attestation/collateral.js';
+import type { AttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
+import type { VerifierCache } from '../attestation/evidence/verifier-cache.js';
+import { isSent } from '../attestation/ra-tls/sent-evidence.js';
+import type { Sources } from '../attestation/sources.js';
+import type { TrustRoots } from '../attestation/trust-roots.js';
+import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.js';
+import type { AnswerOptions } from '../attestation/verdict/request.js';
+import type { Schedule } from '../lib/async/sender-turns.js';
+import type { NamedImages } from './images/named-images.js';
+
+/** The options of a verdict that its caller chooses. All others are the operator's. */
+export type Demands = Pick<AnswerOptions, 'expected' | 'strict' | 'accept' | 'serverCertificate' | 'gpuTolerate'>;
+
+/** Everything that the Verifier service judges with. */
+export interface Judge {
+  readonly roots: TrustRoots;
+  /** Trust anchors of GPUs beside NVIDIA's, DER. */
+  readonly gpuRoots: readonly Uint8Array[];
+  readonly sources: Sources;
+  readonly cache: VerifierCache;
+  readonly verifier: AttestationVerifier;
+  readonly sevSnpTcbRequirements: AnswerOptions['sevSnpTcbRequirements'];
+  readonly references: Pick<ImageRules, 'known' | 'gcpFirmware'>;
+  readonly images: NamedImages;
+  /** Evidence is read on the main thread, and bare evidence is verified there too. So senders take turns. */
+  readonly inTurn: Schedule;
+  /** Unix seconds. */
+  readonly clock: () => number;
+}
+
+const NONE: ReadonlySet<string> = new Set();
+
+/**
+ * The verdict of `dstack verify`, at the present time.
+ * @param sender the client whose shares pay for threads, lookups and downloads
+ * @throws VerifyInputError; ServiceError as the thread pool
+ */
+export function judgeFor(
+  sender: string,
+  evidence: Uint8Array,
+  demands: Demands,
+  judge: Judge,
+): Promise<DetailedVerdict> {
+  const { roots, gpuRoots, cache, verifier, sources, sevSnpTcbRequirements, clock } = judge;
+  const options = {
+    ...demands,
+    at: new Date(clock() * 1000),
+    tcb: ANY_TCB,
+    sevSnpTcbRequirements,
+    images: imageRulesFor(sender, judge),
+    sources: {
+      ...sources,
+      collateral: collateralFor(sender, sources.collateral),
+      certificates: certificatesFor(sender, sources.certificates),
+    },
+    roots: gpuRoots,
+    engine: { roots, cache, verifier: verifierFor(sender, verifier) },
+  };
+  return new Promise((resolve) => judge.inTurn(sender, () => resolve(judgeAnswer(evidence, options))));
+}
+
+export function imageRulesFor(sender: string, { references, images }: Judge): ImageRules {
+  return {
+    ...references,
+    files: { tdxImage: (hash, memorySize) => images.get(hash, memorySize, sender) },
+    insecureAnyAcpiTables: NONE,
+  };
+}
+
+function collateralFor(sender: string, collateral: CollateralGetter): CollateralGetter {
+  return {
+    getCollateral: (request, genuine) => collateral.getCollateral(request, genuine),
+    getPckChain: async (request) => (await collateral.getPckChain?.(request, sender)) ?? null,
+  };
+}
+
+function certificatesFor(sender: string, certificates: CertificateFetcher): CertificateFetcher {
+  return {
+    allows: (url) => certificates.allows(url),
+    fetch: (url, kind) => certificates.fetch(url, kind, sender),
+    judge: (url, kind, verified) => certificates.judge?.(url, kind, verified),
+  };
+}
+
+/** Evidence without a sender would count as this process's own, and have its reserved shares. */
+function verifierFor(sender: string, verifier: AttestationVerifier): AttestationVerifier {
+  return {
+    async verify(attestation) {
+      if (isSent(attestation)) return verifier.verify({ ...attestation, sender });
+      const { reportData } = attestation.stack;
+      const verified = await verifier.verify({ evidence: { kind: 'decoded', attestation }, reportData, sender });
+      return { ...verified, attestation };
+    },
+  };
+}

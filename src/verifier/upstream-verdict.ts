@@ -1,0 +1,71 @@
+import { checkImage, type LaunchEvidence } from '../attestation/appraisal/image.js';
+import { vmConfigFields } from '../attestation/evidence/vm-config.js';
+import { SPLIT_FROM } from '../attestation/launch/td-hob.js';
+import type { DetailedVerdict } from '../attestation/verdict/judge-answer.js';
+import type { Refusal } from '../attestation/verdict/verdict.js';
+import { hex } from '../lib/encoding/hex.js';
+import { AppraisalError } from '../lib/errors/appraisal-error.js';
+import { CollateralError } from '../lib/errors/collateral-error.js';
+import { VerificationError } from '../lib/errors/verification-error.js';
+import { VerifyInputError } from '../lib/errors/verify-input-error.js';
+import type { MeasuredImage } from './images/fetch-image.js';
+import { imageRulesFor, type Judge, judgeFor } from './judge.js';
+
+/** A verdict as upstream's `dstack-verifier` reaches it: no expectations, but the image that the evidence names. */
+export interface UpstreamVerdict extends DetailedVerdict {
+  /** The first reason against the evidence or its image; null when both are valid. */
+  readonly refusal: Refusal | null;
+  /** null unless the evidence is valid. */
+  readonly image: VerifiedImage | null;
+}
+
+interface VerifiedImage {
+  /** True when the ACPI tables were computed and are those that the firmware measured. */
+  readonly hasVerifiedAcpiTables: boolean;
+  /** null when the files of the image were not read. */
+  readonly files: MeasuredImage | null;
+}
+
+/** @throws VerifyInputError; ServiceError as the thread pool */
+export async function upstreamVerdict(sender: string, evidence: Uint8Array, judge: Judge): Promise<UpstreamVerdict> {
+  const judged = await judgeFor(sender, evidence, {}, judge);
+  const { verdict, confirmed } = judged;
+  if (!verdict.accepted || confirmed === null) return { ...judged, refusal: verdict.refusal, image: null };
+  const { appInfo, launch, vmConfig } = confirmed;
+  if (appInfo === null || launch === null)
+    throw new VerifyInputError('INPUT_UNREADABLE', 'this is neither an attestation nor a TDX quote with its event log');
+  try {
+    const image = await verifyImage(sender, launch, { hash: hex(appInfo.osImageHash), vmConfig }, judge);
+    return { ...judged, refusal: null, image };
+  } catch (error) {
+    if (error instanceof VerificationError || error instanceof AppraisalError || error instanceof CollateralError)
+      return { ...judged, refusal: error, image: null };
+    throw error;
+  }
+}
+
+async function verifyImage(
+  sender: string,
+  launch: LaunchEvidence,
+  named: { readonly hash: string; readonly vmConfig: string },
+  judge: Judge,
+): Promise<VerifiedImage> {
+  const { hash, vmConfig } = named;
+  const isTdx = launch.kind === 'tdx';
+  const isLite = isTdx && vmConfigFields(vmConfig).optionalString('tdx_attestation_variant') === 'lite';
+  // One reading of the list serves the check and the question of how the check was made.
+  const listed = judge.references.known.launchMeasurements(hash);
+  const unchecked = await checkImage(launch, named, {
+    ...imageRulesFor(sender, judge),
+    known: { launchMeasurements: () => listed },
+    // Upstream accepts any ACPI tables of such a machine, and says so in a field of its own.
+    insecureAnyAcpiTables: new Set(isLite ? [hash] : []),
+  });
+  const isComputed = isTdx && !listed.some((one) => 'mrtd' in one);
+  // Callers refuse development images by `os_image_is_dev`, which upstream reports for every machine that is not lite.
+  const readsFiles = isComputed && !isLite && judge.images.mayHave(hash);
+  return {
+    hasVerifiedAcpiTables: isComputed && unchecked.length === 0,
+    files: readsFiles ? await judge.images.get(hash, SPLIT_FROM, sender) : null,
+  };
+}

@@ -1,0 +1,104 @@
+import { describe, expect, it } from 'vitest';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
+import { IMAGE, launchMeasurements, machineOf } from '../../support/development-kms.js';
+import { archiveOf, hashOf, published, serveArchive, SMALL_IMAGE } from '../../support/images/small-image.js';
+import { reconfigured } from '../../support/images/verifying-kms.js';
+import { APP, attestationOf, legacyMachine, machineOn } from '../../support/verifier/machines.js';
+import { startTestVerifier } from '../../support/verifier/running-verifier.js';
+
+it('/health answers as upstream does', async () => {
+  const { url } = await startTestVerifier();
+  expect(await (await fetch(`${url}/health`)).json()).toEqual({ status: 'ok', service: 'dstack-verifier' });
+  expect((await fetch(`${url}/verify`)).status).toBe(404);
+});
+
+describe('POST /verify', () => {
+  it.each([
+    ['tdx', 'dstack-tdx', 'UpToDate'],
+    ['gcp-tdx', 'dstack-gcp-tdx', 'UpToDate'],
+    ['nitro', 'dstack-nitro-enclave', null],
+    ['nitro-tpm', 'dstack-aws-nitro-tpm', 'UpToDate'],
+    ['sev-snp', 'dstack-amd-sev-snp', 'UpToDate'],
+  ] as const)('verifies the image that a machine on %s names', async (platform, variant, status) => {
+    const { post } = await startTestVerifier({ settings: { image: { gcp_pcr0: [hex(developmentGcpPcr0())] } } });
+    const { machine, osImageHash, composeHash } = machineOn(platform);
+    expect((await post('/verify', { attestation: await attestationOf(machine) })).json).toMatchObject({
+      is_valid: true,
+      reason: null,
+      details: {
+        os_image_hash_verified: true,
+        acpi_tables_verified: platform === 'tdx',
+        os_image_is_dev: null,
+        tee_variant: variant,
+        tcb_status: status,
+        app_info: { compose_hash: composeHash, os_image_hash: osImageHash },
+        boot_info: { teeVariant: variant, composeHash, osImageHash, tcbStatus: status ?? '' },
+      },
+    });
+    for (const named of ['00'.repeat(32), '']) {
+      const other = reconfigured(machine, (config) => config.replace(osImageHash, named));
+      expect((await post('/verify', { attestation: await attestationOf(other) })).json).toMatchObject({
+        is_valid: false,
+        details: { os_image_hash_verified: false, app_info: null },
+      });
+    }
+  });
+
+  it('says when it has not computed the ACPI tables', async () => {
+    const { post, client } = await startTestVerifier({ measurements: { [hex(IMAGE)]: [launchMeasurements(IMAGE)] } });
+    const { machine, osImageHash } = machineOn('tdx');
+    const otherTables = reconfigured(machine, (config) => config.replace('"cpu_count":1', '"cpu_count":3'));
+    for (const guest of [otherTables, machineOf(APP)])
+      expect((await post('/verify', { attestation: await attestationOf(guest) })).json).toMatchObject({
+        is_valid: true,
+        details: { acpi_tables_verified: false },
+      });
+    const verdict = await client.verify({ evidenceText: await attestationOf(otherTables), osImageHash });
+    expect(verdict.code).toBe('ACPI_TABLES_MISMATCH');
+  });
+
+  it('downloads the image of a machine of dstack 0.5 once, and reports what its metadata says', async () => {
+    const metadata = JSON.parse(Buffer.from(SMALL_IMAGE['metadata.json'] ?? []).toString()) as object;
+    const changed = Buffer.from(JSON.stringify({ ...metadata, is_dev: true, version: '0.5.9' }));
+    const image = published({ ...SMALL_IMAGE, 'metadata.json': changed });
+    const server = await serveArchive(archiveOf(image));
+    const { post } = await startTestVerifier({ settings: { image_download_url: `${server.url}/{OS_IMAGE_HASH}` } });
+    const request = { attestation: await attestationOf(legacyMachine(hashOf(image))) };
+    for (const { json } of await Promise.all(Array.from({ length: 20 }, () => post('/verify', request))))
+      expect(json).toMatchObject({
+        is_valid: true,
+        details: { acpi_tables_verified: true, os_image_is_dev: true, os_image_version: '0.5.9' },
+      });
+    expect(server.asked).toEqual([`/${hashOf(image)}`]);
+  });
+
+  it('uses no VM configuration from beside an attestation', async () => {
+    const { post } = await startTestVerifier();
+    const { machine } = machineOn('tdx');
+    const { stack } = await machine.attest(new Uint8Array(64));
+    const attestation = await attestationOf(reconfigured(machine, () => ''));
+    expect((await post('/verify', { attestation, vm_config: stack.config })).json).toMatchObject({ is_valid: false });
+  });
+
+  it('has the statuses of upstream', async () => {
+    const { post } = await startTestVerifier();
+    const { platform } = await machineOn('tdx').machine.attest(new Uint8Array(64));
+    const quote = platform.kind === 'tdx' ? hex(platform.quote) : '';
+    const invalid = [{}, { quote }, { attestation: quote }, { attestation: '00' }, { quote: '00', event_log: '[]' }];
+    for (const body of [...invalid, { quote, event_log: 'no JSON' }, { quote: null, debug: true }])
+      expect(await post('/verify', body)).toMatchObject({
+        status: 200,
+        json: { is_valid: false, details: { quote_verified: false } },
+      });
+    for (const [body, status] of [
+      ['{', 400],
+      ['', 400],
+      ['7', 422],
+      [{ quote: 'no hex' }, 422],
+      [{ quote, event_log: [] }, 422],
+      [{ quote: '00'.repeat(2 ** 20) }, 413],
+    ] as const)
+      expect((await post('/verify', body)).status, JSON.stringify(body).slice(0, 40)).toBe(status);
+  });
+});

@@ -1,0 +1,54 @@
+// Machines of the test seed, and their evidence as the Verifier service gets it.
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
+import { vmConfigFields } from '../../../src/attestation/evidence/vm-config.js';
+import { machineShapeOf } from '../../../src/attestation/launch/acpi/shape.js';
+import { acpiDigests } from '../../../src/attestation/launch/acpi/tables.js';
+import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
+import { tdxMachineOf, tdxRegisters } from '../../../src/attestation/launch/tdx-registers.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { type DevelopmentPlatform, imageOf, MACHINE_KINDS } from '../../../src/cli/dev/platforms.js';
+import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { createMachine } from '../../../src/simulator/machines.js';
+import { bootedMachine } from '../attestation/booted-machine.js';
+import { clock, IMAGE, SEED, testApp } from '../development-kms.js';
+import { vector } from '../vectors.js';
+
+export const APP = testApp('verified by the service');
+export const CHALLENGE = 'c4'.repeat(32);
+
+/** Its attestation over `CHALLENGE`, hex. */
+export async function attestationOf(machine: EvidenceSource): Promise<string> {
+  const reportData = taggedReportData(REPORT_DATA_TAG.appData, Buffer.from(CHALLENGE, 'hex'));
+  return hex(encodeAttestation(await machine.attest(reportData)));
+}
+
+/** A machine whose evidence describes its image. */
+export function machineOn(platform: DevelopmentPlatform): {
+  readonly machine: EvidenceSource;
+  readonly osImageHash: string;
+  readonly composeHash: string;
+} {
+  const imageDocument = platform === 'tdx' || platform === 'sev-snp' ? 4 : undefined;
+  const { vmConfig, osImageHash, composeHash } = imageOf({ platform, image: IMAGE, imageDocument });
+  const { evidence } = createMachine(MACHINE_KINDS[platform].machine, {
+    ...APP,
+    instanceId: Buffer.alloc(20, 0x10),
+    seed: SEED,
+    clock,
+    imageHash: Buffer.from(String(vmConfig['os_image_hash']), 'hex'),
+    vmConfig: JSON.stringify(vmConfig),
+    keyProvider: { name: 'kms', id: '' },
+    eventVersion: 1,
+  });
+  return { machine: evidence, osImageHash, composeHash: composeHash ?? hex(APP.composeHash) };
+}
+
+/** A TDX machine as of dstack 0.5, which booted the small image, names this one, and brings no measurements. */
+export function legacyMachine(osImageHash: string): EvidenceSource {
+  const vmConfig = { os_image_hash: osImageHash, cpu_count: 2, memory_size: 2 ** 32, qemu_version: '9.2.1' };
+  const fields = vmConfigFields(JSON.stringify(vmConfig));
+  const image = parseTdxImage(vector('images/image/measurement.tdx.cbor'));
+  const registers = tdxRegisters(image, tdxMachineOf(fields), acpiDigests(machineShapeOf(fields)));
+  return bootedMachine({ app: APP, registers, vmConfig });
+}

@@ -1,0 +1,59 @@
+import { existsSync, mkdirSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { SILENT } from '../../../src/lib/log/log.js';
+import {
+  MAX_DOWNLOADED_IMAGES,
+  NamedImages,
+  type NamedImagesOptions,
+} from '../../../src/verifier/images/named-images.js';
+import { cleanups } from '../../support/cleanups.js';
+import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
+
+const MEMORY = 2 ** 32;
+const HASH = hashOf(SMALL_IMAGE);
+const hashNumbered = (number: number): string => number.toString(16).padStart(64, '0');
+
+async function setUp(more: Partial<NamedImagesOptions> = {}) {
+  const server = await serveArchive(archiveOf(SMALL_IMAGE));
+  const directory = temporaryFolder();
+  const usual = { directory, downloadUrl: `${server.url}/{OS_IMAGE_HASH}`, timeoutMs: 60_000, peerShare: 0.25 };
+  const images = new NamedImages({ ...usual, log: SILENT, clock: () => 0, ...more });
+  cleanups.push(() => images.close());
+  return { server, images, folder: join(directory, 'images') };
+}
+
+it('limits the downloads of each sender, and still serves what is measured', async () => {
+  // One download at a time, and two in a burst.
+  const { server, images } = await setUp({ peerShare: 2 / 256 });
+  const first = images.get(HASH, MEMORY, 'one');
+  await expect(images.get(hashNumbered(1), MEMORY, 'one')).rejects.toThrow('too many images');
+  await first;
+  await expect(images.get(hashNumbered(2), MEMORY, 'one')).rejects.toMatchObject({ code: 'IMAGE_HASH_MISMATCH' });
+  await expect(images.get(hashNumbered(3), MEMORY, 'one')).rejects.toMatchObject({ code: 'COLLATERAL_UNAVAILABLE' });
+  expect(await images.get(HASH, MEMORY, 'one')).toEqual(await first);
+  await expect(images.get(hashNumbered(4), MEMORY, 'other')).rejects.toMatchObject({ code: 'IMAGE_HASH_MISMATCH' });
+  expect(server.asked).toEqual([HASH, hashNumbered(2), hashNumbered(4)].map((hash) => `/${hash}`));
+});
+
+it('removes the oldest downloaded image, and none that the operator has put there', async () => {
+  const { images, folder } = await setUp();
+  for (let number = 0; number <= MAX_DOWNLOADED_IMAGES; number++) {
+    mkdirSync(join(folder, hashNumbered(number)), { recursive: true });
+    if (number === 0) continue;
+    const mark = join(folder, hashNumbered(number), '.downloaded');
+    writeFileSync(mark, '');
+    utimesSync(mark, number, number);
+  }
+  await images.get(HASH, MEMORY, 'one');
+  expect(readdirSync(folder)).toHaveLength(MAX_DOWNLOADED_IMAGES + 1);
+  const kept = [hashNumbered(0), hashNumbered(1), hashNumbered(2), join(HASH, '.downloaded')];
+  expect(kept.map((name) => existsSync(join(folder, name)))).toEqual([true, false, true, true]);
+});
+
+it('leaves nothing of a download that is ended', async () => {
+  const { server, images, folder } = await setUp();
+  server.respond = () => images.close();
+  await expect(images.get(HASH, MEMORY, 'one')).rejects.toMatchObject({ code: 'COLLATERAL_UNAVAILABLE' });
+  expect(readdirSync(folder)).toEqual([]);
+});

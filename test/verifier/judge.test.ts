@@ -1,0 +1,50 @@
+import { expect, it } from 'vitest';
+import { NO_KNOWN_IMAGES } from '../../src/attestation/appraisal/known-images.js';
+import type { CertificateFetcher } from '../../src/attestation/certificate-fetcher.js';
+import { VerifierCache } from '../../src/attestation/evidence/verifier-cache.js';
+import { recordingJson } from '../../src/attestation/recording.js';
+import { recordedSources } from '../../src/attestation/sources.js';
+import { SILENT } from '../../src/lib/log/log.js';
+import { developmentRoots } from '../../src/simulator/roots.js';
+import { vendorAnswers } from '../../src/simulator/vendor-answers.js';
+import { NamedImages } from '../../src/verifier/images/named-images.js';
+import { type Judge, judgeFor } from '../../src/verifier/judge.js';
+import { createThreadedVerifier } from '../../src/verifier/pool/threaded-verifier.js';
+import { cleanups } from '../support/cleanups.js';
+import { clock, NOW, SEED } from '../support/development-kms.js';
+import { temporaryFolder } from '../support/images/small-image.js';
+import { attestationOf, machineOn } from '../support/verifier/machines.js';
+
+it("charges turns and lookups to the sender, on the pool's threads and on this one", async () => {
+  const recorded = recordedSources(recordingJson(vendorAnswers(SEED, { now: NOW })));
+  const [turns, lookups]: [string[], unknown[]] = [[], []];
+  const certificates: CertificateFetcher = {
+    allows: () => true,
+    fetch: (url, kind, sender) => (lookups.push(sender), recorded.certificates.fetch(url, kind)),
+  };
+  const [roots, sources] = [developmentRoots(SEED), { ...recorded, certificates }];
+  const verifier = createThreadedVerifier({ ...sources, roots, clock });
+  cleanups.push(() => verifier.close());
+  const disk = { directory: temporaryFolder(), downloadUrl: null, timeoutMs: 1 };
+  const judge: Judge = {
+    roots,
+    gpuRoots: [],
+    sources,
+    cache: new VerifierCache(),
+    verifier,
+    sevSnpTcbRequirements: undefined,
+    references: NO_KNOWN_IMAGES,
+    images: new NamedImages({ ...disk, log: SILENT, clock, peerShare: 1 }),
+    inTurn: (sender, work) => (turns.push(sender), work()),
+    clock,
+  };
+  const { machine } = machineOn('sev-snp');
+  const { platform } = await machine.attest(new Uint8Array(64));
+  const report = platform.kind === 'sev-snp' ? platform.report : new Uint8Array();
+  expect((await judgeFor('one', Buffer.from(await attestationOf(machine)), {}, judge)).verdict.accepted).toBe(true);
+  expect((await judgeFor('other', report, {}, judge)).verdict.accepted).toBe(true);
+  expect([turns, [...new Set(lookups)]]).toEqual([
+    ['one', 'other'],
+    ['one', 'other'],
+  ]);
+});
