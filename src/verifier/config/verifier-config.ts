@@ -12,6 +12,7 @@ import { ignored } from '../../lib/config/unsupported.js';
 import { camelCased, listenHost, pathValue } from '../../lib/config/values.js';
 import { attestationTable, trustOf } from './attestation-config.js';
 import { downloadUrl, imageTable } from './image-config.js';
+import { checkPccsPins } from './pccs-url.js';
 import { type Environment, settingsIn } from './verifier-environment.js';
 
 /** The checked configuration of the Verifier service. */
@@ -35,6 +36,7 @@ const keys = {
   pccs_url: z
     .url({ protocol: /^https?$/ })
     .or(z.literal(''))
+    .superRefine(checkPccsPins)
     .default(''),
   image: imageTable.pick({ known_measurements: true, gcp_pcr0: true }).prefault({}),
   metrics: z.strictObject({ enabled: z.boolean().default(true) }).prefault({}),

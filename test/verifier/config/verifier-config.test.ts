@@ -51,6 +51,7 @@ it('lets variables override the file, except those of Kubernetes and of clients'
 
 it.each([
   ['prot = 1', 'prot'],
+  ['pccs_url = "https://a.example#sha256//short"', 'pccs_url: '],
   ['[tls]\ncerts = "a"', 'tls'],
   ['image_download_url = "https://a.example/image"', 'image_download_url: must be an http or https URL with'],
   ['image_download_timeout_secs = 0', 'image_download_timeout_secs'],
