@@ -1,6 +1,6 @@
 // `npm run container`: writes build/kms and builds deploy/kms/Containerfile with it, without a container engine. Needs
-// Debian, root or a user namespace, and the package buildah.
-//   node scripts/container.mjs [--base <image>] [<archive instead of build/dstack-kms.tar>]
+// Debian, root or a user namespace, and the package buildah. With --verifier, read `verifier` for each `kms`.
+//   node scripts/container.mjs [--verifier] [--base <image>] [<archive instead of build/dstack-kms.tar>]
 import { spawnSync } from 'node:child_process';
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,28 +17,47 @@ const { writeInstalledFolder } = await import('./installed-folder.mjs');
 /** What Node is linked against: the whole of a base made here. */
 const LIBRARIES = ['libc6', 'libgcc-s1', 'libstdc++6'];
 
-const { values, positionals } = parseArgs({ options: { base: { type: 'string' } }, allowPositionals: true });
-const archive = resolve(positionals[0] ?? join(root, 'build/dstack-kms.tar'));
-const context = join(root, 'build/kms');
+/** The contents of each image, as `writeInstalledFolder` takes them. */
+const CONTENTS = {
+  kms: {
+    programs: { dstack: {} },
+    packages: ['bcryptjs'],
+    files: ['openapi', 'web/icon.svg', 'web/kms', 'web/onboard', 'web/parts.js', 'web/style.css'],
+  },
+  verifier: { programs: { 'dstack-verifier': {} }, files: ['openapi/verifier.json'] },
+};
+
+const { values, positionals } = parseArgs({
+  options: { base: { type: 'string' }, verifier: { type: 'boolean' } },
+  allowPositionals: true,
+});
+const service = values.verifier ? 'verifier' : 'kms';
+const tag = `dstack-${service}`;
+const archive = resolve(positionals[0] ?? join(root, `build/${tag}.tar`));
+const context = join(root, 'build', service);
 const scratch = mkdtempSync(join(tmpdir(), 'container-'));
 
 try {
   rmSync(context, { recursive: true, force: true });
   await writeInstalledFolder(join(context, 'usr'), {
-    programs: { dstack: {} },
-    packages: ['bcryptjs'],
+    ...CONTENTS[service],
     threads: THREADS.map((module) => `${module}.ts`),
-    files: ['openapi', 'web/icon.svg', 'web/kms', 'web/onboard', 'web/parts.js', 'web/style.css'],
   });
-  mkdirSync(join(context, 'keys'));
+  mkdirSync(join(context, 'empty'));
+  if (values.verifier) {
+    const settings = join(context, 'dstack-verifier.toml');
+    // The other defaults are the values of the file in upstream's image.
+    writeFileSync(settings, 'address = "0.0.0.0"\nport = 8080\n');
+    chmodSync(settings, 0o644);
+  }
 
   const base = values.base ?? makeBase();
   // Neither the time nor the machine of the build is in the image.
-  const built = ['--isolation', 'chroot', '--timestamp', '0', '--build-arg', `BASE=${base}`, '--tag', 'dstack-kms'];
-  buildah('build', '--quiet', ...built, '--file', join(root, 'deploy/kms/Containerfile'), context);
+  const built = ['--isolation', 'chroot', '--timestamp', '0', '--build-arg', `BASE=${base}`, '--tag', tag];
+  buildah('build', '--quiet', ...built, '--file', join(root, 'deploy', service, 'Containerfile'), context);
   rmSync(archive, { force: true });
   const digest = join(scratch, 'digest');
-  buildah('push', '--quiet', '--digestfile', digest, 'dstack-kms', `oci-archive:${archive}:dstack-kms`);
+  buildah('push', '--quiet', '--digestfile', digest, tag, `oci-archive:${archive}:${tag}`);
   addDockerManifest(readFileSync(digest, 'utf8'));
   console.log(`${archive}\n${readFileSync(digest, 'utf8')}`);
 } finally {
@@ -49,7 +68,7 @@ try {
 function addDockerManifest(digest) {
   const pathOf = (blob) => `blobs/${blob.digest.replace(':', '/')}`;
   const { config, layers } = JSON.parse(run('tar', ['-xOf', archive, pathOf({ digest })]));
-  const image = { Config: pathOf(config), RepoTags: ['dstack-kms:latest'], Layers: layers.map(pathOf) };
+  const image = { Config: pathOf(config), RepoTags: [`${tag}:latest`], Layers: layers.map(pathOf) };
   writeFileSync(join(scratch, 'manifest.json'), JSON.stringify([image]));
   run('tar', ['-rf', archive, '-C', scratch, 'manifest.json']);
 }

@@ -1,4 +1,4 @@
-# Prometheus alerting rules. Scrape jobs must have "dstack-kms" or "dstack-agent" in their names.
+# Prometheus alerting rules. Scrape jobs must have "dstack-kms", "dstack-agent" or "dstack-verifier" in their names.
 groups:
   - name: dstack
     rules:
@@ -151,3 +151,11 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: This is a bug. Please report the log line.
+      - alert: DstackVerifierUndecided
+        expr: |
+          sum without (outcome, code) (rate(dstack_verifier_verdicts_total{outcome="undecided"}[10m]))
+          / sum without (outcome, code) (rate(dstack_verifier_verdicts_total[10m])) > 0.05
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Over 5% of verdicts are undecided, since collateral or an OS image is unavailable. The log has the reasons.

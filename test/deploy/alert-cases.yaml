@@ -242,3 +242,14 @@ tests:
         eval_time: 30m
         exp_samples:
           - { labels: '{job="dstack-kms",instance="bad",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'dstack_verifier_verdicts_total{instance="bad",outcome="accepted"}', values: '0+80x30' }
+      - { series: 'dstack_verifier_verdicts_total{instance="bad",outcome="undecided",code="COLLATERAL_UNAVAILABLE"}', values: '0+20x30' }
+      - { series: 'dstack_verifier_verdicts_total{instance="good",outcome="refused",code="COMPOSE_HASH_MISMATCH"}', values: '0+99x30' }
+      - { series: 'dstack_verifier_verdicts_total{instance="good",outcome="undecided",code="COLLATERAL_UNAVAILABLE"}', values: '0+1x30' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackVerifierUndecided",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{instance="bad",severity="warning"}', value: 1 }

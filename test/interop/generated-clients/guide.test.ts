@@ -34,4 +34,7 @@ it('the Python, Go and Java clients of the guide generate, and reach agent and K
   const stop = await follow('docs/guides/generated-clients.md', { folder, own });
   await stop();
   expect(await collect(['go', 'vet', '.', 'dstack/...'], { cwd: join(folder, 'go') })).toMatchObject({ ended: 0 });
+  expect(await collect(['go', 'build', 'dstack/verifier/v1'], { cwd: join(folder, 'go') })).toMatchObject({ ended: 0 });
+  const stub = ['venv/bin/python', '-c', 'from dstack.verifier.v1.verifier_pb2_grpc import VerifierStub'];
+  expect(await collect(stub, { cwd: join(folder, 'python') })).toMatchObject({ ended: 0 });
 });

@@ -1,0 +1,82 @@
+"""Asks a Verifier service for a strict verdict on an application. The exit status is 0 only if it is accepted.
+
+usage: verify.py <https URL of the application> <expect.json> [<finding to accept> ...]
+"""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import secrets
+import ssl
+import sys
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+VERIFIER = os.environ.get("DSTACK_VERIFIER_URL", "http://127.0.0.1:8080")
+MAX_BYTES = 2 * 1024 * 1024
+
+
+def body_of(response: http.client.HTTPResponse, server: str) -> str:
+    body = response.read(MAX_BYTES).decode(errors="replace")
+    if response.status != 200:
+        raise OSError(f"{server} responds with status {response.status}: {body[:300]!r}")
+    return body
+
+
+def get_evidence(application: str, challenge: str) -> tuple[str, bytes]:
+    """Returns the evidence, and the server's certificate on the connection that gave it."""
+    url = urlsplit(application)
+    if url.scheme != "https":
+        raise ValueError("the application's URL must begin with https://")
+    # The verdict judges this certificate, in place of a CA. Use this context for nothing else.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    with closing(http.client.HTTPSConnection(url.netloc, timeout=40, context=context)) as connection:
+        connection.connect()
+        certificate = connection.sock.getpeercert(binary_form=True) or b""
+        connection.request("GET", f"{url.path.rstrip('/')}/attestation?challenge={challenge}")
+        return body_of(connection.getresponse(), application), certificate
+
+
+def verify(application: str, expect_file: str, accept: list[str]) -> Any:
+    """Returns the verdict, which may be a refusal. Raises an exception when there is no verdict."""
+    challenge = secrets.token_hex(32)
+    evidence, certificate = get_evidence(application, challenge)
+    request = {
+        "evidence_text": evidence,
+        "challenge": challenge,
+        "expect_file": expect_file,
+        "server_certificate": certificate.hex(),
+        "strict": True,
+        "accept": accept,
+    }
+    # Unlike urllib, http.client ignores http_proxy. A proxy could forge the verdict.
+    url = urlsplit(VERIFIER)
+    connect = http.client.HTTPSConnection if url.scheme == "https" else http.client.HTTPConnection
+    with closing(connect(url.netloc, timeout=400)) as connection:
+        path = f"{url.path.rstrip('/')}/prpc/Verify?json"
+        connection.request("POST", path, json.dumps(request), {"Content-Type": "application/json"})
+        return json.loads(body_of(connection.getresponse(), VERIFIER))
+
+
+def main() -> None:
+    if len(sys.argv) < 3:
+        sys.exit(__doc__)
+    try:
+        verdict = verify(sys.argv[1], Path(sys.argv[2]).read_text(encoding="utf-8"), sys.argv[3:])
+    except (OSError, ValueError, http.client.HTTPException) as error:
+        sys.exit(f"no verdict: {error}")
+    print(verdict["summary"])
+    if verdict["accepted"] is not True:
+        sys.exit(1)
+    if verdict.get("tls_key"):
+        print("TLS key", verdict["tls_key"]["pin"])
+
+
+if __name__ == "__main__":
+    main()
