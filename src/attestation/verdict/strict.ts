@@ -18,7 +18,7 @@ export function strictChecks(checks: readonly Check[], accepted: readonly string
 }
 
 function refusalOf(check: Check, checks: readonly Check[], accepted: readonly string[], asked: Asked): Refusal | null {
-  const { name, tier, value } = check;
+  const { name, tier } = check;
   const unless = (waiver: Waiver, refuse: (reason: string) => Refusal, reason: string): Refusal | null =>
     accepted.includes(waiver) ? null : refuse(`${reason}, and "${waiver}" is not accepted`);
   if (name === 'report-data' && (tier === 'none' || asked === 'nothing')) {
@@ -41,8 +41,10 @@ function refusalOf(check: Check, checks: readonly Check[], accepted: readonly st
       if (checkOf(checks, 'hardware').tier === 'none') return null;
       return unless('nitro-tpm', warned, "a NitroTPM does not say who can read the machine's memory");
     case 'tcb-status':
-      // AWS publishes no status. AMD publishes none either, but a verifier can give a minimum.
-      return value === '' ? unless('unchecked-firmware', unchecked, 'no minimum firmware for SEV-SNP is given') : null;
+      // AWS publishes no status. AMD publishes none either, but a verifier can give a minimum, and with one the check
+      // passes or fails. An accepted `OutOfDate` does not stand in for it.
+      if (!String(checkOf(checks, 'hardware').value).endsWith('sev-snp')) return null;
+      return unless('unchecked-firmware', unchecked, 'no minimum firmware for SEV-SNP is given');
     case 'revocation':
       return unless('unchecked-revocation', unavailable, 'no current revocation list of AMD is available');
     case 'connection':

@@ -34,7 +34,7 @@ Examples:
   dstack verify https://app.example.com --strict --expect expect.json
   dstack verify https://app.example.com --strict --compose app-compose.json --os-image <hash>
   dstack verify answer.json --strict --challenge <hex> --online --expect expect.json
-  dstack quote | dstack verify - --online --compose app-compose.json`;
+  dstack verify /var/run/dstack.sock --strict --online --expect expect.json`;
 
 const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 

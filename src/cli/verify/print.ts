@@ -57,10 +57,12 @@ function adviceOn({ checks, refusal }: EvidenceVerdict): string | undefined {
     return tier === 'none' && value !== null ? `To check the GPUs, add --gpus ${String(value)}.` : undefined;
   }
   if (failed.name === 'revocation') return "Look AMD's list up with --online, or name its file with --amd-cert.";
-  if (failed.name === 'tcb-status' && failed.value === '' && refusal.message.includes('unchecked-firmware'))
+  if (failed.name === 'tcb-status' && refusal.message.includes('unchecked-firmware'))
     return 'Name a file with the minimum firmware, with --sev-snp-tcb-requirements.';
   if (refusal.code === 'GPU_NOT_ATTESTED' && refusal.message.includes('nothing in the evidence binds'))
     return 'To accept such GPUs, add --gpu-tolerate unbound.';
+  if (messageChain(refusal).includes('not signed under the trusted root'))
+    return 'Evidence of `dstack dev` needs --dev, and that of real hardware needs neither --dev nor --root.';
   return refusal.code === 'EXPECTATION_MISSING' ? MISSING[failed.name] : ADVICE[refusal.code];
 }
 

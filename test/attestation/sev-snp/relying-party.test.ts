@@ -32,6 +32,12 @@ it.each([
   expect([explicit[0]?.technologies, replacementWarnings(explicit)]).toEqual([['sevSnp'], []]);
 });
 
+it('under strict, an accepted OutOfDate does not stand in for a minimum', async () => {
+  const report = milan.report({ edit: (bytes) => bytes.writeUInt8(3, 0x1f0) });
+  expect(await judge(milan, {}, report)).toContain('firmware warning');
+  expect(await judge(milan, { strict: true, accept: ['OutOfDate'] }, report)).toContain('"unchecked-firmware"');
+});
+
 describe('a report with certificate files', () => {
   it.each([2, 3, 4, 5])('of version %i is genuine under a VCEK or VLEK, and no more is claimed', async (version) => {
     for (const made of [milan, turin, machine({ kind: 'vlek' })])

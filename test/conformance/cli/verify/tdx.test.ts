@@ -73,9 +73,9 @@ describe('evidence from production', { timeout: 60_000 }, () => {
 
 describe('input as people save and type it', { timeout: 60_000 }, () => {
   const WORDS: Readonly<Record<string, RegExp>> = {
-    'exit 0': /^0 GENUINE/,
+    'exit 0': /^0 SIMULATED/,
     'exit 0 for that day, or exit 2 naming --at': /^2 [^]*--at must be/,
-    'exit 0, or exit 2 naming event_log': /^0 GENUINE, application as expected/,
+    'exit 0, or exit 2 naming event_log': /^0 SIMULATED, application as expected/,
     'exit 1: it would match without the final newline': /^1 [^]*would match without the final newline\./,
     'exit 1: it would match without the byte order mark': /^1 [^]*would match without the byte order mark\./,
     'says that this is no app-compose.json': /^1 [^]*is no app-compose\.json/,
