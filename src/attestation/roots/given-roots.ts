@@ -161,9 +161,19 @@ function rootsFor(
 ): readonly Certificate[] {
   const roots = explicitRootsOf(technology, explicit);
   if (roots.length < 2) return roots;
-  const issuers = certificates().map((der) => Buffer.from(parseCertificate(der).issuerRaw));
+  const issuers = issuersOf(certificates);
   const isNamed = (root: Certificate): boolean => issuers.some((issuer) => issuer.equals(root.subjectRaw));
   return [...roots.filter(isNamed), ...roots.filter((root) => !isNamed(root))];
+}
+
+/** None for malformed evidence: verification says what is wrong with it, however many roots there are. */
+function issuersOf(certificates: NeededAnchor['certificates']): readonly Buffer[] {
+  try {
+    return certificates().map((der) => Buffer.from(parseCertificate(der).issuerRaw));
+  } catch (error) {
+    if (error instanceof DstackError) return [];
+    throw error;
+  }
 }
 
 /** `rsa`, or the curve as node names it; null for a key that cannot be used. */

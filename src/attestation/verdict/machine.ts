@@ -31,7 +31,7 @@ interface Verified {
 
 /**
  * Verifies under the first anchor that accepts the evidence. When none does, throws the error of the most promising
- * one.
+ * one that the evidence leads to.
  */
 async function verifyUnderAny(
   evidence: Evidence,
@@ -40,15 +40,15 @@ async function verifyUnderAny(
   const { anchors, verify } = examine(evidence, engine?.verifier ?? null);
   const { collateral, certificates, amdKdsUrl = DEFAULT_AMD_KDS_URL } = sources;
   const options = { now, collateral, certificates, amdKdsUrl, sevSnp, cache: engine?.cache ?? new VerifierCache() };
-  let reason: unknown = null;
+  const errors: unknown[] = [];
   for (const roots of engine === null ? candidateRoots(anchors, explicit) : [engine.roots]) {
     try {
       return { confirmed: await verify({ ...options, roots }), simulated: !areVendorRoots(roots, anchors) };
     } catch (error) {
-      reason ??= error;
+      errors.push(error);
     }
   }
-  throw reason;
+  throw errors.find((error) => !(isRefusal(error) && error.code === 'ISSUER_UNKNOWN')) ?? errors[0];
 }
 
 async function findingsOn(

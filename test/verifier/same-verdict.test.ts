@@ -1,0 +1,115 @@
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import fc from 'fast-check';
+import { expect, it } from 'vitest';
+import type { EvidenceVerdict } from '../../src/attestation/index.js';
+import { WAIVERS } from '../../src/attestation/verdict/accepted-names.js';
+import type { DevelopmentPlatform } from '../../src/cli/dev/platforms.js';
+import { collateralWith, formsOf, startMachine, type VerifiableMachine } from '../support/cli/machines.js';
+import { call } from '../support/running-agent.js';
+import { fourVerifiers, type Question } from '../support/verifier/four-verifiers.js';
+
+const CHALLENGE = 'c4'.repeat(32);
+const ADVISORIES = ['INTEL-SA-01010', 'INTEL-SA-01036'];
+const NAMES = [...WAIVERS, 'OutOfDate', 'SWHardeningNeeded', ...ADVISORIES];
+
+/** Mostly the first, so that many verdicts get as far as the last check. */
+const mostly = <T>(usual: T, ...others: T[]) =>
+  fc.oneof({ arbitrary: fc.constant(usual), weight: 8 }, { arbitrary: fc.constantFrom(...others), weight: 1 });
+
+async function questionsTo(machine: VerifiableMachine, platform: DevelopmentPlatform, gpus: number) {
+  const asked = `${machine.url}/attestation?challenge=${CHALLENGE}${gpus > 0 ? '&gpus=true' : ''}`;
+  const answer = Buffer.from(JSON.stringify((await call(null, asked, null)).json));
+  const others = [...(await formsOf(machine)).values()].map((form) => Buffer.from(form));
+  const altered = fc
+    .nat(answer.length - 1)
+    .map((at) => Buffer.from(answer).fill(answer[at] === 0x30 ? '1' : '0', at, at + 1));
+  const compose = readFileSync(machine.composeFile);
+  const appId = createHash('sha256').update(compose).digest('hex').slice(0, 40);
+  return fc
+    .record<Question>({
+      evidence: fc.oneof({ arbitrary: fc.constant(answer), weight: 5 }, fc.constantFrom(...others), altered),
+      compose:
+        platform === 'nitro'
+          ? mostly(undefined, compose)
+          : mostly<Buffer | undefined>(compose, undefined, Buffer.from('{}')),
+      osImage: mostly(machine.osImage, undefined, '00'.repeat(32)),
+      appId: mostly(undefined, appId, '00'.repeat(20)),
+      challenge: mostly(CHALLENGE, undefined, undefined, '00'.repeat(32)),
+      reportData: mostly(undefined, undefined, '01'),
+      gpus: gpus > 0 ? mostly(gpus, undefined, gpus + 1) : mostly(undefined, undefined, 1),
+      inFile: fc.boolean(),
+      strict: fc.constant(false),
+      accept: fc.constant([]),
+    })
+    .chain((question) =>
+      fc.oneof(fc.constant(question), {
+        arbitrary: fc
+          .subarray(NAMES, { minLength: NAMES.length - 2 })
+          .map((accept) => ({ ...question, strict: true, accept })),
+        weight: 2,
+      }),
+    );
+}
+
+/** The names without which a strict verdict must not accept this, worked out from its checks alone. */
+function namesNeeded({ checks }: EvidenceVerdict, platform: DevelopmentPlatform): string[] {
+  const ofWarnings = checks.flatMap(({ name, tier, value }): string[] => {
+    if (tier !== 'warning') return [];
+    if (name === 'tcb-status' || name === 'advisories') return [value].flat().map(String);
+    return name === 'vendor-root'
+      ? ['simulated']
+      : name === 'certificate'
+        ? ['certificate-key']
+        : [`no name accepts ${name}`];
+  });
+  const isFresh = checks.some(({ name, tier }) => name === 'report-data' && tier === 'affirming');
+  const ofPlatform = {
+    'sev-snp': ['unchecked-firmware', 'unchecked-revocation'],
+    'nitro-tpm': ['nitro-tpm'],
+  } as Record<string, string[]>;
+  return [...ofWarnings, ...(isFresh ? [] : ['certificate-key']), ...(ofPlatform[platform] ?? [])];
+}
+
+it.each<[DevelopmentPlatform, 'UpToDate' | 'OutOfDate', number]>([
+  ['tdx', 'UpToDate', 0],
+  ['tdx', 'OutOfDate', 0],
+  ['tdx', 'UpToDate', 2],
+  ['gcp-tdx', 'UpToDate', 0],
+  ['sev-snp', 'UpToDate', 0],
+  ['nitro', 'UpToDate', 0],
+  ['nitro-tpm', 'UpToDate', 0],
+])(
+  'command, library, page and service agree on %s, %s, with %i GPUs',
+  { timeout: 120_000 },
+  async (platform, status, gpus) => {
+    const started = await startMachine(platform, {}, gpus);
+    const collateral = status === 'UpToDate' ? started.trust.collateral : collateralWith(started, status, ADVISORIES);
+    const machine = { ...started, trust: { ...started.trust, collateral } };
+    const ask = await fourVerifiers(machine);
+    const seen = new Set<string>();
+    const property = fc.asyncProperty(await questionsTo(machine, platform, gpus), async (question) => {
+      const { status: exit, verdict, pageState, command, library, page, service } = await ask(question);
+      expect({ command, page, service }).toEqual({ command: library, page: library, service: library });
+      expect(exit === 0).toBe(verdict?.accepted === true);
+      // All of this evidence is simulated.
+      expect(pageState).not.toBe('accepted');
+      if (verdict === null) return;
+      const { accepted, rows, summary } = verdict;
+      seen.add(`${question.strict ? 'strict' : 'plain'} ${accepted ? 'accepts' : 'refuses'}`);
+      expect(rows.some(({ result }) => result === 'failed')).toBe(!accepted);
+      if (!accepted) return;
+      expect(summary).toMatch(/^SIMULATED/);
+      for (const { name, result } of rows.filter((row) => row.name !== 'evidence' && row.result !== 'passed'))
+        expect(summary).toContain(result === 'warning' ? name : `${name} not checked`);
+      if (!question.strict) return;
+      expect(question.accept).toEqual(expect.arrayContaining(namesNeeded(verdict, platform)));
+      const passed = rows.filter(({ result }) => result === 'passed').map(({ name }) => name);
+      expect(passed).toEqual(expect.arrayContaining(['application', 'operating system']));
+    });
+    await fc.assert(property, { seed: 33, numRuns: 40 });
+    // Without the firmware of the simulated GCP machine, its image is never accepted.
+    const strictly = platform === 'gcp-tdx' ? [] : ['strict accepts'];
+    expect([...seen].toSorted()).toEqual(['plain accepts', 'plain refuses', ...strictly, 'strict refuses']);
+  },
+);
