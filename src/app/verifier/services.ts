@@ -6,6 +6,7 @@ import { HttpClient } from '../../http/client/client.js';
 import { senderTurns } from '../../lib/async/sender-turns.js';
 import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
+import { whyUnwritable } from '../../lib/files/why-unwritable.js';
 import { type Log, SILENT } from '../../lib/log/log.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 import { trustRoots } from '../../verifier/config/trust.js';
@@ -86,7 +87,7 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
     },
     verdicts,
     async start() {
-      await kept.start();
+      await Promise.all([kept.start(), warnOfUnwritableCaches(config, log)]);
       verifier.start();
     },
     async close() {
@@ -95,6 +96,18 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
     },
     metrics: () => [verdicts.counter, ...kept.metrics()],
   };
+}
+
+/** Upstream's image runs as root, so a volume that it has used is not writable by ours. */
+async function warnOfUnwritableCaches(config: VerifierConfig, log: Log): Promise<void> {
+  const folders = {
+    image_cache_dir: config.imageDownloadUrl === null ? null : config.imageCacheDir,
+    'attestation.collateral_cache_dir': config.attestation.collateralCache.directory,
+  };
+  for (const [setting, folder] of Object.entries(folders)) {
+    const reason = folder === null ? null : await whyUnwritable(folder);
+    if (reason !== null) log.warn({ setting, reason }, 'nothing can be stored in this cache');
+  }
 }
 
 /** The file is read again whenever it changes. @throws ConfigError when it cannot be used now */

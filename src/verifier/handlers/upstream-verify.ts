@@ -67,10 +67,11 @@ function evidenceIn(request: unknown): Uint8Array {
     if (!(value instanceof Uint8Array)) throw new FormatError(`has a field ${name} that is not hex`);
     return value;
   };
-  const [attestation, quote] = [bytes('attestation'), bytes('quote')];
-  const log = { event_log: text('event_log'), vm_config: text('vm_config') };
+  const attestation = bytes('attestation');
   if (attestation.length > 0 && !looksLikeAttestation(attestation)) throw unreadable('Failed to decode attestation');
   if (attestation.length > 0) return attestation;
+  const quote = bytes('quote');
+  const log = { event_log: text('event_log'), vm_config: text('vm_config') };
   if (quote.length === 0) throw unreadable('Quote is required');
   if (log.event_log === '') throw unreadable('Event log is required');
   return Buffer.from(JSON.stringify({ quote: hex(quote), ...log }));

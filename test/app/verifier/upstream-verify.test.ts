@@ -1,5 +1,6 @@
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, vi } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
+import { SILENT } from '../../../src/lib/log/log.js';
 import { developmentGcpPcr0 } from '../../../src/simulator/gcp-firmware.js';
 import { IMAGE, launchMeasurements, machineOf } from '../../support/development-kms.js';
 import { archiveOf, hashOf, published, serveArchive, SMALL_IMAGE } from '../../support/images/small-image.js';
@@ -13,7 +14,23 @@ it('/health answers as upstream does', async () => {
   expect((await fetch(`${url}/verify`)).status).toBe(404);
 });
 
+it('warns at its start of a cache that it cannot write', async () => {
+  const warn = vi.fn();
+  const settings = { image_cache_dir: '/dev/null/cache', image_download_url: 'http://127.0.0.1:1/{OS_IMAGE_HASH}' };
+  await startTestVerifier({ settings, log: { ...SILENT, warn } });
+  expect(warn).toHaveBeenCalledWith(
+    { setting: 'image_cache_dir', reason: '/dev/null is not a folder' },
+    expect.any(String),
+  );
+});
+
 describe('POST /verify', () => {
+  it("takes an agent's whole response, whose quote is in base64", async () => {
+    const { post } = await startTestVerifier();
+    const body = { attestation: await attestationOf(machineOn('tdx').machine), quote: 'BAACAIEAzw==' };
+    expect((await post('/verify', body)).json).toMatchObject({ is_valid: true });
+  });
+
   it.each([
     ['tdx', 'dstack-tdx', 'UpToDate'],
     ['gcp-tdx', 'dstack-gcp-tdx', 'UpToDate'],

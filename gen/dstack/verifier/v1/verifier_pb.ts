@@ -180,7 +180,8 @@ export const AnyOfSchema: GenMessage<AnyOf> = /*@__PURE__*/
  */
 export type VerifyResponse = Message<"dstack.verifier.v1.VerifyResponse"> & {
   /**
-   * True when the evidence is genuine, acceptable and as expected.
+   * True when the evidence is genuine, acceptable and as expected. Unless the request is strict, it is also true for
+   * outdated firmware, and for old evidence of any application where the request expects nothing else.
    *
    * @generated from field: bool accepted = 1;
    */
