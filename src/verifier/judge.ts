@@ -89,11 +89,10 @@ function certificatesFor(sender: string, certificates: CertificateFetcher): Cert
 /** Evidence without a sender would count as this process's own, and have its reserved shares. */
 function verifierFor(sender: string, verifier: AttestationVerifier): AttestationVerifier {
   return {
-    async verify(attestation) {
+    async verify(attestation, encoded) {
       if (isSent(attestation)) return verifier.verify({ ...attestation, sender });
       const { reportData } = attestation.stack;
-      const verified = await verifier.verify({ evidence: { kind: 'decoded', attestation }, reportData, sender });
-      return { ...verified, attestation };
+      return verifier.verify({ evidence: { kind: 'decoded', attestation }, reportData, sender }, encoded);
     },
   };
 }

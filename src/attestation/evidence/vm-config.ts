@@ -2,6 +2,10 @@ import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 
 const HASH_BYTES = 32;
+const MAX_KEPT_LENGTH = 16 * 1024;
+
+/** One verdict reads the same configuration several times. */
+let last: { readonly config: string; readonly fields: JsonFields } | undefined;
 
 /**
  * `os_image_hash` of a VM configuration text: 32 bytes, or empty when it names none. With `unwrap`, a system
@@ -28,7 +32,10 @@ export function snpImageHashOf(config: string): Uint8Array {
 
 /** The members of a VM configuration text; "" has none. @throws VerificationError VM_CONFIG_MALFORMED */
 export function vmConfigFields(config: string): JsonFields {
-  return parse(config === '' ? '{}' : config);
+  if (last?.config === config) return last.fields;
+  const fields = parse(config === '' ? '{}' : config);
+  if (config.length <= MAX_KEPT_LENGTH) last = { config, fields };
+  return fields;
 }
 
 function parse(text: string): JsonFields {

@@ -6,6 +6,9 @@ export const MAX_EVIDENCE_BYTES = 8 * 1024 * 1024;
 /** Characters. No shorter string has more escapes than `readJson` takes. */
 const LONG_STRING = 1_000_000;
 const [QUOTE, BACKSLASH] = [0x22, 0x5c];
+/** Characters and levels of an ordinary answer. Both are far below the limits of `readJson`. */
+const [ORDINARY_LENGTH, ORDINARY_DEPTH] = [128 * 1024, 16];
+const STRING = /"[^"\\]*(?:\\.[^"\\]*)*"/g;
 
 /**
  * `readJson` for an answer that may carry a compose file. Its strings can be of any length, because only `JSON.parse`
@@ -13,6 +16,8 @@ const [QUOTE, BACKSLASH] = [0x22, 0x5c];
  * @throws FormatError
  */
 export function readAnswerJson(text: string): unknown {
+  const ordinary = ordinaryJson(text);
+  if (ordinary !== undefined) return ordinary;
   const rest = withoutLongStrings(text);
   if (rest.length > MAX_EVIDENCE_BYTES)
     throw new FormatError(`has more than ${MAX_EVIDENCE_BYTES} bytes beside its compose file`);
@@ -23,6 +28,31 @@ export function readAnswerJson(text: string): unknown {
   } catch {
     throw new FormatError('is not valid JSON: a long string has an invalid escape or a control character');
   }
+}
+
+/**
+ * The value of a short text that `readJson` would accept, several times faster. Outside strings, valid JSON has one colon
+ * for each key, so a value with fewer keys than that has lost a duplicate.
+ * @returns undefined when `readJson` must decide
+ */
+function ordinaryJson(text: string): unknown {
+  if (text.length > ORDINARY_LENGTH) return undefined;
+  let value: unknown;
+  try {
+    value = JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+  const colons = text.replaceAll(STRING, '').split(':').length - 1;
+  return keysIn(value, ORDINARY_DEPTH) === colons ? value : undefined;
+}
+
+/** At all levels; Infinity for a value with more levels than `depth`. */
+function keysIn(value: unknown, depth: number): number {
+  if (typeof value !== 'object' || value === null) return 0;
+  if (depth === 0) return Infinity;
+  const members = Object.values(value);
+  return members.reduce<number>((sum, one) => sum + keysIn(one, depth - 1), Array.isArray(value) ? 0 : members.length);
 }
 
 function withoutLongStrings(text: string): string {

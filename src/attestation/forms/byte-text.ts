@@ -11,6 +11,8 @@ export function bytesOfText(text: string): Uint8Array | null {
 
 /** The same for hex alone. */
 export function bytesOfHex(text: string): Uint8Array | null {
+  const plain = text === '' ? null : parseHex(text);
+  if (plain !== null) return plain;
   const digits = text.replaceAll(/\s/g, '').replace(/^0x/i, '');
   return digits === '' ? null : parseHex(digits);
 }

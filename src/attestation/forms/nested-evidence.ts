@@ -24,6 +24,7 @@ export function nestedEvidence(answer: unknown): readonly string[] {
     if (typeof parent !== 'object' || parent === null || depth > MAX_DEPTH) return;
     for (const [key, value] of Array.isArray(parent) ? parent.entries() : Object.entries(parent)) {
       if (places.size === MAX_PLACES) return;
+      if (typeof value === 'string' && own.includes(value)) continue;
       if (!isEvidence(value)) search(value, pathTo(path, key), depth + 1);
       else if (!own.includes(value)) places.add(FIELDS.has(String(key)) ? path : pathTo(path, key));
     }
@@ -43,6 +44,8 @@ function pathTo(parent: string, key: string | number): string {
 function isEvidence(value: unknown): boolean {
   if (!(typeof value === 'string' || Array.isArray(value)) || value.length < MIN_EVIDENCE_LENGTH) return false;
   if (value.length > MAX_EVIDENCE_BYTES) return false;
+  // Event logs and configurations are long, and decoding takes several passes to refuse them.
+  if (typeof value === 'string' && /^[[{]/.test(value)) return false;
   const bytes = typeof value === 'string' ? bytesOfText(value) : bytesOfNumbers(value);
   return bytes !== null && evidenceKind(bytes) !== null;
 }

@@ -1,4 +1,6 @@
+import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
+import { hex } from '../../lib/encoding/hex.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { withContext } from '../../lib/errors/with-context.js';
@@ -21,6 +23,10 @@ import {
 } from './tdx-registers.js';
 
 const TWO_GIB = 0x8000_0000;
+/** Launches that passed by their documents alone, by `launchKey`. Machines of one image and shape all have the same. */
+const passed = new BoundedMap<{ readonly vmConfig: string }>({ capacity: 64, maxKeyLength: 1024 });
+/** Characters. A configuration with the documents of an image has a few thousand. */
+const MAX_KEPT_CONFIG = 16 * 1024;
 
 /** Port: OS images by their files, for machines that bring no measurements of theirs. */
 export interface ImageSource {
@@ -54,6 +60,35 @@ export type Unchecked = 'acpi-tables';
  *   `files` throws
  */
 export async function checkTdxLaunch(
+  report: TdReport,
+  eventLog: readonly TdxEvent[],
+  image: { readonly hash: string; readonly vmConfig: string },
+  rules: TdxLaunchRules,
+): Promise<readonly Unchecked[]> {
+  const { hash, vmConfig } = image;
+  const key = launchKey(report, eventLog, hash);
+  if (passed.get(key)?.vmConfig === vmConfig) return [];
+  const { files } = rules;
+  let readsFiles = false;
+  const watched = files && {
+    tdxImage(osImageHash: string, memorySize: number): Promise<TdxImage> {
+      readsFiles = true;
+      return files.tdxImage(osImageHash, memorySize);
+    },
+  };
+  const unchecked = await compareLaunch(report, eventLog, image, { ...rules, files: watched });
+  // Other callers have other rules, so a result that needed a rule is not kept.
+  if (!readsFiles && unchecked.length === 0 && vmConfig.length <= MAX_KEPT_CONFIG) passed.set(key, { vmConfig });
+  return unchecked;
+}
+
+/** All that `compareLaunch` reads, beside the VM configuration and the rules. */
+function launchKey({ mrTd, rtmrs }: TdReport, eventLog: readonly TdxEvent[], hash: string): string {
+  const tables = eventLog.filter(isAcpiData).map(({ event, digest }) => [event, hex(digest)]);
+  return JSON.stringify([hash, hex(mrTd), rtmrs.slice(0, 3).map(hex), tables]);
+}
+
+async function compareLaunch(
   report: TdReport,
   eventLog: readonly TdxEvent[],
   { hash, vmConfig }: { readonly hash: string; readonly vmConfig: string },

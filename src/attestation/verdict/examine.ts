@@ -70,7 +70,7 @@ export function examine({ kind, bytes, log }: Evidence, verifier: AttestationVer
     case 'nsm-document':
       return examineDocument(bytes);
     case 'attestation':
-      return examineAttestation(decodeAttestation(bytes), verifier);
+      return examineAttestation(decodeAttestation(bytes), verifier, bytes);
   }
 }
 
@@ -156,14 +156,18 @@ function examineDocument(bytes: Uint8Array): Examination {
   };
 }
 
-function examineAttestation(attestation: Attestation, verifier: AttestationVerifier | null): Examination {
+function examineAttestation(
+  attestation: Attestation,
+  verifier: AttestationVerifier | null,
+  encoded?: Uint8Array,
+): Examination {
   return {
     anchors: anchorsOf(attestation.platform),
     verify: async (options) => {
       const verified =
         verifier === null
           ? await verifyAttestation(attestation, options)
-          : withMinimum(await verifier.verify(attestation), options);
+          : withMinimum(await verifier.verify(attestation, encoded), options);
       return {
         claims: attestationClaims(verified),
         reportData: verified.reportData,

@@ -1,4 +1,5 @@
 // `POST /verify` of upstream's `dstack-verifier`: its request, its statuses and its fields.
+import { readAnswerJson } from '../../attestation/forms/answer-json.js';
 import { looksLikeAttestation } from '../../attestation/wire/decode.js';
 import { decodeHex } from '../../http/prpc/hex.js';
 import { jsonFieldNames, jsonText } from '../../http/rest/json-request.js';
@@ -39,7 +40,7 @@ export async function upstreamVerify(
   const text = jsonText(body);
   jsonFieldNames(text);
   try {
-    const judged = await upstreamVerdict(sender, evidenceIn(readJson(text)), judge);
+    const judged = await upstreamVerdict(sender, evidenceIn(readAnswerJson(text)), judge);
     verdicts.count({ ...judged.verdict, refusal: judged.refusal }, sender);
     return { status: 200, json: responseOf(judged) };
   } catch (error) {

@@ -18,13 +18,15 @@ export type ToThread =
       readonly kind: 'verify';
       readonly job: number;
       readonly evidence: Attestation | SentEvidence;
+      /** True if the caller has the decoded attestation. */
+      readonly isHeld: boolean;
       readonly now: number;
     }
   | { readonly kind: 'answer'; readonly question: number; readonly answer: ThreadResponse };
 
 /**
  * From a thread. `read` is the attestation in its certificate form if the thread decoded it, and null if the caller
- * already has it.
+ * already has it. The event log in `verified` is then empty too, since copying its events is slow.
  */
 export type FromThread =
   | {

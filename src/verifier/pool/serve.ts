@@ -1,7 +1,7 @@
 import type { MessagePort } from 'node:worker_threads';
 import type { Attestation } from '../../attestation/evidence/attestation.js';
 import { verifyAttestation } from '../../attestation/evidence/verify.js';
-import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
+import type { PlatformClaims, VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
 import { decodeSentEvidence, isSent, type SentEvidence } from '../../attestation/ra-tls/sent-evidence.js';
 import { stripForCertificate } from '../../attestation/wire/strip.js';
@@ -19,10 +19,14 @@ export function serve(port: MessagePort, { roots, amdKdsUrl }: ThreadData): void
       main.receive(message.question, message.answer);
       return;
     }
-    const { job, evidence, now } = message;
+    const { job, evidence, isHeld, now } = message;
     verify(evidence, now).then(
       ({ attestation, ...verified }) =>
-        send({ kind: 'verified', job, verified, read: isSent(evidence) ? stripForCertificate(attestation) : null }),
+        send(
+          isHeld
+            ? { kind: 'verified', job, verified: { ...verified, platform: withoutLog(verified.platform) }, read: null }
+            : { kind: 'verified', job, verified, read: stripForCertificate(attestation) },
+        ),
       (error: unknown) => send({ kind: 'refused', job, error: packError(error) }),
     );
   });
@@ -37,4 +41,8 @@ export function serve(port: MessagePort, { roots, amdKdsUrl }: ThreadData): void
       certificates: main.certificatesFor(sender),
     });
   }
+}
+
+function withoutLog(platform: PlatformClaims): PlatformClaims {
+  return 'eventLog' in platform ? { ...platform, eventLog: [] } : platform;
 }

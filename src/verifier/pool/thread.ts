@@ -15,6 +15,8 @@ import type { TickQueue } from '../../lib/async/tick-queue.js';
 /** One call on its way through a thread. */
 export interface Job {
   readonly evidence: Attestation | SentEvidence;
+  /** The bytes of decoded evidence, which the thread gets in its place. */
+  readonly encoded?: Uint8Array | undefined;
   /** Unix seconds. */
   readonly now: number;
   readonly resolve: (verified: VerifiedAttestation) => void;
@@ -75,7 +77,7 @@ export class VerificationThread {
     this.#silent = true;
     this.#worker.ref();
     try {
-      this.#send({ kind: 'verify', job: id, evidence: job.evidence, now: job.now });
+      this.#send({ kind: 'verify', job: id, evidence: toSend(job), isHeld: heldBy(job) !== null, now: job.now });
     } catch (error) {
       this.#finish(id, () => job.reject(error));
     }
@@ -102,9 +104,7 @@ export class VerificationThread {
         sources.certificates.judge?.(message.url, message.published, message.verified);
         return;
       case 'verified':
-        return this.#finish(message.job, (job) =>
-          job.resolve({ ...message.verified, attestation: message.read ?? attestationOf(job) }),
-        );
+        return this.#finish(message.job, (job) => job.resolve(resultOf(job, message)));
       case 'refused':
         return this.#finish(message.job, (job) => job.reject(unpackError(message.error)));
     }
@@ -143,9 +143,24 @@ export class VerificationThread {
   }
 }
 
-function attestationOf({ evidence }: Job): Attestation {
-  if (isSent(evidence)) throw new TypeError('the thread kept the attestation it read');
-  return evidence;
+/** The attestation, if the caller has decoded it. */
+function heldBy({ evidence }: Job): Attestation | null {
+  if (!isSent(evidence)) return evidence;
+  return evidence.evidence.kind === 'decoded' ? evidence.evidence.attestation : null;
+}
+
+function toSend({ evidence, encoded }: Job): Job['evidence'] {
+  if (encoded === undefined || !isSent(evidence) || evidence.evidence.kind !== 'decoded') return evidence;
+  return { ...evidence, evidence: { kind: 'versioned', attestation: encoded } };
+}
+
+function resultOf(job: Job, { verified, read }: Extract<FromThread, { kind: 'verified' }>): VerifiedAttestation {
+  if (read !== null) return { ...verified, attestation: read };
+  const attestation = heldBy(job);
+  if (attestation === null) throw new TypeError('the thread kept the attestation it read');
+  const { platform } = verified;
+  if (!('eventLog' in platform && 'eventLog' in attestation.platform)) return { ...verified, attestation };
+  return { ...verified, attestation, platform: { ...platform, eventLog: attestation.platform.eventLog } };
 }
 
 /** Path of the compiled worker: beside this file in a build, else in the package's `dist`, for sources run directly. */

@@ -86,9 +86,10 @@ class VerificationPool implements ThreadedVerifier {
     this.#responder = new ThreadResponder(this.#sources);
   }
 
-  async verify(evidence: Attestation | SentEvidence): Promise<VerifiedAttestation> {
+  async verify(evidence: Attestation | SentEvidence, encoded?: Uint8Array): Promise<VerifiedAttestation> {
     if (this.#closed) throw new ServiceError('NOT_READY', 'evidence is no longer verified: the service is stopping');
-    return this.#onThread(evidence);
+    // A copy, because a message takes the whole buffer of a view along.
+    return this.#onThread(evidence, encoded && new Uint8Array(encoded));
   }
 
   start(): void {
@@ -102,7 +103,7 @@ class VerificationPool implements ThreadedVerifier {
     await Promise.all(this.#threads.map((thread) => thread.end()));
   }
 
-  #onThread(evidence: Attestation | SentEvidence): Promise<VerifiedAttestation> {
+  #onThread(evidence: Attestation | SentEvidence, encoded: Uint8Array | undefined): Promise<VerifiedAttestation> {
     const { queued, deadlineMs } = this.#limits;
     if (this.#queue.size >= queued)
       throw new ServiceError('RESOURCE_EXHAUSTED', 'too much evidence waits to be verified');
@@ -113,7 +114,7 @@ class VerificationPool implements ThreadedVerifier {
           clearTimeout(timer);
           then(value);
         };
-      const job: Job = { evidence, now: this.#clock(), resolve: settle(resolve), reject: settle(reject) };
+      const job: Job = { evidence, encoded, now: this.#clock(), resolve: settle(resolve), reject: settle(reject) };
       const timer = setTimeout(() => this.#expire(job), deadlineMs);
       this.#queue.add(laneOf(job), job);
       if (this.#queue.size === 1) this.#turns.add(this.#dispatch);

@@ -117,3 +117,28 @@ describe('the list of memory resources', () => {
     expect(() => parseFirmwareMemory(unhex(text))).toThrow(expect.objectContaining({ code: 'IMAGE_NOT_VERIFIABLE' }));
   });
 });
+
+it('a launch that passed before lets no other pass', async () => {
+  const log = JSON.parse(guest.event_log) as { readonly event: string }[];
+  const withTables = (more: object) => log.map((one) => (one.event === 'acpi-tables' ? { ...one, ...more } : one));
+  const others: Case[] = [
+    ...['mrtd', 'rtmr0', 'rtmr1', 'rtmr2'].map((name) => ({ quote: { [name]: '11'.repeat(48) } })),
+    changed({ memory_size: 2 ** 32 }),
+    changed({ cpu_count: 7 }),
+    { event_log: withTables({ digest: '11'.repeat(48) }) },
+    { event_log: withTables({ event: 'other' }) },
+  ];
+  for (const other of others) {
+    expect(await check({}, 'strict')).toEqual([]);
+    await expect(check(other, 'strict')).rejects.toHaveProperty('code');
+  }
+  const [image, rules] = [
+    { hash: '11'.repeat(32), vmConfig: guest.vm_config },
+    { files: null, insecureAnyAcpiTables: new Set<string>() },
+  ];
+  await expect(checkTdxLaunch(report(), parseEventLog(guest.event_log), image, rules)).rejects.toMatchObject({
+    code: 'IMAGE_HASH_MISMATCH',
+  });
+  expect(await check(changed({ cpu_count: 7 }), 'any')).toEqual(['acpi-tables']);
+  await expect(check(changed({ cpu_count: 7 }), 'strict')).rejects.toMatchObject({ code: 'ACPI_TABLES_MISMATCH' });
+});
