@@ -24,7 +24,11 @@ const { values, positionals } = parseArgs({
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
     handshake: { type: 'boolean', default: false, description: 'only: a new KMS connection beside a bare mTLS server' },
-    memory: { type: 'boolean', default: false, description: 'instead: agent memory after mixed prpc and gRPC' },
+    memory: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: agent memory after mixed prpc and gRPC; with --verify, that of the Verifier service',
+    },
     against: { type: 'string', description: 'instead: prpc beside that of another built checkout' },
     'quote-storm': {
       type: 'boolean',
@@ -34,7 +38,7 @@ const { values, positionals } = parseArgs({
     verify: {
       type: 'boolean',
       default: false,
-      description: 'instead: verification of recorded evidence beside another verifier',
+      description: 'instead: verification of recorded evidence beside another verifier, and the Verifier service',
     },
     'verify-storm': {
       type: 'boolean',
@@ -131,7 +135,8 @@ async function main(): Promise<void> {
   }
 }
 
-if (values.verify) await (await import('./verify.js')).benchVerification();
+if (values.verify && values.memory) await (await import('./verify-service.js')).benchServiceMemory();
+else if (values.verify) await (await import('./verify.js')).benchVerification();
 else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
 else if (values.fleet)
   await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients: Number(values.clients), seconds });

@@ -26,6 +26,7 @@ import { residentMiB } from './resident-memory.js';
 
 const CONNECTIONS = 16;
 const IN_A_ROUND = 500;
+const VERDICTS = 100_000;
 const [WARM_UP_ROUNDS, ROUNDS] = [4, 9];
 /** Largest CPU of a verdict, in cold quotes, and largest growth of memory. */
 const [CPU_BOUND, GROWTH_BOUND] = [1, 1.1];
@@ -116,13 +117,21 @@ function attestationResponse(attestation: Attestation, challenge: string): strin
 
 /**
  * @param coldQuote milliseconds of CPU for a quote with cold caches, measured now
- * @param verdicts number of verdicts over which memory is watched
  * @returns the lines to print; sets the exit code when a bound is missed
  */
-export async function service(coldQuote: () => number, verdicts = 100_000): Promise<string[]> {
+export function service(coldQuote: () => number): Promise<string[]> {
+  return withService((pid, pool) => cpu(pid, pool, coldQuote));
+}
+
+/** `--verify --memory`, which takes about five minutes. */
+export async function benchServiceMemory(): Promise<void> {
+  process.stdout.write(`${(await withService((pid, pool) => memory(pid, pool, VERDICTS))).join('\n')}\n`);
+}
+
+async function withService(measure: (pid: number, pool: Pool) => Promise<string[]>): Promise<string[]> {
   const { pid, pool, stop } = await startService();
   try {
-    return [...(await cpu(pid, pool, coldQuote)), ...(await memory(pid, pool, verdicts))];
+    return await measure(pid, pool);
   } finally {
     await stop();
   }
@@ -173,7 +182,7 @@ async function memory(pid: number, pool: Pool, verdicts: number): Promise<string
     return `  ${name.padEnd(28)} ${figures}   the last is ${growth.toFixed(2)} times the second (bound ${GROWTH_BOUND})`;
   };
   return [
-    `its memory in each fifth of ${verdicts.toLocaleString('en')} further verdicts; MiB`,
+    `dstack verifier, least memory in each fifth of ${verdicts.toLocaleString('en')} verdicts; MiB`,
     line('resident', 'resident'),
     line('heap of the main thread', 'heap'),
   ];

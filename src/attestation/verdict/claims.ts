@@ -1,7 +1,7 @@
 import { hex } from '../../lib/encoding/hex.js';
 import type { QuoteVerdict } from '../dcap/verify-quote.js';
 import { measuresEvents } from '../evidence/measured-events.js';
-import { appInfo, type MeasurementView, nitroImageHash } from '../evidence/measurements.js';
+import { appInfo, nitroImageHash } from '../evidence/measurements.js';
 import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import type { VerifiedAttestation } from '../evidence/verified.js';
 import type { NsmDocument } from '../nitro/document.js';
@@ -83,7 +83,11 @@ function nsmClaims(document: NsmDocument): Claims {
   };
 }
 
-export function attestationClaims(verified: VerifiedAttestation): Claims {
+/** @param info that of the runtime view, if the caller has it */
+export function attestationClaims(
+  verified: VerifiedAttestation,
+  info = appInfo(verified, { view: 'runtime' }),
+): Claims {
   const { variant, tcbStatus, advisoryIds, validUntil, attestation } = verified;
   const events = attestation.stack.runtimeEvents.map(({ event, payload }) => `${event}=${hex(payload)}`);
   return {
@@ -94,8 +98,8 @@ export function attestationClaims(verified: VerifiedAttestation): Claims {
     advisoryIds,
     validUntil: isoTime(validUntil),
     reportData: hex(verified.reportData),
-    appInfo: signedAppInfo(verified, 'runtime'),
-    appInfoBootTime: signedAppInfo(verified, 'boot-time'),
+    appInfo: signedAppInfo(verified, info),
+    appInfoBootTime: signedAppInfo(verified, appInfo(verified, { view: 'boot-time' })),
     ...(measuresEvents(verified) ? { runtimeEvents: events } : {}),
     ...(verified.platform.kind === 'sev-snp' ? { revocation: revocationOf(verified.platform.revocationChecked) } : {}),
     launch: launchClaims(verified),
@@ -123,10 +127,8 @@ function launchClaims({ platform }: VerifiedAttestation): Claims {
 /**
  * Identity and measurements in the spelling of the policy webhook, without the fields that follow from the host's VM
  * configuration. The hash of an enclave's image takes the place of both compose file and OS image.
- * @throws VerificationError VM_CONFIG_MALFORMED, EVENT_LOG_MALFORMED
  */
-function signedAppInfo(verified: VerifiedAttestation, view: MeasurementView): Claims {
-  const info = appInfo(verified, { view });
+function signedAppInfo(verified: VerifiedAttestation, info: AppInfo): Claims {
   const mrAggregated = hex(info.mrAggregated);
   const mrSystem = hex(info.mrSystem);
   switch (verified.platform.kind) {

@@ -168,10 +168,11 @@ function examineAttestation(
         verifier === null
           ? await verifyAttestation(attestation, options)
           : withMinimum(await verifier.verify(attestation, encoded), options);
+      const info = appInfo(verified, { view: 'runtime' });
       return {
-        claims: attestationClaims(verified),
+        claims: attestationClaims(verified, info),
         reportData: verified.reportData,
-        appInfo: appInfo(verified, { view: 'runtime' }),
+        appInfo: info,
         launch: verified.platform,
         measuredEvents: measuredEvents(verified),
         vmConfig: attestation.stack.config,
