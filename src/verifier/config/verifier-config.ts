@@ -49,6 +49,9 @@ const keys = {
   limits: ignored,
 };
 
+/** The names at the top of the file. */
+export const VERIFIER_KEYS = Object.keys(keys);
+
 const schema = z
   .strictObject(keys)
   .superRefine(checkProxyProtocol)
@@ -68,7 +71,7 @@ export interface VerifierDocument extends ConfigDocument {
  */
 export function readVerifierConfig(file: string | null, environment: Environment): VerifierDocument {
   const document = readConfigFiles(file ?? (existsSync(DEFAULT_FILE) ? DEFAULT_FILE : null), []);
-  const { settings, ...variables } = settingsIn(environment, Object.keys(keys));
+  const { settings, ...variables } = settingsIn(environment, VERIFIER_KEYS);
   return { ...document, value: mergeDocuments(document.value, settings), variables };
 }
 
