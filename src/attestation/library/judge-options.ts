@@ -35,19 +35,20 @@ export function checkedOptions(given: JudgeOptions): JudgeOptions {
   if ('expected' in given && expected === undefined) warn('the options: expected is undefined, so nothing is expected');
   if (sources !== undefined && !(isRecord(sources) && (sources.collateral ?? sources.certificates ?? sources.gpus)))
     throw usage(`sources must come from recordedSources or publicServices, but is ${kindOf(sources)}`);
-  if (images !== undefined && typeof images?.known?.launchMeasurements !== 'function')
+  if ((images ?? null) !== null && typeof images?.known?.launchMeasurements !== 'function')
     throw usage('images must come from knownImages');
+  // null stands for an absent option where that accepts no more evidence.
   return withoutUndefined({
     at,
     sources,
-    images,
+    images: images ?? undefined,
     strict,
     accept,
     sevSnpTcbRequirements,
     roots: ifGiven(roots, (list) => files(list, 'roots')),
     amdCertificates: ifGiven(amdCertificates, (list) => files(list, 'amdCertificates')),
-    serverCertificate: ifGiven(serverCertificate, (file) => bytesOf(file, 'serverCertificate')),
-    tcb: ifGiven(tcb, checkedTcb),
+    serverCertificate: ifGiven(serverCertificate ?? undefined, (file) => bytesOf(file, 'serverCertificate')),
+    tcb: ifGiven(tcb ?? undefined, checkedTcb),
     expected: ifGiven(expected, checkedExpected),
     gpus: ifGiven(gpus, checkedGpus),
   }) as JudgeOptions;

@@ -54,10 +54,9 @@ export function isRefusal(error: unknown): error is Refusal {
   return error instanceof VerificationError || error instanceof AppraisalError || error instanceof CollateralError;
 }
 
-/** True for a Nitro Enclave with the expected image, which has the application in it. */
-export function isEnclaveImage(checks: readonly Check[]): boolean {
-  const isEnclave = String(checkOf(checks, 'hardware').value).endsWith('nitro-enclave');
-  return isEnclave && checkOf(checks, 'os-image-hash').tier === 'affirming';
+/** The image of a Nitro Enclave has the application in it. */
+export function isEnclave(checks: readonly Check[]): boolean {
+  return String(checkOf(checks, 'hardware').value).endsWith('nitro-enclave');
 }
 
 export function notAttestedConnection(reason: string): Refusal {

@@ -14,9 +14,9 @@ import type { ExpectedGpus } from './options.js';
 import { type AnswerOptions, readRequest, type Request } from './request.js';
 import { type Asked, rowsOf } from './rows.js';
 import { strictChecks } from './strict.js';
-import { summaryOf } from './summary.js';
+import { isUndecided, summaryOf } from './summary.js';
 import { withUnboundGpus } from './unbound-gpus.js';
-import type { Check, EvidenceVerdict, MeasuredApplication } from './verdict.js';
+import type { Check, EvidenceVerdict, MeasuredApplication, Refusal } from './verdict.js';
 
 export interface DetailedVerdict {
   readonly verdict: EvidenceVerdict;
@@ -61,7 +61,10 @@ export async function judgeAnswer(
   ];
   const checks = request.accepted === null ? all : strictChecks(all, request.accepted, asked);
   const details = { ...connected.details, ...(withoutChallenge === undefined ? {} : { challenge: withoutChallenge }) };
-  return { verdict: verdictOf({ ...connected, checks, details }, asked), confirmed: found.confirmed };
+  return {
+    verdict: verdictOf({ ...connected, checks, details }, asked, decisiveRefusal(all, checks)),
+    confirmed: found.confirmed,
+  };
 }
 
 const jsonOf = (content: Unwrapped): unknown => (content.form === 'json' ? content.value : null);
@@ -118,9 +121,15 @@ function assertOnlyGpusExpected({ expected }: Request): void {
   );
 }
 
-function verdictOf(findings: Findings, asked: Asked): EvidenceVerdict {
+/** A check that failed says more than a demand that was not met, and a refusal more than missing collateral. */
+function decisiveRefusal(made: readonly Check[], demanded: readonly Check[]): Refusal | null {
+  const unmet = demanded.flatMap((check, at) => (check === made[at] ? [] : [check.refusal]));
+  const reasons = [firstRefusal(made), ...unmet].filter((refusal) => refusal !== null);
+  return reasons.find((refusal) => !isUndecided({ refusal })) ?? reasons[0] ?? null;
+}
+
+function verdictOf(findings: Findings, asked: Asked, refusal: Refusal | null): EvidenceVerdict {
   const { checks, confirmed, simulated, claims, tlsKey = null } = findings;
-  const refusal = firstRefusal(checks);
   const rows = rowsOf(findings, asked);
   const certificate = checks.find(({ name }) => name === 'certificate');
   return {

@@ -49,7 +49,14 @@ export async function judgeUrl(
   const at = isAtPresent ? new Date() : options.at;
   const seen = { ...options, at, ...(certificate === null ? {} : { serverCertificate: certificate }) };
   const origin = { takesUnboundGpus: false, withoutCertificate: url.protocol === 'http:' ? PLAIN_HTTP : NOT_SHOWN };
-  if (status === 200) return judgeAnswer(body, { ...seen, expected: { ...options.expected, challenge } }, origin);
+  if (status === 200)
+    return judgeAnswer(body, { ...seen, expected: { ...options.expected, challenge } }, origin).catch(
+      (cause: unknown) => {
+        if (!(cause instanceof VerifyInputError) || cause.code !== 'INPUT_UNREADABLE' || page.endsWith('/attestation'))
+          throw cause;
+        throw new VerifyInputError(cause.code, `${page} has a path, so /attestation was not added to it`, { cause });
+      },
+    );
   if (status !== 404 || certificate === null)
     throw new VerifyInputError('UNAVAILABLE', `${page} gives no evidence: ${refusalOf(response)}`);
   const withoutChallenge = `${page} answers 404: this is the evidence in the server's certificate, made earlier`;

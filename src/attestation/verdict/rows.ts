@@ -1,6 +1,6 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { behindText } from '../dcap/components-behind.js';
-import { checkOf, type Findings, isEnclaveImage } from './check.js';
+import { checkOf, type Findings, isEnclave } from './check.js';
 import { isTolerated } from './gpus.js';
 import type { Check, CheckName, Row, RowName } from './verdict.js';
 
@@ -55,7 +55,7 @@ export function rowsOf(findings: Findings, asked: Asked): readonly Row[] {
     ...ifMade('certificate', certificateRow),
     ...ofConnection,
     failed('application', at('app-id'), at('compose-hash')) ??
-      application([at('app-id'), at('compose-hash')], isEnclaveImage(checks)),
+      application([at('app-id'), at('compose-hash')], isEnclave(checks) && at('os-image-hash').tier === 'affirming'),
     failed('operating system', at('os-image-hash'), at('image-measured')) ?? operatingSystem(at('os-image-hash')),
     ...kms(at('kms-root')),
     ...gpus(at('gpus'), findings),

@@ -1,7 +1,7 @@
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { Waiver } from './accepted-names.js';
-import { checkOf, isEnclaveImage, notAttestedConnection } from './check.js';
+import { checkOf, isEnclave, notAttestedConnection } from './check.js';
 import type { Asked } from './rows.js';
 import type { Check, Refusal } from './verdict.js';
 
@@ -29,7 +29,7 @@ function refusalOf(check: Check, checks: readonly Check[], accepted: readonly st
   if (tier === 'affirming') return null;
   switch (name) {
     case 'compose-hash':
-      return isEnclaveImage(checks) ? null : missing('no compose file is expected, so this may be any application');
+      return isEnclave(checks) ? null : missing('no compose file is expected, so this may be any application');
     case 'os-image-hash':
       return tier === 'none'
         ? missing('no OS image is expected, and another image can claim any application')

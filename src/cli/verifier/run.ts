@@ -40,8 +40,8 @@ export async function verifyOnce(path: string, options: VerifierOptions): Promis
   try {
     await services.start();
     const { json } = await upstreamVerify('', request, services.judge, services.verdicts);
-    await writeFile(`${path}.verification.json`, JSON.stringify(json, null, 2));
     process.stdout.write(`${JSON.stringify(json)}\n`);
+    await writeFile(`${path}.verification.json`, JSON.stringify(json, null, 2));
     return json['is_valid'] === true;
   } finally {
     await services.close();

@@ -1,4 +1,4 @@
-import { Command, Option } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import { addOnlineOptions, type OnlineOptions, onlinePlaces, placesOf } from '../online-options.js';
 import { terminalIo } from '../terminal-io.js';
 
@@ -38,6 +38,13 @@ Examples:
 
 const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 
+/** The last value would win, and the expectation before it would go unchecked. */
+function once(value: string, before: string | undefined): string {
+  if (before !== undefined && before !== value)
+    throw new InvalidArgumentError(`Give this option once: it is ${before} already.`);
+  return value;
+}
+
 export function verifyCommand(): Command {
   const command = new Command('verify')
     .summary('is it my application, on genuine hardware?')
@@ -54,16 +61,21 @@ export function verifyCommand(): Command {
       [],
     )
     .option('--connection', "demand that the same machine attests the server's TLS key")
-    .option('--expect <file>', "the owner's expect.json: compose hashes, OS images, KMS roots and GPUs")
-    .option('--compose <file>', 'its app-compose.json, to the byte')
-    .option('--app-id <hex>', 'its application id; that alone proves no code')
+    .option('--expect <file>', "the owner's expect.json: compose hashes, OS images, KMS roots and GPUs", once)
+    .option('--compose <file>', 'its app-compose.json, to the byte', once)
+    .option('--app-id <hex>', 'its application id; that alone proves no code', once)
     .option(
       '--os-image <hash>',
       'the OS image it runs on, or the image of a Nitro Enclave; or the folder of an OS image',
+      once,
     )
-    .option('--challenge <hex>', 'for a saved answer of /attestation: the challenge you sent; with --gpus, 32 bytes')
-    .option('--report-data <hex>', 'the data it attests, zero-padded to 64 bytes')
-    .option('--gpus <count>', 'this many NVIDIA GPUs, genuine and with firmware that NVIDIA published')
+    .option(
+      '--challenge <hex>',
+      'for a saved answer of /attestation: the challenge you sent; with --gpus, 32 bytes',
+      once,
+    )
+    .option('--report-data <hex>', 'the data it attests, zero-padded to 64 bytes', once)
+    .option('--gpus <count>', 'this many NVIDIA GPUs, genuine and with firmware that NVIDIA published', once)
     .option(
       '--gpu-tolerate <what>',
       'index of a measurement that may differ, signer-on-hold, trailing-zeros or unbound; may be repeated',
@@ -79,7 +91,7 @@ export function verifyCommand(): Command {
     .option('--image-url <url>', 'where the files of OS images are, as core.image.download_url of a KMS')
     .option('--gcp-pcr0 <hex>', "firmware on GCP other than Google's; may be repeated", several, [])
     .option('--amd-cert <file>', "a VCEK or VLEK, AMD's chain or its revocation list; may be repeated", several, [])
-    .option('--sev-snp-tcb-requirements <file>', 'minimum firmware of SEV-SNP machines, a JSON list by CPUID')
+    .option('--sev-snp-tcb-requirements <file>', 'minimum firmware of SEV-SNP machines, a JSON list by CPUID', once)
     .option('--root <file>', "trust anchor, PEM or DER, instead of the vendor's; may be repeated", several, [])
     .addOption(
       new Option('--dev', 'trust the simulated hardware of your `dstack dev`').conflicts([

@@ -51,7 +51,7 @@ export function verdictText({ verdict }: DetailedVerdict, hint: string | null): 
 
 /** The check that failed says more than the code, where one code has several causes. */
 function adviceOn({ checks, refusal }: EvidenceVerdict): string | undefined {
-  const failed = checks.find((check) => check.refusal !== null);
+  const failed = checks.find((check) => check.refusal === refusal);
   if (failed === undefined || refusal === null) {
     const { tier, value } = checkOf(checks, 'gpus');
     return tier === 'none' && value !== null ? `To check the GPUs, add --gpus ${String(value)}.` : undefined;
@@ -59,6 +59,8 @@ function adviceOn({ checks, refusal }: EvidenceVerdict): string | undefined {
   if (failed.name === 'revocation') return "Look AMD's list up with --online, or name its file with --amd-cert.";
   if (failed.name === 'tcb-status' && refusal.message.includes('unchecked-firmware'))
     return 'Name a file with the minimum firmware, with --sev-snp-tcb-requirements.';
+  if (failed.name === 'tcb-status' && refusal.message.includes('below the minimum'))
+    return 'No accepted status overrides your minimum. Have the host updated, or lower the minimum.';
   if (refusal.code === 'GPU_NOT_ATTESTED' && refusal.message.includes('nothing in the evidence binds'))
     return 'To accept such GPUs, add --gpu-tolerate unbound.';
   if (messageChain(refusal).includes('not signed under the trusted root'))

@@ -83,7 +83,7 @@ export async function getOfPccs(
     if (!isCertificateRefused(error)) throw error;
     throw new NoResponse(
       'its TLS certificate is not trusted (for a self-signed one, end the address with #sha256= and the fingerprint ' +
-        `from \`openssl s_client -connect ${hostname}:${port || 443} </dev/null | openssl x509 -noout -fingerprint -sha256\`; ` +
+        `from \`openssl s_client -connect ${hostname}:${port || 443} </dev/null | openssl x509 -noout -fingerprint -sha256\`, run on its own machine; ` +
         'for a private CA, set NODE_EXTRA_CA_CERTS)',
       { cause: networkError(error) },
     );

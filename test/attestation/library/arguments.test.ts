@@ -54,6 +54,10 @@ it.each<[object, string]>([
   await expect(judge(more)).rejects.toMatchObject({ code: 'USAGE', message: expect.stringContaining(reason) });
 });
 
+it('takes null for an absent option that demands nothing', async () => {
+  expect((await judge({ tcb: null, images: null, serverCertificate: null })).accepted).toBe(true);
+});
+
 it('checks an expectation that an object inherits', async () => {
   const { refusal } = await judge({ expected: Object.create({ composeHash: WRONG }) });
   expect(refusal?.code).toBe('COMPOSE_HASH_MISMATCH');

@@ -38,6 +38,11 @@ it('under strict, an accepted OutOfDate does not stand in for a minimum', async 
   expect(await judge(milan, { strict: true, accept: ['OutOfDate'] }, report)).toContain('"unchecked-firmware"');
 });
 
+it('lets no accepted status override a minimum', async () => {
+  const options = { strict: true, accept: ['OutOfDate'], sevSnpTcbRequirements: [{ ...MINIMUM, snp: 99 }] };
+  expect(await judge(milan, options, milan.report({ version: 3 }))).toMatch(/^TCB_STATUS_NOT_ACCEPTED.*snp \d+ < 99$/);
+});
+
 describe('a report with certificate files', () => {
   it.each([2, 3, 4, 5])('of version %i is genuine under a VCEK or VLEK, and no more is claimed', async (version) => {
     for (const made of [milan, turin, machine({ kind: 'vlek' })])

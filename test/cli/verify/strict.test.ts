@@ -3,6 +3,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it } from 'vitest';
 import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
+import { verifyCommand } from '../../../src/cli/verify/definition.js';
 import { collateralWith, formsOf, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
 import { relayTo, tlsKeyOf } from '../../support/cli/relay.js';
 
@@ -82,6 +83,9 @@ it('is switched on by the expect file, which cannot switch it off', async () => 
 it('on the other platforms, demands what can be had there', async () => {
   const enclave = await startMachine('nitro');
   expect(await strictly(enclave, { compose: null })).toMatch(/^0 .*firmware not checked/);
+  expect(await strictly(enclave, { compose: null, osImage: 'ab'.repeat(32) })).toMatch(
+    /^1 REFUSED IMAGE_HASH_MISMATCH/,
+  );
   const tpm = await startMachine('nitro-tpm');
   expect(await strictly(tpm)).toMatch(/^1 REFUSED WARNING_NOT_ACCEPTED.*"nitro-tpm"/);
   expect(await strictly(tpm, { accept: ['nitro-tpm'] })).toMatch(/^0 .*debug mode not checked/);
@@ -89,6 +93,26 @@ it('on the other platforms, demands what can be had there', async () => {
   expect(await strictly(snp)).toMatch(/^1 REFUSED TCB_STATUS_NOT_ACCEPTED.*"unchecked-firmware"/);
   expect(await strictly(snp, { accept: ['unchecked-firmware'] })).toMatch(/^3 UNDECIDED.*"unchecked-revocation"/);
   expect(await strictly(snp, { accept: ['unchecked-firmware', 'unchecked-revocation'] })).toMatch(/^0 /);
+});
+
+it('names a mismatch before a demand that is not met', async () => {
+  const machine = await startMachine('sev-snp');
+  expect(await strictly(machine, { compose: null, appId: '00'.repeat(20) })).toMatch(/^1 REFUSED APP_ID_MISMATCH/);
+  const { composeFile: compose, osImage } = machine;
+  const { lines } = await verify(machine, machine.url, {
+    strict: true,
+    compose,
+    osImage,
+    accept: ['unchecked-firmware'],
+  });
+  expect(lines[0]).toMatch(/^REFUSED SIMULATED_HARDWARE/);
+});
+
+it.each(['--expect', '--compose', '--os-image', '--challenge', '--gpus'])('refuses two values of %s', (option) => {
+  const command = verifyCommand()
+    .exitOverride()
+    .configureOutput({ writeErr: () => undefined });
+  expect(() => command.parse(['file', option, '1', option, '2'], { from: 'user' })).toThrow('Give this option once');
 });
 
 it('checks GPUs over its own challenge only', async () => {
