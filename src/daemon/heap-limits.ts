@@ -1,12 +1,15 @@
 const OPTION = '--max-semi-space-size';
+/** A small young generation is collected so often that waking other threads costs more than their help saves. */
+const SMALL_COLLECTIONS = [
+  '--no-parallel-scavenge',
+  '--no-concurrent-array-buffer-sweeping',
+  '--no-minor-gc-task',
+] as const;
 /** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
 export const AGENT_V8_FLAGS = [
   // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
   '--heap-growing-percent=35',
-  // A small young generation is collected so often that waking other threads costs more than their help saves.
-  '--no-parallel-scavenge',
-  '--no-concurrent-array-buffer-sweeping',
-  '--no-minor-gc-task',
+  ...SMALL_COLLECTIONS,
   // Under a sudden load, finished jobs of that compiler pile up before they are freed, and malloc keeps their 10 MiB.
   '--no-maglev-destroy-on-background',
 ] as const;
@@ -17,6 +20,13 @@ export const AGENT_V8_FLAGS = [
  */
 export function limitKmsHeap(): void {
   if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
+}
+
+/** The same for the Verifier service, whose small collections cost less on one thread than on several. */
+export async function limitVerifierHeap(): Promise<void> {
+  limitKmsHeap();
+  const { setFlagsFromString } = await import('node:v8');
+  for (const flag of SMALL_COLLECTIONS) if (!isGiven(flag)) setFlagsFromString(flag);
 }
 
 /** Tighter limits for an agent, which shares its machine's memory with the application. The operator's flags win. */

@@ -1,5 +1,5 @@
 import { Command, Option } from 'commander';
-import { limitKmsHeap } from '../../daemon/heap-limits.js';
+import { limitVerifierHeap } from '../../daemon/heap-limits.js';
 import { logLevelOption } from '../option-values.js';
 
 interface Options {
@@ -33,7 +33,7 @@ async function act({ config, dev, logLevel, verify, verifyCert }: Options, comma
   const isGiven = command.getOptionValueSource('logLevel') !== 'default';
   const level = (isGiven ? null : rustLogLevel(process.env['RUST_LOG'])) ?? logLevel;
   const options = { file: config ?? null, dev, logLevel: level };
-  if (verify === undefined) limitKmsHeap();
+  if (verify === undefined) await limitVerifierHeap();
   const { runVerifier, verifyOnce } = await import('./run.js');
   if (verify === undefined) await runVerifier(options);
   else process.exitCode = (await verifyOnce(verify, options)) ? 0 : 1;
