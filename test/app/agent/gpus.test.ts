@@ -27,7 +27,11 @@ it.each(['tdx', 'gcp-tdx', 'sev-snp'] as const)(
     const expected = { compose: machine.composeFile, osImage: machine.osImage, gpus: '2' };
     for (const place of [machine.url, machine.agent.directory.dstackSock]) {
       const { status, lines } = await verify(machine, place, expected);
-      expect([status, lines[0]]).toEqual([0, 'SIMULATED, application, operating system and GPUs as expected']);
+      const unchecked = platform === 'sev-snp' ? ', revocation not checked, firmware not checked' : '';
+      expect([status, lines[0]]).toEqual([
+        0,
+        `SIMULATED, application, operating system and GPUs as expected${unchecked}`,
+      ]);
     }
     expect((await verify(machine, machine.url, { gpus: '3' })).lines[0]).toContain('REFUSED GPU_COUNT_MISMATCH');
   },

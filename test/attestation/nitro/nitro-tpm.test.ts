@@ -103,12 +103,16 @@ describe('NitroTPM evidence', () => {
     expect(checks.filter(({ tier }) => tier !== 'none').map(({ name }) => name)).toEqual([
       'hardware',
       'application-measured',
+      'vendor-root',
     ]);
   });
 
   it('as a bare document names no image, and is no enclave', async () => {
     const { checks } = await judge(tpmDocument());
-    expect(checks.filter(({ tier }) => tier !== 'none')).toMatchObject([{ name: 'hardware', value: 'aws-nitro-tpm' }]);
+    expect(checks.filter(({ tier }) => tier !== 'none')).toMatchObject([
+      { name: 'hardware', value: 'aws-nitro-tpm' },
+      { name: 'vendor-root' },
+    ]);
     const { refusal } = await judge(tpmDocument(), { osImageHash: sha256(...valuesOf(0, 1, 2)) });
     expect(refusal?.code).toBe('IMAGE_NOT_VERIFIABLE');
   });
