@@ -26,7 +26,7 @@ function checkObject(desc: DescMessage, reader: JsonReader, camelCase: boolean):
     reader.colon();
     if (reader.peek() === NULL) throw invalidArgument(`\`${key}\` is null: give it a value, or leave it out`);
     if (field.fieldKind === 'message') checkObject(field.message, reader, camelCase);
-    else reader.skip();
+    else reader.skipUnchecked();
   }
 }
 

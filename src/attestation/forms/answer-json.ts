@@ -1,3 +1,4 @@
+import { closingQuote } from '../../lib/encoding/json-string.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 
@@ -8,7 +9,6 @@ const LONG_STRING = 1_000_000;
 const [QUOTE, BACKSLASH] = [0x22, 0x5c];
 /** Characters and levels of an ordinary answer. Both are far below the limits of `readJson`. */
 const [ORDINARY_LENGTH, ORDINARY_DEPTH] = [128 * 1024, 16];
-const STRING = /"[^"\\]*(?:\\.[^"\\]*)*"/g;
 
 /**
  * `readJson` for an answer that may carry a compose file. Its strings can be of any length, because only `JSON.parse`
@@ -43,8 +43,17 @@ function ordinaryJson(text: string): unknown {
   } catch {
     return undefined;
   }
-  const colons = text.replaceAll(STRING, '').split(':').length - 1;
-  return keysIn(value, ORDINARY_DEPTH) === colons ? value : undefined;
+  return keysIn(value, ORDINARY_DEPTH) === colonsOutsideStrings(text) ? value : undefined;
+}
+
+/** @param text valid JSON */
+function colonsOutsideStrings(text: string): number {
+  let colons = 0;
+  for (let at = 0; at < text.length; at++) {
+    if (text.charCodeAt(at) === QUOTE) at = closingQuote(text, at + 1);
+    else if (text[at] === ':') colons++;
+  }
+  return colons;
 }
 
 /** At all levels; Infinity for a value with more levels than `depth`. */

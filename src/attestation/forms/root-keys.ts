@@ -5,6 +5,8 @@ import { badField, bytesIn, camelCase, type Fields, textIn } from './answer-fiel
 import { publicKeysInPem } from './certificate.js';
 import type { Evidence } from './evidence.js';
 
+const KEY_FIELDS = ['k256_pubkey', 'ca_pubkey'].flatMap((name) => [name, camelCase(name)]);
+
 /**
  * Binds evidence to the root keys that a KMS's response states beside it. Operators pin those keys and compare that
  * measurement after a verdict, and the response came over plain HTTP. So no such field may go unchecked, whichever of
@@ -13,6 +15,7 @@ import type { Evidence } from './evidence.js';
  * @throws VerifyInputError INPUT_UNREADABLE
  */
 export function withRootKeys(evidence: Evidence, ...parts: readonly Fields[]): Evidence {
+  if (!parts.some((part) => KEY_FIELDS.some((name) => name in part))) return evidence;
   const spellings = (name: string): Fields[] =>
     parts.flatMap((part) => [name, camelCase(name)].map((key) => ({ [name]: part[key] })));
   const stated = (name: string): Uint8Array[] => spellings(name).flatMap((field) => bytesIn(field, name) ?? []);

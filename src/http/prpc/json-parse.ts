@@ -1,3 +1,4 @@
+import { closingQuote } from '../../lib/encoding/json-string.js';
 import { isUtf8 } from 'node:buffer';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { ServiceError } from '../../lib/errors/service-error.js';
@@ -21,8 +22,6 @@ const CLOSE_OBJECT = 0x7d;
 const NUMBER = /-?(?:0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?/y;
 /** Characters of a string that stand for themselves. */
 const STRING_RUN = /[ !#-[\]-\uffff]*/y;
-/** Up to 4,096 escapes other than \u, each with the run after it. The limit bounds the stack of the match. */
-const SIMPLE_ESCAPES = /(?:\\["\\/bfnrt][ !#-[\]-\uffff]*){1,4096}/y;
 
 /**
  * Reads one JSON text without building a tree: the schema-driven decoder takes the values it wants and skips the rest.
@@ -114,25 +113,38 @@ export class JsonReader {
   /** Reads a string whose opening quote is next. */
   string(): string {
     const { text } = this;
-    const start = this.at + 1;
-    if (this.#passes(STRING_RUN, start)) return text.slice(start, this.at++);
-    // JSON text in a string, such as evidence, has hundreds of escapes, which JSON.parse reads much faster.
-    if (this.#passes(SIMPLE_ESCAPES, this.at)) return JSON.parse(text.slice(start - 1, ++this.at)) as string;
-    this.at = start;
-    return this.#stringWithEscapes(start);
+    const start = ++this.at;
+    STRING_RUN.lastIndex = start;
+    STRING_RUN.test(text);
+    this.at = STRING_RUN.lastIndex;
+    const code = text.charCodeAt(this.at);
+    if (code === QUOTE) return text.slice(start, this.at++);
+    if (code === 0x5c) return this.#parsedString(start) ?? this.#stringWithEscapes(start);
+    throw this.#badCharacter();
   }
 
-  /** Moves past what `pattern` matches at `from`. True if the closing quote is next. */
-  #passes(pattern: RegExp, from: number): boolean {
-    pattern.lastIndex = from;
-    this.at = pattern.test(this.text) ? pattern.lastIndex : from;
-    return this.text.charCodeAt(this.at) === QUOTE;
+  /**
+   * JSON text in a string, such as evidence, has hundreds of escapes, which JSON.parse reads much faster.
+   * @returns null for a malformed string, and for one with \u, where JSON.parse takes half a surrogate pair
+   */
+  #parsedString(start: number): string | null {
+    const end = closingQuote(this.text, start);
+    const literal = this.text.slice(start - 1, end + 1);
+    if (end === -1 || literal.includes('\\u')) return null;
+    try {
+      const value = JSON.parse(literal) as string;
+      this.at = end + 1;
+      return value;
+    } catch {
+      return null;
+    }
   }
 
-  #skipString(): void {
-    const start = this.at + 1;
-    if (this.#passes(STRING_RUN, start) || this.#passes(SIMPLE_ESCAPES, this.at)) this.at++;
-    else this.#stringWithEscapes(this.at);
+  /** Skips one value, without checking the content of a string. For a text that is also read in full. */
+  skipUnchecked(): void {
+    const end = this.peek() === QUOTE ? closingQuote(this.text, this.at + 1) : -1;
+    if (end === -1) this.skip();
+    else this.at = end + 1;
   }
 
   /** Reads the text of a number whose first character is next; `float` is true unless it is written as an integer. */
@@ -163,7 +175,7 @@ export class JsonReader {
   /** Skips one value of any kind. */
   skip(): void {
     const code = this.peek();
-    if (code === QUOTE) this.#skipString();
+    if (code === QUOTE) this.string();
     else if (code === OPEN_OBJECT) {
       this.enter();
       for (let first = true; this.nextKey(first) !== null; first = false) {

@@ -12,12 +12,16 @@ export interface SavedResponse {
 }
 
 const MAX_HEAD_BYTES = 256 * 1024;
+/** JSON has no head, so it is decoded only once. */
+const OPEN_BRACE = 0x7b;
 const STATUS_LINE = /^\s*HTTP\/\d(?:\.\d)? (\d{3})\b/;
 
 /** Removes what saving added: byte order mark, UTF-16, white space, and the heads of proxies, redirects and the server. */
 export function unwrapResponse(input: Uint8Array): SavedResponse {
   // One character for each byte, since the body may be binary.
-  const raw = headsOf(new TextDecoder('latin1').decode(input.subarray(0, MAX_HEAD_BYTES)));
+  const raw = headsOf(
+    input[0] === OPEN_BRACE ? '' : new TextDecoder('latin1').decode(input.subarray(0, MAX_HEAD_BYTES)),
+  );
   const body = input.subarray(raw.length);
   const text = tryRead(() => decodeText(body));
   if (text instanceof FormatError) return { status: raw.status, body, text };
