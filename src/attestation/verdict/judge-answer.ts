@@ -24,7 +24,7 @@ export interface DetailedVerdict {
   readonly confirmed: Confirmed | null;
 }
 
-/** Where an answer comes from. */
+/** Facts about the source of an answer. */
 export interface Origin {
   /** False if GPUs count only where a machine vouches for them. Then a bundle of GPUs alone is unreadable. */
   readonly takesUnboundGpus?: boolean;
@@ -32,7 +32,7 @@ export interface Origin {
   readonly withoutCertificate?: string;
   /** True if the expected report data are a challenge of this verifier's. */
   readonly isReportDataFresh?: boolean;
-  /** Why the verifier's challenge was not answered. */
+  /** The reason for the row, if the verifier's challenge was not answered. */
   readonly withoutChallenge?: string;
 }
 

@@ -24,8 +24,8 @@ export function hardwareOf({ value }: Pick<Check, 'value'>): string {
 }
 
 /**
- * What the expected report data stand for: a challenge that the caller sent, data that the caller named, or nothing that proves
- * when the evidence was made.
+ * The meaning of the expected report data: a challenge that the caller sent, data that the caller named, or nothing that
+ * proves when the evidence was made.
  */
 export type Asked = 'challenge' | 'report data' | 'nothing';
 

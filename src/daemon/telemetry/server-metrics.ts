@@ -9,7 +9,7 @@ interface Count {
   value: number;
 }
 
-/** What every service measures. Methods are those of our tables, so no client can add a time series. */
+/** The metrics of every service. Methods are those of our tables, so no client can add a time series. */
 export class ServerMetrics {
   readonly #build: Sample;
   readonly #durations = new DurationHistogram(

@@ -26,7 +26,7 @@ export interface ImageJob {
   readonly url: string | null;
 }
 
-/** What the files of an image measure, and what its `metadata.json` says. */
+/** The measurements of an image's files, with fields of its `metadata.json`. */
 export interface MeasuredImage extends TdxImage {
   /** "" when the image does not say. */
   readonly version: string;

@@ -24,6 +24,16 @@ for (const place of (process.env['PATH'] ?? '').split(delimiter).filter((entry) 
   if (status === 0 && Number.parseInt(stdout.slice(1), 10) >= 20) nodes.set(stdout.trim(), join(place, 'node'));
 }
 
+/** A program as the page of 0.2 showed it. The first examples of today's need a live machine. */
+const RELEASED = `import { readFile } from 'node:fs/promises';
+import { recordedSources, verifyEvidence } from 'dstack-node/verify';
+
+const verdict = await verifyEvidence(await readFile('quote.bin'), {
+  at: new Date(),
+  sources: recordedSources(await readFile('collateral.json', 'utf8')),
+});
+console.log(verdict.claims.kind, verdict.claims.tcbStatus);`;
+
 let folder = '';
 let examples: readonly string[] = [];
 
@@ -41,23 +51,23 @@ afterAll(() => rm(folder, { recursive: true, force: true }));
 
 describe.each([...nodes])('on Node %s', (_, node) => {
   /** Runs an example at the time its evidence is from. */
-  async function example(index: number, at: number, flags: readonly string[] = []): Promise<string> {
-    const program = join(folder, `example-${index}.mjs`);
-    await writeFile(program, (examples[index] ?? '').replace('new Date()', `new Date(${at * 1000})`));
-    return (await run(node, [...flags, program], { cwd: folder })).stdout;
+  async function example(code: string, at: number): Promise<string> {
+    const program = join(folder, 'example.mjs');
+    await writeFile(program, code.replace('new Date()', `new Date(${at * 1000})`));
+    return (await run(node, [program], { cwd: folder })).stdout;
   }
 
-  test('the first example of the page accepts a quote', async () => {
-    expect(await example(0, 1_752_919_234)).toBe('tdx-quote UpToDate\n');
+  test('a program of 0.2 accepts a quote', async () => {
+    expect(await example(RELEASED, 1_752_919_234)).toBe('tdx-quote UpToDate\n');
   });
 
   test('and throws when collateral has expired', async () => {
-    await expect(example(0, 1_752_919_235)).rejects.toMatchObject({
+    await expect(example(RELEASED, 1_752_919_235)).rejects.toMatchObject({
       stderr: expect.stringMatching(/VerificationError.*CRL_EXPIRED/s) as string,
     });
   });
 
-  test('the third one judges a GPU, and says how much is missing', async () => {
-    expect(await example(2, h100.at)).toBe('false GH100 A01 GSP BROM 550.90.07 4\n');
+  test('the third example of the page judges a GPU, and says how much is missing', async () => {
+    expect(await example(examples[2] ?? '', h100.at)).toBe('false GH100 A01 GSP BROM 550.90.07 4\n');
   });
 });

@@ -133,7 +133,7 @@ export async function formsOf({ agent, url }: VerifiableMachine): Promise<Readon
   );
 }
 
-/** What `trust` is to the command, as options of the library. */
+/** The command's `trust` as options of the library. */
 export function libraryOptions({ trust }: Pick<VerifiableMachine, 'trust'>): JudgeOptions {
   return {
     at: new Date(clock() * 1000),

@@ -121,7 +121,7 @@ export type VerifyRequest = Message<"dstack.verifier.v1.VerifyRequest"> & {
   strict: boolean;
 
   /**
-   * What a strict verdict accepts all the same, in the words of `dstack verify --accept`: TCB statuses such as
+   * Findings that a strict verdict accepts, in the words of `dstack verify --accept`: TCB statuses such as
    * `OutOfDate`, advisories such as `INTEL-SA-01010`, and warnings such as `simulated`.
    *
    * @generated from field: repeated string accept = 20;
@@ -443,7 +443,7 @@ export type Gpu = Message<"dstack.verifier.v1.Gpu"> & {
   ueid: string;
 
   /**
-   * What is proven, claimed and unproven about it, as the text of a JSON object. It is an item of `gpus` in the output
+   * The proven, claimed and unproven facts about it, as the text of a JSON object. It is an item of `gpus` in the output
    * of `dstack verify --json`.
    *
    * @generated from field: string statement_json = 4;
