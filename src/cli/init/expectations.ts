@@ -11,6 +11,7 @@ export interface ExpectOptions {
   readonly gpus?: string;
   readonly appId?: string;
   readonly keepPrevious: boolean;
+  readonly force: boolean;
 }
 
 /** The content of the next `expect.json`, and what the user should know about it. */
@@ -33,11 +34,16 @@ export function expectations(
     osImages: osImage.length > 0 ? osImage : (target.osImages ?? earlier.osImages),
     kmsRoots: target.kmsRoot === null ? undefined : listed(target.kmsRoot, roots),
     gpus: gpuCount(options.gpus ?? null) ?? target.gpus ?? earlier.gpus,
-    strict: before.expected.strict ?? true,
+    // A file from before that key is still up to date.
+    strict: before.expected.strict ?? (options.force || Object.keys(before.expected).length === 0 || undefined),
     accept: earlier.accept,
   };
 
   const warnings: string[] = [];
+  if (expected.strict === undefined)
+    warnings.push(`${EXPECT} is not strict, so it lets outdated firmware and old evidence pass: add --force`);
+  if (expected.strict === false && expected.accept?.length)
+    warnings.push(`${EXPECT} has accept but is not strict, so only a verifier with --strict can use it`);
   if (keepPrevious && earlier !== before.expected)
     warnings.push('--keep-previous keeps nothing that was made for dstack dev, whose keys protect nothing');
   if ((expected.kmsRoots?.length ?? 0) > 1)

@@ -42,6 +42,17 @@ it.each([
   await expect((await app()).init({ rootCa: given })).rejects.toThrow(`--root-ca ${reason}`);
 });
 
+it('leaves an expect file without strict as it is, until it is forced', async () => {
+  const made = await app();
+  await made.init(production);
+  const { strict: _, ...released } = JSON.parse(made.read('expect.json')) as Record<string, unknown>;
+  const p = await project({ 'compose.yaml': COMPOSE, 'expect.json': `${JSON.stringify(released, null, 2)}\n` });
+  expect((await p.init({ ...production, force: false })).warnings).toEqual([expect.stringContaining('is not strict')]);
+  expect(p.expected()).not.toHaveProperty('strict');
+  await p.init(production);
+  expect(p.expected()).toHaveProperty('strict', true);
+});
+
 it('names an override file that it leaves out', async () => {
   const p = await project({ 'compose.yaml': COMPOSE, 'compose.override.yml': '', 'other.yaml': COMPOSE });
   expect((await p.init(production)).warnings).toEqual([expect.stringContaining('compose.override.yml is left out')]);
