@@ -7,6 +7,10 @@ import type { Evidence } from './evidence.js';
 
 const KEY_FIELDS = ['k256_pubkey', 'ca_pubkey'].flatMap((name) => [name, camelCase(name)]);
 
+const CHECKED = ['k256_pubkey', 'ca_pubkey', 'ca_cert', 'public_key', 'measurement', 'bootstrap_info'].flatMap(
+  (name) => [name, camelCase(name)],
+);
+
 /**
  * Binds evidence to the root keys that a KMS's response states beside it. Operators pin those keys and compare that
  * measurement after a verdict, and the response came over plain HTTP. So no such field may go unchecked, whichever of
@@ -22,6 +26,8 @@ export function withRootKeys(evidence: Evidence, ...parts: readonly Fields[]): E
   const [k256] = stated('k256_pubkey');
   // An application may have a `ca_cert` of its own.
   if (k256 === undefined && stated('ca_pubkey').length === 0) return evidence;
+  const lookalike = parts.flatMap((part) => Object.keys(part)).find(isOtherCase);
+  if (lookalike !== undefined) throw badField(lookalike, 'is not checked, but some programs read it as one that is');
   // A client that saves `ca_cert` trusts every certificate in it.
   const certificates = spellings('ca_cert').map((field) => textIn(field, 'ca_cert'));
   const roots = [...stated('ca_pubkey'), ...certificates.filter(Boolean).flatMap(publicKeysInPem)];
@@ -36,4 +42,10 @@ export function withRootKeys(evidence: Evidence, ...parts: readonly Fields[]): E
     [...stated('k256_pubkey'), ...stated('public_key')].every((key) => equalBytes(key, k256));
   const reportData = isOnePair ? bootstrapReportData(root, k256) : new Uint8Array();
   return { ...evidence, binding: { to: 'KMS root keys', reportData } };
+}
+
+/** Go's JSON reader ignores case, and takes the Kelvin sign for a k. */
+function isOtherCase(key: string): boolean {
+  const folded = key.normalize('NFKC').toLowerCase();
+  return !CHECKED.includes(key) && CHECKED.some((name) => name.toLowerCase() === folded);
 }

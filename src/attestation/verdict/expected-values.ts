@@ -67,7 +67,8 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
   const { gpus = 0 } = expected;
   if (has('gpus') && !(Number.isInteger(gpus) && gpus >= 1 && gpus <= MAX_GPUS))
     throw usage(`gpus is not a number of 1 to ${MAX_GPUS}`);
-  if (has('challenge') && has('reportData')) throw usage('give challenge or reportData, not both');
+  // Beside GPUs that no machine vouches for, the challenge is theirs and the report data are the machine's.
+  if (has('challenge') && has('reportData') && !has('gpus')) throw usage('give challenge or reportData, not both');
   return {
     challenge: one('challenge')?.[0] ?? null,
     reportData: one('reportData'),

@@ -90,14 +90,26 @@ async function judgeContent(
     const found = await judgeMachine(evidence, { ...request, expected: withGpuBinding(expected, gpus) }, gpus);
     return { found, asked: given === undefined && challenge === null ? 'nothing' : 'challenge' };
   }
-  // Beside unbound GPUs, the challenge is the one that they were sent.
-  const isOfMachine = challenge !== null && count === null;
-  const ofMachine = isOfMachine ? { ...expected, reportData: answersTo(challenge, json) } : expected;
-  const machine = await judgeMachine(evidence, { ...request, expected: ofMachine }, null);
+  const answers = challenge === null || expected.reportData !== null ? null : answersTo(challenge, json);
+  // Unbound GPUs must answer the challenge. Their machine need not, since services put it into its report data in many ways.
+  const isDemanded = answers !== null && count === null;
+  const ofMachine = isDemanded ? { ...expected, reportData: answers } : expected;
+  const judged = await judgeMachine(evidence, { ...request, expected: ofMachine }, null);
+  const machine = answers === null || isDemanded ? judged : withAnswer(judged, answers);
   const hasGpus = unbound !== null && firstRefusal(machine.checks) === null;
   return {
     found: hasGpus ? await withUnboundGpus(machine, unbound, request) : machine,
-    asked: isOfMachine ? 'challenge' : 'report data',
+    asked: answers === null ? 'report data' : 'challenge',
+  };
+}
+
+/** Passes the check of the report data if they are one of these. */
+function withAnswer(machine: Findings, answers: readonly Uint8Array[]): Findings {
+  const isAnswer = (check: Check): boolean =>
+    check.name === 'report-data' && answers.some((answer) => hex(answer) === check.value);
+  return {
+    ...machine,
+    checks: machine.checks.map((check) => (isAnswer(check) ? { ...check, tier: 'affirming' } : check)),
   };
 }
 

@@ -1,6 +1,6 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { behindText } from '../dcap/components-behind.js';
-import { checkOf, type Findings, isEnclave } from './check.js';
+import { checkOf, type Findings, firstRefusal, isEnclave } from './check.js';
 import { isTolerated } from './gpus.js';
 import type { Check, CheckName, Row, RowName } from './verdict.js';
 
@@ -176,14 +176,14 @@ function kms(check: Check): readonly Row[] {
 }
 
 /** No row for a machine without GPUs. */
-function gpus(check: Check, { details, gpus: found }: Findings): readonly Row[] {
+function gpus(check: Check, { checks, details, gpus: found }: Findings): readonly Row[] {
   const { tier, value, refusal } = check;
   if (refusal !== null || details.gpus !== undefined) return [plain('GPUs', check, details.gpus ?? '')];
   if (value === null) return [];
   const count = String(value);
   if (tier === 'affirming') return [passed('GPUs', `${count}, see below`)];
-  if (tier === 'none')
-    return [notChecked('GPUs', `the machine says it has ${count}; expect that number to check them`)];
+  const advice = firstRefusal(checks) === null ? '; expect that number to check them' : '';
+  if (tier === 'none') return [notChecked('GPUs', `the machine says it has ${count}${advice}`)];
   const doubts = [
     found.some(({ claimed }) => claimed.by !== 'expected-code') &&
       'only code that you did not name says that they are in this machine',

@@ -56,7 +56,8 @@ function adviceOn({ checks, refusal }: EvidenceVerdict): string | undefined {
     const { tier, value } = checkOf(checks, 'gpus');
     return tier === 'none' && value !== null ? `To check the GPUs, add --gpus ${String(value)}.` : undefined;
   }
-  if (failed.name === 'revocation') return "Look AMD's list up with --online, or name its file with --amd-cert.";
+  if (failed.name === 'revocation')
+    return "Look AMD's list up with --online, or name its file with --amd-cert. The simulator of `dstack dev` has no list.";
   if (failed.name === 'tcb-status' && refusal.message.includes('unchecked-firmware'))
     return 'Name a file with the minimum firmware, with --sev-snp-tcb-requirements.';
   if (failed.name === 'tcb-status' && refusal.message.includes('below the minimum'))

@@ -74,6 +74,8 @@ describe('evidence is told apart by content', () => {
     for (const name of Object.keys(keys))
       for (const absent of [undefined, null, '', []])
         expect(() => bindingOf({ ...made, [name]: absent })).toThrow(unreadable(`${name} of the answer is missing`));
+    for (const name of ['K256_pubkey', '\u212a256_pubkey', 'CAPubkey'])
+      expect(() => bindingOf({ ...made, [name]: '03' })).toThrow(unreadable('is not checked'));
     const other = hex(OTHER_KEY.spki);
     for (const changed of [
       { ...made, publicKey: '03' },

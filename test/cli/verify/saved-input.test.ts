@@ -3,6 +3,7 @@ import { formatEventLog } from '../../../src/attestation/event-log/tdx-event-jso
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { runVerify, type VerifyCommandOptions } from '../../../src/cli/verify/command.js';
+import { REPORT_DATA_TAG, taggedReportData } from '../../../src/lib/crypto/report-data.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
@@ -167,6 +168,20 @@ describe('GPUs that no machine vouches for', () => {
     devices.map((device) => ({ ...device, certificate: btoa(atob(device.certificate) + end) }));
   const alone = { compose: null };
   const tolerated = { gpus: '2', gpuTolerate: ['unbound'] };
+
+  it('show that their machine is fresh only if it answers the challenge too, or has the named report data', async () => {
+    const fresh = encodeAttestation(await machine.attest(taggedReportData(REPORT_DATA_TAG.appData, CHALLENGE)));
+    const asked = { ...tolerated, challenge: hex(CHALLENGE) };
+    expect(await verify({ attestation: hex(fresh), nvidia_payload: payload }, asked)).toMatch(
+      /^0 [^]*passed +challenge/,
+    );
+    expect(await verify(answer, asked)).toMatch(/^0 .*challenge not checked/);
+    expect(await verify(answer, { ...asked, strict: true })).toMatch(/^1 REFUSED EXPECTATION_MISSING: .*no challenge/);
+    expect(await verify(answer, { ...asked, reportData: '00' })).toMatch(
+      /^0 [^]*passed +report data[^]*your challenge/,
+    );
+    expect(await verify(answer, { ...asked, reportData: '01' })).toMatch(/^1 REFUSED REPORT_DATA_MISMATCH/);
+  });
 
   it.each<[string, unknown, Partial<VerifyCommandOptions>, RegExp]>([
     ['not asked for', answer, {}, /^0 [^]*not checked +GPUs +nvidia_payload/],
