@@ -63,7 +63,8 @@ function hasDevices(value: unknown): boolean {
   return devicesInBundle(value)?.some((entry) => isJsonObject(entry) && 'evidence' in entry) ?? false;
 }
 
-function bundlesIn(list: readonly unknown[]): readonly Uint8Array[] {
+/** The bytes of each `GpuEvidenceBundle` in JSON. @throws VerifyInputError INPUT_UNREADABLE */
+export function bundlesIn(list: readonly unknown[]): readonly Uint8Array[] {
   if (list.length > MAX_DEVICES) throw unreadable(`${list.length} bundles, at most ${MAX_DEVICES}`);
   return list.map((bundle: unknown) => {
     const evidence = isJsonObject(bundle) ? bundle['evidence'] : null;

@@ -1,11 +1,11 @@
 // The library's functions for GPUs, with their arguments checked.
-import { boundGpusOf, type GpusInAnswer, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
+import { boundGpusOf, bundlesIn, type GpusInAnswer, type UnboundGpus, unboundGpusOf } from '../forms/gpu-answer.js';
 import { jsonIn } from '../forms/unwrap.js';
 import { type DeviceEvidence, parseGpuBundle as parseBytes } from '../gpu/evidence.js';
 import type { GpuAnswers, GpuOptions, GpuQuestion, GpuVerdict, LookedUpVerdict } from '../gpu/options.js';
 import * as unchecked from '../gpu/verify.js';
 import type { Input } from '../verdict/options.js';
-import { bytesOf, checkKeys, kindOf, usage } from './arguments.js';
+import { bytesOf, checkKeys, isRecord, kindOf, usage } from './arguments.js';
 import { checkGpuTolerance, GPU_TOLERANCE } from './judge-options.js';
 
 /**
@@ -27,7 +27,16 @@ export function unboundGpusIn(input: Input): UnboundGpus | null {
 
 /** Reads the output of `AttestGpu` or `nvattest collect-evidence`. @throws VerificationError, VerifyInputError */
 export function parseGpuBundle(bundle: Input): readonly DeviceEvidence[] {
-  return parseBytes(bytesOf(bundle, 'the bundle'));
+  const bytes = bytesOf(bundle, 'the bundle');
+  const bundles = bundlesOfResponse(jsonIn(bytes));
+  return bundles === null ? parseBytes(bytes) : bundles.flatMap(parseBytes);
+}
+
+/** The bundles in the response of `AttestGpu`, or in the list that an SDK makes of it; null for anything else. */
+function bundlesOfResponse(json: unknown): readonly Uint8Array[] | null {
+  const list = isRecord(json) ? json['bundles'] : json;
+  const isBundle = (entry: unknown): boolean => isRecord(entry) && 'format' in entry && !('certificate' in entry);
+  return Array.isArray(list) && list.length > 0 && list.every(isBundle) ? bundlesIn(list) : null;
 }
 
 /**

@@ -93,7 +93,7 @@ async function judgeContent(
   const answers = challenge === null || expected.reportData !== null ? null : answersTo(challenge, json);
   // Unbound GPUs must answer the challenge. Their machine need not, since services put it into its report data in many ways.
   const isDemanded = answers !== null && count === null;
-  const ofMachine = isDemanded ? { ...expected, reportData: answers } : expected;
+  const ofMachine = isDemanded ? { ...expected, reportData: answers } : { ...expected, challenge: null };
   const judged = await judgeMachine(evidence, { ...request, expected: ofMachine }, null);
   const machine = answers === null || isDemanded ? judged : withAnswer(judged, answers);
   const hasGpus = unbound !== null && firstRefusal(machine.checks) === null;

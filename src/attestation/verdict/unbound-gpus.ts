@@ -1,3 +1,4 @@
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { UnboundGpus } from '../forms/gpu-answer.js';
@@ -32,7 +33,7 @@ export async function withUnboundGpus(
   const fresh = request.expected.challenge === null ? 'possibly recorded earlier' : 'answering your challenge';
   const tolerated = devices.some(isTolerated) ? ', with deviations that you tolerate' : '';
   const found = `${summaryOf(devices)}, ${fresh}${tolerated}; nothing in the evidence binds them to ${machine === null ? 'a' : 'this'} machine`;
-  const refusal = ofDevices ?? (machine === null || request.allowUnboundGpus ? null : notAttested(found));
+  const refusal = ofDevices ?? (machine === null ? null : whyNotTolerated(request, found));
   const check: Check =
     refusal === null
       ? { name: 'gpus', tier: 'warning', value: devices.filter(({ kind }) => kind === 'gpu').length, refusal }
@@ -46,6 +47,16 @@ export async function withUnboundGpus(
     gpus: [],
     claims: machine?.claims ?? alone,
   };
+}
+
+function whyNotTolerated({ allowUnboundGpus, accepted, expected }: Request, found: string): Refusal | null {
+  if (!allowUnboundGpus) return notAttested(found);
+  // The machine's report data say nothing about the age of these reports.
+  if (accepted === null || expected.challenge !== null) return null;
+  return new AppraisalError(
+    'EXPECTATION_MISSING',
+    'the GPUs answer no challenge of yours, so their reports may be old',
+  );
 }
 
 async function judgeDevices(

@@ -46,6 +46,10 @@ export function expectations(
     warnings.push(`${EXPECT} has accept but is not strict, so only a verifier with --strict can use it`);
   if (keepPrevious && earlier !== before.expected)
     warnings.push('--keep-previous keeps nothing that was made for dstack dev, whose keys protect nothing');
+  if (expected.gpus === undefined && before.expected.gpus !== undefined)
+    warnings.push(
+      `${EXPECT} no longer demands GPUs, so verifiers will not check them: add --gpus with the machine's number`,
+    );
   if ((expected.kmsRoots?.length ?? 0) > 1)
     warnings.push(`${EXPECT} accepts keys from an earlier KMS root too, until you run this without --keep-previous`);
   // Another root is a rotation or another site. Without a list, any image would pass.

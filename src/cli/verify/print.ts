@@ -71,6 +71,7 @@ function adviceOn({ checks, refusal }: EvidenceVerdict): string | undefined {
 
 const MISSING: Readonly<Record<string, string>> = {
   'report-data': 'For a saved response of /attestation, give the challenge that you sent with --challenge.',
+  gpus: 'Give the challenge that the GPUs were sent with --challenge.',
   'compose-hash': "Give the owner's expect.json with --expect, or its app-compose.json with --compose.",
   'os-image-hash': 'Give the hash of the OS image with --os-image, or an expect file that lists it.',
 };

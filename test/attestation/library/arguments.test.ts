@@ -6,9 +6,11 @@ import {
   type JudgeOptions,
   knownImages,
   nvidiaRoots,
+  parseGpuBundle,
   recordedSources,
 } from '../../../src/attestation/index.js';
 import { evidenceIndex, evidenceRoots } from '../../support/attestation/evidence-index.js';
+import { CHALLENGE, testGpus } from '../../support/attestation/gpu-machine.js';
 import { hex, vector, vectorText } from '../../support/vectors.js';
 
 const EVIDENCE = vector('evidence/tdx.bin');
@@ -100,6 +102,15 @@ it('reads known images as text and in any case, and refuses what is not such a l
     expect(knownImages(file).known.launchMeasurements('ab'.repeat(32))).toEqual([{ measurement: 'cd'.repeat(48) }]);
   for (const file of ['images.json', [], { name: [] }, { [WRONG]: [{ mrtd: 'ab' }] }])
     expect(() => knownImages(file)).toThrow(expect.objectContaining({ code: 'INPUT_UNREADABLE' }));
+});
+
+it("reads the response of AttestGpu, and an SDK's list, as the bundle in them", () => {
+  const bundle = testGpus(2).collect(CHALLENGE);
+  const about = { vendor: 'nvidia', format: 'nvidia-nvattest-collect-evidence-json-v1' };
+  const response = { bundles: [{ ...about, evidence: hex(bundle) }] };
+  expect(parseGpuBundle(bundle)).toHaveLength(2);
+  for (const form of [response, JSON.stringify(response), [{ ...about, evidence: bundle }]])
+    expect(parseGpuBundle(form)).toEqual(parseGpuBundle(bundle));
 });
 
 it.each([{ count: 2 }, { expectedGPUs: 2 }, { now: new Date() }, { nonce: undefined }])(

@@ -247,7 +247,9 @@ describe('development and production', () => {
       kmsRoots: [rootCa],
       strict: true,
     });
-    expect(warnings[0]).toContain('keeps nothing');
+    expect(warnings.slice(0, 2)).toEqual(
+      ['keeps nothing', 'no longer demands GPUs'].map((text) => expect.stringContaining(text)),
+    );
   });
 
   it('cleans an expect file that has both', async () => {

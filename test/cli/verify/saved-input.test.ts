@@ -180,7 +180,12 @@ describe('GPUs that no machine vouches for', () => {
     expect(await verify(answer, { ...asked, reportData: '00' })).toMatch(
       /^0 [^]*passed +report data[^]*your challenge/,
     );
-    expect(await verify(answer, { ...asked, reportData: '01' })).toMatch(/^1 REFUSED REPORT_DATA_MISMATCH/);
+    expect(await verify(answer, { ...asked, reportData: '01' })).toMatch(
+      /^1 REFUSED REPORT_DATA_MISMATCH: report data are not the expected/,
+    );
+    expect(await verify(answer, { ...tolerated, reportData: '00', strict: true })).toMatch(
+      /^1 REFUSED EXPECTATION_MISSING: the GPUs answer no challenge/,
+    );
   });
 
   it.each<[string, unknown, Partial<VerifyCommandOptions>, RegExp]>([
