@@ -111,12 +111,17 @@ function recordingSources(
 }
 
 /**
- * Adds answers to a recording, replacing those to the same URL, so that one file can serve several kinds of platform.
+ * Adds answers to a recording, replacing those for the same resource, so that one file can serve several kinds of platform.
  * @param before text of the recording so far, or null
  * @throws CollateralError COLLATERAL_ANSWER_INVALID when that is no recording
  */
 export function addToRecording(before: string | null, answers: readonly Answer[]): string {
-  const replaced = new Set(answers.map(({ url }) => url));
-  const kept = before === null ? [] : parseRecording(before).filter(({ url }) => !replaced.has(url));
+  const replaced = new Set(answers.map(({ url }) => resourceOf(url)));
+  const kept = before === null ? [] : parseRecording(before).filter(({ url }) => !replaced.has(resourceOf(url)));
   return recordingJson([...kept, ...answers]);
+}
+
+/** Readers take the first answer with a vendor's path, whichever server gave it. So an older one must not stay. */
+function resourceOf(url: string): string {
+  return /\/(?:(?:sgx|tdx)\/certification|v[cl]ek)\/v\d.*/.exec(url)?.[0] ?? url;
 }
