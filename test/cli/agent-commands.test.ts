@@ -73,7 +73,7 @@ describe('completion', () => {
     const agent = await startAgent();
     file = join(agent.directory.path, 'completion');
     writeFileSync(file, (await dstack(['completion', 'bash'])).stdout);
-    expect(complete(['dstack', 'ver'])).toEqual(['verify', 'version']);
+    expect(complete(['dstack', 'ver'])).toEqual(['verify', 'verifier', 'version']);
     expect(complete(['dstack-node', 'key', ''])).toContain('get');
     expect(complete(['dstack', 'verify', 'file', '--roo'])).toEqual(['--root']);
     expect(complete(['dstack', 'kms', 'finish', '--j'])).toEqual(['--json']);

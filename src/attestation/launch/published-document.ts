@@ -65,7 +65,7 @@ function linesOf(checksumFile: Uint8Array): readonly (readonly string[])[] {
 function textOf(checksumFile: Uint8Array): string {
   try {
     return utf8.decode(checksumFile);
-  } catch (cause) {
-    throw notVerifiable('the checksum file is not UTF-8', cause);
+  } catch {
+    throw notVerifiable('the checksum file is not UTF-8');
   }
 }

@@ -130,8 +130,8 @@ class CborReader {
     const bytes = this.#string(info, 3);
     try {
       return utf8.decode(bytes);
-    } catch (cause) {
-      return malformed('text is not UTF-8', { cause });
+    } catch {
+      return malformed('text is not UTF-8');
     }
   }
 

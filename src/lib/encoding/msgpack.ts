@@ -72,8 +72,8 @@ export class MsgpackReader {
     const bytes = this.#take(length);
     try {
       return utf8.decode(bytes);
-    } catch (cause) {
-      return malformed(`${what} is not UTF-8`, { cause });
+    } catch {
+      return malformed(`${what} is not UTF-8`);
     }
   }
 
