@@ -1,6 +1,7 @@
 // What every page uses.
 
-export const element = (id) => document.getElementById(id);
+/** @param {string} id of an element that the page has */
+export const element = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
 
 /** Changes text only where it differs: a selection and what a screen reader has read stay as they are. */
 export function show(id, text) {
