@@ -1,5 +1,5 @@
 // Runs before each file of tests. Other helpers are loaded once for many files, so they register no hooks when loaded.
-import { afterEach } from 'vitest';
+import { afterAll, afterEach, vi } from 'vitest';
 import { useNativeP256 } from '../../src/verifier/pool/native-p256.js';
 import { cleanups } from './cleanups.js';
 
@@ -8,4 +8,9 @@ useNativeP256();
 
 afterEach(async () => {
   for (const clean of cleanups.splice(0).toReversed()) await clean();
+});
+
+// Vitest undoes these only before a test, which is too late for the top level and the `beforeAll` of the worker's next file.
+afterAll(() => {
+  vi.unstubAllEnvs().restoreAllMocks().useRealTimers();
 });
