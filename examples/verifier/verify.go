@@ -46,13 +46,13 @@ func bodyOf(response *http.Response) ([]byte, error) {
 }
 
 // getEvidence also returns the server's certificate on the connection that gave the evidence.
-func getEvidence(application, challenge string) (evidence, certificate []byte, err error) {
+func getEvidence(application, query string) (evidence, certificate []byte, err error) {
 	if !strings.HasPrefix(application, "https://") {
 		return nil, nil, errors.New("the application's URL must begin with https://")
 	}
 	// The verdict judges this certificate, in place of a CA. Use this client for nothing else.
 	client := newClient(40*time.Second, &tls.Config{InsecureSkipVerify: true})
-	response, err := client.Get(strings.TrimRight(application, "/") + "/attestation?challenge=" + challenge)
+	response, err := client.Get(strings.TrimRight(application, "/") + "/attestation?" + query)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -67,7 +67,12 @@ func verify(verifier, application string, expectFile []byte, accept []string) (*
 		return nil, err
 	}
 	challenge := hex.EncodeToString(random)
-	evidence, certificate, err := getEvidence(application, challenge)
+	query := "challenge=" + challenge
+	// The service judges the file, and says what is wrong with it.
+	if bytes.Contains(expectFile, []byte(`"gpus"`)) {
+		query += "&gpus=true"
+	}
+	evidence, certificate, err := getEvidence(application, query)
 	if err != nil {
 		return nil, err
 	}

@@ -27,7 +27,7 @@ def body_of(response: http.client.HTTPResponse, server: str) -> str:
     return body
 
 
-def get_evidence(application: str, challenge: str) -> tuple[str, bytes]:
+def get_evidence(application: str, query: str) -> tuple[str, bytes]:
     """Returns the evidence, and the server's certificate on the connection that gave it."""
     url = urlsplit(application)
     if url.scheme != "https":
@@ -39,14 +39,16 @@ def get_evidence(application: str, challenge: str) -> tuple[str, bytes]:
     with closing(http.client.HTTPSConnection(url.netloc, timeout=40, context=context)) as connection:
         connection.connect()
         certificate = connection.sock.getpeercert(binary_form=True) or b""
-        connection.request("GET", f"{url.path.rstrip('/')}/attestation?challenge={challenge}")
+        connection.request("GET", f"{url.path.rstrip('/')}/attestation?{query}")
         return body_of(connection.getresponse(), application), certificate
 
 
 def verify(application: str, expect_file: str, accept: list[str]) -> Any:
     """Returns the verdict, which may be a refusal. Raises an exception when there is no verdict."""
     challenge = secrets.token_hex(32)
-    evidence, certificate = get_evidence(application, challenge)
+    # The service judges the file, and says what is wrong with it.
+    gpus = "&gpus=true" if '"gpus"' in expect_file else ""
+    evidence, certificate = get_evidence(application, f"challenge={challenge}{gpus}")
     request = {
         "evidence_text": evidence,
         "challenge": challenge,

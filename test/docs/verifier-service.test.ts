@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { connect } from 'node:tls';
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { createDevelopmentGpus } from '../../src/simulator/gpus.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { SEED } from '../support/agent-directory.js';
 import { startMachine } from '../support/cli/machines.js';
@@ -74,9 +75,10 @@ describe.for([
 ] as const)('the program in $name', ({ name, needs, command: [program, ...words] }) => {
   it('succeeds only for an accepted verdict', { timeout: 300_000 }, async (context) => {
     if (needs !== null) requireProgram(context, needs);
-    const { url, trust, composeFile, osImage } = await startMachine('tdx');
+    const { url, trust, composeFile, osImage } = await startMachine('tdx', {}, 2);
     const simulated = {
       clock,
+      gpuRoots: Object.values(createDevelopmentGpus({ seed: Buffer.from(SEED, 'hex'), count: 2, clock }).roots),
       roots: developmentRoots(Buffer.from(SEED, 'hex')),
       measurements: JSON.parse(readFileSync(trust.knownMeasurements ?? '', 'utf8')) as object,
     };
@@ -102,8 +104,10 @@ describe.for([
     expect(accepted).toMatch(/^succeeds: SIMULATED, application and operating system as expected/);
     expect(/^TLS key (.*)$/m.exec(accepted)?.[1]).toBe(name === 'curl' ? undefined : await pinOf(url));
 
+    expect(await run({ expected: { gpus: 2 } })).toMatch(/^succeeds: SIMULATED, [^\n]* and GPUs as expected/);
+
     const gateway = await startServer(async (request, response) => response.end(await evidenceFor(request.url)));
-    expect(await run({ application: gateway })).toMatch(/^succeeds: SIMULATED[^\n]*\n$/);
+    expect(await run({ application: gateway })).toMatch(/^succeeds: SIMULATED[^\n]*connection not checked\n$/);
 
     const recorded = await evidenceFor('/attestation?challenge=01');
     const replay = await startServer((_, response) => response.end(recorded));
