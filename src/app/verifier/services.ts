@@ -99,14 +99,14 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
 }
 
 /** Upstream's image runs as root, so a volume that it has used is not writable by ours. */
-async function warnOfUnwritableCaches(config: VerifierConfig, log: Log): Promise<void> {
+export async function warnOfUnwritableCaches(config: VerifierConfig, log: Log): Promise<void> {
   const folders = {
     image_cache_dir: config.imageDownloadUrl === null ? null : config.imageCacheDir,
     'attestation.collateral_cache_dir': config.attestation.collateralCache.directory,
   };
   for (const [setting, folder] of Object.entries(folders)) {
     const reason = folder === null ? null : await whyUnwritable(folder);
-    if (reason !== null) log.warn({ setting, reason }, 'nothing can be stored in this cache');
+    if (reason !== null) log.warn({ setting, reason }, `nothing can be stored in ${setting}: ${reason}`);
   }
 }
 

@@ -1,4 +1,4 @@
-import { createVerifierServices } from '../../app/verifier/services.js';
+import { createVerifierServices, warnOfUnwritableCaches } from '../../app/verifier/services.js';
 import { SILENT } from '../../lib/log/log.js';
 import { parseVerifierConfig, type VerifierDocument } from '../../verifier/config/verifier-config.js';
 import { Rehearsal } from './rehearsal.js';
@@ -13,5 +13,6 @@ export async function rehearseVerifier(document: VerifierDocument): Promise<Rehe
   notes.push(...document.variables.unused.map((name) => `${name} names no setting`));
   const log = { ...SILENT, warn: (_fields: object, text: string) => void notes.push(text) };
   await rehearsal.step(null, () => createVerifierServices(config, { log }).close());
+  await warnOfUnwritableCaches(config, log);
   return rehearsal;
 }

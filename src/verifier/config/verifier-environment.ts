@@ -3,11 +3,13 @@ import { mergeDocuments } from '../../lib/config/merge.js';
 export type Environment = Readonly<Record<string, string | undefined>>;
 
 const PREFIX = 'DSTACK_VERIFIER_';
+/** Tells clients where the service is. */
+const OF_CLIENTS = 'DSTACK_VERIFIER_URL';
 
 /**
  * The settings in variables such as `DSTACK_VERIFIER_ATTESTATION__URLS__PCCS`, where `__` stands for a dot. Variables
- * that name no top-level key are left out: clients use `DSTACK_VERIFIER_URL`, and Kubernetes sets several for a Service
- * named dstack-verifier, among them `DSTACK_VERIFIER_PORT=tcp://…`.
+ * that name no top-level key are left out: Kubernetes sets several for a Service named dstack-verifier, among them
+ * `DSTACK_VERIFIER_PORT=tcp://…`.
  * @throws ConfigError CONFIG_MALFORMED
  */
 export function settingsIn(
@@ -17,7 +19,7 @@ export function settingsIn(
   let settings: Record<string, unknown> = {};
   const [used, unused]: [string[], string[]] = [[], []];
   for (const [name, text] of Object.entries(environment)) {
-    if (!name.startsWith(PREFIX) || text === undefined) continue;
+    if (!name.startsWith(PREFIX) || name === OF_CLIENTS || text === undefined) continue;
     const path = name.slice(PREFIX.length).toLowerCase().split('__');
     const isSetting = keys.includes(path[0] ?? '') && !text.startsWith('tcp://');
     (isSetting ? used : unused).push(name);

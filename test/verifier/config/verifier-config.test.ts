@@ -46,6 +46,7 @@ it('lets variables override the file, except those of Kubernetes and of clients'
   });
   const foreign = { DSTACK_VERIFIER_PORT: 'tcp://10.0.0.1:8080', DSTACK_VERIFIER_URL: 'http://localhost:8080' };
   expect(read('port = 1', foreign).port).toBe(1);
+  expect(readVerifierConfig(null, foreign).variables.unused).toEqual(['DSTACK_VERIFIER_PORT']);
   expect(() => read('', { DSTACK_VERIFIER_PORT: 'eighty' })).toThrow(/DSTACK_VERIFIER_PORT: port: /);
 });
 
@@ -64,4 +65,6 @@ it('`config check verifier` reads the files that the configuration names', async
   expect(await checkConfig('verifier', fileWith('port = 1'), {})).toMatchObject({ json: { valid: true } });
   for (const toml of ['image.known_measurements = "/absent.json"', 'attestation.collateral_file = "/absent.json"'])
     await expect(checkConfig('verifier', fileWith(toml), {})).rejects.toThrow('/absent.json');
+  const inFile = await checkConfig('verifier', fileWith('image_cache_dir = "/dev/null"'), {});
+  expect(JSON.stringify(inFile)).toContain('nothing can be stored in image_cache_dir: /dev/null is not a folder');
 });
