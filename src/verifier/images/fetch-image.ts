@@ -10,6 +10,7 @@ import { HttpClient } from '../../http/client/client.js';
 import { UnwantedStatus } from '../../http/client/failures.js';
 import { ImageFolder } from './image-folder.js';
 import { unpack } from './unpack.js';
+import { damaged } from './wrong-files.js';
 
 /** Milliseconds for which the server may be silent. The KMS also has a deadline for the whole download. */
 const RESPONSE_MS = 300_000;
@@ -59,7 +60,7 @@ export async function measureImage(job: ImageJob): Promise<MeasuredImage> {
   try {
     await fetchArchive(url, incoming);
     const image = await measure(incoming).catch((error: unknown) => {
-      throw error instanceof FileError ? notVerifiable('the archive is not one of an OS image', error) : error;
+      throw error instanceof FileError ? damaged('the archive is not one of an OS image', error) : error;
     });
     await keepBootFiles(incoming);
     await rm(folder, { recursive: true, force: true });
@@ -79,7 +80,7 @@ async function fetchArchive(url: string, folder: string): Promise<void> {
   const files = (archive: AsyncIterable<Uint8Array>): Promise<void> => unpack(archive, folder);
   await pipeline(body, createGunzip({ chunkSize: 2 ** 20 }), files).catch((error: unknown) => {
     const isCompression = error instanceof Error && 'code' in error && String(error.code).startsWith('Z_');
-    throw isCompression ? notVerifiable('the archive is not compressed with gzip, or damaged', error) : error;
+    throw isCompression ? damaged('the archive is not compressed with gzip, or damaged', error) : error;
   });
 }
 

@@ -13,6 +13,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
+import { damaged, WrongFiles } from './wrong-files.js';
 
 const CHECKSUM_FILE = 'sha256sum.txt';
 const METADATA_FILE = 'metadata.json';
@@ -52,7 +53,8 @@ export class ImageFolder implements ImageSource {
 
   /** @throws AppraisalError IMAGE_NOT_VERIFIABLE, IMAGE_HASH_MISMATCH; FileError */
   async tdxImage(osImageHash: string, memorySize: number): Promise<TdxImage> {
-    if (osImageHash !== this.hash) throw otherImage(`the files are those of image ${this.hash}, not ${osImageHash}`);
+    if (osImageHash !== this.hash)
+      throw new WrongFiles('IMAGE_HASH_MISMATCH', `the files are those of image ${this.hash}, not ${osImageHash}`);
     const metadata = await this.#metadata();
     if ((metadata.optionalString('ovmf_variant') ?? FIRMWARE_LAYOUT) !== FIRMWARE_LAYOUT)
       throw metadata.refusal('ovmf_variant', `is not ${FIRMWARE_LAYOUT}`);
@@ -155,10 +157,10 @@ function missing(name: string): (error: unknown) => never {
   return (error) => {
     const isAbsent =
       error instanceof Error && 'code' in error && ['ENOENT', 'FILE_ABSENT'].includes(String(error.code));
-    throw isAbsent ? notVerifiable(`the image has no ${name}`, error) : error;
+    throw isAbsent ? damaged(`the image has no ${name}`, error) : error;
   };
 }
 
 function notListed(name: string): Error {
-  return otherImage(`${name} is not the file that ${CHECKSUM_FILE} lists`);
+  return new WrongFiles('IMAGE_HASH_MISMATCH', `${name} is not the file that ${CHECKSUM_FILE} lists`);
 }

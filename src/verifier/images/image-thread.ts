@@ -6,11 +6,12 @@ import { type AppraisalCode, AppraisalError } from '../../lib/errors/appraisal-e
 import { ImageUnavailable } from '../../lib/errors/policy-error.js';
 import { proxyVariables } from '../../http/client/environment.js';
 import type { ImageJob, MeasuredImage } from './fetch-image.js';
+import { WrongFiles } from './wrong-files.js';
 
 /** What a thread says at its end. */
 export type JobResult =
   | { readonly kind: 'measured'; readonly image: MeasuredImage }
-  | { readonly kind: 'refused'; readonly code: AppraisalCode; readonly reason: string }
+  | { readonly kind: 'refused' | 'wrong files'; readonly code: AppraisalCode; readonly reason: string }
   /** `reason` is for the caller. `detail` may have addresses and paths, and is for the log. */
   | { readonly kind: 'failed'; readonly reason: string; readonly detail?: string };
 
@@ -46,6 +47,8 @@ export async function measureOnThread(job: ImageJob, timeoutMs: number, closing:
         return result.image;
       case 'refused':
         throw new AppraisalError(result.code, result.reason);
+      case 'wrong files':
+        throw new WrongFiles(result.code, result.reason);
       case 'failed':
         throw unavailable(job, result.reason, result.detail);
     }

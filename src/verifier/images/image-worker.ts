@@ -5,10 +5,12 @@ import { messageChain } from '../../lib/errors/base.js';
 import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
 import { type ImageJob, measureImage } from './fetch-image.js';
 import type { JobResult } from './image-thread.js';
+import { WrongFiles } from './wrong-files.js';
 
 function failure(error: unknown): JobResult {
   const detail = messageChain(error);
-  if (error instanceof AppraisalError) return { kind: 'refused', code: error.code, reason: detail };
+  if (error instanceof AppraisalError)
+    return { kind: error instanceof WrongFiles ? 'wrong files' : 'refused', code: error.code, reason: detail };
   if (error instanceof UnwantedStatus) return { kind: 'failed', reason: `the image server answered ${error.status}` };
   const reason = error instanceof NoResponse ? 'the image server does not answer' : 'downloading or storing it failed';
   return { kind: 'failed', reason, detail };

@@ -7,6 +7,7 @@ import { ImageUnavailable } from '../../lib/errors/policy-error.js';
 import { type Lookup, LookupShares } from '../collateral/lookup-shares.js';
 import type { MeasuredImage } from './fetch-image.js';
 import { ImageCache, type ImageCacheOptions } from './image-cache.js';
+import { WrongFiles } from './wrong-files.js';
 
 /** Downloaded images that stay on disk. What an image measures stays in memory after its files are gone. */
 export const MAX_DOWNLOADED_IMAGES = 16;
@@ -48,6 +49,7 @@ export class NamedImages {
       if (!this.#cache.needsWork(osImageHash, memorySize)) return await this.#cache.tdxImage(osImageHash, memorySize);
       return await this.#measure(osImageHash, memorySize, this.#begin(osImageHash, sender));
     } catch (error) {
+      if (error instanceof WrongFiles) throw unavailable(osImageHash, 'the files are damaged or of another image');
       throw error instanceof ImageUnavailable ? unavailable(osImageHash, error.reason) : error;
     }
   }

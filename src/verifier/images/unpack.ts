@@ -1,8 +1,8 @@
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
-import { notVerifiable } from '../../attestation/launch/refusals.js';
 import { TarError, TarReader } from '../../lib/encoding/tar.js';
 import { isFileName } from './image-folder.js';
+import { damaged } from './wrong-files.js';
 
 /** Most bytes of an archive when unpacked; enough for an image with its root file system. */
 const MAX_BYTES = 2 ** 31;
@@ -11,7 +11,7 @@ const MAX_BYTES = 2 ** 31;
 async function create(path: string, name: string): Promise<FileHandle> {
   return open(path, 'wx', 0o600).catch((error: unknown) => {
     const isTwice = error instanceof Error && 'code' in error && error.code === 'EEXIST';
-    throw isTwice ? notVerifiable(`the archive has ${name} twice`, error) : error;
+    throw isTwice ? damaged(`the archive has ${name} twice`, error) : error;
   });
 }
 
@@ -26,7 +26,7 @@ export async function unpack(archive: AsyncIterable<Uint8Array>, folder: string,
   let left = maxBytes;
   try {
     for await (const chunk of archive) {
-      if ((left -= chunk.length) < 0) throw notVerifiable(`the archive has more than ${maxBytes} bytes`);
+      if ((left -= chunk.length) < 0) throw damaged(`the archive has more than ${maxBytes} bytes`);
       for (const piece of reader.read(chunk)) {
         if (piece instanceof Uint8Array) await file?.writeFile(piece);
         else {
@@ -39,7 +39,7 @@ export async function unpack(archive: AsyncIterable<Uint8Array>, folder: string,
     }
     reader.end();
   } catch (cause) {
-    throw cause instanceof TarError ? notVerifiable(cause.message, cause) : cause;
+    throw cause instanceof TarError ? damaged(cause.message, cause) : cause;
   } finally {
     await file?.close();
   }

@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { gzipSync } from 'node:zlib';
 import { expect, it } from 'vitest';
 import { SILENT } from '../../../src/lib/log/log.js';
 import {
@@ -8,7 +9,15 @@ import {
   type NamedImagesOptions,
 } from '../../../src/verifier/images/named-images.js';
 import { cleanups } from '../../support/cleanups.js';
-import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
+import {
+  archiveOf,
+  changedAt,
+  hashOf,
+  published,
+  serveArchive,
+  SMALL_IMAGE,
+  temporaryFolder,
+} from '../../support/images/small-image.js';
 
 const MEMORY = 2 ** 32;
 const HASH = hashOf(SMALL_IMAGE);
@@ -29,10 +38,10 @@ it('limits the downloads of each sender, and still serves what is measured', asy
   const first = images.get(HASH, MEMORY, 'one');
   await expect(images.get(hashNumbered(1), MEMORY, 'one')).rejects.toThrow('too many images');
   await first;
-  await expect(images.get(hashNumbered(2), MEMORY, 'one')).rejects.toMatchObject({ code: 'IMAGE_HASH_MISMATCH' });
-  await expect(images.get(hashNumbered(3), MEMORY, 'one')).rejects.toMatchObject({ code: 'COLLATERAL_UNAVAILABLE' });
+  await expect(images.get(hashNumbered(2), MEMORY, 'one')).rejects.toThrow('of another image');
+  await expect(images.get(hashNumbered(3), MEMORY, 'one')).rejects.toThrow('too many images');
   expect(await images.get(HASH, MEMORY, 'one')).toEqual(await first);
-  await expect(images.get(hashNumbered(4), MEMORY, 'other')).rejects.toMatchObject({ code: 'IMAGE_HASH_MISMATCH' });
+  await expect(images.get(hashNumbered(4), MEMORY, 'other')).rejects.toThrow('of another image');
   expect(server.asked).toEqual([HASH, hashNumbered(2), hashNumbered(4)].map((hash) => `/${hash}`));
 });
 
@@ -56,4 +65,28 @@ it('leaves nothing of a download that is ended', async () => {
   server.respond = () => images.close();
   await expect(images.get(HASH, MEMORY, 'one')).rejects.toMatchObject({ code: 'COLLATERAL_UNAVAILABLE' });
   expect(readdirSync(folder)).toEqual([]);
+});
+
+const { bzImage: _, ...WITHOUT_KERNEL } = SMALL_IMAGE;
+
+it.each([
+  ['a page of a proxy', Buffer.from('<html>')],
+  ['half an archive', archiveOf(SMALL_IMAGE).subarray(0, archiveOf(SMALL_IMAGE).length >> 1)],
+  ['no tar archive', gzipSync('<html>'.repeat(200))],
+  ['no image', archiveOf({ 'index.html': '<html>' })],
+  ['a missing file', archiveOf(WITHOUT_KERNEL)],
+  ['a changed file', archiveOf(changedAt('bzImage', 100))],
+  ['another image', archiveOf(changedAt('sha256sum.txt', 0))],
+])('counts a download with %s as an image that is unavailable, and keeps nothing', async (_name, archive) => {
+  const { server, images, folder } = await setUp();
+  server.respond = (_request, response) => void response.end(archive);
+  await expect(images.get(HASH, MEMORY, 'one')).rejects.toMatchObject({ code: 'COLLATERAL_UNAVAILABLE' });
+  expect(readdirSync(folder)).toEqual([]);
+});
+
+it('refuses an image that is the one named and cannot be measured', async () => {
+  const { server, images } = await setUp();
+  const image = published({ ...SMALL_IMAGE, 'metadata.json': Buffer.from('{}') });
+  server.respond = (_request, response) => void response.end(archiveOf(image));
+  await expect(images.get(hashOf(image), MEMORY, 'one')).rejects.toMatchObject({ code: 'IMAGE_NOT_VERIFIABLE' });
 });
