@@ -127,7 +127,7 @@ export class CertificateCache implements CertificateFetcher {
 
   /** Resolves when all verified responses are on disk. */
   close(): Promise<void> {
-    return this.#stored.written;
+    return this.#stored.close();
   }
 
   allows(url: string): boolean {

@@ -90,7 +90,7 @@ export class CollateralCache implements CollateralGetter {
   /** Resolves when everything accepted so far is on disk. */
   async close(): Promise<void> {
     if (this.#timer !== null) clearInterval(this.#timer);
-    await this.#stored.written;
+    await this.#stored.close();
   }
 
   /** Fetches whatever is due, one after another. Never rejects. */
@@ -147,25 +147,25 @@ export class CollateralCache implements CollateralGetter {
   }
 
   async #fetch(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral> {
-    return this.#take(key, await this.#options.source.fetch(wanted), true);
+    return this.#take(key, wanted, await this.#options.source.fetch(wanted), true);
   }
 
   /** null when there is none on disk, or none still valid. */
   async #fromDisk(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral | null> {
     const stored = await this.#stored.read(key, wanted);
-    return stored === null ? null : this.#take(key, stored, false);
+    return stored === null ? null : this.#take(key, wanted, stored, false);
   }
 
   /**
    * Replaces the entry, unless that is newer and still valid.
    * @returns the collateral then in use
    */
-  #take(key: string, accepted: AcceptedCollateral, fetched: boolean): AcceptedCollateral {
+  #take(key: string, wanted: CollateralRequest, accepted: AcceptedCollateral, fetched: boolean): AcceptedCollateral {
     const known = this.#cache.get(key);
     const keeps = known?.isValid === true && isOlder(accepted, known.value);
     const kept = keeps ? known.value : accepted;
     this.#cache.set(key, kept, fetched ? this.#interval(kept) : AFTER_DISK_SECONDS * this.#options.random());
-    if (fetched && !keeps) this.#stored.write(key, accepted);
+    if (fetched && !keeps) this.#stored.write(key, wanted, accepted);
     return kept;
   }
 
@@ -194,7 +194,7 @@ export class CollateralCache implements CollateralGetter {
     }
     // On a site without a network, an operator may have put newer collateral on disk.
     const stored = await this.#stored.read(key, wanted);
-    if (stored !== null && isOlder(entry.value, stored)) this.#take(key, stored, false);
+    if (stored !== null && isOlder(entry.value, stored)) this.#take(key, wanted, stored, false);
   }
 
   /**

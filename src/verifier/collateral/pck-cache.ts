@@ -4,6 +4,7 @@ import { CHAINS_BY_REPORT, isChainOf, signedReportKey } from '../../attestation/
 import { pckTarget } from '../../attestation/dcap/pck-answers.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { DiskWrites } from './disk-writes.js';
 import { LookupShares } from './lookup-shares.js';
 import type { PckDirectory } from './pck-directory.js';
 import type { AcceptPckChain, PckSource } from './pck-source.js';
@@ -39,7 +40,7 @@ export class PckCache {
   readonly #chains = new BoundedMap<{ readonly pem: string; readonly validUntil: number }>(CHAINS_BY_REPORT);
   readonly #failed = new BoundedMap<{ readonly at: number; readonly error: CollateralError }>(FAILED);
   readonly #running = new Map<string, Promise<string>>();
-  #written: Promise<void> = Promise.resolve();
+  readonly #writes = new DiskWrites();
 
   constructor(options: PckCacheOptions) {
     this.#options = options;
@@ -59,7 +60,7 @@ export class PckCache {
     if (running !== undefined) return running;
     const lookup = this.#shares.begin(sender);
     try {
-      const started = this.#lookUp(wanted, report);
+      const started = this.#lookUp(wanted, report, key);
       this.#running.set(key, started);
       return await started;
     } catch (error) {
@@ -74,16 +75,16 @@ export class PckCache {
 
   /** Resolves when every chain so far is on disk. */
   close(): Promise<void> {
-    return this.#written;
+    return this.#writes.close();
   }
 
-  async #lookUp(wanted: PckChainRequest, report: string): Promise<string> {
+  async #lookUp(wanted: PckChainRequest, report: string, key: string): Promise<string> {
     const { source, accept, directory, warn } = this.#options;
     const stored = await this.#fromDisk(wanted);
     const pem = stored ?? (await source(wanted));
     this.#chains.set(report, { pem, validUntil: accept(pem) });
     if (stored === null && directory !== null)
-      this.#written = this.#written.then(() => directory.write({ qeId: wanted.qeId, pem })).catch(warn);
+      void this.#writes.add(key, () => directory.write({ qeId: wanted.qeId, pem }), warn);
     return pem;
   }
 

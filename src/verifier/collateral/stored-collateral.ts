@@ -1,7 +1,8 @@
 import type { CollateralRequest } from '../../attestation/collateral.js';
-import type { AcceptedCollateral } from '../../attestation/dcap/accept-collateral.js';
+import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
 import type { CollateralDirectory } from './collateral-directory.js';
 import type { AcceptCollateral } from './collateral-source.js';
+import { DiskWrites } from './disk-writes.js';
 
 export interface StoredCollateralOptions {
   /** null: nothing is stored. */
@@ -15,7 +16,7 @@ export interface StoredCollateralOptions {
 /** The copy of the collateral on disk. Its errors are warnings: a broken disk stops no KMS. */
 export class StoredCollateral {
   readonly #options: StoredCollateralOptions;
-  #written: Promise<void> = Promise.resolve();
+  readonly #writes = new DiskWrites();
 
   constructor(options: StoredCollateralOptions) {
     this.#options = options;
@@ -32,37 +33,48 @@ export class StoredCollateral {
   }
 
   /** null when there is none, or none that is accepted now. */
-  async read(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral | null> {
-    const { directory, accept, warn } = this.#options;
-    try {
-      const stored = (await directory?.read(key)) ?? null;
-      return stored === null ? null : accept(stored, wanted);
-    } catch (error) {
-      warn('collateral on disk is not used', key, error);
+  read(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral | null> {
+    return this.#accepted(key, wanted).catch((error: unknown) => {
+      this.#options.warn('collateral on disk is not used', key, error);
       return null;
-    }
+    });
   }
 
-  write(key: string, { collateral }: AcceptedCollateral): void {
-    this.#change(key, (directory) => directory.write(key, collateral));
+  write(key: string, wanted: CollateralRequest, accepted: AcceptedCollateral): void {
+    void this.#change(key, async (directory) => {
+      // An operator may have imported newer collateral before this write is repeated.
+      const present = await this.#accepted(key, wanted).catch(() => null);
+      if (present === null || !isOlder(accepted, present)) await directory.write(key, accepted.collateral);
+    });
   }
 
-  /** Resolves when the file is gone, or could not be removed. */
+  /** Resolves when the file is gone, or could not be removed. That is not repeated: it could remove a later import. */
   remove(key: string): Promise<void> {
-    return this.#change(key, (directory) => directory.remove(key));
+    return this.#change(key, (directory) => directory.remove(key).catch((error: unknown) => this.#warn(key, error)));
   }
 
-  /** Resolves when every change so far is on disk. */
-  get written(): Promise<void> {
-    return this.#written;
+  /** Resolves when every change so far is on disk, or has failed once more. */
+  close(): Promise<void> {
+    return this.#writes.close();
   }
 
-  #change(key: string, change: (directory: CollateralDirectory) => Promise<void>): Promise<void> {
-    const { directory, warn } = this.#options;
-    if (directory !== null)
-      this.#written = this.#written
-        .then(() => change(directory))
-        .catch((error: unknown) => warn('the collateral directory cannot be written', key, error));
-    return this.#written;
+  async #accepted(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral | null> {
+    const { directory, accept } = this.#options;
+    const stored = (await directory?.read(key)) ?? null;
+    return stored === null ? null : accept(stored, wanted);
+  }
+
+  async #change(key: string, change: (directory: CollateralDirectory) => Promise<void>): Promise<void> {
+    const { directory } = this.#options;
+    if (directory === null) return;
+    await this.#writes.add(
+      key,
+      () => change(directory),
+      (error) => this.#warn(key, error),
+    );
+  }
+
+  #warn(key: string, error: unknown): void {
+    this.#options.warn('the collateral directory cannot be written', key, error);
   }
 }

@@ -1,5 +1,6 @@
 import { type CertificateStore, cacheKeyOf, type StoredResponse } from './certificate-store.js';
 import { type Validity, validityOf } from './certificate-validity.js';
+import { DiskWrites } from './disk-writes.js';
 
 /** A certificate or revocation list with the validity it states. */
 export interface CachedResponse extends StoredResponse {
@@ -22,8 +23,8 @@ export interface StoredResponsesOptions {
 export class StoredResponses {
   readonly #options: StoredResponsesOptions;
   readonly #responses = new Map<string, CachedResponse>();
+  readonly #writes = new DiskWrites();
   #importsVersion = '';
-  #written: Promise<void> = Promise.resolve();
 
   constructor(options: StoredResponsesOptions) {
     this.#options = options;
@@ -60,12 +61,12 @@ export class StoredResponses {
     const { store, warn } = this.#options;
     if (store === null) return;
     const responses = [...verified, ...this.#responses.values()];
-    this.#written = this.#written.then(() => store.save(responses)).catch(warn);
+    void this.#writes.add('responses', () => store.save(responses), warn);
   }
 
-  /** Resolves when everything is on disk. */
-  get written(): Promise<void> {
-    return this.#written;
+  /** Resolves when everything is on disk, or has failed once more. */
+  close(): Promise<void> {
+    return this.#writes.close();
   }
 
   async #loadImports(): Promise<void> {
