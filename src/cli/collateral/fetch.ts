@@ -1,7 +1,7 @@
-import { existsSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import type { CollateralRequest } from '../../attestation/collateral.js';
 import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.js';
-import { collateralJson } from '../../attestation/dcap/collateral-format.js';
+import { collateralJson, parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
 import { lacksPckChain, ownChain, pckChainRequestOf, withPckChain } from '../../attestation/dcap/missing-chain.js';
 import { collateralRequestOf } from '../../attestation/dcap/pck-chain.js';
 import { tdxRoots } from '../../attestation/roots/given-roots.js';
@@ -29,7 +29,8 @@ import { contentsOfText } from './contents.js';
 import { describeCollateral } from './describe.js';
 import { type GpuRecording, gpuRootsAmong, recordGpuAnswers } from './gpus.js';
 import { importContents } from './import.js';
-import { addToRecording, type Answer, recordAnswers, recordChip } from './record.js';
+import { refuseOlderSet } from './keep-newer.js';
+import { addToRecording, type Answer, recordAnswers, recordChip, refuseOlderAnswers } from './record.js';
 import { quoteIn, wantedByName, wantedChip, type WantedChip } from './request.js';
 
 export interface FetchOptions {
@@ -68,7 +69,7 @@ export function runCollateralFetch(options: FetchOptions, io: CollateralCommandI
     const answers = gpus.isAll ? [] : await answersOf(wanted, io);
     const ofGpus = await answersAboutGpus(gpus.bundles, wanted, io);
     const all = [...answers, ...ofGpus.answers];
-    if (recording !== null) await record(recording, all, io);
+    if (recording !== null) await record(recording, all, roots, io);
     if (cacheDir !== null)
       await importContents(
         await contentsOfText(recordingJson(all)),
@@ -146,14 +147,29 @@ async function fetchSet(options: Wanted, io: CollateralCommandIo): Promise<reado
   const observe = (endpoint: number, error: CollateralError | null): void => {
     if (error !== null) io.err(`${urls[endpoint]}: ${error.code}: ${messageChain(error)}`);
   };
-  const { collateral } = await createPccs({ urls, accept: await acceptanceUnder(roots, io), observe }).fetch(wanted);
-  if (out !== null) await replaceFile(out, `${collateralJson({ ...collateral, pckCertificateChain: chain })}\n`);
+  const accept = await acceptanceUnder(roots, io);
+  const set = await createPccs({ urls, accept, observe }).fetch(wanted);
+  const { collateral } = set;
+  if (out !== null) {
+    // Reading a pipe or a terminal would wait for ever.
+    if (statSync(out, { throwIfNoEntry: false })?.isFile() === true)
+      await refuseOlderSet([wanted, set], async () => parseCollateralJson(await readInputText(out, io)), accept, out);
+    await replaceFile(out, `${collateralJson({ ...collateral, pckCertificateChain: chain })}\n`);
+  }
   for (const line of describeCollateral(collateral, wanted, io.now())) io.out(line);
   return answersOfCollateral(collateral, wanted, pccsBase(urls[0] ?? DEFAULT_PCCS_URL));
 }
 
-async function record(path: string, answers: readonly Answer[], io: CollateralCommandIo): Promise<void> {
-  await replaceFile(path, addToRecording(await present(path, io), answers));
+async function record(
+  path: string,
+  answers: readonly Answer[],
+  roots: readonly string[],
+  io: CollateralCommandIo,
+): Promise<void> {
+  const before = await present(path, io);
+  if (before !== null)
+    await refuseOlderAnswers(answers, { path, before, explicit: await explicitRoots(roots, io) }, io);
+  await replaceFile(path, addToRecording(before, answers));
   for (const { url } of answers) io.out(`recorded ${printable(url)}`);
 }
 

@@ -1,4 +1,5 @@
-import { isOfKeyService, isRevocationList } from '../../attestation/certificate-fetcher.js';
+import { isOfKeyService } from '../../attestation/certificate-fetcher.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { isListed } from '../../attestation/host-list.js';
@@ -15,6 +16,7 @@ import { validityOf } from '../../verifier/collateral/certificate-validity.js';
 import { printable } from '../../lib/encoding/printable.js';
 import type { ExplicitRoot } from '../../attestation/roots/given-roots.js';
 import type { CollateralCommandIo } from './command.js';
+import { refuseOlderLists } from './keep-newer.js';
 import { judgePublished, publishedAnchors, type PublishedVerdict } from './published.js';
 
 /** Most certificates and lists imported into one directory: as many as a service keeps in memory. */
@@ -31,8 +33,8 @@ interface Destination {
  * Checks certificates and revocation lists for import into a cache directory. They go into a file of their own, which
  * services read and never write, so that neither overwrites the other's.
  * @returns writes them, together with earlier imports that are still valid
- * @throws CollateralError COLLATERAL_REJECTED for an answer that does not verify, is older than the present one or
- *   comes from a host that is not configured, and for too many; COLLATERAL_ANSWER_INVALID
+ * @throws CollateralError COLLATERAL_REJECTED for an answer that does not verify, is older than the present one or of
+ *   another key, or comes from a host that is not configured, and for too many; COLLATERAL_ANSWER_INVALID
  */
 export async function importablePublished(
   answers: readonly StoredResponse[],
@@ -47,7 +49,9 @@ export async function importablePublished(
   const imported = await presentIn(cacheDir, IMPORTED_FILE, io);
   // Present answers count only if they verify, if need be with the help of the new ones.
   const present = [...imported, ...(await presentIn(cacheDir, PUBLISHED_FILE, io))];
-  refuseOlder(verdicts, latestLists(judgePublished([...answers, ...present], anchors, io.now())), cacheDir);
+  const known = judgePublished([...answers, ...present], anchors, io.now());
+  refuseOtherKeys(verdicts, known, cacheDir);
+  refuseOlderLists(verdicts, known, cacheDir);
   const replaced = new Set(answers.map(cacheKeyOf));
   const all = [
     ...answers,
@@ -69,17 +73,24 @@ function refuseForeign(answers: readonly StoredResponse[], hosts: readonly strin
     );
 }
 
-function refuseOlder(
-  verdicts: readonly PublishedVerdict[],
-  latest: ReadonlyMap<string, number>,
+/**
+ * A URL serves the certificate or the lists of one key. No signature covers the URL, so a genuine answer under the wrong
+ * one shows only by comparison. Names would not do: CAs may share theirs.
+ */
+function refuseOtherKeys(
+  arriving: readonly PublishedVerdict[],
+  known: readonly PublishedVerdict[],
   cacheDir: string,
 ): void {
-  for (const { answer, validity } of verdicts) {
-    const isOlder = isRevocationList(answer.kind) && (validity?.issuedAt ?? 0) < (latest.get(cacheKeyOf(answer)) ?? 0);
-    if (isOlder)
+  for (const { answer, key } of arriving) {
+    const request = cacheKeyOf(answer);
+    const differs = (other: PublishedVerdict): boolean =>
+      key !== null && other.key !== null && !equalBytes(key, other.key) && cacheKeyOf(other.answer) === request;
+    if (known.some(differs))
       throw new CollateralError(
         'COLLATERAL_REJECTED',
-        `there is a newer list than this of ${addressOf(answer.url)} in ${cacheDir}`,
+        `${cacheDir} would hold answers of different keys for ${addressOf(answer.url)}. Fetch the file again. ` +
+          `If the stored answer is the wrong one, remove ${IMPORTED_FILE} and ${PUBLISHED_FILE} there first`,
       );
   }
 }
@@ -116,15 +127,4 @@ async function presentIn(
     io.err(`${file}: ${messageChain(error)}`);
     return [];
   }
-}
-
-/** Issue date of the newest list that verifies, by question. */
-function latestLists(verdicts: readonly PublishedVerdict[]): ReadonlyMap<string, number> {
-  const latest = new Map<string, number>();
-  for (const { answer, validity } of verdicts) {
-    if (validity === null || !isRevocationList(answer.kind)) continue;
-    const question = cacheKeyOf(answer);
-    latest.set(question, Math.max(validity.issuedAt, latest.get(question) ?? 0));
-  }
-  return latest;
 }

@@ -1,8 +1,5 @@
-import { collateralKey, type CollateralRequest, type QuoteCollateral } from '../../attestation/collateral.js';
-import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
-import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { collateralKey } from '../../attestation/collateral.js';
 import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
-import type { AcceptCollateral } from '../../verifier/collateral/collateral-source.js';
 import { PckDirectory } from '../../verifier/collateral/pck-directory.js';
 import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
 import { tdxRoots } from '../../attestation/roots/given-roots.js';
@@ -17,6 +14,7 @@ import { type Contents, contentsOfFile } from './contents.js';
 import { gpuRootsAmong } from './gpus.js';
 import { importableGpuAnswers } from './import-gpus.js';
 import { importablePublished } from './import-published.js';
+import { refuseOlderSet } from './keep-newer.js';
 
 export interface ImportOptions {
   readonly file: string;
@@ -48,14 +46,7 @@ export async function importContents(
   const accept = await acceptanceUnder(roots, io);
   const directory = createCollateralDirectory(cacheDir);
   const accepted = sets.map(([wanted, collateral]) => [wanted, accept(collateral, wanted)] as const);
-  for (const [wanted, set] of accepted) {
-    const present = await stillGood(() => directory.read(collateralKey(wanted)), wanted, accept);
-    if (present !== null && isOlder(set, present))
-      throw new CollateralError(
-        'COLLATERAL_REJECTED',
-        `${cacheDir} holds newer collateral than this for ${collateralKey(wanted)}`,
-      );
-  }
+  for (const set of accepted) await refuseOlderSet(set, () => directory.read(collateralKey(set[0])), accept, cacheDir);
   const explicit = await explicitRoots(roots, io);
   const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
   for (const { pem } of chains) acceptChain(pem);
@@ -76,18 +67,4 @@ export async function importContents(
     );
   await savePublished();
   await saveGpus();
-}
-
-async function stillGood(
-  load: () => Promise<QuoteCollateral | null>,
-  wanted: CollateralRequest,
-  accept: AcceptCollateral,
-): Promise<AcceptedCollateral | null> {
-  try {
-    const present = await load();
-    return present === null ? null : accept(present, wanted);
-  } catch (error) {
-    if (error instanceof CollateralError) return null;
-    throw error;
-  }
 }

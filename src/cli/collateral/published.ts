@@ -63,6 +63,8 @@ export function publishedInRecording(text: string, rootCaCrls: readonly Uint8Arr
 export interface PublishedVerdict {
   readonly answer: StoredResponse;
   readonly validity: Validity | null;
+  /** SPKI of the certificate, or of the CA that signed the list; null when it is refused. */
+  readonly key: Uint8Array | null;
   readonly refusal: CollateralError | null;
 }
 
@@ -85,43 +87,47 @@ export function judgePublished(
     vtpm: vouchedForAny(anchors.vtpm, [...certificates.vtpm.values()]),
     amd: vouchedForAny(anchors.amd, [...certificates.amd.values()]),
   };
-  const isVouchedFor = (answer: StoredResponse): boolean => {
-    if (answer.kind === 'crl') return isListOfAny(vouched.vtpm, parseCrl(answer.body));
-    if (answer.kind === 'amd-crl') return isListOfAny(new Set(anchors.amd), parseCrl(answer.body));
+  const vouchedKeyOf = (answer: StoredResponse): Uint8Array | null => {
+    if (isRevocationList(answer.kind)) {
+      const list = parseCrl(answer.body);
+      const issuers = answer.kind === 'crl' ? [...vouched.vtpm] : anchors.amd;
+      return issuers.find((issuer) => isListOfAny(new Set([issuer]), list))?.spki ?? null;
+    }
     const side = isOfKeyService(answer.kind) ? 'amd' : 'vtpm';
     const certificate = certificates[side].get(answer);
-    return certificate !== undefined && vouched[side].has(certificate);
+    return certificate !== undefined && vouched[side].has(certificate) ? certificate.spki : null;
   };
   return answers.map((answer) => {
     try {
       const validity = validityOf(answer.body, answer.kind, answer.url);
-      check(answer, validity, { now, isVouchedFor });
-      return { answer, validity, refusal: null };
+      return { answer, validity, key: checkedKey(answer, validity, { now, vouchedKeyOf }), refusal: null };
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;
-      return { answer, validity: null, refusal: error };
+      return { answer, validity: null, key: null, refusal: error };
     }
   });
 }
 
-function check(
+function checkedKey(
   answer: StoredResponse,
   { issuedAt, endsAt }: Validity,
-  { now, isVouchedFor }: { readonly now: number; readonly isVouchedFor: (answer: StoredResponse) => boolean },
-): void {
+  { now, vouchedKeyOf }: { readonly now: number; readonly vouchedKeyOf: (answer: StoredResponse) => Uint8Array | null },
+): Uint8Array {
   const { url, kind, body } = answer;
   if (body.length > MAX_PUBLISHED_BYTES[kind])
     throw new CollateralError(
       'COLLATERAL_ANSWER_INVALID',
       `${addressOf(url)}: a ${kind} has at most ${MAX_PUBLISHED_BYTES[kind]} bytes`,
     );
-  if (!isVouchedFor(answer))
+  const key = vouchedKeyOf(answer);
+  if (key === null)
     throw new CollateralError('COLLATERAL_REJECTED', `${addressOf(url)}: the ${kind} does not lead to a trust anchor`);
   if (now < issuedAt || now > endsAt)
     throw new CollateralError(
       'COLLATERAL_REJECTED',
       `${addressOf(url)}: the ${kind} is valid from ${dateText(issuedAt)} until ${dateText(endsAt)}`,
     );
+  return key;
 }
 
 /** The readable certificates. */

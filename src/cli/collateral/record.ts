@@ -2,17 +2,20 @@ import type { CertificateFetcher } from '../../attestation/certificate-fetcher.j
 import type { CollateralGetter } from '../../attestation/collateral.js';
 import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
+import { recordedAnswers } from '../../attestation/dcap/recorded-answers.js';
 import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
 import { parseRecording, recordingJson, type RecordedAnswer } from '../../attestation/recording.js';
 import { KeyService } from '../../attestation/sev-snp/key-service.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
-import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
+import { acceptUnderAny, createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { examine } from '../../attestation/verdict/examine.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
 import { candidateRoots, type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
 import type { CollateralCommandIo } from './command.js';
+import { contentsOfText } from './contents.js';
+import { refuseOlderLists, refuseOlderSet } from './keep-newer.js';
 import { judgePublished, publishedAnchors, publishedInRecording } from './published.js';
 import type { WantedChip } from './request.js';
 
@@ -119,6 +122,38 @@ export function addToRecording(before: string | null, answers: readonly Answer[]
   const replaced = new Set(answers.map(({ url }) => resourceOf(url)));
   const kept = before === null ? [] : parseRecording(before).filter(({ url }) => !replaced.has(resourceOf(url)));
   return recordingJson([...kept, ...answers]);
+}
+
+/**
+ * Refuses answers that would replace newer ones in a recording. Platforms share some answers, so each is compared by
+ * itself. Answers about GPUs are compared when they are fetched.
+ * @throws CollateralError COLLATERAL_REJECTED; COLLATERAL_ANSWER_INVALID when `before` is no recording
+ */
+export async function refuseOlderAnswers(
+  answers: readonly Answer[],
+  {
+    path,
+    before,
+    explicit,
+  }: { readonly path: string; readonly before: string; readonly explicit: readonly ExplicitRoot[] },
+  io: CollateralCommandIo,
+): Promise<void> {
+  const resources = new Set(answers.map(({ url }) => resourceOf(url)));
+  const replaced = parseRecording(before).filter(({ url, status }) => status === 200 && resources.has(resourceOf(url)));
+  const { sets, published } = await contentsOfText(recordingJson(answers));
+  const accept = acceptUnderAny(tdxRoots(explicit), io.now);
+  for (const [wanted, collateral] of sets) {
+    const set = accept(collateral, wanted);
+    for (const answer of replaced) {
+      const withIt = recordedAnswers(recordingJson([answer, ...answers]));
+      await refuseOlderSet([wanted, set], () => withIt.getCollateral(wanted), accept, path);
+    }
+  }
+  const present = published.flatMap(({ url, kind }) =>
+    replaced.filter((answer) => resourceOf(answer.url) === resourceOf(url)).map(({ body }) => ({ url, kind, body })),
+  );
+  const verdicts = judgePublished([...published, ...present], publishedAnchors(explicit), io.now());
+  refuseOlderLists(verdicts.slice(0, published.length), verdicts, path);
 }
 
 /** Readers take the first answer with a vendor's path, whichever server gave it. So an older one must not stay. */

@@ -181,6 +181,13 @@ const importing = (
   runCollateralImport({ file: file(content), cacheDir, roots, certificateHosts: [host], ...more }, world);
 
 describe('collateral of vTPMs and SEV-SNP machines', () => {
+  it('does not replace a newer list in a recording', async () => {
+    const newer = recordingJson(answersAt(NOW + DAY / 2).filter(({ url }) => url.includes('/crl/')));
+    const recording = file(newer);
+    expect(await fetching(gcp, { recording })).toBe(1);
+    expect(readFileSync(recording, 'utf8')).toBe(newer);
+  });
+
   it('is imported into the directory of a running KMS without a network, which then verifies them', async () => {
     const recording = newPath('recording.json');
     expect(await fetching(gcp, { recording })).toBe(0);
@@ -299,6 +306,22 @@ describe('collateral of vTPMs and SEV-SNP machines', () => {
     expect(parseRecording(readFileSync(join(cacheDir, 'imported.json'), 'utf8'))).toHaveLength(
       parseRecording(before).length,
     );
+  });
+
+  it.each([
+    ['list', /\/crl\/intermediate/, /\/crl\/root/],
+    ['certificate', /\/aia\/intermediate/, null],
+  ])('keeps a stored %s when a file has that of another CA under its URL', async (_name, url, other) => {
+    const cacheDir = newPath('cache');
+    expect(await importing(recordingJson(answersAt(NOW)), cacheDir)).toBe(0);
+    const before = readFileSync(join(cacheDir, 'imported.json'), 'utf8');
+    const { root } = createDevelopmentTpmPki(SEED, { base: vendors.url });
+    const body = other === null ? root : answersAt(NOW).find((answer) => other.test(answer.url))?.body;
+    const mixed = answersAt(NOW).flatMap((answer) => (url.test(answer.url) && body ? [{ ...answer, body }] : []));
+    const world = io();
+    expect(await importing(recordingJson(mixed), cacheDir, {}, world)).toBe(1);
+    expect(world.lines).toEqual([expect.stringContaining('of different keys')]);
+    expect(readFileSync(join(cacheDir, 'imported.json'), 'utf8')).toBe(before);
   });
 
   it('replaces a file of imports that somebody broke, and is shown as broken', async () => {

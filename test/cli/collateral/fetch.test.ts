@@ -5,7 +5,9 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
 import { collateralKey } from '../../../src/attestation/collateral.js';
-import { parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
+import { answersOfCollateral } from '../../../src/attestation/dcap/answers-of-collateral.js';
+import { collateralJson, parseCollateralJson } from '../../../src/attestation/dcap/collateral-format.js';
+import { recordingJson } from '../../../src/attestation/recording.js';
 import { decodeAttestation, encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
@@ -14,7 +16,7 @@ import { runVerify } from '../../../src/cli/verify/command.js';
 import { evidenceIndex } from '../../support/attestation/evidence-index.js';
 import { vector, vectorText } from '../../support/vectors.js';
 import { startFakeServer, type FakeServer } from '../../support/http-fake.js';
-import { forged, signedCollateral, WANTED } from '../../support/signed-collateral.js';
+import { DAY, forged, NOW, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 import { clock, machineOf, testApp } from '../../support/development-kms.js';
 import {
   directory,
@@ -55,6 +57,39 @@ describe('dstack collateral fetch', () => {
       expect(parseCollateralJson(readFileSync(path, 'utf8'))).toEqual(signedCollateral());
     expect(world.lines.length).toBeGreaterThan(4);
     expect(world.errors).toHaveLength(1);
+  });
+
+  const fetchAt = async (issued: number, more: Partial<FetchOptions>, world = io()): Promise<number> => {
+    const collateral = signedCollateral(issued);
+    return runCollateralFetch({ ...options, places: places(await pccs(collateral)), roots: [root], ...more }, world);
+  };
+
+  it.each(['recording', 'out'])('replaces older collateral in the file of --%s, and no newer', async (option) => {
+    const path = join(directory, 'file.json');
+    for (const issued of [NOW - 2 * DAY, NOW, NOW]) expect(await fetchAt(issued, { [option]: path })).toBe(0);
+    const [before, world] = [readFileSync(path, 'utf8'), io()];
+    expect(await fetchAt(NOW - DAY, { [option]: path }, world)).toBe(1);
+    expect(world.errors).toEqual([expect.stringContaining(`${path} holds newer collateral`)]);
+    expect(readFileSync(path, 'utf8')).toBe(before);
+  });
+
+  it('keeps the newer lists that the platforms of a recording share', async () => {
+    const fmspc = '00906ED50000';
+    const other = { ...WANTED, fmspc: Buffer.from(fmspc, 'hex') };
+    const answers = answersOfCollateral(signedCollateral(NOW, { fmspc }), other, 'http://pccs.test');
+    const recording = file('recording.json', recordingJson(answers));
+    expect(await fetchAt(NOW - DAY, { recording })).toBe(1);
+    expect(await fetchAt(NOW, { recording })).toBe(0);
+  });
+
+  it('replaces what only claims to be newer, or is unreadable', async () => {
+    const claimed = forged(signedCollateral(NOW, { tcbEvaluationDataNumber: 999 }));
+    const answers = answersOfCollateral(claimed, WANTED, 'http://pccs.test');
+    const broken = answers.map((answer) => ({ ...answer, body: Buffer.from('<html>') }));
+    for (const present of [answers, broken])
+      expect(await fetchAt(NOW, { recording: file('recording.json', recordingJson(present)) })).toBe(0);
+    for (const present of [collateralJson(claimed), Uint8Array.of(0xff, 0)])
+      expect(await fetchAt(NOW, { out: file('out.json', present) })).toBe(0);
   });
 
   it('takes FMSPC and CA from evidence', async () => {

@@ -1,0 +1,53 @@
+// Older collateral could undo a revocation, so no command puts it in the place of newer collateral that verifies.
+import { isRevocationList } from '../../attestation/certificate-fetcher.js';
+import { collateralKey, type CollateralRequest, type QuoteCollateral } from '../../attestation/collateral.js';
+import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
+import { addressOf } from '../../http/client/failures.js';
+import { DstackError } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { cacheKeyOf } from '../../verifier/collateral/certificate-store.js';
+import type { AcceptCollateral } from '../../verifier/collateral/collateral-source.js';
+import type { PublishedVerdict } from './published.js';
+
+/**
+ * @param load reads the set that would be replaced; one that is unreadable or does not verify is no loss
+ * @param path of the file or directory, for the message
+ * @throws CollateralError COLLATERAL_REJECTED
+ */
+export async function refuseOlderSet(
+  [wanted, set]: readonly [CollateralRequest, AcceptedCollateral],
+  load: () => Promise<QuoteCollateral | null>,
+  accept: AcceptCollateral,
+  path: string,
+): Promise<void> {
+  try {
+    const present = await load();
+    if (present === null || !isOlder(set, accept(present, wanted))) return;
+  } catch (error) {
+    if (error instanceof DstackError) return;
+    throw error;
+  }
+  throw new CollateralError(
+    'COLLATERAL_REJECTED',
+    `${path} holds newer collateral than this for ${collateralKey(wanted)}`,
+  );
+}
+
+/** @throws CollateralError COLLATERAL_REJECTED */
+export function refuseOlderLists(
+  arriving: readonly PublishedVerdict[],
+  present: readonly PublishedVerdict[],
+  path: string,
+): void {
+  for (const { answer, validity } of arriving) {
+    if (!isRevocationList(answer.kind)) continue;
+    const key = cacheKeyOf(answer);
+    const isNewer = (other: PublishedVerdict): boolean =>
+      (other.validity?.issuedAt ?? 0) > (validity?.issuedAt ?? 0) && cacheKeyOf(other.answer) === key;
+    if (present.some(isNewer))
+      throw new CollateralError(
+        'COLLATERAL_REJECTED',
+        `there is a newer list than this of ${addressOf(answer.url)} in ${path}`,
+      );
+  }
+}
