@@ -24,6 +24,8 @@ interface Held {
   readonly collateral: QuoteCollateral;
   /** When the main thread last confirmed the edition, monotonic milliseconds. */
   readonly confirmedAt: number;
+  /** The unix second of the verification that asked. The collateral may end with it. */
+  readonly confirmedFor: number;
 }
 
 interface Waiting {
@@ -32,7 +34,7 @@ interface Waiting {
 }
 
 /** Worker-side proxy: asks the main thread, which has the network and the caches, for collateral and certificates. */
-export class MainThread implements CollateralGetter, CertificateFetcher {
+export class MainThread implements CertificateFetcher {
   readonly #port: MessagePort;
   readonly #waiting = new Map<number, Waiting>();
   readonly #held = new BoundedMap<Held>(HELD);
@@ -52,10 +54,11 @@ export class MainThread implements CollateralGetter, CertificateFetcher {
   /**
    * The main thread sends each edition of the collateral once. Until there is a new one, the same object is returned.
    */
-  async getCollateral(request: CollateralRequest, genuine?: () => void): Promise<QuoteCollateral> {
+  async #collateral(request: CollateralRequest, second: number, genuine?: () => void): Promise<QuoteCollateral> {
     const key = collateralKey(request);
     const held = this.#held.get(key);
-    if (held !== undefined && performance.now() - held.confirmedAt < CURRENT_MS) return held.collateral;
+    if (held !== undefined && second <= held.confirmedFor && performance.now() - held.confirmedAt < CURRENT_MS)
+      return held.collateral;
     const wanted = { of: 'collateral', request, held: held?.edition ?? null } as const;
     let response = await this.#ask({ ...wanted, genuine: genuine === undefined });
     if (response.of === 'unfetched') {
@@ -65,14 +68,19 @@ export class MainThread implements CollateralGetter, CertificateFetcher {
     if (response.of !== 'collateral') throw new TypeError('another answer than was asked for');
     const collateral = response.collateral ?? held?.collateral;
     if (collateral === undefined) throw new TypeError('collateral left out that is not held');
-    this.#held.set(key, { edition: response.edition, collateral, confirmedAt: performance.now() });
+    this.#held.set(key, {
+      edition: response.edition,
+      collateral,
+      confirmedAt: performance.now(),
+      confirmedFor: second,
+    });
     return collateral;
   }
 
-  /** The same for evidence of `sender`, whose quota pays for lookups of PCK chains. */
-  collateralFor(sender: string | null): CollateralGetter {
+  /** Collateral at `now`, unix seconds, for evidence of `sender`, whose quota pays for lookups of PCK chains. */
+  collateralFor(sender: string | null, now: number): CollateralGetter {
     return {
-      getCollateral: (request, genuine) => this.getCollateral(request, genuine),
+      getCollateral: (request, genuine) => this.#collateral(request, Math.floor(now), genuine),
       getPckChain: async (request) => {
         const response = await this.#ask({ of: 'pck-chain', request, sender });
         if (response.of !== 'pck-chain') throw new TypeError('another answer than was asked for');

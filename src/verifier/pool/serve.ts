@@ -37,7 +37,7 @@ export function serve(port: MessagePort, { roots, amdKdsUrl }: ThreadData): void
       roots,
       amdKdsUrl,
       cache,
-      collateral: main.collateralFor(sender),
+      collateral: main.collateralFor(sender, now),
       certificates: main.certificatesFor(sender),
     });
   }
