@@ -72,7 +72,9 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     );
     const { verdict } = judgement;
     const hint = composeHint(verdict, compose);
-    for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint)) io.out(line);
+    const isOnline = (options.online ?? null) !== null;
+    for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint, isOnline))
+      io.out(line);
     if (verdict.accepted) return 0;
     return isUndecided(verdict) ? 3 : 1;
   } catch (error) {

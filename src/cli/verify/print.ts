@@ -34,11 +34,11 @@ function checkJson({ name, tier, value }: Check): object {
 }
 
 /** The answer, every check, and for accepted evidence what it is of. */
-export function verdictText({ verdict }: DetailedVerdict, hint: string | null): readonly string[] {
+export function verdictText({ verdict }: DetailedVerdict, hint: string | null, isOnline: boolean): readonly string[] {
   const { summary, rows } = verdict;
   const reason = verdict.refusal === null ? null : messageChain(verdict.refusal);
   const facts = verdict.accepted ? factsOf(verdict) : [];
-  const advice = hint ?? adviceOn(verdict);
+  const advice = hint ?? adviceOn(verdict, isOnline);
   return [
     summary,
     '',
@@ -50,14 +50,16 @@ export function verdictText({ verdict }: DetailedVerdict, hint: string | null): 
 }
 
 /** The check that failed says more than the code, where one code has several causes. */
-function adviceOn({ checks, refusal }: EvidenceVerdict): string | undefined {
+function adviceOn({ checks, refusal }: EvidenceVerdict, isOnline: boolean): string | undefined {
   const failed = checks.find((check) => check.refusal === refusal);
   if (failed === undefined || refusal === null) {
     const { tier, value } = checkOf(checks, 'gpus');
     return tier === 'none' && value !== null ? `To check the GPUs, add --gpus ${String(value)}.` : undefined;
   }
   if (failed.name === 'revocation')
-    return "Look AMD's list up with --online, or name its file with --amd-cert. The simulator of `dstack dev` has no list.";
+    return `${isOnline ? "Try again later to get AMD's list" : "Look AMD's list up with --online"}, or name its file with --amd-cert. The simulator of \`dstack dev\` has no list.`;
+  if (isOnline && refusal.code === 'COLLATERAL_UNAVAILABLE')
+    return 'No service delivered what is missing. Try again later, or name another with --pccs, --amd-kds or --nvidia-proxy.';
   if (failed.name === 'tcb-status' && refusal.message.includes('unchecked-firmware'))
     return 'Name a file with the minimum firmware, with --sev-snp-tcb-requirements.';
   if (failed.name === 'tcb-status' && refusal.message.includes('below the minimum'))

@@ -1,12 +1,13 @@
 import { createHash } from 'node:crypto';
 import { generateKeyPairSync } from 'node:crypto';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished } from 'vitest';
 import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import { type EvidenceCase, evidenceIndex, type IndexedAppInfo } from '../../support/attestation/evidence-index.js';
 import { document, MADE_AT_MS, root as nitroRoot } from '../../support/attestation/mini-nitro.js';
 import { NOW, root } from '../../support/attestation/mini-platform.js';
 import { SGX_SAMPLE, TDX_SAMPLE } from '../../support/attestation/sample-quotes.js';
 import { ACCEPTED, refused, verifyOn } from '../../support/cli/verify-files.js';
+import { startFakeServer } from '../../support/http-fake.js';
 import { certificate, testKey } from '../../support/mini-ca.js';
 import { hex, vector } from '../../support/vectors.js';
 
@@ -55,6 +56,17 @@ describe('bare evidence', () => {
     expect(await verify(alone, { 'tdx.quote': TDX_SAMPLE.quote.with(200, 1) })).toMatchObject(
       refused('QUOTE_SIGNATURE_INVALID'),
     );
+  });
+
+  it('advises --online only where it was not given', async () => {
+    const pccs = await startFakeServer();
+    onTestFinished(pccs.close);
+    const online = { pccsUrls: [pccs.url], certificateHosts: [], amdKdsUrl: pccs.url };
+    const alone = { ...good, collateral: null, json: false };
+    expect((await verify(alone)).out.at(-1)).toContain('--online');
+    const { exit, out } = await verify({ ...alone, online });
+    expect([exit, out.at(-1)]).toEqual([3, expect.stringContaining('Try again later')]);
+    expect(out.join('\n')).not.toContain('--online');
   });
 
   it('an NSM document is accepted as bytes, as hex and tagged, but not in debug mode', async () => {
