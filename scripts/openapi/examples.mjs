@@ -15,6 +15,7 @@ export const EXAMPLES = {
   'dstack.guestagent.v1.GuestAgent/Attest': { report_data: REPORT_DATA },
   'dstack.guestagent.v1.GuestAgent/EmitEvent': { event: 'migrated', payload: '01' },
   'dstack.guestagent.v1.GuestAgent/OpenSealedEnv': { sealed_env: '' },
+  'dstack.guestagent.v1.GuestAgent/GetToken': { audience: 'vault' },
   'dstack.guestagent.v1.GuestAgent/Sign': { algorithm: 'ed25519', data: '68656c6c6f' },
   'dstack.guestagent.v1.GuestAgent/Verify': {
     algorithm: 'secp256k1',
@@ -41,6 +42,7 @@ export const EXAMPLES = {
   'dstack.kms.v1.KMS/GetSealedEnvPubKey': { app_id: '11'.repeat(20) },
   'dstack.kms.v1.KMS/SignCert': { api_version: 2, csr: '', signature: '', vm_config: '' },
   'dstack.kms.v1.KMS/IssueSvid': { public_key: '', challenge: '', attestation: '', signature: '' },
+  'dstack.kms.v1.KMS/IssueJwtSvid': { audiences: ['vault'], challenge: '', attestation: '' },
   'dstack.kms.v1.KMS/GetSessionEvidence': { nonce: '00'.repeat(32) },
   'dstack.kms.v1.KMS/BindSession': { attestation: '' },
   'dstack.kms.v1.Admin/ClearImageCache': { image_hash: '00'.repeat(32), config_hash: '' },

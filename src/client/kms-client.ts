@@ -28,9 +28,10 @@ export interface KmsClient extends KmsKeySource {
    * PEM chain, leaf first (spec/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
    */
   signCert(csr: Uint8Array, signature: Uint8Array, vmConfig: string, signal?: AbortSignal): Promise<readonly string[]>;
-  /** These two trust the KMS as `signCert` does. Their messages are written and read by kms-svid-issuer.ts. */
+  /** These three trust the KMS as `signCert` does. Their messages are written and read in guest-agent/identity. */
   getIdentityBundle(signal: AbortSignal): Promise<JsonFields>;
   issueSvid(request: Readonly<Record<string, string>>, signal: AbortSignal): Promise<JsonFields>;
+  issueJwtSvid(request: object, signal: AbortSignal): Promise<JsonFields>;
 }
 
 export interface KmsClientOptions extends ClientCertificateOptions, KmsCallOptions {
@@ -109,7 +110,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     const pin = options.rootSpki === null ? {} : { pinned_ca_pubkey: hex(options.rootSpki) };
     return call(method, { ...body, ...pin }, session, deadline());
   };
-  // Where nothing secret is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
+  // Where no key is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
   // certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md section 1.7).
   const publicSession = async (bind: boolean, known = knownRoot()): Promise<KmsCallSession> => ({
     trust:
@@ -131,6 +132,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     getTempCaCert: () => tempCa.get(),
     getIdentityBundle: async (signal) => call('GetIdentityBundle', {}, await publicSession(false), deadline(signal)),
     issueSvid: (request, signal) => certify('IssueSvid', request, signal),
+    issueJwtSvid: (request, signal) => certify('IssueJwtSvid', request, signal),
     async getAppKey(vmConfig, epochs = {}) {
       const fields = await attested('GetAppKey', {
         api_version: 1,

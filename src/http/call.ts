@@ -65,6 +65,10 @@ export class Call implements CallContext {
     return this.#subject === null ? this.caller : { peer: this.caller.peer, evidence: this.#subject };
   }
 
+  header(name: string): string | string[] | undefined {
+    return this.response.req.headers[name];
+  }
+
   concerns(evidence: CallerEvidence): void {
     this.#subject = evidence;
   }

@@ -17,6 +17,8 @@ export interface CallContext {
   readonly waitMs: number;
   /** Aborted when the client disconnects, the deadline passes or the server stops. Created on first use. */
   readonly signal: AbortSignal;
+  /** A header of the request, by its name in lower case. Headers are gRPC's metadata. */
+  header(name: string): string | string[] | undefined;
   /** Tells the audit record whom the call is about when the request, and not the connection, has the evidence. */
   concerns(evidence: CallerEvidence): void;
 }

@@ -4,7 +4,7 @@ import type { MeasurementView } from '../attestation/evidence/measurements.js';
 import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
-import type { PolicyError } from '../lib/errors/policy-error.js';
+import { PolicyError } from '../lib/errors/policy-error.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type {
   AppAuthorizer,
@@ -55,6 +55,8 @@ export interface AdmissionRequest {
   readonly epochs?: WantedEpochs;
   /** True when the connection is bound to this machine. */
   readonly sessionBound?: boolean;
+  /** Those of the token that is asked for. */
+  readonly audiences?: readonly string[] | undefined;
 }
 
 export interface Admission extends Authorization {
@@ -97,6 +99,7 @@ async function check(request: AdmissionRequest, info: BootInfo, rules: Admission
     throw new CollateralError('COLLATERAL_UNAVAILABLE', "there is no current revocation list of AMD's");
   const authorization = await decide(rules.authorizer, request, info);
   assertBound(request, authorization);
+  assertAudiences(request, authorization);
   const keyEpochs = choose(request, authorization.epochs);
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
   const image = { hash: info.osImageHash, vmConfig: config };
@@ -122,6 +125,12 @@ function assertBound({ operation, sessionBound = false }: AdmissionRequest, deci
     'SESSION_NOT_BOUND',
     'session is not bound: the policy requires session binding for this application',
   );
+}
+
+function assertAudiences({ audiences = [] }: AdmissionRequest, { tokenAudiences }: Authorization): void {
+  const other = audiences.find((audience) => tokenAudiences?.includes(audience) === false);
+  if (other !== undefined)
+    throw new PolicyError('NOT_REGISTERED', `audience ${other} is not in the application's tokenAudiences`);
 }
 
 function isImageRefusal(error: unknown): boolean {

@@ -41,6 +41,8 @@ export interface Authorization {
   readonly requireSessionBinding?: boolean | undefined;
   /** Further DNS names for its SVIDs. */
   readonly identityNames?: readonly string[] | undefined;
+  /** The only audiences that its tokens may have; missing for any. */
+  readonly tokenAudiences?: readonly string[] | undefined;
 }
 
 /** Public information about the policy (spec/kms.md sections 13.4 and 15); null where it has none. */

@@ -2,13 +2,14 @@ import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import type { Validity } from '../lib/x509/validity.js';
 import type { Admission } from './admit.js';
 
-/** The methods that give out keys or certificates, each with the operation that upstream dstack counts it under. */
+/** The methods that give out keys, certificates or tokens, each with the operation that upstream dstack counts it under. */
 export const RELEASING_METHODS = {
   GetKmsKey: 'kms_export_keys',
   GetAppKey: 'app_get_key',
   GetKey: 'app_get_key',
   SignCert: 'app_get_cert',
   IssueSvid: 'app_get_cert',
+  IssueJwtSvid: 'app_get_cert',
 } as const;
 
 /** Record of an issued certificate: its holder can authenticate as `names` until `notAfter`. */
@@ -26,6 +27,21 @@ export interface IssuedCertificate {
   readonly validity: Validity;
 }
 
+/** Record of an issued token: its claims `jti`, `sub`, `aud`, `iat` and `exp`, and never the token. */
+export interface IssuedToken {
+  readonly id: string;
+  readonly subject: string;
+  readonly audiences: readonly string[];
+  /** Unix seconds. */
+  readonly issuedAt: number;
+  readonly expiresAt: number;
+}
+
+/** "" where the vendor states none. For AWS, "UpToDate" only stands in for one before policies. */
+export function foundTcbStatus({ platform, tcbStatus }: VerifiedAttestation): string {
+  return platform.kind === 'aws-nitro-tpm' ? '' : tcbStatus;
+}
+
 /** Something that is about to leave this KMS. */
 export interface Release {
   readonly method: keyof typeof RELEASING_METHODS;
@@ -38,6 +54,8 @@ export interface Release {
   readonly keyName?: string;
   /** Of SignCert and IssueSvid. */
   readonly certificate?: IssuedCertificate;
+  /** Of IssueJwtSvid. */
+  readonly token?: IssuedToken;
 }
 
 /** Port: the record of everything that leaves this KMS. No record, no key. */

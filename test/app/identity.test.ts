@@ -1,11 +1,8 @@
 import { randomBytes, X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { connect } from 'node:net';
 import { join } from 'node:path';
-import { Code, createClient } from '@connectrpc/connect';
-import { createGrpcTransport, Http2SessionManager } from '@connectrpc/connect-node';
+import { Code } from '@connectrpc/connect';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
-import { SpiffeWorkloadAPI } from '../../gen/spiffe/workload/workload_pb.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { randomP256Key } from '../../src/lib/crypto/p256.js';
 import { p256KeyFromPem, p256KeyToPem } from '../../src/lib/crypto/p256-pem.js';
@@ -22,6 +19,7 @@ import { type FleetMember, IdentityFleet } from '../support/identity-fleet.js';
 import { linesOf } from '../support/kms/audit-files.js';
 import { call, startAgent } from '../support/running-agent.js';
 import { type ClientIdentity, TlsClient } from '../support/tls-client.js';
+import { first, WITH_HEADER as options, workloadApiOn as on } from '../support/workload-api-client.js';
 
 const fleet = new IdentityFleet();
 const app = testApp('direct');
@@ -146,19 +144,6 @@ describe('requireSessionBinding', () => {
 });
 
 describe('the Workload API', () => {
-  const options = { headers: { 'workload.spiffe.io': 'true' } };
-
-  function on(socket: string) {
-    const baseUrl = 'http://localhost';
-    const sessionManager = new Http2SessionManager(baseUrl, {}, { createConnection: () => connect(socket) });
-    onTestFinished(() => sessionManager.abort());
-    return createClient(SpiffeWorkloadAPI, createGrpcTransport({ baseUrl, sessionManager }));
-  }
-
-  async function first<T>(stream: AsyncIterable<T>): Promise<T> {
-    return (await stream[Symbol.asyncIterator]().next()).value as T;
-  }
-
   it.each(['identitySock', 'dstackSock'] as const)('serves on %s what the files hold', async (socket) => {
     const { svids } = await first(on(bound[socket]).fetchX509SVID({}, options));
     await expect.poll(() => existsSync(join(bound.directory, 'svid.pem'))).toBe(true);

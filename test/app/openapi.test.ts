@@ -72,6 +72,7 @@ describe('what the services answer is what openapi/ says', () => {
     const onSocket = (socketPath: string): Send => sender('http://localhost', { connect: { socketPath } });
     await checkAll('guest-agent', onSocket(directory.dstackSock), [
       '/GetAttestation',
+      '/GetToken',
       '/OpenSealedEnv',
       '/v1/AttestGpu',
     ]);
@@ -127,7 +128,13 @@ describe('what the services answer is what openapi/ says', () => {
 
     const identity = await attestedIdentity(port, machineOf(client));
     const attested = sender(`https://localhost:${port}`, { connect: { rejectUnauthorized: false, ...identity } });
-    await checkAll('kms', attested, ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/IssueSvid', '/prpc/SignCert']);
+    await checkAll('kms', attested, [
+      '/prpc/BindSession',
+      '/prpc/GetKmsKey',
+      '/prpc/IssueJwtSvid',
+      '/prpc/IssueSvid',
+      '/prpc/SignCert',
+    ]);
     const socketPath = join(workspace.directory, 'admin.sock');
     const needTls = ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/GetSessionChallenge', '/prpc/GetSessionEvidence'];
     const needSetup = [

@@ -13,14 +13,19 @@ export interface FleetMember {
   readonly spiffeId: string;
   readonly dnsName: string;
   readonly dstackSock: string;
-  /** Sockets of the groups `identity` and `evidence`. */
+  /** Sockets of the group of that name. That of `keys` has `evidence` too. */
   readonly identitySock: string;
   readonly evidenceSock: string;
+  readonly tokensSock: string;
+  readonly keysSock: string;
+  /** Has a token for `sts.amazonaws.com`. */
+  readonly tokenFile: string;
   /** Of the PEM files. */
   readonly directory: string;
 }
 
 export const TRUST_DOMAIN = 'fleet.test';
+export const ISSUER = 'https://issuer.fleet.test';
 
 /** A KMS with a policy file, and agents that get their identities from it, all in this process. */
 export class IdentityFleet {
@@ -31,12 +36,14 @@ export class IdentityFleet {
   /** Seconds by which the clock of the KMS is ahead. */
   skew = 0;
 
-  async start(svidLifetime: number): Promise<void> {
+  /** @param core further settings of the KMS */
+  async start(svidLifetime: number, core: Record<string, object> = {}): Promise<void> {
     this.#writePolicy();
     const config = configOf(this.workspace, {
       enforce_self_authorization: false,
       onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
-      identity: { trust_domain: TRUST_DOMAIN, svid_lifetime: svidLifetime },
+      ...core,
+      identity: { trust_domain: TRUST_DOMAIN, svid_lifetime: svidLifetime, issuer: ISSUER, ...core['identity'] },
     });
     const kms = createKmsApp(config, { clock: () => Date.now() / 1000 + this.skew });
     this.#closing.push(() => kms.stop(500));
@@ -57,7 +64,7 @@ export class IdentityFleet {
 
   async add(
     name: string,
-    rules: { identityNames?: string[]; requireSessionBinding?: boolean } = {},
+    rules: { identityNames?: string[]; requireSessionBinding?: boolean; tokenAudiences?: string[] } = {},
   ): Promise<FleetMember> {
     const { publicKey } = new X509Certificate(readFileSync(join(this.workspace.keys, 'root-ca.crt')));
     const pin = publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
@@ -81,8 +88,11 @@ export class IdentityFleet {
       default: { core },
       external: { enabled: false },
       'guest-api': { enabled: false },
-      sockets: ['identity', 'evidence'].map((group) => ({ address: `unix:${at(`${group}.sock`)}`, methods: [group] })),
-      identity: { directory: at('svid') },
+      sockets: [['identity'], ['evidence'], ['tokens'], ['keys', 'evidence']].map((methods) => ({
+        address: `unix:${at(`${methods[0]}.sock`)}`,
+        methods,
+      })),
+      identity: { directory: at('svid'), tokens: [{ audience: 'sts.amazonaws.com', file: at('aws/token') }] },
     });
     const agent = createGuestAgentApp(config, { engineSocket: at('docker.sock') });
     this.#closing.push(files.remove, () => agent.stop(500));
@@ -95,6 +105,9 @@ export class IdentityFleet {
       dstackSock: files.dstackSock,
       identitySock: at('identity.sock'),
       evidenceSock: at('evidence.sock'),
+      tokensSock: at('tokens.sock'),
+      keysSock: at('keys.sock'),
+      tokenFile: at('aws/token'),
       directory: at('svid'),
     };
   }

@@ -31,6 +31,8 @@ export class PolicyService {
   refusals: Readonly<Record<string, string>> = {};
   /** A root epoch that nobody may ask for; null for none. */
   closedRootEpoch: number | null = null;
+  /** Further members of each decision. */
+  extensions: object = {};
   /** All requests since the last `take`. */
   #asked: PolicyRequest[] = [];
   readonly #server: Server;
@@ -77,6 +79,7 @@ export class PolicyService {
     return {
       authorized: rejectionReason === '',
       rejectionReason,
+      ...this.extensions,
       gatewayAppId: 'newer',
       currentRootEpoch: rootEpoch,
       currentAppEpoch: this.appEpoch,

@@ -4,13 +4,14 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { Message } from "@bufbuild/protobuf";
+import { file_google_protobuf_struct } from "@bufbuild/protobuf/wkt";
+import type { JsonObject, Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file spiffe/workload/workload.proto.
  */
 export const file_spiffe_workload_workload: GenFile = /*@__PURE__*/
-  fileDesc("Ch5zcGlmZmUvd29ya2xvYWQvd29ya2xvYWQucHJvdG8iEQoPWDUwOVNWSURSZXF1ZXN0IjgKEFg1MDlTVklEUmVzcG9uc2USGAoFc3ZpZHMYASADKAsyCS5YNTA5U1ZJREoECAIQA0oECAMQBCJdCghYNTA5U1ZJRBIRCglzcGlmZmVfaWQYASABKAkSEQoJeDUwOV9zdmlkGAIgASgMEhUKDXg1MDlfc3ZpZF9rZXkYAyABKAwSDgoGYnVuZGxlGAQgASgMSgQIBRAGIhQKElg1MDlCdW5kbGVzUmVxdWVzdCJ/ChNYNTA5QnVuZGxlc1Jlc3BvbnNlEjIKB2J1bmRsZXMYAiADKAsyIS5YNTA5QnVuZGxlc1Jlc3BvbnNlLkJ1bmRsZXNFbnRyeRouCgxCdW5kbGVzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMOgI4AUoECAEQAjKMAQoRU3BpZmZlV29ya2xvYWRBUEkSNgoNRmV0Y2hYNTA5U1ZJRBIQLlg1MDlTVklEUmVxdWVzdBoRLlg1MDlTVklEUmVzcG9uc2UwARI/ChBGZXRjaFg1MDlCdW5kbGVzEhMuWDUwOUJ1bmRsZXNSZXF1ZXN0GhQuWDUwOUJ1bmRsZXNSZXNwb25zZTABQj9aPWdpdGh1Yi5jb20vc3BpZmZlL2dvLXNwaWZmZS92Mi9wcm90by9zcGlmZmUvd29ya2xvYWQ7d29ya2xvYWRiBnByb3RvMw");
+  fileDesc("Ch5zcGlmZmUvd29ya2xvYWQvd29ya2xvYWQucHJvdG8iEQoPWDUwOVNWSURSZXF1ZXN0IjgKEFg1MDlTVklEUmVzcG9uc2USGAoFc3ZpZHMYASADKAsyCS5YNTA5U1ZJREoECAIQA0oECAMQBCJdCghYNTA5U1ZJRBIRCglzcGlmZmVfaWQYASABKAkSEQoJeDUwOV9zdmlkGAIgASgMEhUKDXg1MDlfc3ZpZF9rZXkYAyABKAwSDgoGYnVuZGxlGAQgASgMSgQIBRAGIhQKElg1MDlCdW5kbGVzUmVxdWVzdCJ/ChNYNTA5QnVuZGxlc1Jlc3BvbnNlEjIKB2J1bmRsZXMYAiADKAsyIS5YNTA5QnVuZGxlc1Jlc3BvbnNlLkJ1bmRsZXNFbnRyeRouCgxCdW5kbGVzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMOgI4AUoECAEQAiI1Cg5KV1RTVklEUmVxdWVzdBIQCghhdWRpZW5jZRgBIAMoCRIRCglzcGlmZmVfaWQYAiABKAkiKgoPSldUU1ZJRFJlc3BvbnNlEhcKBXN2aWRzGAEgAygLMgguSldUU1ZJRCIwCgdKV1RTVklEEhEKCXNwaWZmZV9pZBgBIAEoCRIMCgRzdmlkGAIgASgJSgQIAxAEIhMKEUpXVEJ1bmRsZXNSZXF1ZXN0IncKEkpXVEJ1bmRsZXNSZXNwb25zZRIxCgdidW5kbGVzGAEgAygLMiAuSldUQnVuZGxlc1Jlc3BvbnNlLkJ1bmRsZXNFbnRyeRouCgxCdW5kbGVzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgMOgI4ASI4ChZWYWxpZGF0ZUpXVFNWSURSZXF1ZXN0EhAKCGF1ZGllbmNlGAEgASgJEgwKBHN2aWQYAiABKAkiVQoXVmFsaWRhdGVKV1RTVklEUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEicKBmNsYWltcxgCIAEoCzIXLmdvb2dsZS5wcm90b2J1Zi5TdHJ1Y3QywwIKEVNwaWZmZVdvcmtsb2FkQVBJEjYKDUZldGNoWDUwOVNWSUQSEC5YNTA5U1ZJRFJlcXVlc3QaES5YNTA5U1ZJRFJlc3BvbnNlMAESPwoQRmV0Y2hYNTA5QnVuZGxlcxITLlg1MDlCdW5kbGVzUmVxdWVzdBoULlg1MDlCdW5kbGVzUmVzcG9uc2UwARIxCgxGZXRjaEpXVFNWSUQSDy5KV1RTVklEUmVxdWVzdBoQLkpXVFNWSURSZXNwb25zZRI8Cg9GZXRjaEpXVEJ1bmRsZXMSEi5KV1RCdW5kbGVzUmVxdWVzdBoTLkpXVEJ1bmRsZXNSZXNwb25zZTABEkQKD1ZhbGlkYXRlSldUU1ZJRBIXLlZhbGlkYXRlSldUU1ZJRFJlcXVlc3QaGC5WYWxpZGF0ZUpXVFNWSURSZXNwb25zZUI/Wj1naXRodWIuY29tL3NwaWZmZS9nby1zcGlmZmUvdjIvcHJvdG8vc3BpZmZlL3dvcmtsb2FkO3dvcmtsb2FkYgZwcm90bzM", [file_google_protobuf_struct]);
 
 /**
  * X509SVIDRequest is empty: one machine has one identity.
@@ -127,6 +128,175 @@ export const X509BundlesResponseSchema: GenMessage<X509BundlesResponse> = /*@__P
   messageDesc(file_spiffe_workload_workload, 4);
 
 /**
+ * JWTSVIDRequest names the services that will get the token.
+ *
+ * @generated from message JWTSVIDRequest
+ */
+export type JWTSVIDRequest = Message<"JWTSVIDRequest"> & {
+  /**
+   * 1 to 8 texts, each 1 to 256 ASCII characters without spaces.
+   *
+   * @generated from field: repeated string audience = 1;
+   */
+  audience: string[];
+
+  /**
+   * Empty, or the SPIFFE ID of this application.
+   *
+   * @generated from field: string spiffe_id = 2;
+   */
+  spiffeId: string;
+};
+
+/**
+ * Describes the message JWTSVIDRequest.
+ * Use `create(JWTSVIDRequestSchema)` to create a new message.
+ */
+export const JWTSVIDRequestSchema: GenMessage<JWTSVIDRequest> = /*@__PURE__*/
+  messageDesc(file_spiffe_workload_workload, 5);
+
+/**
+ * JWTSVIDResponse has the token.
+ *
+ * @generated from message JWTSVIDResponse
+ */
+export type JWTSVIDResponse = Message<"JWTSVIDResponse"> & {
+  /**
+   * Exactly one.
+   *
+   * @generated from field: repeated JWTSVID svids = 1;
+   */
+  svids: JWTSVID[];
+};
+
+/**
+ * Describes the message JWTSVIDResponse.
+ * Use `create(JWTSVIDResponseSchema)` to create a new message.
+ */
+export const JWTSVIDResponseSchema: GenMessage<JWTSVIDResponse> = /*@__PURE__*/
+  messageDesc(file_spiffe_workload_workload, 6);
+
+/**
+ * JWTSVID is a token.
+ *
+ * @generated from message JWTSVID
+ */
+export type JWTSVID = Message<"JWTSVID"> & {
+  /**
+   * `spiffe://<trust domain>/app/<application id>`.
+   *
+   * @generated from field: string spiffe_id = 1;
+   */
+  spiffeId: string;
+
+  /**
+   * The JWT.
+   *
+   * @generated from field: string svid = 2;
+   */
+  svid: string;
+};
+
+/**
+ * Describes the message JWTSVID.
+ * Use `create(JWTSVIDSchema)` to create a new message.
+ */
+export const JWTSVIDSchema: GenMessage<JWTSVID> = /*@__PURE__*/
+  messageDesc(file_spiffe_workload_workload, 7);
+
+/**
+ * JWTBundlesRequest is empty.
+ *
+ * @generated from message JWTBundlesRequest
+ */
+export type JWTBundlesRequest = Message<"JWTBundlesRequest"> & {
+};
+
+/**
+ * Describes the message JWTBundlesRequest.
+ * Use `create(JWTBundlesRequestSchema)` to create a new message.
+ */
+export const JWTBundlesRequestSchema: GenMessage<JWTBundlesRequest> = /*@__PURE__*/
+  messageDesc(file_spiffe_workload_workload, 8);
+
+/**
+ * JWTBundlesResponse replaces all earlier messages of its stream.
+ *
+ * @generated from message JWTBundlesResponse
+ */
+export type JWTBundlesResponse = Message<"JWTBundlesResponse"> & {
+  /**
+   * A JWK set by `spiffe://<trust domain>`. The set is empty if the KMS issues no tokens.
+   *
+   * @generated from field: map<string, bytes> bundles = 1;
+   */
+  bundles: { [key: string]: Uint8Array };
+};
+
+/**
+ * Describes the message JWTBundlesResponse.
+ * Use `create(JWTBundlesResponseSchema)` to create a new message.
+ */
+export const JWTBundlesResponseSchema: GenMessage<JWTBundlesResponse> = /*@__PURE__*/
+  messageDesc(file_spiffe_workload_workload, 9);
+
+/**
+ * ValidateJWTSVIDRequest is a token that another application has sent.
+ *
+ * @generated from message ValidateJWTSVIDRequest
+ */
+export type ValidateJWTSVIDRequest = Message<"ValidateJWTSVIDRequest"> & {
+  /**
+   * The name of the validating service, which the token must have among its audiences.
+   *
+   * @generated from field: string audience = 1;
+   */
+  audience: string;
+
+  /**
+   * The JWT.
+   *
+   * @generated from field: string svid = 2;
+   */
+  svid: string;
+};
+
+/**
+ * Describes the message ValidateJWTSVIDRequest.
+ * Use `create(ValidateJWTSVIDRequestSchema)` to create a new message.
+ */
+export const ValidateJWTSVIDRequestSchema: GenMessage<ValidateJWTSVIDRequest> = /*@__PURE__*/
+  messageDesc(file_spiffe_workload_workload, 10);
+
+/**
+ * ValidateJWTSVIDResponse describes a valid token.
+ *
+ * @generated from message ValidateJWTSVIDResponse
+ */
+export type ValidateJWTSVIDResponse = Message<"ValidateJWTSVIDResponse"> & {
+  /**
+   * The application that the token was issued to.
+   *
+   * @generated from field: string spiffe_id = 1;
+   */
+  spiffeId: string;
+
+  /**
+   * All its claims.
+   *
+   * @generated from field: google.protobuf.Struct claims = 2;
+   */
+  claims?: JsonObject | undefined;
+};
+
+/**
+ * Describes the message ValidateJWTSVIDResponse.
+ * Use `create(ValidateJWTSVIDResponseSchema)` to create a new message.
+ */
+export const ValidateJWTSVIDResponseSchema: GenMessage<ValidateJWTSVIDResponse> = /*@__PURE__*/
+  messageDesc(file_spiffe_workload_workload, 11);
+
+/**
  * SpiffeWorkloadAPI gives programs the identity of their application. Every call needs the header
  * `workload.spiffe.io: true`.
  *
@@ -152,6 +322,37 @@ export const SpiffeWorkloadAPI: GenService<{
     methodKind: "server_streaming";
     input: typeof X509BundlesRequestSchema;
     output: typeof X509BundlesResponseSchema;
+  },
+  /**
+   * FetchJWTSVID returns a token for the audiences.
+   *
+   * @generated from rpc SpiffeWorkloadAPI.FetchJWTSVID
+   */
+  fetchJWTSVID: {
+    methodKind: "unary";
+    input: typeof JWTSVIDRequestSchema;
+    output: typeof JWTSVIDResponseSchema;
+  },
+  /**
+   * FetchJWTBundles sends the keys that verify tokens at once, and again whenever they change.
+   *
+   * @generated from rpc SpiffeWorkloadAPI.FetchJWTBundles
+   */
+  fetchJWTBundles: {
+    methodKind: "server_streaming";
+    input: typeof JWTBundlesRequestSchema;
+    output: typeof JWTBundlesResponseSchema;
+  },
+  /**
+   * ValidateJWTSVID checks the signature, the expiry and the audience of a token. It accepts every application of the
+   * trust domain, so compare the SPIFFE ID.
+   *
+   * @generated from rpc SpiffeWorkloadAPI.ValidateJWTSVID
+   */
+  validateJWTSVID: {
+    methodKind: "unary";
+    input: typeof ValidateJWTSVIDRequestSchema;
+    output: typeof ValidateJWTSVIDResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_spiffe_workload_workload, 0);

@@ -49,8 +49,7 @@ import { shutdownOf } from './shutdown.js';
 import { siteServices } from '../../guest-agent/provisioning/site-services.js';
 import { trustRoots } from '../../verifier/config/trust.js';
 import { type KeyAttempts, untilKeysCome } from '../../guest-agent/provisioning/until-keys-come.js';
-import type { IdentitySource } from '../../guest-agent/identity/workload-identity.js';
-import { identityFor } from '../../guest-agent/provisioning/agent-identity.js';
+import { type AgentIdentity, identityFor } from '../../guest-agent/provisioning/agent-identity.js';
 import { basicProcessMetrics } from '../../daemon/telemetry/process-metrics.js';
 import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
 
@@ -97,6 +96,9 @@ export interface GuestAgentApp {
 
 /** Milliseconds to wait for the first certificate before calls are answered without it. */
 const DEMO_CERTIFICATE_WAIT_MS = 2_000;
+
+/** Milliseconds to wait for the first token files. Containers start once the agent is ready, and may read them at once. */
+const TOKEN_FILES_WAIT_MS = 10_000;
 
 /** Milliseconds that calls wait for a starting agent: less than clients wait for an answer. */
 const START_WAIT_MS = 20_000;
@@ -153,7 +155,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
   }
 
   /** @param refuse answers calls with NOT_READY until the keys come */
-  async function serve(refuse: (reason: unknown) => void): Promise<void> {
+  async function serve(refuse: (reason: unknown) => void): Promise<AgentIdentity> {
     await sockets.open();
     const onFailure = (error: unknown, pauseMs: number): void => {
       log.warn({ error: messageChain(error), pauseMs }, 'no keys yet: calls are answered with NOT_READY');
@@ -170,6 +172,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     guestApi = await openHostListener({ ...common, services, log });
     sockets.serve(services, identity);
     log.info({ listeners: Object.fromEntries(open().map(([name, { address }]) => [name, address])) }, 'serving');
+    return identity;
   }
 
   return {
@@ -182,6 +185,10 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
         };
         const slow = setTimeout(() => refuse(new Error('it is starting')), START_WAIT_MS);
         serve(refuse)
+          .then((identity) => {
+            clearTimeout(slow);
+            return Promise.race([identity.tried, delay(TOKEN_FILES_WAIT_MS, undefined, { ref: false })]);
+          })
           .then(() => resolve(listeners()))
           .catch(async (error: unknown) => {
             if (!stopping.signal.aborted) await stop(0);
@@ -206,7 +213,7 @@ async function prepare(
   closing: (() => Promise<void>)[],
   shown: Map<string, string>,
   server: ServerMetrics,
-): Promise<{ services: AgentServices; sources: CollateralSources; identity: IdentitySource }> {
+): Promise<{ services: AgentServices; sources: CollateralSources; identity: AgentIdentity }> {
   const { core } = config;
   warnOfOldNode(log);
   const clock = clockOf(overrides);
@@ -280,7 +287,10 @@ async function prepare(
   const health = watchApplicationHealth(compose, { engine, clock, log });
   closing.push(health.close);
   const machine = linuxMachine({ dataDisks: core.dataDisks, environment: overrides.environment ?? {} });
+  const identity = identityFor(provisioned.keys, keyInputs, shown);
+  closing.push(() => identity.close());
   const services = createAgentServices({
+    getToken: identity.getToken,
     platform,
     keys: provisioned.keys,
     keysOfEpochs: keysOfEpochsFor(provisioned.keys, keyInputs),
@@ -320,8 +330,6 @@ async function prepare(
   });
   // Nothing renews this CA while the agent runs. With a KMS, that signs instead.
   if (provisioned.keys.keyProvider.kind !== 'kms') shown.set('app-ca', provisioned.keys.caCert);
-  const identity = identityFor(provisioned.keys, keyInputs, shown);
-  closing.push(() => identity.close());
   return { services, sources, identity };
 }
 

@@ -6,7 +6,7 @@ import type { ListenerConfig } from '../../daemon/config/listener-config.js';
 import type { LimitedSocket } from '../../guest-agent/config/sockets-config.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
-import { type EvidenceMakers, keyless } from '../../guest-agent/keyless.js';
+import { type EvidenceMakers, limitedTo } from '../../guest-agent/limited-evidence.js';
 import { hasTdx } from '../../guest-agent/quote.js';
 import { guestAgentService } from '../../guest-agent/handlers/guest-agent.js';
 import { guestV1Service } from '../../guest-agent/handlers/guest-v1.js';
@@ -100,7 +100,7 @@ export class GuestSockets {
       );
     this.#answer(
       guest(guestAgent),
-      guest(keyless(guestAgent)),
+      (methods) => guest(limitedTo(methods, guestAgent)),
       tappdService(tappd),
       guestMounts({ hasTdx: hasTdx(guestAgent.evidence) }),
     );
@@ -114,11 +114,16 @@ export class GuestSockets {
     const apis = [GuestAgent, DstackGuest].map((service) => withoutKeys(service, build, refusal));
     const guest = together(...apis, workloadApiService(noIdentity(refusal)));
     // Methods that need TDX also say that there are no keys, on every machine.
-    this.#answer(guest, guest, withoutKeys(Tappd, build, refusal), guestMounts({ hasTdx: true }));
+    this.#answer(guest, () => guest, withoutKeys(Tappd, build, refusal), guestMounts({ hasTdx: true }));
   }
 
-  /** @param keylessGuest for sockets that give no keys */
-  #answer(guest: Served, keylessGuest: Served, tappd: Served, mounts: readonly PrpcMount[]): void {
+  /** @param limitedGuest for a socket with these methods */
+  #answer(
+    guest: Served,
+    limitedGuest: (methods: ReadonlySet<string>) => Served,
+    tappd: Served,
+    mounts: readonly PrpcMount[],
+  ): void {
     const { config, audit, tappdBesideGuest } = this.#inputs;
     const answer = (served: Served, prpc: readonly PrpcMount[]): RequestHandler =>
       createRequestHandler({
@@ -136,7 +141,7 @@ export class GuestSockets {
     this.#internalV0.become(answer(together(tappd, urls(openapiUrl('tappd'))), TAPPD_MOUNTS));
     for (const { socket, handler } of this.#limited) {
       const { methods } = socket;
-      const limited = only(methods, methods.has('GetKey') ? guest : keylessGuest, notOnThisSocket);
+      const limited = only(methods, limitedGuest(methods), notOnThisSocket);
       handler.become(answer(together(limited, urls(openapiUrl('guest-agent', methods))), mounts));
     }
   }

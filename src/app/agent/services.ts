@@ -82,6 +82,7 @@ export interface AgentServicesInputs {
   /** Unix seconds. */
   readonly clock: () => number;
   readonly metrics: GuestAgentDependencies['metrics'];
+  readonly getToken: GuestAgentDependencies['getToken'];
   readonly getHealth: WorkerV1Dependencies['getHealth'];
   readonly access: ExternalAccess | null;
   /** The external listener gives evidence of the GPUs. */
@@ -159,6 +160,7 @@ export function createAgentServices(inputs: AgentServicesInputs): AgentServices 
       signer,
       getInfo,
       gpus,
+      getToken: inputs.getToken,
       metrics: inputs.metrics,
       build,
       turns,

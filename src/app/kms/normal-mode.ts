@@ -28,6 +28,7 @@ import { weaknessGauge } from '../weaknesses.js';
 import { logIdentity } from './start-log.js';
 import { auditTo } from '../../http/call-log.js';
 import { KMS_MOUNTS, READ_ONLY_MOUNTS } from '../../kms/handlers/mounts.js';
+import { openidUrls } from '../../kms/handlers/openid-urls.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { pageUrls } from '../../http/rest/page-urls.js';
 import { senderTurns } from '../../lib/async/sender-turns.js';
@@ -77,7 +78,12 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
     decisions = { ...dependencies(services, roots, epochs, audit, verdict), sessions: decisions.sessions };
     watchServingKms(services, { self: decisions.release.self, shown, earlierCert: all.rpcCert, audit: audit.log });
     handler.become(
-      handlerOf(services, decisions, resume, () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics()]),
+      handlerOf(
+        services,
+        () => decisions,
+        resume,
+        () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics()],
+      ),
     );
     identity = identityOf(roots, shown);
     replaceIdentity(identity);
@@ -121,14 +127,15 @@ function identityOf({ keys, rpcCert, links }: ServedRoots, shown: Map<string, st
 
 function handlerOf(
   services: KmsServices,
-  decisions: KmsDependencies,
+  decisions: () => KmsDependencies,
   resume: ReturnType<typeof acrossActivation>,
   more: () => readonly Metric[],
 ): RequestHandler {
-  const { metricsEnabled, rpc } = services.config;
+  const { metricsEnabled, rpc, identity } = services.config;
   const text = metricsEnabled ? kmsExposition(() => [...metricsOf(services), ...more()], services.readiness) : null;
   const page = pageUrls('kms', trustsSimulatedHardware(services.config) ? 'simulated.html' : 'index.html');
-  const { releasing, ...served } = together(kmsService(decisions, text), urls(openapiUrl('kms'), ...page));
+  const openid = openidUrls(identity.issuer, () => decisions().release);
+  const { releasing, ...served } = together(kmsService(decisions(), text), urls(openapiUrl('kms'), ...page, ...openid));
   return createRequestHandler({
     ...served,
     bindings: resume(served.bindings),
@@ -162,6 +169,8 @@ function dependencies(
     ...('shareDomain' in config.evidence ? [] : [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '']),
     ...config.rpc.altNames,
     ...config.reservedNames,
+    // A relying party may trust the root CA for this host, and would take keys from whoever is certified for it.
+    URL.parse(config.identity.issuer ?? '')?.hostname.replace(/^\[|\]$/g, '') ?? '',
   ]);
   return {
     release: {
@@ -218,7 +227,11 @@ async function openReadOnlyListener(
 ): Promise<TlsListener | null> {
   if (config.readOnly === null) return null;
   const { address: host, port, tls, trustedProxies } = config.readOnly;
-  const handler = createRequestHandler({ ...readOnlyService(decisions), prpc: READ_ONLY_MOUNTS, audit: auditTo(log) });
+  const served = together(
+    readOnlyService(decisions),
+    urls(...openidUrls(config.identity.issuer, () => decisions().release)),
+  );
+  const handler = createRequestHandler({ ...served, prpc: READ_ONLY_MOUNTS, audit: auditTo(log) });
   const options = { handler, trustedProxies, log, inTurn: senderTurns(0) };
   const identity = tls && { ...(tls === 'rpc' ? main : readAdminTls(tls, 'read-only')), askForCertificate: false };
   const secure = identity && (await listenTls({ host, port }, identity, options));

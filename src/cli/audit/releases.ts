@@ -199,6 +199,7 @@ function sentence({
   instanceId,
   peer,
   certificate,
+  token,
   backup,
   rootEpoch,
   appEpoch,
@@ -209,9 +210,10 @@ function sentence({
     return `${textOf(time)}  ${textOf(release)}  for any ${JSON.stringify(backup['threshold'])} of ${names.join(', ')}  ${textOf(peer)}`;
   }
   const subject = isJsonObject(certificate) ? `  certificate ${JSON.stringify(certificate['subject'])}` : '';
+  const audiences = isJsonObject(token) ? `  token for ${JSON.stringify(token['audiences'])}` : '';
   const epochs =
     typeof rootEpoch === 'number' && typeof appEpoch === 'number'
       ? `  root epoch ${rootEpoch}, app epoch ${appEpoch}`
       : '';
-  return `${textOf(time)}  ${textOf(release).padEnd(9)}  app ${textOf(appId)}  instance ${textOf(instanceId) || '-'}  ${textOf(peer)}${epochs}${subject}`;
+  return `${textOf(time)}  ${textOf(release).padEnd(9)}  app ${textOf(appId)}  instance ${textOf(instanceId) || '-'}  ${textOf(peer)}${epochs}${subject}${audiences}`;
 }

@@ -29,10 +29,15 @@ export async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
   await rehearsal.step('external.access', () => externalAccess(config, NO_SYS_CONFIG, SILENT));
   if (collateralFile !== null)
     await rehearsal.step('default.core.collateral_file', () => new CollateralFile(collateralFile, () => {}));
-  const { directory } = config.identity;
+  const { directory, tokens } = config.identity;
   await rehearsal.step('identity.directory', () => {
     if (directory !== null && statSync(directory, { throwIfNoEntry: false })?.isDirectory() === false)
       throw new Error(`${directory} is not a directory`);
+  });
+  await rehearsal.step('identity.tokens', () => {
+    for (const { file } of tokens)
+      if (statSync(file, { throwIfNoEntry: false })?.isDirectory() === true)
+        throw new Error(`${file} is a directory: name a file in it`);
   });
 
   const read = async <T>(path: string, what: string, reader: () => T): Promise<T | null> => {
@@ -51,8 +56,9 @@ export async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
   await rehearsal.step(null, () => {
     const log = { ...SILENT, warn: (_fields: object, text: string) => void rehearsal.notes.push(`warning: ${text}`) };
     const keys = localKeys({ config, compose, runtimeEventLog: RUNTIME_EVENT_PATHS.log, log });
-    if (directory !== null && keys !== null && keys.keyProvider.kind !== 'kms')
-      rehearsal.problems.push(`identity.directory: ${IDENTITY_NEEDS_KMS}`);
+    const isWithoutKms = keys !== null && keys.keyProvider.kind !== 'kms';
+    if (directory !== null && isWithoutKms) rehearsal.problems.push(`identity.directory: ${IDENTITY_NEEDS_KMS}`);
+    if (tokens.length > 0 && isWithoutKms) rehearsal.problems.push(`identity.tokens: ${IDENTITY_NEEDS_KMS}`);
     if (keys === null && sys !== null && !kmsUrlsOf({ config, sys }).some((url) => /^https:/i.test(url)))
       rehearsal.problems.push(
         'default.core.provisioning.kms_urls: needed, since the system configuration names no https KMS',

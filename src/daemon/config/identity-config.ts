@@ -1,5 +1,7 @@
+import { resolve } from 'node:path';
 import { z } from 'zod';
 import { camelCased, pathValue } from '../../lib/config/values.js';
+import { AUDIENCE } from '../../lib/crypto/jwt-svid.js';
 
 const LABEL = /^(?!-)[a-z0-9-]{1,63}(?<!-)$/i;
 const MAX_DNS_NAME = 253;
@@ -26,6 +28,25 @@ export const identityNames = z
   .max(32)
   .transform((names) => [...new Set(names)]);
 
+const audience = z.string().regex(AUDIENCE.form, `must be ${AUDIENCE.words}`);
+
+/** The audiences that a policy allows an application. A `*` is refused, since it would be taken for a wildcard. */
+export const tokenAudiences = z
+  .array(audience.refine((text) => !text.includes('*'), { error: 'must be a whole audience: * is no wildcard' }))
+  .max(256);
+
+/** Relying parties compare it with `iss` letter by letter and append paths to it, so it has one spelling only. */
+const issuerUrl = z
+  .string()
+  .max(255)
+  .superRefine((text, context) => {
+    const url = URL.parse(text);
+    const right = url?.protocol === 'https:' ? url.origin + url.pathname.replace(/\/+$/, '') : null;
+    if (right === null) context.addIssue('must be an https URL, such as https://kms.example.com:8000');
+    else if (right.includes('/.well-known')) context.addIssue('must be the URL without /.well-known/…');
+    else if (right !== text) context.addIssue(`must be written as ${right}`);
+  });
+
 /** `[core.identity]` of the KMS. */
 export const kmsIdentityTable = z
   .strictObject({
@@ -33,8 +54,20 @@ export const kmsIdentityTable = z
       .nullable()
       .default(null),
     svid_lifetime: z.int().min(10).max(86_400).default(3600),
+    /** null to issue no tokens. */
+    issuer: issuerUrl.nullable().default(null),
+    token_lifetime: z.int().min(10).max(3600).default(300),
   })
   .transform((table) => camelCased(table));
 
-/** `[identity]` of the agent: where the SPIFFE identity is kept as PEM files; null for nowhere. */
-export const agentIdentityTable = z.strictObject({ directory: pathValue.nullable().default(null) });
+/** `[identity]` of the agent. */
+export const agentIdentityTable = z.strictObject({
+  /** Where the X.509-SVID is kept as PEM files; null for nowhere. */
+  directory: pathValue.nullable().default(null),
+  /** Files that always have a valid token. */
+  tokens: z
+    .array(z.strictObject({ audience, file: pathValue.refine((path) => !path.endsWith('/'), 'must name a file') }))
+    .max(16)
+    .refine((list) => new Set(list.map(({ file }) => resolve(file))).size === list.length, 'must not name a file twice')
+    .default([]),
+});

@@ -3,6 +3,7 @@ import type { EvidenceSource } from '../../attestation/evidence/evidence-source.
 import type { GpuSource } from '../../attestation/evidence/gpu-source.js';
 import { keyPath } from '../derive-key.js';
 import type { EpochPathKeys, PathKey } from '../epoch-keys.js';
+import type { GetToken } from '../identity/token-cache.js';
 import type { InstanceInfo } from '../info.js';
 import type { MeasuredLog } from '../measured-log.js';
 import { getNsmDocument } from '../nsm-document.js';
@@ -35,6 +36,7 @@ export interface GuestAgentDependencies {
   readonly signer: AppSigner;
   readonly getInfo: () => Promise<InstanceInfo>;
   readonly gpus: GpuSource;
+  readonly getToken: GetToken;
   readonly metrics: MetricsText;
   readonly build: BuildVersion;
   /** Shared by the process: calls that make keys, sign or issue certificates take turns. */
@@ -167,6 +169,19 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
           env: [...(await openSealedEnv(sealedEnv, sealing))].map(([key, value]) => ({ key, value })),
         })),
         { mainFields: ['sealed_env'] },
+      ),
+  },
+
+  getToken: {
+    group: 'tokens',
+    v0: 'absent',
+    rpc: ({ getToken }) =>
+      anonymous(
+        async ({ audience }, call) => {
+          const { token, spiffeId, expiresAt } = await getToken([audience], evidenceOptions(call).requester);
+          return { token, spiffeId, expiresAt: BigInt(expiresAt) };
+        },
+        { mainFields: ['audience'] },
       ),
   },
 };

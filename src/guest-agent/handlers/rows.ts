@@ -10,7 +10,7 @@ export interface InGroup {
    * The group of `[[sockets]]` that gets the method. `all` is for what clients call to see whether an agent is there,
    * and which. With `none`, a limited socket must name the method itself.
    */
-  readonly group: 'evidence' | 'certificates' | 'identity' | 'keys' | 'signatures' | 'all' | 'none';
+  readonly group: 'evidence' | 'certificates' | 'identity' | 'keys' | 'signatures' | 'tokens' | 'all' | 'none';
 }
 
 export interface InScope {

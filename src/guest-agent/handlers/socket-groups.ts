@@ -4,6 +4,7 @@ import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
 import { GUEST_AGENT_ROWS } from './guest-agent.js';
 import { GUEST_V1_ROWS } from './guest-v1.js';
 import { type InGroup, statedByMethod } from './rows.js';
+import { WORKLOAD_API_GROUPS } from './workload-api.js';
 
 const GROUP_OF = statedByMethod<'group', InGroup>(
   'group',
@@ -12,7 +13,10 @@ const GROUP_OF = statedByMethod<'group', InGroup>(
 );
 
 function methodsIn(group: InGroup['group']): readonly string[] {
-  return [...GROUP_OF.keys()].filter((name) => GROUP_OF.get(name) === group).toSorted();
+  const ofWorkloadApi = Object.entries(SpiffeWorkloadAPI.method)
+    .filter(([key]) => WORKLOAD_API_GROUPS[key as keyof typeof WORKLOAD_API_GROUPS].includes(group))
+    .map(([, { name }]) => name);
+  return [...[...GROUP_OF.keys()].filter((name) => GROUP_OF.get(name) === group).toSorted(), ...ofWorkloadApi];
 }
 
 const COMMON = methodsIn('all');
@@ -22,10 +26,11 @@ export const SOCKET_GROUPS: ReadonlyMap<string, readonly string[]> = new Map(
   Object.entries({
     evidence: [...COMMON, ...methodsIn('evidence')],
     certificates: [...COMMON, ...methodsIn('certificates')],
-    identity: [...COMMON, ...methodsIn('identity'), ...SpiffeWorkloadAPI.methods.map(({ name }) => name)],
+    identity: [...COMMON, ...methodsIn('identity')],
     keys: [...COMMON, ...methodsIn('keys')],
     metrics: ['metrics'],
     signatures: [...COMMON, ...methodsIn('signatures')],
+    tokens: [...COMMON, ...methodsIn('tokens')],
   } satisfies Record<Exclude<InGroup['group'], 'all' | 'none'> | 'metrics', readonly string[]>),
 );
 

@@ -1,15 +1,36 @@
+import type { JsonObject } from '@bufbuild/protobuf';
 import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
-import { invalidArgument } from '../../lib/errors/service-error.js';
+import { tokenJwk } from '../../lib/crypto/jwt-svid.js';
+import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
+import { validateToken } from '../identity/validate-token.js';
 import type { IdentitySource } from '../identity/workload-identity.js';
+import { evidenceOptions } from '../../http/evidence-options.js';
 import { bindStream } from '../../http/server-stream.js';
-import { anonymousStreams, type Served } from '../../http/rpcs.js';
+import { anonymous, anonymousStreams, notServed, rpcs, type Served, together } from '../../http/rpcs.js';
+import type { InGroup } from './rows.js';
+
+/** The groups of `[[sockets]]` that get each method. Keys that verify are public, so both groups have those of tokens. */
+export const WORKLOAD_API_GROUPS: Readonly<Record<keyof typeof SpiffeWorkloadAPI.method, readonly InGroup['group'][]>> =
+  {
+    fetchX509SVID: ['identity'],
+    fetchX509Bundles: ['identity'],
+    fetchJWTSVID: ['tokens'],
+    fetchJWTBundles: ['identity', 'tokens'],
+    validateJWTSVID: ['identity', 'tokens'],
+  };
+
+const SECURITY_HEADER = 'workload.spiffe.io';
 
 /** The SPIFFE Workload API. Whoever can open the socket is the application. */
 export function workloadApiService(identity: IdentitySource): Served {
-  const { fetchX509SVID, fetchX509Bundles } = SpiffeWorkloadAPI.method;
+  return together(streams(identity), calls(identity));
+}
+
+function streams(identity: IdentitySource): Served {
+  const { fetchX509SVID, fetchX509Bundles, fetchJWTBundles } = SpiffeWorkloadAPI.method;
   return anonymousStreams(
     bindStream(fetchX509SVID, async function* (_request, { headers, signal }) {
-      checkSecurityHeader(headers);
+      checkSecurityHeader(headers.get(SECURITY_HEADER));
       for await (const { svid, bundle } of identity.credentials(signal)) {
         const { spiffeId, certificate, key } = svid;
         const authorities = Buffer.concat(bundle.certificates);
@@ -18,15 +39,51 @@ export function workloadApiService(identity: IdentitySource): Served {
     }),
 
     bindStream(fetchX509Bundles, async function* (_request, { headers, signal }) {
-      checkSecurityHeader(headers);
+      checkSecurityHeader(headers.get(SECURITY_HEADER));
       for await (const { trustDomain, certificates } of identity.bundles(signal))
         yield { bundles: { [`spiffe://${trustDomain}`]: Buffer.concat(certificates) } };
+    }),
+
+    bindStream(fetchJWTBundles, async function* (_request, { headers, signal }) {
+      checkSecurityHeader(headers.get(SECURITY_HEADER));
+      for await (const { trustDomain, tokenKeys } of identity.bundles(signal)) {
+        const jwks = JSON.stringify({ keys: tokenKeys.map((spki) => tokenJwk(spki, 'jwt-svid')) });
+        yield { bundles: { [`spiffe://${trustDomain}`]: Buffer.from(jwks) } };
+      }
     }),
   );
 }
 
+function calls(identity: IdentitySource): Served {
+  return rpcs(
+    SpiffeWorkloadAPI,
+    {
+      fetchJWTSVID: anonymous(async ({ audience, spiffeId: wanted }, call) => {
+        checkSecurityHeader(call.header(SECURITY_HEADER));
+        const { spiffeId, token } = await identity.getToken(audience, evidenceOptions(call).requester);
+        if (wanted !== '' && wanted !== spiffeId)
+          throw new ServiceError('MEASUREMENT_NOT_FOUND', `the only identity of this machine is ${spiffeId}`);
+        return { svids: [{ spiffeId, svid: token }] };
+      }),
+
+      validateJWTSVID: anonymous(async ({ audience, svid: token }, call) => {
+        checkSecurityHeader(call.header(SECURITY_HEADER));
+        for await (const bundle of identity.bundles(call.signal)) {
+          const { spiffeId, claims } = await validateToken({ token, audience }, bundle, identity.now());
+          return { spiffeId, claims: claims as JsonObject };
+        }
+        throw new ServiceError('NOT_READY', 'the KMS has not sent the keys of tokens yet');
+      }),
+
+      fetchX509SVID: notServed,
+      fetchX509Bundles: notServed,
+      fetchJWTBundles: notServed,
+    },
+    [],
+  );
+}
+
 /** The standard's defence against server-side request forgery. */
-function checkSecurityHeader(headers: Headers): void {
-  if (headers.get('workload.spiffe.io') !== 'true')
-    throw invalidArgument('the Workload API needs the header "workload.spiffe.io: true"');
+function checkSecurityHeader(value: unknown): void {
+  if (value !== 'true') throw invalidArgument(`the Workload API needs the header "${SECURITY_HEADER}: true"`);
 }

@@ -6,7 +6,7 @@ import type { TrustBundle } from './trusted-authorities.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 
-/** The identity as PEM files, for programs that do not speak the Workload API. */
+/** The identity as files in one directory, for programs that do not speak the Workload API. */
 export class IdentityFiles {
   readonly #directory: string;
   readonly #written = new Map<string, string>();
@@ -17,15 +17,16 @@ export class IdentityFiles {
 
   /** Replaces the files that are outdated or missing, `svid.pem` last. */
   async update(bundle: TrustBundle, svid: Svid | null): Promise<void> {
-    await this.#write('bundle.pem', bundle.certificates.map(certificatePem).join(''), 0o644);
+    await this.write('bundle.pem', bundle.certificates.map(certificatePem).join(''), 0o644);
     if (svid === null) return;
     const certificate = certificatePem(svid.certificate);
     // Two files cannot be replaced at once, so the one with the key has the matching certificate too.
-    await this.#write('svid_key.pem', p256KeyToPem(svid.key) + certificate, 0o600);
-    await this.#write('svid.pem', certificate, 0o644);
+    await this.write('svid_key.pem', p256KeyToPem(svid.key) + certificate, 0o600);
+    await this.write('svid.pem', certificate, 0o644);
   }
 
-  async #write(name: string, content: string, mode: number): Promise<void> {
+  /** Replaces one file, if it is outdated or missing. */
+  async write(name: string, content: string, mode: number): Promise<void> {
     const path = join(this.#directory, name);
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     // The owner of the directory is the user of the program that reads the key.

@@ -24,17 +24,7 @@ export interface KmsSvidIssuerOptions {
 /** The client's side of spec/identity.md section 2. */
 export function createKmsSvidIssuer({ replicas, evidence, vmConfig, random }: KmsSvidIssuerOptions): SvidIssuer {
   return {
-    bundle(signal, isPlausible = () => true) {
-      let doubtful: PublishedBundle | null = null;
-      return replicas
-        .ask(async (kms) => {
-          const bundle = readBundle(await kms.getIdentityBundle(signal));
-          if (isPlausible(bundle.timestamp)) return bundle;
-          doubtful ??= bundle;
-          throw new KmsClientError('KMS_ANSWER_INVALID', "its clock differs from this machine's by over a minute");
-        })
-        .catch((error: unknown) => doubtful ?? refuse(error));
-    },
+    bundle: (signal, isPlausible = () => true) => askBundle(replicas, signal, isPlausible).catch(refuse),
     async issue(challenge, signal) {
       const key = randomP256Key(random);
       const reportData = svidReportData(key.spki, challenge);
@@ -48,6 +38,28 @@ export function createKmsSvidIssuer({ replicas, evidence, vmConfig, random }: Km
       return replicas.ask(async (kms) => readSvid(await kms.issueSvid(request, signal), key)).catch(refuse);
     },
   };
+}
+
+/**
+ * The bundle of a KMS whose time is plausible, if there is one, and else of another.
+ * @param check throws KmsClientError for a bundle that will not do
+ */
+export function askBundle(
+  replicas: KmsReplicas<Pick<KmsClient, 'getIdentityBundle'>>,
+  signal: AbortSignal,
+  isPlausible: (timestamp: number) => boolean,
+  check: (bundle: PublishedBundle) => void = () => undefined,
+): Promise<PublishedBundle> {
+  let doubtful: PublishedBundle | null = null;
+  return replicas
+    .ask(async (kms) => {
+      const bundle = readBundle(await kms.getIdentityBundle(signal));
+      check(bundle);
+      if (isPlausible(bundle.timestamp)) return bundle;
+      doubtful ??= bundle;
+      throw new KmsClientError('KMS_ANSWER_INVALID', "its clock differs from this machine's by over a minute");
+    }, signal)
+    .catch((error: unknown) => doubtful ?? Promise.reject(error));
 }
 
 function readBundle(response: JsonFields): PublishedBundle {
@@ -65,6 +77,17 @@ function readBundle(response: JsonFields): PublishedBundle {
     svidLifetime: response.integer('svid_lifetime', MAX_UINT32),
     timestamp: response.integer('timestamp', Number.MAX_SAFE_INTEGER),
     challenge: response.hex('challenge', null),
+    ...(response.value('token_issuer') ? { tokenIssuer: readTokenIssuer(response.object('token_issuer')) } : {}),
+  };
+}
+
+function readTokenIssuer(issuer: JsonFields): NonNullable<PublishedBundle['tokenIssuer']> {
+  return {
+    lifetime: issuer.integer('lifetime', MAX_UINT32),
+    keys: issuer.objects('keys', MAX_AUTHORITIES).map((key) => ({
+      rootEpoch: key.integer('root_epoch', MAX_UINT32),
+      publicKey: key.hex('public_key', 91),
+    })),
   };
 }
 
@@ -77,9 +100,13 @@ function readSvid(response: JsonFields, key: P256Key): Svid {
 }
 
 /** Clients of the Workload API retry after PERMISSION_DENIED and UNAVAILABLE, and give up after INVALID_ARGUMENT. */
-function refuse(cause: unknown): never {
+export function refusalOf(cause: unknown, wanted: 'identity' | 'token'): ServiceError {
   const kmsCode = cause instanceof KmsClientError ? cause.kmsCode : null;
-  if (kmsCode === 'MEASUREMENT_NOT_FOUND' || kmsCode === 'UNAUTHORIZED')
-    throw new ServiceError('MEASUREMENT_NOT_FOUND', 'no identity issued', { cause });
-  throw new ServiceError('NOT_READY', 'no identity is available', { cause });
+  return kmsCode === 'MEASUREMENT_NOT_FOUND' || kmsCode === 'UNAUTHORIZED'
+    ? new ServiceError('MEASUREMENT_NOT_FOUND', `no ${wanted} issued`, { cause })
+    : new ServiceError('NOT_READY', `no ${wanted} is available`, { cause });
+}
+
+function refuse(cause: unknown): never {
+  throw refusalOf(cause, 'identity');
 }

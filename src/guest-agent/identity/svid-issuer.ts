@@ -12,6 +12,13 @@ export interface PublishedBundle {
   /** Time of the KMS, unix seconds. */
   readonly timestamp: number;
   readonly challenge: Uint8Array;
+  /** Missing if the KMS issues no tokens. */
+  readonly tokenIssuer?: {
+    /** Seconds. */
+    readonly lifetime: number;
+    /** SubjectPublicKeyInfo of each, DER. */
+    readonly keys: readonly { readonly rootEpoch: number; readonly publicKey: Uint8Array }[];
+  };
 }
 
 export interface Svid {

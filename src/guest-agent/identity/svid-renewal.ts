@@ -8,7 +8,7 @@ const POLL = 60;
 /** Seconds by which two clocks must part to count as a jump. */
 const JUMP = 5;
 /** Seconds by which the clock of a KMS may be off. An SVID is valid from that much earlier. */
-const TOLERANCE = 60;
+export const CLOCK_TOLERANCE = 60;
 /** Seconds for which a valid SVID is kept against a KMS with another time. After a pause, the clocks here are the wrong ones. */
 const DOUBT = 300;
 
@@ -43,7 +43,7 @@ export class SvidRenewal {
 
   /** null before the first one, and outside its validity. */
   get svid(): Svid | null {
-    const [svid, now] = [this.#svid, this.#now()];
+    const [svid, now] = [this.#svid, this.now()];
     return svid !== null && svid.notBefore <= now && now < svid.notAfter ? svid : null;
   }
 
@@ -64,16 +64,15 @@ export class SvidRenewal {
 
   async #refresh(signal: AbortSignal): Promise<void> {
     this.#failures++;
-    const wasDue = this.#now() >= this.#renewAt;
+    const wasDue = this.now() >= this.#renewAt;
     const published = await this.#issuer.bundle(signal, (time) => this.#isPlausible(time));
     this.#assertBelieved(published.timestamp);
     this.#accept(published);
     const before = this.#svid?.bundle;
     // A retired CA is left early, but only after the peers have had time to learn the new one.
-    if (before?.rootEpoch !== published.rootEpoch)
-      this.#renewAt = Math.min(this.#renewAt, this.#now() + 2 * this.#poll);
+    if (before?.rootEpoch !== published.rootEpoch) this.#renewAt = Math.min(this.#renewAt, this.now() + 2 * this.#poll);
     // An SVID that is not valid yet came from a KMS whose clock was ahead.
-    if (wasDue || this.svid === null || this.#now() >= this.#renewAt || before?.trustDomain !== published.trustDomain) {
+    if (wasDue || this.svid === null || this.now() >= this.#renewAt || before?.trustDomain !== published.trustDomain) {
       this.#svid = await this.#issuer.issue(published.challenge, signal);
       this.#accept(this.#svid.bundle);
       this.#renewAt = (this.#svid.bundle.timestamp + this.#svid.notAfter) / 2;
@@ -87,19 +86,19 @@ export class SvidRenewal {
    */
   pause(jitter: number): number {
     if (this.#failures > 0) return backoff(this.#failures, { first: 1, most: this.#poll }, () => 1 - jitter);
-    return Math.max(1, Math.min(this.#poll * (1 - jitter / 4), this.#renewAt - this.#now()));
+    return Math.max(1, Math.min(this.#poll * (1 - jitter / 4), this.#renewAt - this.now()));
   }
 
   /** True for the time of this guest, and for that which follows from the last answer. */
   #isPlausible(time: number): boolean {
-    return [this.#clocks.wallMs() / 1000, this.#now()].some((known) => Math.abs(time - known) <= TOLERANCE);
+    return [this.#clocks.wallMs() / 1000, this.now()].some((known) => Math.abs(time - known) <= CLOCK_TOLERANCE);
   }
 
   #assertBelieved(time: number): void {
     const now = this.#clocks.monotonicMs() / 1000;
     this.#doubtedAt = this.svid === null || this.#isPlausible(time) ? null : (this.#doubtedAt ?? now);
     if (this.#doubtedAt !== null && now - this.#doubtedAt < DOUBT)
-      throw new ServiceError('NOT_READY', `the clock of the KMS has jumped by ${Math.round(time - this.#now())} s`);
+      throw new ServiceError('NOT_READY', `the clock of the KMS has jumped by ${Math.round(time - this.now())} s`);
   }
 
   #accept(published: PublishedBundle): void {
@@ -114,8 +113,11 @@ export class SvidRenewal {
     return (this.#clocks.wallMs() - this.#clocks.monotonicMs()) / 1000;
   }
 
-  /** The monotonic clock stands still while the machine is paused, so a jump ahead counts until the KMS has answered. */
-  #now(): number {
+  /**
+   * The time of the KMS, unix seconds. The monotonic clock stands still while the machine is paused, so a jump ahead counts
+   * until the KMS has answered.
+   */
+  now(): number {
     const paused = this.#lead() - this.#leadAtAnswer;
     return this.#clockOffset + this.#clocks.monotonicMs() / 1000 + (paused > JUMP ? paused : 0);
   }

@@ -3,6 +3,7 @@ import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
 import type { Svid, SvidIssuer } from './svid-issuer.js';
 import { SvidRenewal } from './svid-renewal.js';
+import type { GetToken } from './token-cache.js';
 import type { TrustBundle } from './trusted-authorities.js';
 
 /** Milliseconds between two looks at the wall clock, which may jump. */
@@ -13,10 +14,13 @@ export interface Credentials {
   readonly bundle: TrustBundle;
 }
 
-/** Each yields the present value and then every change, until the signal aborts. It throws when there is none. */
 export interface IdentitySource {
+  /** These two yield the present value and then every change, until the signal aborts. They throw when there is none. */
   credentials(signal: AbortSignal): AsyncIterable<Credentials>;
   bundles(signal: AbortSignal): AsyncIterable<TrustBundle>;
+  /** The time of the KMS, unix seconds, once there is a bundle. The host sets the clock of this guest. */
+  now(): number;
+  readonly getToken: GetToken;
 }
 
 export interface WorkloadIdentityOptions {
@@ -35,7 +39,7 @@ export interface WorkloadIdentityOptions {
 }
 
 /** The one identity of this machine, shared by all watchers. The KMS is not asked before somebody wants it. */
-export class WorkloadIdentity implements IdentitySource {
+export class WorkloadIdentity implements Omit<IdentitySource, 'getToken'> {
   readonly #options: WorkloadIdentityOptions;
   readonly #renewal: SvidRenewal;
   readonly #closing = new AbortController();
@@ -73,6 +77,10 @@ export class WorkloadIdentity implements IdentitySource {
 
   bundles(signal: AbortSignal): AsyncIterable<TrustBundle> {
     return this.#watch(signal, () => this.#renewal.bundle);
+  }
+
+  now(): number {
+    return this.#renewal.now();
   }
 
   /** Nothing is queued: a slow reader gets the latest value. */
@@ -143,5 +151,5 @@ export function noIdentity(refusal: () => ServiceError): IdentitySource {
   const refuse = (): never => {
     throw refusal();
   };
-  return { credentials: refuse, bundles: refuse };
+  return { credentials: refuse, bundles: refuse, now: refuse, getToken: refuse };
 }

@@ -3,39 +3,66 @@ import { ServiceError } from '../../lib/errors/service-error.js';
 import type { AppKeys } from '../../client/app-keys.js';
 import { type IdentitySource, noIdentity, WorkloadIdentity } from '../identity/workload-identity.js';
 import { createKmsSvidIssuer } from '../identity/kms-svid-issuer.js';
+import { createKmsTokenIssuer } from '../identity/kms-token-issuer.js';
 import { IdentityFiles } from '../identity/identity-files.js';
+import { TokenCache } from '../identity/token-cache.js';
+import { TokenFile } from '../identity/token-file.js';
 import { SYSTEM_TIMING } from '../../lib/async/timing.js';
 import { type KeyInputs, kmsVmConfig, replicasOf } from './agent-keys.js';
 
 export const IDENTITY_NEEDS_KMS = 'a SPIFFE identity comes from a KMS, and the keys of this application do not';
 
+/** Longest pauses after a failure to get a token. A caller should not hear an old refusal; a file is renewed for ever. */
+const PAUSE_MS = { calls: 1_000, files: 20_000 };
+
+export interface AgentIdentity extends IdentitySource {
+  /** Resolves when each token file has been written, or has failed, once. */
+  readonly tried: Promise<unknown>;
+  close(): Promise<void>;
+}
+
 /**
  * The SPIFFE identity of an instance with these keys.
  * @param shown receives the certificate (PEM), for the metric of its expiry
  */
-export function identityFor(
-  keys: AppKeys,
-  inputs: KeyInputs,
-  shown: Map<string, string>,
-): IdentitySource & { close(): Promise<void> } {
-  const { config, evidence, random, log } = inputs;
-  const { directory } = config.identity;
+export function identityFor(keys: AppKeys, inputs: KeyInputs, shown: Map<string, string>): AgentIdentity {
+  const { config, evidence, random, clock, log } = inputs;
+  const { directory, tokens } = config.identity;
   if (keys.keyProvider.kind !== 'kms') {
     if (directory !== null) log.warn({}, `identity.directory: ${IDENTITY_NEEDS_KMS}`);
-    return { ...noIdentity(() => new ServiceError('UNSUPPORTED_PLATFORM', IDENTITY_NEEDS_KMS)), close: async () => {} };
+    if (tokens.length > 0) log.warn({}, `identity.tokens: ${IDENTITY_NEEDS_KMS}`);
+    const none = noIdentity(() => new ServiceError('UNSUPPORTED_PLATFORM', IDENTITY_NEEDS_KMS));
+    return { ...none, tried: Promise.resolve(), close: async () => {} };
   }
   const files = directory === null ? null : new IdentityFiles(directory);
-  const replicas = replicasOf(keys, inputs, 'a KMS gave no identity');
-  const identity = new WorkloadIdentity({
-    issuer: createKmsSvidIssuer({ replicas, evidence, random, vmConfig: kmsVmConfig(inputs) }),
+  const kms = { replicas: replicasOf(keys, inputs, 'a KMS gave no identity'), evidence, vmConfig: kmsVmConfig(inputs) };
+  const common = { timing: SYSTEM_TIMING, clock, log };
+  const x509 = new WorkloadIdentity({
+    ...common,
+    issuer: createKmsSvidIssuer({ ...kms, random }),
     async store(bundle, svid) {
       if (svid !== null) shown.set('svid', encodePem('CERTIFICATE', svid.certificate));
       await files?.update(bundle, svid);
     },
-    timing: SYSTEM_TIMING,
-    clock: inputs.clock,
-    log,
   });
-  if (files !== null) identity.start();
-  return identity;
+  if (files !== null) x509.start();
+
+  const closing = new AbortController();
+  const issue = createKmsTokenIssuer({ ...kms, clock, signal: closing.signal });
+  // A cache of their own, so that callers cannot push the files' tokens out.
+  const getToken = new TokenCache({ ...common, issue, longestPauseMs: PAUSE_MS.files }).get;
+  const tokenFiles = tokens.map((wanted) => new TokenFile(wanted, { ...common, getToken }));
+  const tried = Promise.all(tokenFiles.map((file) => file.update()));
+  const kept = tried.then(() => Promise.all(tokenFiles.map((file) => file.keep(closing.signal))));
+  return {
+    credentials: (signal) => x509.credentials(signal),
+    bundles: (signal) => x509.bundles(signal),
+    now: () => x509.now(),
+    getToken: new TokenCache({ ...common, issue, longestPauseMs: PAUSE_MS.calls }).get,
+    tried,
+    async close() {
+      closing.abort();
+      await Promise.all([x509.close(), kept]);
+    },
+  };
 }

@@ -5,7 +5,7 @@ import { perObject } from '../../lib/async/per-object.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { AuditKeys } from '../log-checkpoint.js';
-import type { Release } from '../release-log.js';
+import { foundTcbStatus, type Release } from '../release-log.js';
 
 /** Once for each connection: a caller's evidence does not change. */
 const evidenceDigest = perObject(({ attestation }: VerifiedAttestation) => ({
@@ -14,7 +14,7 @@ const evidenceDigest = perObject(({ attestation }: VerifiedAttestation) => ({
 
 /** What the log says about a release. No key, no secret. */
 export function releaseMembers(
-  { method, peer, verified, admission, keyName, certificate }: Release,
+  { method, peer, verified, admission, keyName, certificate, token }: Release,
   keys: AuditKeys,
 ): object {
   const { bootInfo, imageChecked, unchecked, policyVersion, keyEpochs } = admission;
@@ -33,8 +33,7 @@ export function releaseMembers(
     mrAggregated,
     mrSystem,
     teeVariant,
-    // AWS states no status; "UpToDate" only stands in for one before policies.
-    tcbStatus: platform.kind === 'aws-nitro-tpm' ? '' : bootInfo.tcbStatus,
+    tcbStatus: foundTcbStatus(verified),
     advisoryIds: bootInfo.advisoryIds,
     ...(platform.kind === 'sev-snp' ? { revocationChecked: platform.revocationChecked } : {}),
     evidence: evidenceDigest(verified).text,
@@ -42,5 +41,6 @@ export function releaseMembers(
     ...(keyEpochs.rootEpoch === 0 && keyEpochs.appEpoch === 0 ? {} : keyEpochs),
     ...(keyName === undefined ? {} : { key: keys.nameTag(appId, keyName), keyVersion: 1 }),
     ...(certificate === undefined ? {} : { certificate: { ...certificate, appId: undefined, instanceId: undefined } }),
+    ...(token === undefined ? {} : { token }),
   };
 }

@@ -28,16 +28,19 @@ export function acrossActivation(): (bindings: readonly MethodBinding[]) => read
 export function retriedAfterActivation(binding: MethodBinding, current: () => object): MethodBinding {
   return {
     ...binding,
-    async handler(request, call) {
-      const before = current();
-      try {
-        return await binding.handler(request, call);
-      } catch (error) {
-        if (current() === before || !isOtherRoot(error)) throw error;
-        return binding.handler(request, call);
-      }
-    },
+    handler: (request, call) => againAfterActivation(current, async () => binding.handler(request, call)),
   };
+}
+
+/** The same for any work. */
+export async function againAfterActivation<T>(current: () => object, work: () => Promise<T>): Promise<T> {
+  const before = current();
+  try {
+    return await work();
+  } catch (error) {
+    if (current() === before || !isOtherRoot(error)) throw error;
+    return work();
+  }
 }
 
 function isOtherRoot(error: unknown): boolean {

@@ -12,7 +12,9 @@ import { rateLimitKey } from '../../http/caller/peer-key.js';
 import { healthRoute } from '../../http/rest/health-route.js';
 import type { CallContext } from '../../http/method.js';
 import type { EnvEncryptKeys } from '../env-encrypt-key.js';
-import { identityBundle, issueSvid, type SvidDependencies } from '../identity/issue-svid.js';
+import { identityBundle, type SvidDependencies } from '../identity/admit-identity.js';
+import { issueJwtSvid } from '../identity/issue-jwt-svid.js';
+import { issueSvid } from '../identity/issue-svid.js';
 import type { LogCheckpoint } from '../log-checkpoint.js';
 import type { Meta } from '../meta.js';
 import { type ReleaseDependencies, releaseAppKey } from '../release-app-key.js';
@@ -50,7 +52,7 @@ const APP_KEY_BODY = VM_CONFIG_BODY + 2 * MAX_SENT_BOOT_RECORD;
 const APP_NOT_ATTESTED = 'App not allowed: No attestation provided';
 
 /**
- * Keys need evidence on the connection. Certificates are judged by that in the request; the rest is public.
+ * Keys need evidence on the connection. Certificates and tokens are judged by that in the request; the rest is public.
  * @param metrics null: `/metrics` is not served
  */
 export function kmsService(dependencies: KmsDependencies, metrics: MetricsText | null): Served {
@@ -128,6 +130,11 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
       ),
 
       issueSvid: anonymous((request, call) => issueSvid({ ...request, ...originOf(call, sessions) }, release), {
+        maxBody: EVIDENCE_BODY,
+        releases: true,
+      }),
+
+      issueJwtSvid: anonymous((request, call) => issueJwtSvid({ ...request, ...originOf(call, sessions) }, release), {
         maxBody: EVIDENCE_BODY,
         releases: true,
       }),

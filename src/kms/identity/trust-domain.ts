@@ -1,5 +1,7 @@
 import { createSecretKey } from 'node:crypto';
+import { perObject } from '../../lib/async/per-object.js';
 import { hkdfSha256 } from '../../lib/crypto/hkdf.js';
+import { TOKEN_KEY_PREFIX } from '../../lib/crypto/jwt-svid.js';
 import { P256Key } from '../../lib/crypto/p256.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { signMessage } from '../../lib/crypto/sign-message.js';
@@ -19,6 +21,8 @@ interface Authority {
   /** By the secp256k1 root, over the CA's public key and the trust domain. */
   readonly signature: Uint8Array;
   readonly challengeKey: Uint8Array;
+  /** Signs JWT-SVIDs. */
+  readonly tokenKey: P256Key;
 }
 
 export interface TrustDomainSettings {
@@ -26,6 +30,18 @@ export interface TrustDomainSettings {
   readonly trustDomain: string | null;
   /** Seconds. */
   readonly svidLifetime: number;
+  /** URL of the issuer of tokens; null to issue none. */
+  readonly issuer: string | null;
+  /** Seconds. */
+  readonly tokenLifetime: number;
+}
+
+interface TokenKey {
+  readonly rootEpoch: number;
+  /** SubjectPublicKeyInfo, DER. */
+  readonly publicKey: Uint8Array;
+  /** By the current secp256k1 root, so that one pin covers pending and retired keys too. */
+  readonly signature: Uint8Array;
 }
 
 export interface IdentityBundle {
@@ -37,17 +53,33 @@ export interface IdentityBundle {
   /** Unix seconds. */
   readonly timestamp: bigint;
   readonly challenge: Uint8Array;
+  readonly tokenIssuer?: { url: string; lifetime: number; keys: TokenKey[] };
 }
 
 /** The SPIFFE trust domain of a KMS process. It outlives rotations, so each call is given the keyring. */
 export class TrustDomain {
   readonly #settings: TrustDomainSettings;
   readonly #authorities = new WeakMap<RootEpoch, Authority>();
-  /** When each epoch was last published as the signing one. In memory only: a restart never revives a retired CA. */
+  /** For each keyring, by epoch. */
+  readonly #tokenKeys = perObject<Keyring, Map<number, TokenKey>>(() => new Map());
+  /** When each epoch was last known to be the signing one. In memory only: a restart never revives a retired CA. */
   readonly #lastCurrent = new Map<number, number>();
 
   constructor(settings: TrustDomainSettings) {
     this.#settings = settings;
+  }
+
+  get issuer(): string | null {
+    return this.#settings.issuer;
+  }
+
+  get tokenLifetime(): number {
+    return this.#settings.tokenLifetime;
+  }
+
+  /** Notes that the policy names this epoch as current. Other replicas sign under it even while this one is idle. */
+  confirm(epoch: number, now: number): void {
+    this.#lastCurrent.set(epoch, now);
   }
 
   authority(keyring: Keyring, epoch = keyring.currentEpoch): Authority {
@@ -58,23 +90,25 @@ export class TrustDomain {
   }
 
   /**
-   * The signing CA; pending ones, so that peers know them in time; and retired ones until their leaves expire. A pending
-   * root counts only while `registry` has it: it may have been withdrawn because it leaked.
+   * The signing CA and token key; pending ones, so that peers know them in time; and retired ones until what they signed
+   * expires. A pending root counts only while `registry` has it: it may have been withdrawn because it leaked.
    */
   bundle(keyring: Keyring, now: number, registry?: CurrentRoot): IdentityBundle {
-    const { svidLifetime } = this.#settings;
+    const { svidLifetime, issuer: url, tokenLifetime: lifetime } = this.#settings;
     const { currentEpoch } = keyring;
-    this.#lastCurrent.set(currentEpoch, now);
+    this.confirm(currentEpoch, now);
     // A time from a clock that was ahead would keep a retired CA trusted for the length of the step.
     for (const [epoch, seen] of this.#lastCurrent) if (seen > now) this.#lastCurrent.set(epoch, now);
     const newest = Math.max(currentEpoch, keyring.newestRegistered(registry));
-    const authorities = [...keyring.epochs.keys()]
-      .slice(0, newest + 1)
-      .filter((epoch) => epoch >= currentEpoch || now <= (this.#lastCurrent.get(epoch) ?? -Infinity) + svidLifetime)
-      .map((rootEpoch) => {
-        const { ca, signature } = this.authority(keyring, rootEpoch);
-        return { rootEpoch, certificate: ca.certificate, signature };
-      });
+    const trusted = (seconds: number): readonly number[] =>
+      [...keyring.epochs.keys()]
+        .slice(0, newest + 1)
+        .filter((epoch) => epoch >= currentEpoch || now <= (this.#lastCurrent.get(epoch) ?? -Infinity) + seconds);
+    const authorities = trusted(svidLifetime).map((rootEpoch) => {
+      const { ca, signature } = this.authority(keyring, rootEpoch);
+      return { rootEpoch, certificate: ca.certificate, signature };
+    });
+    const keys = url === null ? [] : trusted(lifetime).map((epoch) => this.#tokenKey(keyring, epoch, url));
     return {
       trustDomain: this.#name(keyring),
       authorities,
@@ -82,7 +116,20 @@ export class TrustDomain {
       svidLifetime,
       timestamp: BigInt(Math.floor(now)),
       challenge: createChallenge(this.authority(keyring).challengeKey, now),
+      ...(url === null ? {} : { tokenIssuer: { url, lifetime, keys } }),
     };
+  }
+
+  #tokenKey(keyring: Keyring, rootEpoch: number, issuer: string): TokenKey {
+    const known = this.#tokenKeys(keyring);
+    const { spki: publicKey } = this.authority(keyring, rootEpoch).tokenKey;
+    const key = known.get(rootEpoch) ?? {
+      rootEpoch,
+      publicKey,
+      signature: signMessage(keyring.current.k256, TOKEN_KEY_PREFIX, publicKey, Buffer.from(issuer)),
+    };
+    known.set(rootEpoch, key);
+    return key;
   }
 
   #name(keyring: Keyring): string {
@@ -97,5 +144,6 @@ export function deriveAuthority({ rootCaKey, k256 }: RootEpoch, trustDomain: str
     ca,
     signature: signMessage(k256, 'dstack-identity-ca-v1', ca.spki, Buffer.from(trustDomain)),
     challengeKey: derive('challenge'),
+    tokenKey: new P256Key(derive('jwt')),
   };
 }

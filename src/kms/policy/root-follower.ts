@@ -5,6 +5,7 @@ import { registeredRival, registryProblem } from '../epochs/epoch-report.js';
 import type { LiveKeyring } from '../epochs/live-keyring.js';
 import type { RootRotation } from '../epochs/root-rotation.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
+import type { TrustDomain } from '../identity/trust-domain.js';
 import type { Problem, Readiness } from '../readiness/readiness.js';
 import type { Log } from '../../lib/log/log.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
@@ -21,6 +22,9 @@ export interface FollowerServices {
   readonly policy: { readonly authorizer: AppAuthorizer };
   readonly served: ServedEpochs;
   readonly readiness: Readiness;
+  readonly trustDomain: TrustDomain;
+  /** Unix seconds. */
+  readonly clock: () => number;
   readonly log: Log;
 }
 
@@ -100,7 +104,10 @@ export class RootFollower {
     const { keyring } = this.#live;
     if (keyring.epochs.length === keyring.currentEpoch + 1 && this.#problem()?.status !== 'failed') return;
     // An outage of the policy has a readiness check of its own.
-    const registry = await this.#services.policy.authorizer.currentRoot?.().catch(() => undefined);
+    const { policy, trustDomain, clock } = this.#services;
+    const registry = await policy.authorizer.currentRoot?.().catch(() => undefined);
+    if (registry?.rootEpochHash === keyring.hashAt(keyring.currentEpoch))
+      trustDomain.confirm(keyring.currentEpoch, clock());
     // A policy service names only the current root here; what a decision said of later ones still holds.
     if (
       registry !== undefined &&

@@ -54,6 +54,7 @@ describe('a socket for evidence', () => {
       'Sign',
       'EmitEvent',
       'OpenSealedEnv',
+      'GetToken',
       'v0/GetKey',
       'v1/GetKey',
       'v1/IssueCert',

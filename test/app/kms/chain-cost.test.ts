@@ -86,7 +86,15 @@ it.each([true, false])(
       const someApp = () => ({ app_id: randomBytes(20).toString('hex') });
       await anybody.send('POST', '/grpc.health.v1.Health/Check', '{}', JSON_TYPE);
       await anybody.get('/metrics');
-      for (const method of ['GetTempCaCert', 'GetIdentityBundle', 'SignCert', 'IssueSvid', 'GetAppKey', 'GetKmsKey'])
+      for (const method of [
+        'GetTempCaCert',
+        'GetIdentityBundle',
+        'SignCert',
+        'IssueSvid',
+        'IssueJwtSvid',
+        'GetAppKey',
+        'GetKmsKey',
+      ])
         await anybody.call(method);
       await anybody.call('GetAppEnvEncryptPubKey', someApp());
       await readOnly.call('ReadOnly.GetSealedEnvPubKey', someApp());

@@ -74,7 +74,7 @@ type Answers = { readonly all: string } & Partial<Record<ReleasingMethod, string
 
 const handovers = (text: string) => ({ 'KMS.GetKmsKey': text, 'Admin.GetKmsKey': text });
 const exports = (text: string) => ({ ...handovers(text), 'Admin.CreateBackup': text });
-const certificates = (text: string) => ({ 'KMS.SignCert': text, 'KMS.IssueSvid': text });
+const certificates = (text: string) => ({ 'KMS.SignCert': text, 'KMS.IssueSvid': text, 'KMS.IssueJwtSvid': text });
 /** A backup has no attested caller. */
 const callers = (text: string) => ({ all: text, 'Admin.CreateBackup': RELEASED });
 const refusing = (...operations: string[]) => ({
@@ -106,6 +106,12 @@ const TABLE: readonly (readonly [string, Case, Answers])[] = [
   ['the policy names other roots', { policy: { rootEpochHash: '11'.repeat(32) } }, { all: 'not the registered ones' }],
   ['the caller may have no keys', refusing('app_get_key'), { all: RELEASED, 'KMS.GetKey': NO, 'KMS.GetAppKey': NO }],
   ['the caller may have no certificates', refusing('app_get_cert'), { all: RELEASED, ...certificates(NO) }],
+  ['the KMS has no issuer', { core: { identity: {} } }, { all: RELEASED, 'KMS.IssueJwtSvid': 'issues no tokens' }],
+  [
+    'the audience is not allowed',
+    { policy: { extensions: { tokenAudiences: ['db'] } } },
+    { all: RELEASED, 'KMS.IssueJwtSvid': 'audience vault is not in' },
+  ],
   ['the caller is no KMS', refusing('kms_import_keys'), { all: RELEASED, ...handovers(NO) }],
   ['the caller has no launch ticket', { policy: { tickets: [] } }, callers('Invalid launch ticket')],
   [
@@ -180,6 +186,7 @@ async function startKms(given: Case) {
     admin: { socket: '', enabled: true, port: adminPort, tls: {}, auth_token: 'token' },
     caller_evidence_max_age: 60,
     backup: { threshold: 2, holders },
+    identity: { issuer: 'https://issuer.example' },
     ...given.core,
   });
   let [now, intel] = [NOW, machineOf(app).collateral];

@@ -43,6 +43,7 @@ const agent = {
   signer: createAppSigner(keys),
   getInfo,
   gpus: noGpus('this is a test'),
+  getToken: () => Promise.reject(new Error('no KMS')),
   metrics: { text: () => '' },
   build,
   turns,

@@ -31,10 +31,11 @@ it('the groups of limited sockets have these methods', () => {
   expect(Object.fromEntries(SOCKET_GROUPS)).toEqual({
     evidence: ['Info', 'Version', 'Attest', 'AttestGpu', 'GetAttestation', 'GetQuote', 'GpuInfo'],
     certificates: ['Info', 'Version', 'GetTlsKey', 'IssueCert'],
-    identity: ['Info', 'Version', 'FetchX509SVID', 'FetchX509Bundles'],
+    identity: ['Info', 'Version', 'FetchX509SVID', 'FetchX509Bundles', 'FetchJWTBundles', 'ValidateJWTSVID'],
     keys: ['Info', 'Version', 'GetKey', 'OpenSealedEnv'],
     metrics: ['metrics'],
     signatures: ['Info', 'Version', 'Sign', 'Verify'],
+    tokens: ['Info', 'Version', 'GetToken', 'FetchJWTSVID', 'FetchJWTBundles', 'ValidateJWTSVID'],
   });
 });
 

@@ -13,7 +13,7 @@ it('gives the key to the owner of the directory alone, and rewrites only what ch
   const at = (name: string): string => join(directory, name);
   const files = new IdentityFiles(directory);
   const update = (leaf: number) =>
-    files.update({ trustDomain: 'td', certificates: [Uint8Array.of(0)] }, {
+    files.update({ tokenKeys: [], trustDomain: 'td', certificates: [Uint8Array.of(0)] }, {
       key: keys.rpcKey,
       certificate: Buffer.of(leaf),
     } as Partial<Svid> as Svid);

@@ -13,7 +13,7 @@ describe('KMS configuration', () => {
     expect(parseKmsConfig({}, 'built-in')).toEqual({
       rpc: { address: '0.0.0.0', port: 8000, peerShare: 0.25, altNames: [] },
       admin: { socket: '/etc/kms/certs/admin.sock', tcp: null },
-      identity: { svidLifetime: 3600, trustDomain: null },
+      identity: { svidLifetime: 3600, trustDomain: null, issuer: null, tokenLifetime: 300 },
       backup: null,
       handover: 'policy',
       onboard: { enabled: true, autoBootstrapDomain: '', address: '0.0.0.0', port: 8000, allowedHosts: [] },

@@ -22,7 +22,9 @@ describe('the KMS', () => {
   });
 
   it('counts as attestation requests what gives away keys and certificates', () => {
-    expect([...releasing].sort()).toEqual(named(['GetAppKey', 'GetKey', 'GetKmsKey', 'IssueSvid', 'SignCert']));
+    expect([...releasing].sort()).toEqual(
+      named(['GetAppKey', 'GetKey', 'GetKmsKey', 'IssueJwtSvid', 'IssueSvid', 'SignCert']),
+    );
   });
 });
 

@@ -19,7 +19,12 @@ it.each([
   'with a challenge of second %i, an SVID is valid from second %i, and recorded with its names',
   async (made, from) => {
     const [machine, keyring, key] = [tdx(), new Keyring([keys], 0), keys.rpcKey];
-    const trustDomain = new TrustDomain({ trustDomain: 'fleet.test', svidLifetime: 3600 });
+    const trustDomain = new TrustDomain({
+      issuer: null,
+      tokenLifetime: 300,
+      trustDomain: 'fleet.test',
+      svidLifetime: 3600,
+    });
     const { challenge } = trustDomain.bundle(keyring, NOW + made);
     const reportData = svidReportData(key.spki, challenge);
     const attestation = encodeAttestation(await machine.attest(reportData));

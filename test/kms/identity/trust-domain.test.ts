@@ -3,12 +3,13 @@ import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { expect, it } from 'vitest';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
+import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import { checkChallenge } from '../../../src/kms/identity/challenge.js';
 import { TrustDomain } from '../../../src/kms/identity/trust-domain.js';
 import { Keyring, rootEpochHash } from '../../../src/kms/keyring.js';
 import { keys } from '../../support/kms/root-keys.js';
 
-const roots = [keys, { ...keys, rootCaKey: new P256Key(Buffer.alloc(32, 7)) }];
+const roots = [keys, { ...keys, rootCaKey: new P256Key(Buffer.alloc(32, 7)), k256: new K256Key(Buffer.alloc(32, 7)) }];
 const [single, pending, rotated] = [new Keyring([keys], 0), new Keyring(roots, 0), new Keyring(roots, 1)];
 const registryOf = (registered: typeof roots) => ({
   rootEpoch: 0,
@@ -16,7 +17,8 @@ const registryOf = (registered: typeof roots) => ({
   latestRootEpoch: registered.length - 1,
   latestRootEpochHash: rootEpochHash(registered),
 });
-const replica = (): TrustDomain => new TrustDomain({ trustDomain: null, svidLifetime: 3600 });
+const replica = (): TrustDomain =>
+  new TrustDomain({ trustDomain: null, svidLifetime: 3600, issuer: 'https://a.example', tokenLifetime: 300 });
 
 it('derives and endorses the CA as specified', () => {
   const { ca, signature } = replica().authority(single);
@@ -55,6 +57,28 @@ it('lists a pending CA, and a retired one for one lifetime, but not again after 
   expect(listed(rotated, 3700)).toEqual([0, 1]);
   expect(listed(rotated, 3701)).toEqual([1]);
   expect(listed(rotated, 3702, replica())).toEqual([1]);
+});
+
+it('lists token keys likewise, for the lifetime of a token, each endorsed by the current root', () => {
+  const running = replica();
+  const keysAt = (keyring: Keyring, now: number) =>
+    running.bundle(keyring, now, registryOf(roots)).tokenIssuer?.keys ?? [];
+  const [before, after] = [keysAt(pending, 100), keysAt(rotated, 400)];
+  expect([before, after, keysAt(rotated, 401)].map((all) => all.map(({ rootEpoch }) => rootEpoch))).toEqual([
+    [0, 1],
+    [0, 1],
+    [1],
+  ]);
+  expect(after.map(({ publicKey }) => publicKey)).toEqual(before.map(({ publicKey }) => publicKey));
+  expect(before[0]?.publicKey).not.toEqual(before[1]?.publicKey);
+  for (const { publicKey, signature } of after) {
+    const digest = keccak_256(
+      Buffer.concat([Buffer.from('dstack-identity-jwt-v1:'), publicKey, Buffer.from('https://a.example')]),
+    );
+    expect(
+      secp256k1.verify(signature.subarray(0, 64), digest, rotated.current.k256.publicKey, { prehash: false }),
+    ).toBe(true);
+  }
 });
 
 it.each([

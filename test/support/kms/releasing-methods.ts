@@ -1,7 +1,8 @@
-// A well-formed call of each method that gives away a key or a certificate.
+// A well-formed call of each method that gives away a key, a certificate or a token.
 import { randomBytes } from 'node:crypto';
 import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { tokenReportData } from '../../../src/lib/crypto/jwt-svid.js';
 import { randomP256Key } from '../../../src/lib/crypto/p256.js';
 import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
 import { svidReportData } from '../../../src/lib/crypto/svid-report-data.js';
@@ -15,7 +16,7 @@ export interface Asker {
 }
 
 interface Row {
-  readonly request: (asker: Asker) => Promise<Record<string, Uint8Array | string | number>>;
+  readonly request: (asker: Asker) => Promise<Record<string, Uint8Array | string | number | string[]>>;
   /** A member of the answer that holds what is released. */
   readonly gives: string;
 }
@@ -53,6 +54,13 @@ export const RELEASING = {
       return { public_key: key.spki, challenge, attestation, signature: key.sign(reportData) };
     },
     gives: 'certificate',
+  },
+  'KMS.IssueJwtSvid': {
+    async request(asker) {
+      const [{ challenge }, audiences] = [asker, ['vault']];
+      return { audiences, challenge, attestation: await evidence(asker, tokenReportData(challenge, audiences)) };
+    },
+    gives: 'token',
   },
   'KMS.GetKmsKey': { request: async () => ({}), gives: 'keys' },
   'Admin.GetKmsKey': { request: async () => ({}), gives: 'keys' },

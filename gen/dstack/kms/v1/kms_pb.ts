@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/kms.proto.
  */
 export const file_dstack_kms_v1_kms: GenFile = /*@__PURE__*/
-  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi/wEKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0iVgoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMIm4KDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMSIQoSc2VydmVkX3Jvb3RfaGFzaGVzGPwHIAMoDEIEkLUYASJHCgdLbXNLZXlzEg4KBmNhX2tleRgBIAEoCRIQCghrMjU2X2tleRgCIAEoDBIaCgthdHRlc3RhdGlvbhj8ByABKAxCBJC1GAEiFwoFQXBwSWQSDgoGYXBwX2lkGAEgASgMImMKEVB1YmxpY0tleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEQoJc2lnbmF0dXJlGAIgASgMEhEKCXRpbWVzdGFtcBgDIAEoBBIUCgxzaWduYXR1cmVfdjEYBCABKAwiegoXU2VhbGVkRW52UHViS2V5UmVzcG9uc2USEgoKcHVibGljX2tleRgBIAEoDBISCgpyb290X2Vwb2NoGAIgASgNEhEKCXRpbWVzdGFtcBgDIAEoBBIRCglzaWduYXR1cmUYBCABKAwSEQoJYXBwX2Vwb2NoGAUgASgNIrwFCg9HZXRNZXRhUmVzcG9uc2USDwoHY2FfY2VydBgBIAEoCRIZChFhbGxvd19hbnlfdXBncmFkZRgCIAEoCBITCgtrMjU2X3B1YmtleRgDIAEoDBI4Cg5ib290c3RyYXBfaW5mbxgEIAEoCzIgLmRzdGFjay5rbXMudjEuQm9vdHN0cmFwUmVzcG9uc2USDgoGaXNfZGV2GAUgASgIEhsKDmdhdGV3YXlfYXBwX2lkGAYgASgJSACIAQESIQoUa21zX2NvbnRyYWN0X2FkZHJlc3MYByABKAlIAYgBARIVCghjaGFpbl9pZBgIIAEoBEgCiAEBEiQKF2FwcF9hdXRoX2ltcGxlbWVudGF0aW9uGAkgASgJSAOIAQESOQoQYXVkaXRfY2hlY2twb2ludBjoByABKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludBI/ChZwZWVyX2F1ZGl0X2NoZWNrcG9pbnRzGOkHIAMoCzIeLmRzdGFjay5rbXMudjEuQXVkaXRDaGVja3BvaW50EiwKBmJhY2t1cBjqByABKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cFBvbGljeRIiChVvc19pbWFnZV92ZXJpZmljYXRpb24YCiABKAhIBIgBARIcCg1hdXRoX2FwaV9pbmZvGPwHIAEoCUIEkLUYARIjChRlYXJsaWVyX2syNTZfcHVia2V5cxj9ByADKAxCBJC1GAESIQoSbGF0ZXJfazI1Nl9wdWJrZXlzGP4HIAMoDEIEkLUYAUIRCg9fZ2F0ZXdheV9hcHBfaWRCFwoVX2ttc19jb250cmFjdF9hZGRyZXNzQgsKCV9jaGFpbl9pZEIaChhfYXBwX2F1dGhfaW1wbGVtZW50YXRpb25CGAoWX29zX2ltYWdlX3ZlcmlmaWNhdGlvbiKMAQoPQXVkaXRDaGVja3BvaW50EgsKA2xvZxgBIAEoDBINCgVjb3VudBgCIAEoBBIMCgRoZWFkGAMgASgMEhEKCXRpbWVzdGFtcBgEIAEoBBIRCglzaWduYXR1cmUYBSABKAwSEgoKcHVibGljX2tleRgGIAEoDBIVCg1rZXlfc2lnbmF0dXJlGAcgASgMIm4KFUdldFRlbXBDYUNlcnRSZXNwb25zZRIUCgx0ZW1wX2NhX2NlcnQYASABKAkSEwoLdGVtcF9jYV9rZXkYAiABKAkSDwoHY2FfY2VydBgDIAEoCRIZCgpyb290X2xpbmtzGPwHIAMoCUIEkLUYASKKAQoPU2lnbkNlcnRSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEgsKA2NzchgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDCItChBTaWduQ2VydFJlc3BvbnNlEhkKEWNlcnRpZmljYXRlX2NoYWluGAEgAygJIioKGUdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QSDQoFbm9uY2UYASABKAwiJgoPU2Vzc2lvbkV2aWRlbmNlEhMKC2F0dGVzdGF0aW9uGAEgASgMIiEKEFNlc3Npb25DaGFsbGVuZ2USDQoFbm9uY2UYASABKAwiKQoSQmluZFNlc3Npb25SZXF1ZXN0EhMKC2F0dGVzdGF0aW9uGAEgASgMIiYKE0JpbmRTZXNzaW9uUmVzcG9uc2USDwoHc2Vjb25kcxgBIAEoDSKuAQoOSWRlbnRpdHlCdW5kbGUSFAoMdHJ1c3RfZG9tYWluGAEgASgJEjUKC2F1dGhvcml0aWVzGAIgAygLMiAuZHN0YWNrLmttcy52MS5JZGVudGl0eUF1dGhvcml0eRISCgpyb290X2Vwb2NoGAMgASgNEhUKDXN2aWRfbGlmZXRpbWUYBCABKA0SEQoJdGltZXN0YW1wGAUgASgEEhEKCWNoYWxsZW5nZRgGIAEoDCJPChFJZGVudGl0eUF1dGhvcml0eRISCgpyb290X2Vwb2NoGAEgASgNEhMKC2NlcnRpZmljYXRlGAIgASgMEhEKCXNpZ25hdHVyZRgDIAEoDCKkAQoQSXNzdWVTdmlkUmVxdWVzdBISCgpwdWJsaWNfa2V5GAEgASgMEhEKCWNoYWxsZW5nZRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIRCglzaWduYXR1cmUYBCABKAwSEQoJdm1fY29uZmlnGAUgASgJEhUKDWxhdW5jaF90aWNrZXQYBiABKAkSFwoPZ3B1X2Jvb3RfcmVjb3JkGAcgASgMImoKEUlzc3VlU3ZpZFJlc3BvbnNlEhEKCXNwaWZmZV9pZBgBIAEoCRITCgtjZXJ0aWZpY2F0ZRgCIAEoDBItCgZidW5kbGUYAyABKAsyHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlMo0ICgNLTVMSRQoGR2V0S2V5EhwuZHN0YWNrLmttcy52MS5HZXRLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5HZXRLZXlSZXNwb25zZRJLCglHZXRBcHBLZXkSHy5kc3RhY2sua21zLnYxLkdldEFwcEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkFwcEtleVJlc3BvbnNlEksKCUdldEttc0tleRIfLmRzdGFjay5rbXMudjEuR2V0S21zS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuS21zS2V5UmVzcG9uc2USUAoWR2V0QXBwRW52RW5jcnlwdFB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaIC5kc3RhY2sua21zLnYxLlB1YmxpY0tleVJlc3BvbnNlElIKEkdldFNlYWxlZEVudlB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaJi5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlc3BvbnNlEkEKB0dldE1ldGESFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHi5kc3RhY2sua21zLnYxLkdldE1ldGFSZXNwb25zZRJNCg1HZXRUZW1wQ2FDZXJ0EhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiQuZHN0YWNrLmttcy52MS5HZXRUZW1wQ2FDZXJ0UmVzcG9uc2USSwoIU2lnbkNlcnQSHi5kc3RhY2sua21zLnYxLlNpZ25DZXJ0UmVxdWVzdBofLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2USSgoRR2V0SWRlbnRpdHlCdW5kbGUSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlEk4KCUlzc3VlU3ZpZBIfLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVxdWVzdBogLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVzcG9uc2Uy8wEKCFJlYWRPbmx5EkEKB0dldE1ldGESFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHi5kc3RhY2sua21zLnYxLkdldE1ldGFSZXNwb25zZRJQChZHZXRBcHBFbnZFbmNyeXB0UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBogLmRzdGFjay5rbXMudjEuUHVibGljS2V5UmVzcG9uc2USUgoSR2V0U2VhbGVkRW52UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBomLmRzdGFjay5rbXMudjEuU2VhbGVkRW52UHViS2V5UmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi/wEKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0iVgoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMIm4KDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMSIQoSc2VydmVkX3Jvb3RfaGFzaGVzGPwHIAMoDEIEkLUYASJHCgdLbXNLZXlzEg4KBmNhX2tleRgBIAEoCRIQCghrMjU2X2tleRgCIAEoDBIaCgthdHRlc3RhdGlvbhj8ByABKAxCBJC1GAEiFwoFQXBwSWQSDgoGYXBwX2lkGAEgASgMImMKEVB1YmxpY0tleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEQoJc2lnbmF0dXJlGAIgASgMEhEKCXRpbWVzdGFtcBgDIAEoBBIUCgxzaWduYXR1cmVfdjEYBCABKAwiegoXU2VhbGVkRW52UHViS2V5UmVzcG9uc2USEgoKcHVibGljX2tleRgBIAEoDBISCgpyb290X2Vwb2NoGAIgASgNEhEKCXRpbWVzdGFtcBgDIAEoBBIRCglzaWduYXR1cmUYBCABKAwSEQoJYXBwX2Vwb2NoGAUgASgNIrwFCg9HZXRNZXRhUmVzcG9uc2USDwoHY2FfY2VydBgBIAEoCRIZChFhbGxvd19hbnlfdXBncmFkZRgCIAEoCBITCgtrMjU2X3B1YmtleRgDIAEoDBI4Cg5ib290c3RyYXBfaW5mbxgEIAEoCzIgLmRzdGFjay5rbXMudjEuQm9vdHN0cmFwUmVzcG9uc2USDgoGaXNfZGV2GAUgASgIEhsKDmdhdGV3YXlfYXBwX2lkGAYgASgJSACIAQESIQoUa21zX2NvbnRyYWN0X2FkZHJlc3MYByABKAlIAYgBARIVCghjaGFpbl9pZBgIIAEoBEgCiAEBEiQKF2FwcF9hdXRoX2ltcGxlbWVudGF0aW9uGAkgASgJSAOIAQESOQoQYXVkaXRfY2hlY2twb2ludBjoByABKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludBI/ChZwZWVyX2F1ZGl0X2NoZWNrcG9pbnRzGOkHIAMoCzIeLmRzdGFjay5rbXMudjEuQXVkaXRDaGVja3BvaW50EiwKBmJhY2t1cBjqByABKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cFBvbGljeRIiChVvc19pbWFnZV92ZXJpZmljYXRpb24YCiABKAhIBIgBARIcCg1hdXRoX2FwaV9pbmZvGPwHIAEoCUIEkLUYARIjChRlYXJsaWVyX2syNTZfcHVia2V5cxj9ByADKAxCBJC1GAESIQoSbGF0ZXJfazI1Nl9wdWJrZXlzGP4HIAMoDEIEkLUYAUIRCg9fZ2F0ZXdheV9hcHBfaWRCFwoVX2ttc19jb250cmFjdF9hZGRyZXNzQgsKCV9jaGFpbl9pZEIaChhfYXBwX2F1dGhfaW1wbGVtZW50YXRpb25CGAoWX29zX2ltYWdlX3ZlcmlmaWNhdGlvbiKMAQoPQXVkaXRDaGVja3BvaW50EgsKA2xvZxgBIAEoDBINCgVjb3VudBgCIAEoBBIMCgRoZWFkGAMgASgMEhEKCXRpbWVzdGFtcBgEIAEoBBIRCglzaWduYXR1cmUYBSABKAwSEgoKcHVibGljX2tleRgGIAEoDBIVCg1rZXlfc2lnbmF0dXJlGAcgASgMIm4KFUdldFRlbXBDYUNlcnRSZXNwb25zZRIUCgx0ZW1wX2NhX2NlcnQYASABKAkSEwoLdGVtcF9jYV9rZXkYAiABKAkSDwoHY2FfY2VydBgDIAEoCRIZCgpyb290X2xpbmtzGPwHIAMoCUIEkLUYASKKAQoPU2lnbkNlcnRSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEgsKA2NzchgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDCItChBTaWduQ2VydFJlc3BvbnNlEhkKEWNlcnRpZmljYXRlX2NoYWluGAEgAygJIioKGUdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QSDQoFbm9uY2UYASABKAwiJgoPU2Vzc2lvbkV2aWRlbmNlEhMKC2F0dGVzdGF0aW9uGAEgASgMIiEKEFNlc3Npb25DaGFsbGVuZ2USDQoFbm9uY2UYASABKAwiKQoSQmluZFNlc3Npb25SZXF1ZXN0EhMKC2F0dGVzdGF0aW9uGAEgASgMIiYKE0JpbmRTZXNzaW9uUmVzcG9uc2USDwoHc2Vjb25kcxgBIAEoDSLgAQoOSWRlbnRpdHlCdW5kbGUSFAoMdHJ1c3RfZG9tYWluGAEgASgJEjUKC2F1dGhvcml0aWVzGAIgAygLMiAuZHN0YWNrLmttcy52MS5JZGVudGl0eUF1dGhvcml0eRISCgpyb290X2Vwb2NoGAMgASgNEhUKDXN2aWRfbGlmZXRpbWUYBCABKA0SEQoJdGltZXN0YW1wGAUgASgEEhEKCWNoYWxsZW5nZRgGIAEoDBIwCgx0b2tlbl9pc3N1ZXIYByABKAsyGi5kc3RhY2sua21zLnYxLlRva2VuSXNzdWVyIlMKC1Rva2VuSXNzdWVyEgsKA3VybBgBIAEoCRIQCghsaWZldGltZRgCIAEoDRIlCgRrZXlzGAMgAygLMhcuZHN0YWNrLmttcy52MS5Ub2tlbktleSJFCghUb2tlbktleRISCgpyb290X2Vwb2NoGAEgASgNEhIKCnB1YmxpY19rZXkYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIk8KEUlkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYASABKA0SEwoLY2VydGlmaWNhdGUYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIqQBChBJc3N1ZVN2aWRSZXF1ZXN0EhIKCnB1YmxpY19rZXkYASABKAwSEQoJY2hhbGxlbmdlGAIgASgMEhMKC2F0dGVzdGF0aW9uGAMgASgMEhEKCXNpZ25hdHVyZRgEIAEoDBIRCgl2bV9jb25maWcYBSABKAkSFQoNbGF1bmNoX3RpY2tldBgGIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYByABKAwiagoRSXNzdWVTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEhMKC2NlcnRpZmljYXRlGAIgASgMEi0KBmJ1bmRsZRgDIAEoCzIdLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUikwEKE0lzc3VlSnd0U3ZpZFJlcXVlc3QSEQoJYXVkaWVuY2VzGAEgAygJEhEKCWNoYWxsZW5nZRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIRCgl2bV9jb25maWcYBCABKAkSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYBiABKAwiXwoUSXNzdWVKd3RTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEg0KBXRva2VuGAIgASgJEhEKCWlzc3VlZF9hdBgDIAEoBBISCgpleHBpcmVzX2F0GAQgASgEMuYICgNLTVMSRQoGR2V0S2V5EhwuZHN0YWNrLmttcy52MS5HZXRLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5HZXRLZXlSZXNwb25zZRJLCglHZXRBcHBLZXkSHy5kc3RhY2sua21zLnYxLkdldEFwcEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkFwcEtleVJlc3BvbnNlEksKCUdldEttc0tleRIfLmRzdGFjay5rbXMudjEuR2V0S21zS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuS21zS2V5UmVzcG9uc2USUAoWR2V0QXBwRW52RW5jcnlwdFB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaIC5kc3RhY2sua21zLnYxLlB1YmxpY0tleVJlc3BvbnNlElIKEkdldFNlYWxlZEVudlB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaJi5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlc3BvbnNlEkEKB0dldE1ldGESFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHi5kc3RhY2sua21zLnYxLkdldE1ldGFSZXNwb25zZRJNCg1HZXRUZW1wQ2FDZXJ0EhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiQuZHN0YWNrLmttcy52MS5HZXRUZW1wQ2FDZXJ0UmVzcG9uc2USSwoIU2lnbkNlcnQSHi5kc3RhY2sua21zLnYxLlNpZ25DZXJ0UmVxdWVzdBofLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2USSgoRR2V0SWRlbnRpdHlCdW5kbGUSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlEk4KCUlzc3VlU3ZpZBIfLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVxdWVzdBogLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVzcG9uc2USVwoMSXNzdWVKd3RTdmlkEiIuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXF1ZXN0GiMuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXNwb25zZTLzAQoIUmVhZE9ubHkSQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlElAKFkdldEFwcEVudkVuY3J5cHRQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiAuZHN0YWNrLmttcy52MS5QdWJsaWNLZXlSZXNwb25zZRJSChJHZXRTZWFsZWRFbnZQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiYuZHN0YWNrLmttcy52MS5TZWFsZWRFbnZQdWJLZXlSZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * GetKeyRequest names a key.
@@ -907,7 +907,7 @@ export const BindSessionResponseSchema: GenMessage<BindSessionResponse> = /*@__P
   messageDesc(file_dstack_kms_v1_kms, 19);
 
 /**
- * IdentityBundle is what verifies the X.509-SVIDs of applications.
+ * IdentityBundle is what verifies the SVIDs of applications.
  *
  * @generated from message dstack.kms.v1.IdentityBundle
  */
@@ -948,11 +948,18 @@ export type IdentityBundle = Message<"dstack.kms.v1.IdentityBundle"> & {
   timestamp: bigint;
 
   /**
-   * For IssueSvid. Every replica accepts it for two minutes.
+   * For IssueSvid and IssueJwtSvid. Every replica accepts it for two minutes.
    *
    * @generated from field: bytes challenge = 6;
    */
   challenge: Uint8Array;
+
+  /**
+   * Absent if this KMS issues no tokens.
+   *
+   * @generated from field: dstack.kms.v1.TokenIssuer token_issuer = 7;
+   */
+  tokenIssuer?: TokenIssuer | undefined;
 };
 
 /**
@@ -961,6 +968,76 @@ export type IdentityBundle = Message<"dstack.kms.v1.IdentityBundle"> & {
  */
 export const IdentityBundleSchema: GenMessage<IdentityBundle> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_kms, 20);
+
+/**
+ * TokenIssuer is what verifies JWT-SVIDs.
+ *
+ * @generated from message dstack.kms.v1.TokenIssuer
+ */
+export type TokenIssuer = Message<"dstack.kms.v1.TokenIssuer"> & {
+  /**
+   * The claim `iss` of every token.
+   *
+   * @generated from field: string url = 1;
+   */
+  url: string;
+
+  /**
+   * Seconds for which a new token is valid.
+   *
+   * @generated from field: uint32 lifetime = 2;
+   */
+  lifetime: number;
+
+  /**
+   * The keys to trust: one, or several around a rotation of the root keys.
+   *
+   * @generated from field: repeated dstack.kms.v1.TokenKey keys = 3;
+   */
+  keys: TokenKey[];
+};
+
+/**
+ * Describes the message dstack.kms.v1.TokenIssuer.
+ * Use `create(TokenIssuerSchema)` to create a new message.
+ */
+export const TokenIssuerSchema: GenMessage<TokenIssuer> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 21);
+
+/**
+ * TokenKey is the key that signs the tokens of one root epoch.
+ *
+ * @generated from message dstack.kms.v1.TokenKey
+ */
+export type TokenKey = Message<"dstack.kms.v1.TokenKey"> & {
+  /**
+   * Generation of the root keys that it is derived from.
+   *
+   * @generated from field: uint32 root_epoch = 1;
+   */
+  rootEpoch: number;
+
+  /**
+   * SubjectPublicKeyInfo of a P-256 key, 91 bytes DER.
+   *
+   * @generated from field: bytes public_key = 2;
+   */
+  publicKey: Uint8Array;
+
+  /**
+   * By the current secp256k1 root, 65 bytes, over Keccak-256("dstack-identity-jwt-v1:" ‖ public_key ‖ url of the issuer).
+   *
+   * @generated from field: bytes signature = 3;
+   */
+  signature: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.TokenKey.
+ * Use `create(TokenKeySchema)` to create a new message.
+ */
+export const TokenKeySchema: GenMessage<TokenKey> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 22);
 
 /**
  * IdentityAuthority is the identity CA of one root epoch.
@@ -995,7 +1072,7 @@ export type IdentityAuthority = Message<"dstack.kms.v1.IdentityAuthority"> & {
  * Use `create(IdentityAuthoritySchema)` to create a new message.
  */
 export const IdentityAuthoritySchema: GenMessage<IdentityAuthority> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 21);
+  messageDesc(file_dstack_kms_v1_kms, 23);
 
 /**
  * IssueSvidRequest proves that an application holds a key now.
@@ -1058,7 +1135,7 @@ export type IssueSvidRequest = Message<"dstack.kms.v1.IssueSvidRequest"> & {
  * Use `create(IssueSvidRequestSchema)` to create a new message.
  */
 export const IssueSvidRequestSchema: GenMessage<IssueSvidRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 22);
+  messageDesc(file_dstack_kms_v1_kms, 24);
 
 /**
  * IssueSvidResponse is an X.509-SVID.
@@ -1093,11 +1170,110 @@ export type IssueSvidResponse = Message<"dstack.kms.v1.IssueSvidResponse"> & {
  * Use `create(IssueSvidResponseSchema)` to create a new message.
  */
 export const IssueSvidResponseSchema: GenMessage<IssueSvidResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 23);
+  messageDesc(file_dstack_kms_v1_kms, 25);
+
+/**
+ * IssueJwtSvidRequest proves that an application runs now, and asks for these audiences.
+ *
+ * @generated from message dstack.kms.v1.IssueJwtSvidRequest
+ */
+export type IssueJwtSvidRequest = Message<"dstack.kms.v1.IssueJwtSvidRequest"> & {
+  /**
+   * The claim `aud`: 1 to 8 texts, each 1 to 256 ASCII characters without spaces.
+   *
+   * @generated from field: repeated string audiences = 1;
+   */
+  audiences: string[];
+
+  /**
+   * From GetIdentityBundle.
+   *
+   * @generated from field: bytes challenge = 2;
+   */
+  challenge: Uint8Array;
+
+  /**
+   * Versioned attestation. Its report data are "dstack-jwt-svid-v1:", zeros up to 32 bytes, and the SHA-256 of the challenge and
+   * the audiences, each after its length in 4 bytes, big-endian.
+   *
+   * @generated from field: bytes attestation = 3;
+   */
+  attestation: Uint8Array;
+
+  /**
+   * As in SignCertRequest.
+   *
+   * @generated from field: string vm_config = 4;
+   */
+  vmConfig: string;
+
+  /**
+   * As in SignCertRequest.
+   *
+   * @generated from field: string launch_ticket = 5;
+   */
+  launchTicket: string;
+
+  /**
+   * As in SignCertRequest.
+   *
+   * @generated from field: bytes gpu_boot_record = 6;
+   */
+  gpuBootRecord: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.IssueJwtSvidRequest.
+ * Use `create(IssueJwtSvidRequestSchema)` to create a new message.
+ */
+export const IssueJwtSvidRequestSchema: GenMessage<IssueJwtSvidRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 26);
+
+/**
+ * IssueJwtSvidResponse is a JWT-SVID.
+ *
+ * @generated from message dstack.kms.v1.IssueJwtSvidResponse
+ */
+export type IssueJwtSvidResponse = Message<"dstack.kms.v1.IssueJwtSvidResponse"> & {
+  /**
+   * The claim `sub`: `spiffe://<trust domain>/app/<application id>`.
+   *
+   * @generated from field: string spiffe_id = 1;
+   */
+  spiffeId: string;
+
+  /**
+   * The JWT. Whoever has it can act as the application at its audiences.
+   *
+   * @generated from field: string token = 2;
+   */
+  token: string;
+
+  /**
+   * The claim `iat`, unix seconds.
+   *
+   * @generated from field: uint64 issued_at = 3;
+   */
+  issuedAt: bigint;
+
+  /**
+   * The claim `exp`, unix seconds.
+   *
+   * @generated from field: uint64 expires_at = 4;
+   */
+  expiresAt: bigint;
+};
+
+/**
+ * Describes the message dstack.kms.v1.IssueJwtSvidResponse.
+ * Use `create(IssueJwtSvidResponseSchema)` to create a new message.
+ */
+export const IssueJwtSvidResponseSchema: GenMessage<IssueJwtSvidResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 27);
 
 /**
  * KMS gives keys to workloads whose evidence it verified. The caller's evidence is the attestation in the
- * client certificate of the TLS connection, except for SignCert and IssueSvid, where it is in the request.
+ * client certificate of the TLS connection, except for SignCert, IssueSvid and IssueJwtSvid, where it is in the request.
  *
  * @generated from service dstack.kms.v1.KMS
  */
@@ -1222,8 +1398,8 @@ export const KMS: GenService<{
     output: typeof BindSessionResponseSchema;
   },
   /**
-   * GetIdentityBundle returns the SPIFFE trust domain of this KMS, its CA certificates, and a challenge for IssueSvid. Open to
-   * anonymous callers.
+   * GetIdentityBundle returns the SPIFFE trust domain of this KMS, its CA certificates, the keys of its tokens, and a challenge
+   * for IssueSvid or IssueJwtSvid. Open to anonymous callers.
    *
    * @generated from rpc dstack.kms.v1.KMS.GetIdentityBundle
    */
@@ -1242,6 +1418,17 @@ export const KMS: GenService<{
     methodKind: "unary";
     input: typeof IssueSvidRequestSchema;
     output: typeof IssueSvidResponseSchema;
+  },
+  /**
+   * IssueJwtSvid signs a short-lived token for the application whose fresh evidence is in the request. The caller chooses only
+   * the audiences. Policy and session binding apply as for IssueSvid. NOT_FOUND unless `core.identity.issuer` is set.
+   *
+   * @generated from rpc dstack.kms.v1.KMS.IssueJwtSvid
+   */
+  issueJwtSvid: {
+    methodKind: "unary";
+    input: typeof IssueJwtSvidRequestSchema;
+    output: typeof IssueJwtSvidResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_dstack_kms_v1_kms, 0);

@@ -104,6 +104,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       policyVersion: this.#file.sha256,
       ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
       ...(identityNames.length === 0 ? {} : { identityNames }),
+      ...(entry?.tokenAudiences ? { tokenAudiences: entry.tokenAudiences } : {}),
       ...epochsOf(general, entry, wanted),
     };
   }

@@ -1,7 +1,7 @@
 import { z } from 'zod';
 import { DRIVER_VERSION, VBIOS_VERSION } from '../../../attestation/gpu/versions.js';
 import { readSnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import { identityNames } from '../../../daemon/config/identity-config.js';
+import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
 import { hexValue } from '../../../lib/config/values.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex as bytesToHex } from '../../../lib/encoding/hex.js';
@@ -66,6 +66,8 @@ const app = z.strictObject({
   /** A key that left the machine, such as that of an RA-TLS certificate, then gets nothing. */
   requireSessionBinding: z.boolean().nullable().default(null),
   identityNames: identityNames.default([]),
+  /** The only audiences that its tokens may have; absent: any. */
+  tokenAudiences: tokenAudiences.optional().transform((list) => list ?? null),
   /** The only key names this application has; absent: any well-formed name. */
   declaredKeys: z.array(z.string()).max(65_536).nullable().default(null),
 });
@@ -160,6 +162,7 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
       yield `apps.${id}`;
       if (typeof entry === 'string') continue;
       if (entry.declaredKeys !== null) yield `apps.${id}.declaredKeys`;
+      if (entry.tokenAudiences !== null) yield `apps.${id}.tokenAudiences`;
       if (entry.launchTickets !== null) yield `apps.${id}.launchTickets`;
       yield* linesOf(`apps.${id}.`, entry);
     }

@@ -1,11 +1,11 @@
 import { z } from 'zod';
 import { type BootInfo, bootInfoJson } from '../../../attestation/evidence/boot-info.js';
-import { identityNames } from '../../../daemon/config/identity-config.js';
+import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
 import { hexText } from '../../../lib/config/values.js';
 import type { AppOperation, Authorization, CurrentEpochs, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
 
 /** The response to either generation of calls. */
-export interface Decision extends Pick<Authorization, 'requireSessionBinding' | 'identityNames'> {
+export interface Decision extends Pick<Authorization, 'requireSessionBinding' | 'identityNames' | 'tokenAudiences'> {
   readonly isAllowed: boolean;
   readonly gatewayAppId: string;
   readonly reason: string;
@@ -22,7 +22,11 @@ export interface DecisionCall {
 const epoch = z.int().min(0).max(0xffff_ffff);
 const hash = hexText(32);
 /** Members that a service may add to either response; those of upstream dstack send none. */
-const extensions = { requireSessionBinding: z.boolean().optional(), identityNames: identityNames.optional() };
+const extensions = {
+  requireSessionBinding: z.boolean().optional(),
+  identityNames: identityNames.optional(),
+  tokenAudiences: tokenAudiences.optional(),
+};
 
 export const bootAuthResponse: z.ZodType<Decision> = z.object({
   isAllowed: z.boolean(),
@@ -48,6 +52,7 @@ export const authorizeResponse: z.ZodType<Decision> = z
     reason: response.rejectionReason,
     requireSessionBinding: response.requireSessionBinding,
     identityNames: response.identityNames,
+    tokenAudiences: response.tokenAudiences,
     epochs: {
       rootEpoch: response.currentRootEpoch,
       rootEpochHash: response.currentRootEpochHash,

@@ -92,9 +92,15 @@ export function createWebhookPolicy({
       response: schema,
     } = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
     const response = await requests.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
-    const { isAllowed, gatewayAppId, reason, epochs, requireSessionBinding, identityNames } = response;
+    const { isAllowed, gatewayAppId, reason, epochs, requireSessionBinding, identityNames, tokenAudiences } = response;
     if (isAllowed)
-      return { gatewayAppId, requireSessionBinding, identityNames, ...(epochs === undefined ? {} : { epochs }) };
+      return {
+        gatewayAppId,
+        requireSessionBinding,
+        identityNames,
+        tokenAudiences,
+        ...(epochs === undefined ? {} : { epochs }),
+      };
     if (isChainOutage(response)) throw chainOutage(reason);
     const refusal = new PolicyError('NOT_REGISTERED', reason);
     refused.set(refusal, { current: epochs, wanted });

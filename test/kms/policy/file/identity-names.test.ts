@@ -31,7 +31,7 @@ it.each([
 });
 
 it('reads names and the demand for binding from both generations of policy services', () => {
-  const added = { requireSessionBinding: true, identityNames: ['db'] };
+  const added = { requireSessionBinding: true, identityNames: ['db'], tokenAudiences: ['vault'] };
   expect(bootAuthResponse.parse({ isAllowed: true, gatewayAppId: '', reason: '', ...added })).toMatchObject(added);
   const epochs = { currentRootEpoch: 0, currentAppEpoch: 0, latestRootEpoch: 0 };
   const hashes = { currentRootEpochHash: '00'.repeat(32), latestRootEpochHash: '00'.repeat(32) };
