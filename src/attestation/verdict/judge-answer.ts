@@ -99,8 +99,13 @@ async function judgeContent(
   const hasGpus = unbound !== null && firstRefusal(machine.checks) === null;
   return {
     found: hasGpus ? await withUnboundGpus(machine, unbound, request) : machine,
-    asked: answers === null ? 'report data' : 'challenge',
+    asked: answers === null ? askedBy(expected.reportData) : 'challenge',
   };
+}
+
+/** Evidence that nobody asked for has zeros, and so has a value that was lost in decoding. They show no freshness. */
+function askedBy(reportData: Request['expected']['reportData']): Asked {
+  return reportData?.some((data) => data.every((byte) => byte === 0)) === true ? 'nothing' : 'report data';
 }
 
 /** Passes the check of the report data if they are one of these. */

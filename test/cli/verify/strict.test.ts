@@ -6,6 +6,7 @@ import type { VerifyCommandOptions } from '../../../src/cli/verify/command.js';
 import { verifyCommand } from '../../../src/cli/verify/definition.js';
 import { collateralWith, formsOf, startMachine, type VerifiableMachine, verify } from '../../support/cli/machines.js';
 import { relayTo, tlsKeyOf } from '../../support/cli/relay.js';
+import { call } from '../../support/running-agent.js';
 
 type Options = Partial<VerifyCommandOptions>;
 
@@ -44,6 +45,11 @@ it('demands a challenge, or that the key which stands in for one is named', asyn
   expect(await strictly(machine, {}, attest)).toMatch(refused);
   expect(await strictly(machine, { accept: ['root-keys,certificate-key'] }, attest)).toMatch(refused);
   expect(await strictly(machine, { reportData: '01' }, attest)).toMatch(/^0 /);
+  const { json } = await call(machine.agent.directory.dstackSock, 'http://localhost/Attest', { report_data: '00' });
+  const ofZeros = saved(machine, 'zeros.json', JSON.stringify(json));
+  expect(await strictly(machine, { reportData: '00' }, ofZeros)).toMatch(refused);
+  const { status, lines } = await verify(machine, ofZeros, { reportData: '00' });
+  expect(`${status} ${lines[0]}`).toMatch(/^0 .*challenge not checked/);
   expect(await strictly(machine, { accept: ['root-keys'] }, chain)).toMatch(refused);
   expect(await strictly(machine, { accept: ['certificate-key'] }, chain)).toMatch(/^0 .*challenge not checked/);
   expect(await strictly(machine, {}, `${machine.url}/no/such/page`)).toMatch(refused);
