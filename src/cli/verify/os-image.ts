@@ -8,6 +8,7 @@ import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { measureImage } from '../../verifier/images/fetch-image.js';
 import { HASH_PLACEHOLDER } from '../../verifier/images/image-cache.js';
 import { ImageFolder } from '../../verifier/images/image-folder.js';
+import { WrongFiles } from '../../verifier/images/wrong-files.js';
 
 /** The OS image that evidence is expected to be of. */
 export interface OsImage {
@@ -46,7 +47,7 @@ function downloadedImages(url: string): ImageSource {
       try {
         return await measureImage({ ...job, url: url.replaceAll(HASH_PLACEHOLDER, osImageHash) });
       } catch (cause) {
-        if (cause instanceof AppraisalError) throw cause;
+        if (cause instanceof AppraisalError && !(cause instanceof WrongFiles)) throw cause;
         throw new CommandError('UNAVAILABLE', `image ${osImageHash} cannot be had`, { cause });
       } finally {
         await rm(directory, { recursive: true, force: true });

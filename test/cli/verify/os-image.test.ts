@@ -75,6 +75,8 @@ describe('the OS image that is expected', () => {
     expect(await verify({ osImage: HASH, imageUrl })).toEqual([0, expect.stringContaining(`image ${HASH}`)]);
     server.respond = (_request, response) => void response.writeHead(503).end();
     expect(await verify({ osImage: HASH, imageUrl })).toEqual([3, expect.stringContaining('answered 503')]);
+    server.respond = (_request, response) => void response.end('<html>a captive portal</html>');
+    expect(await verify({ osImage: HASH, imageUrl })).toEqual([3, expect.stringContaining('damaged')]);
   });
 
   it('is a mistake if it is neither', async () => {
