@@ -4,12 +4,16 @@ import { BodyTooLarge, boundedBytes } from '../http/client/bounded-body.js';
 /** Bytes. Enough for a recording of collateral. What can hold a compose file has a limit of its own. */
 const MAX_FILE_BYTES = 24 * 1024 * 1024;
 
+/** The reader of the output may close the pipe; that changes no result. Output that is lost otherwise is no success. */
+function onOutputError(error: NodeJS.ErrnoException): void {
+  if (error.code === 'EPIPE') return;
+  process.stderr.write(`cannot write to standard output: ${error.message}\n`);
+  process.exit(2);
+}
+
 /** Files, pipes and standard streams of the process, for a command that prints its result. */
 export function terminalIo() {
-  // The reader of the output may close the pipe; that changes no result.
-  process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    if (error.code !== 'EPIPE') throw error;
-  });
+  if (!process.stdout.listeners('error').includes(onOutputError)) process.stdout.on('error', onOutputError);
   return {
     /** `-` is standard input. */
     async readFile(path: string, maxBytes = MAX_FILE_BYTES): Promise<Uint8Array> {
