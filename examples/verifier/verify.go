@@ -97,8 +97,8 @@ func verify(verifier, application string, expectFile []byte, accept []string) (*
 		return nil, err
 	}
 	var result verdict
-	if err := json.Unmarshal(body, &result); err != nil {
-		return nil, err
+	if json.Unmarshal(body, &result) != nil || result.Summary == "" {
+		return nil, fmt.Errorf("%s is no Verifier service", verifier)
 	}
 	return &result, nil
 }

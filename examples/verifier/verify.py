@@ -63,7 +63,10 @@ def verify(application: str, expect_file: str, accept: list[str]) -> Any:
     with closing(connect(url.netloc, timeout=400)) as connection:
         path = f"{url.path.rstrip('/')}/prpc/Verify?json"
         connection.request("POST", path, json.dumps(request), {"Content-Type": "application/json"})
-        return json.loads(body_of(connection.getresponse(), VERIFIER))
+        verdict = json.loads(body_of(connection.getresponse(), VERIFIER))
+    if not isinstance(verdict, dict) or "summary" not in verdict:
+        raise ValueError(f"{VERIFIER} is no Verifier service")
+    return verdict
 
 
 def main() -> None:

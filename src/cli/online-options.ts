@@ -96,7 +96,8 @@ function pccsUrls(url: string, before: readonly string[]): readonly string[] {
 function httpUrl(url: string): string {
   if (!URL.canParse(url) || !/^https?:$/.test(new URL(url).protocol))
     throw new InvalidArgumentError('not an http or https URL');
-  return url;
+  // A user and password are never sent, and would be printed and recorded.
+  return url.replace(/^(\s*https?:\/\/)[^/?#]*@/i, '$1');
 }
 
 function hosts(host: string, before: readonly string[]): readonly string[] {

@@ -1,4 +1,5 @@
 import { hex } from '../../lib/encoding/hex.js';
+import { printable } from '../../lib/encoding/printable.js';
 import { retryAfterMs } from '../../lib/encoding/retry-after.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { MAX_INPUT_BYTES } from '../forms/read-evidence.js';
@@ -100,7 +101,7 @@ async function getWhenFree(url: URL, get: Get): Promise<UrlResponse> {
 
 export function refusalOf({ status, body }: UrlResponse): string {
   const text = new TextDecoder().decode(body).replaceAll(/\s+/g, ' ').trim();
-  return text === '' ? `status ${status}` : `status ${status}, ${text.slice(0, MAX_REFUSAL)}`;
+  return text === '' ? `status ${status}` : `status ${status}, ${printable(text.slice(0, MAX_REFUSAL))}`;
 }
 
 /** `fetch` checks the server's certificate against the system's CAs, and does not show it. */

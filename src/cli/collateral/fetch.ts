@@ -7,10 +7,11 @@ import { collateralRequestOf } from '../../attestation/dcap/pck-chain.js';
 import { tdxRoots } from '../../attestation/roots/given-roots.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
 import { gpusInAnswer, unboundGpusIn } from '../../attestation/library/gpus.js';
-import { recordingJson } from '../../attestation/recording.js';
+import { parseRecording, recordingJson } from '../../attestation/recording.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { CollateralError } from '../../lib/errors/collateral-error.js';
+import { withContext } from '../../lib/errors/with-context.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { createPccs } from '../../verifier/collateral/pccs.js';
 import { readInputText } from '../command-io.js';
@@ -175,7 +176,14 @@ async function record(
 
 /** Text of a recording; null if there is none yet. */
 async function present(path: string, io: CollateralCommandIo): Promise<string | null> {
-  return existsSync(path) ? await readInputText(path, io) : null;
+  if (!existsSync(path)) return null;
+  const text = await readInputText(path, io);
+  try {
+    parseRecording(text);
+  } catch (error) {
+    throw withContext(error, `${path} is no recording, so nothing can be added to it`);
+  }
+  return text;
 }
 
 /** The collateral to fetch, and the PCK chain of a quote that carries none. A quote's own chain is not verified here. */

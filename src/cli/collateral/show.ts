@@ -64,6 +64,8 @@ export function runCollateralShow(
     }
     const gpuRoots = gpuRootsAmong(explicit);
     for (const answer of contents.gpus) verdicts.push(showGpuAnswer(io, answer, gpuRoots));
+    if (verdicts.length + contents.unreadable === 0)
+      throw new VerifyInputError('INPUT_UNREADABLE', `${file ?? cacheDir} holds no collateral`);
     return contents.unreadable === 0 && verdicts.every(Boolean) ? 0 : 1;
   });
 }

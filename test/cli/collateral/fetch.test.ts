@@ -3,6 +3,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { Command } from 'commander';
 import { describe, expect, it } from 'vitest';
 import { collateralKey } from '../../../src/attestation/collateral.js';
 import { answersOfCollateral } from '../../../src/attestation/dcap/answers-of-collateral.js';
@@ -12,6 +13,7 @@ import { decodeAttestation, encodeAttestation } from '../../../src/attestation/w
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { runCollateralFetch, type FetchOptions } from '../../../src/cli/collateral/fetch.js';
 import { runCollateralShow } from '../../../src/cli/collateral/show.js';
+import { addPlaceOptions } from '../../../src/cli/online-options.js';
 import { runVerify } from '../../../src/cli/verify/command.js';
 import { evidenceIndex } from '../../support/attestation/evidence-index.js';
 import { vector, vectorText } from '../../support/vectors.js';
@@ -63,6 +65,24 @@ describe('dstack collateral fetch', () => {
     const collateral = signedCollateral(issued);
     return runCollateralFetch({ ...options, places: places(await pccs(collateral)), roots: [root], ...more }, world);
   };
+
+  it('names a file that is no recording, and a folder without collateral', async () => {
+    const [path, world] = [join(directory, 'set.json'), io()];
+    writeFileSync(path, collateralJson(signedCollateral()));
+    expect(await fetchAt(NOW, { recording: path }, world)).toBe(1);
+    expect(await runCollateralShow({ file: null, cacheDir: `${path}.missing`, roots: [root] }, world)).toBe(2);
+    expect(world.errors).toEqual([
+      expect.stringContaining(`${path} is no recording`),
+      expect.stringContaining('no collateral'),
+    ]);
+  });
+
+  it('keeps the password of an address out of its messages and files', () => {
+    const command = addPlaceOptions(new Command()).parse(['--pccs', 'http://me:se@cret@a.example/x@y'], {
+      from: 'user',
+    });
+    expect(command.opts()['pccs']).toEqual(['http://a.example/x@y']);
+  });
 
   it.each(['recording', 'out'])('replaces older collateral in the file of --%s, and no newer', async (option) => {
     const path = join(directory, 'file.json');
