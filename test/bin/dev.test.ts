@@ -2,6 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { decodeJwt } from 'jose';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { agentClient } from '../support/bin/agent.js';
 import { DSTACK, paste, startDev } from '../support/bin/dev.js';
@@ -70,6 +71,23 @@ test('an application gets a certificate for localhost that OpenSSL accepts', asy
   writeFileSync(join(home, 'chain.pem'), chain.join('\n'));
   const verify = 'openssl verify -verify_hostname localhost -CAfile ~/.dstack-dev/clients/kms-ca.pem';
   expect(paste(home, [`${verify} -untrusted ~/chain.pem ~/chain.pem`])[0]).toContain('OK');
+});
+
+test('an application gets a token of the KMS, whose issuer follows its port', async () => {
+  const home = homeFolder();
+  for (let run = 0; run < 2; run++) {
+    const system = await startDev(home);
+    const { kmsUrl } = JSON.parse(readFileSync(join(home, '.dstack-dev/system.json'), 'utf8')) as { kmsUrl: string };
+    const [, token = '', discovery = ''] = paste(home, [
+      '. ~/.dstack-dev/env',
+      'printf %s "$(dstack token --audience vault)"',
+      `curl --cacert ~/.dstack-dev/clients/kms-ca.pem ${kmsUrl}/.well-known/openid-configuration`,
+    ]);
+    expect(decodeJwt(token)).toMatchObject({ iss: kmsUrl, aud: ['vault'] });
+    expect(JSON.parse(discovery)).toMatchObject({ issuer: kmsUrl });
+    system.process.kill('SIGINT');
+    await system.ended;
+  }
 });
 
 test('--once prints its checks, and the logs of the services only when it fails', () => {

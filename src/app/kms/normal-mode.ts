@@ -165,12 +165,15 @@ function dependencies(
   const forAnybody = policy.forAnybody === undefined ? authorizer : epochs.guarded(policy.forAnybody, keyring);
   const full = createSelfAuthorization({ ...rules, forAnybody, verdict });
   const self = config.enforceSelfAuthorization ? full : backupsOnly(full, forAnybody);
+  const domains = [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? ''];
+  const shared = 'shareDomain' in config.evidence ? domains : [];
+  // A relying party may trust the root CA for this host, and would take keys from whoever is certified for it.
+  const issuerHost = URL.parse(config.identity.issuer ?? '')?.hostname.replace(/^\[|\]$/g, '') ?? '';
   const reserved = new ReservedNames([
-    ...('shareDomain' in config.evidence ? [] : [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '']),
+    ...domains.filter((name) => !shared.includes(name)),
     ...config.rpc.altNames,
     ...config.reservedNames,
-    // A relying party may trust the root CA for this host, and would take keys from whoever is certified for it.
-    URL.parse(config.identity.issuer ?? '')?.hostname.replace(/^\[|\]$/g, '') ?? '',
+    ...(shared.includes(issuerHost) ? [] : [issuerHost]),
   ]);
   return {
     release: {

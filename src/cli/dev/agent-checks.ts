@@ -1,4 +1,6 @@
 import { createHash } from 'node:crypto';
+import { createLocalJWKSet, type JSONWebKeySet, jwtVerify } from 'jose';
+import { JWKS_PATH } from '../../kms/identity/openid-documents.js';
 import type { System } from './bring-up.js';
 import { type Check, expectEqual, expectPrpcRefusal, expectTrue, success } from './checks.js';
 import { evidenceChecks } from './evidence-checks.js';
@@ -20,6 +22,7 @@ export function agentChecks(
   const checks: Check[] = [
     ...evidenceChecks(socket, workspace),
     { name: 'GetTlsKey: a certificate chain signed by the KMS', run: () => tlsKey(socket) },
+    { name: 'GetToken: a token that the keys of the KMS verify', run: () => token(socket, system) },
     { name: 'Sign and Verify with each algorithm', run: () => signatures(socket) },
     { name: 'Info, Version, GpuInfo', run: () => information(socket, system) },
     { name: 'GetKey over Connect equals prpc', run: () => overConnect(socket) },
@@ -58,6 +61,15 @@ async function tlsKey(client: Client): Promise<void> {
     }),
   );
   expectEqual((response['certificate_chain'] as string[]).length, 3, 'length of the chain');
+}
+
+async function token(client: Client, { kmsUrl, kmsCa, appId }: System): Promise<void> {
+  const response = success(await client.post('/GetToken', { audience: 'vault' }));
+  const kms = tlsClient(kmsUrl, kmsCa, null);
+  const keys = success(await kms.get(JWKS_PATH).finally(() => kms.close())) as unknown as JSONWebKeySet;
+  const { payload } = await jwtVerify(String(response['token']), createLocalJWKSet(keys), { audience: 'vault' });
+  expectEqual(payload.sub, response['spiffe_id'], 'sub');
+  expectTrue(String(payload.sub).endsWith(`/app/${appId}`), 'the token is of another application');
 }
 
 async function signatures(client: Client): Promise<void> {

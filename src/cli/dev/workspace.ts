@@ -204,6 +204,7 @@ function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): R
       auth_api:
         chain === undefined ? { type: 'file', file: { path: paths.policy } } : { type: 'chain', chain: chain.settings },
       onboard: { address: '127.0.0.1', port: kmsPort },
+      identity: { issuer: new URL(`https://localhost:${kmsPort}`).origin },
       // Applications on this machine are `localhost` too.
       evidence: { source: 'development', seed_file: join(directory, 'seed'), insecure_share_domain: true },
       attestation: {

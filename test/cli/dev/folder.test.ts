@@ -4,14 +4,16 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { kmsEvidenceTable } from '../../../src/kms/config/kms-evidence-config.js';
 import { checkFixedSettings } from '../../../src/cli/dev/system.js';
-import { openFolder } from '../../../src/cli/dev/folder.js';
+import { openFolder, readManifest, writeManifest } from '../../../src/cli/dev/folder.js';
 import { editedFiles, readSettings, updateSettings } from '../../../src/cli/dev/generated-files.js';
-import { mergeEdits } from '../../../src/cli/dev/merge-edits.js';
+import { mergeEdits, valueAt } from '../../../src/cli/dev/merge-edits.js';
 import { type Application, createWorkspace, writeApplication } from '../../../src/cli/dev/workspace.js';
 
 let folder: string;
 beforeEach(() => void (folder = mkdtempSync(join(tmpdir(), 'dev-'))));
 afterEach(() => rmSync(folder, { recursive: true }));
+
+const ISSUER = 'https://localhost:12001';
 
 const read = (name: string): string => readFileSync(join(folder, name), 'utf8');
 const write = (name: string, text: string): void => writeFileSync(join(folder, name), text);
@@ -34,7 +36,10 @@ it.each([1, 2])(
   (version) => {
     const { appId, composeHash } = start();
     write('system.json', JSON.stringify({ appId }));
-    if (version === 1) rmSync(join(folder, 'dstack-dev.json'));
+    if (version === 1) {
+      rmSync(join(folder, 'dstack-dev.json'));
+      edit('kms.toml', `issuer = "${ISSUER}"\n`, '');
+    }
     edit('kms.toml', 'site_name = "development"', '# my note\nsite_name = "mine"\nhandover = "off"');
     edit('kms.toml', 'port = 12001', "port = 12001 # it's the usual one");
     edit('agent/app-compose.json', '"development-app"', '   "mine"');
@@ -42,13 +47,46 @@ it.each([1, 2])(
     renameSync(before, (folder = `${before}-moved`));
 
     const app = start(13000);
-    expect(read('kms.toml')).toBe(config.replaceAll('= 12001', '= 13000').replaceAll(before, folder));
+    const moved = config.replaceAll(/(?<== |localhost:)12001/g, '13000').replaceAll(before, folder);
+    const issuer = 'issuer = "https://localhost:13000"\n';
+    expect(read('kms.toml')).toBe(version === 1 ? moved.replace('[core.identity]\n', `$&${issuer}`) : moved);
     expect(read('agent/app-compose.json')).toBe(compose);
     expect(readSettings(join(folder, 'agent/sys-config.json'))['kms_urls']).toEqual(['https://localhost:13000']);
     expect([app.appId, app.composeHash === composeHash]).toEqual([appId, false]);
     expect(editedFiles(folder)).toEqual(['kms.toml', 'agent/app-compose.json']);
   },
 );
+
+const identity = (): unknown => valueAt(readSettings(join(folder, 'kms.toml')), ['core', 'identity']);
+
+it.each([
+  ['', {}],
+  ['[core.identity]\nsvid_lifetime = 60 # mine\n', { svid_lifetime: 60 }],
+])('gives a folder of 0.2 with %j an issuer', (table, own) => {
+  start();
+  const manifest = readManifest(folder);
+  delete (valueAt(manifest.settings, ['kms.toml', 'core']) as { identity?: object }).identity;
+  writeManifest(folder, manifest);
+  edit('kms.toml', `[core.identity]\nissuer = "${ISSUER}"\n`, table);
+  start(13000);
+  expect(identity()).toEqual({ issuer: 'https://localhost:13000', ...own });
+  expect(readdirSync(folder).filter((name) => name.endsWith('.bak'))).toEqual([]);
+});
+
+it.each([
+  [`issuer = "https://id.example.com"`, { issuer: 'https://id.example.com' }],
+  ['', {}],
+])('keeps the edit %j of the issuer when the port changes', (line, table) => {
+  start();
+  edit('kms.toml', `issuer = "${ISSUER}"`, line);
+  for (const port of [13000, 12001, 13000]) start(port);
+  expect(identity()).toEqual(table);
+});
+
+it('spells the issuer on port 443 as the KMS demands', () => {
+  start(443);
+  expect(identity()).toEqual({ issuer: 'https://localhost' });
+});
 
 it('takes a compose file that is larger than any configuration', () => {
   const { composeHash } = start();
