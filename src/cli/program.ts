@@ -3,7 +3,7 @@ import { buildVersion } from '../lib/files/build-version.js';
 import { agentCommand } from './agent/definition.js';
 import { imageCommand } from './image/definition.js';
 import { auditCommand } from './audit/definition.js';
-import { infoCommand, keyCommand, quoteCommand, statusCommand } from './agent-client/definition.js';
+import { infoCommand, keyCommand, quoteCommand, statusCommand, tokenCommand } from './agent-client/definition.js';
 import { chainCommand } from './chain/definition.js';
 import { collateralCommand } from './collateral/definition.js';
 import { applyHabits } from './command-habits.js';
@@ -48,6 +48,7 @@ export function createProgram(): Command {
     .addCommand(statusCommand())
     .addCommand(infoCommand())
     .addCommand(keyCommand())
+    .addCommand(tokenCommand())
     .addCommand(quoteCommand())
     .commandsGroup('Inside one without a guest agent:')
     .addCommand(getKeysCommand())

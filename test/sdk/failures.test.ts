@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { afterEach, describe, expect, it, vi } from 'vitest';
-import { DerivedKey, DstackClient, DstackClientV1, TlsKey } from '../../sdk/typescript/src/index.js';
+import { DerivedKey, DstackClient, DstackClientV1, TlsKey, Token } from '../../sdk/typescript/src/index.js';
 import { cleanups } from '../support/cleanups.js';
 import { OTHER_PROTOCOL } from '../support/http/other-protocol.js';
 
@@ -99,6 +99,17 @@ describe('DstackClient says what to do', () => {
     await expect(new DstackClient(path).getKey()).rejects.toThrow(/is a directory: .* Remove it/);
   });
 
+  it.each([{}, { code: 'NOT_FOUND' }])(
+    "where the agent is upstream's or of 0.2, which have no tokens: %j",
+    async (code) => {
+      const path = await serve(answer(400, JSON.stringify({ error: 'Service not found: GetToken', ...code })));
+      await expect(new DstackClient(path).getToken('vault')).rejects.toMatchObject({
+        code: 'REFUSED',
+        message: expect.stringContaining('dstack-node 0.3 or later'),
+      });
+    },
+  );
+
   it('where the agent has no such API', async () => {
     const path = await serve(answer(404, '<html>'));
     await expect(new DstackClientV1(path).version()).rejects.toThrow('too old for this call: it has no /v1/Version');
@@ -152,4 +163,5 @@ it('keys do not get into logs by being printed', () => {
   const key = new DerivedKey(Buffer.from('secret'), []);
   const tls = new TlsKey('secret', []);
   expect(inspect({ key, tls })).toBe('{ key: DerivedKey (not shown), tls: TlsKey (not shown) }');
+  expect(inspect(new Token('secret', 'spiffe://a/app/b', 1))).toBe('Token (not shown)');
 });

@@ -2,7 +2,7 @@ import { AgentConnection, type ClientOptions } from './agent-connection.js';
 import { answerChallenge, type Challenge } from './challenge.js';
 import { DstackError } from './dstack-error.js';
 import { replayRtmrs } from './event-log.js';
-import { DerivedKey, TlsKey } from './keys.js';
+import { DerivedKey, TlsKey, Token } from './keys.js';
 import type {
   AttestResponse,
   GpuInfoResponse,
@@ -54,6 +54,22 @@ export class DstackClient {
   async getTlsKey(options: TlsKeyOptions = {}): Promise<TlsKey> {
     const answer = await this.#agent.call('/GetTlsKey', certificateRequest(options));
     return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
+  }
+
+  /**
+   * A token with which this application logs in to another service. The agent caches tokens, so ask before each use.
+   * @param audience the name that the service expects in the claim `aud`
+   */
+  async getToken(audience: string): Promise<Token> {
+    const answer = await this.#agent.call('/GetToken', { audience }).catch((error: unknown) => {
+      // Upstream's agent sends no code, so only the text tells that it lacks the method.
+      if (!(error instanceof DstackError) || error.message !== 'Service not found: GetToken') throw error;
+      throw new DstackError(
+        'REFUSED',
+        'this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later',
+      );
+    });
+    return new Token(answer.text('token'), answer.text('spiffe_id'), answer.count('expires_at'));
   }
 
   /**

@@ -72,9 +72,25 @@ export class TlsKey {
   }
 }
 
-// Node's `console.log` prints what this method returns, so that no key gets into logs. It is no member of the classes,
-// because their types would then need those of Node.
-for (const { prototype } of [DerivedKey, TlsKey])
+/** A short-lived OpenID Connect token (a JWT-SVID). */
+export class Token {
+  /** The JWT. Whoever has it can act as this application at the audience, so keep it out of logs. */
+  readonly token: string;
+  /** The claim `sub`: `spiffe://<trust domain>/app/<application id>`. */
+  readonly spiffe_id: string;
+  /** The claim `exp`, unix seconds. */
+  readonly expires_at: number;
+
+  constructor(token: string, spiffeId: string, expiresAt: number) {
+    this.token = token;
+    this.spiffe_id = spiffeId;
+    this.expires_at = expiresAt;
+  }
+}
+
+// Node's `console.log` prints what this method returns, so that no secret gets into logs. It is no member of the
+// classes, because their types would then need those of Node.
+for (const { prototype } of [DerivedKey, TlsKey, Token])
   Object.defineProperty(prototype, Symbol.for('nodejs.util.inspect.custom'), {
     value(this: object) {
       return `${this.constructor.name} (not shown)`;

@@ -32,6 +32,15 @@ export function keyCommand(): Command {
   return new Command('key').description('keys of this application').addCommand(get);
 }
 
+export function tokenCommand(): Command {
+  return agentCommand('token', 'print a short-lived token with which this application logs in to Vault or a cloud')
+    .requiredOption('--audience <name>', 'the name that the service expects in the token, such as sts.amazonaws.com')
+    .action(async (options: AgentOptions & { audience: string }) => {
+      const { getToken } = await import('./token.js');
+      await ask(options, (agent) => getToken(agent, options.audience));
+    });
+}
+
 export function quoteCommand(): Command {
   return agentCommand(
     'quote',
