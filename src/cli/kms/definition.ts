@@ -2,6 +2,7 @@ import { Command } from 'commander';
 import { logLevelOption } from '../option-values.js';
 import { kmsAdminCommands } from './admin-definition.js';
 import { kmsBackupCommands } from './backup/definition.js';
+import type { IssuerOptions } from './issuer.js';
 import { limitKmsHeap } from '../../daemon/heap-limits.js';
 import { terminalIo } from '../terminal-io.js';
 
@@ -16,6 +17,7 @@ export function kmsCommand(): Command {
     .addCommand(bootstrapCommand())
     .addCommand(finishCommand())
     .addCommand(checkCommand())
+    .addCommand(issuerCommand())
     .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
       limitKmsHeap();
       const { runKms } = await import('./run.js');
@@ -74,5 +76,19 @@ function checkCommand(): Command {
         import('./check/command.js'),
       ]);
       process.exitCode = await printResult(terminalIo(), json, () => checkKms(config ?? null, process.env));
+    });
+}
+
+function issuerCommand(): Command {
+  return new Command('issuer')
+    .description('write the keys that verify tokens as static files, for a web server to publish')
+    .requiredOption('-k, --kms-url <url>', 'main port of the KMS')
+    .requiredOption('--root-ca <file>', 'current CA certificate of the KMS, or its `ca_pubkey` in hex')
+    .requiredOption('-o, --output <dir>', "the folder that is served at the issuer's URL; it gets .well-known/")
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText('after', EXIT_STATUS)
+    .action(async (options: IssuerOptions & { readonly json: boolean }) => {
+      const [{ writeIssuer }, { runCommand }] = await Promise.all([import('./issuer.js'), import('../run-command.js')]);
+      await runCommand(options.json, (io) => writeIssuer(options, io));
     });
 }

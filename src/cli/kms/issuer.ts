@@ -1,0 +1,72 @@
+import { existsSync, mkdirSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { readRootPin } from '../../client/root-pin.js';
+import { fetchTokenKeys } from '../../client/token-keys.js';
+import { jsonResponse } from '../../http/rest/json-response.js';
+import { DISCOVERY_PATH, discoveryDocument, JWKS_PATH, jwksDocument } from '../../kms/identity/openid-documents.js';
+import { tokenJwk } from '../../lib/crypto/jwt-svid.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
+import type { CommandIo } from '../command-io.js';
+import type { CommandResult } from '../command-result.js';
+import { rootOf } from '../kms-client/kms-options.js';
+import { replaceUserFile } from '../replace-file.js';
+import { readNamed } from '../run-command.js';
+import { table } from '../table.js';
+
+export interface IssuerOptions {
+  readonly kmsUrl: string;
+  /** File with the CA certificate of the KMS, or its public key in hex. */
+  readonly rootCa: string;
+  readonly output: string;
+}
+
+const MAX_DOCUMENT_BYTES = 1024 * 1024;
+
+const ADVICE = {
+  pending:
+    'Publish these files before the pending root is activated. Then run this again, with that root as --root-ca.',
+  retired: 'Run this again after core.identity.token_lifetime has passed: the files trust the retired key until then.',
+};
+
+/** `dstack kms issuer`: the two documents of spec/identity.md section 5, as files. */
+export async function writeIssuer({ kmsUrl, rootCa, output }: IssuerOptions, io: CommandIo): Promise<CommandResult> {
+  if (URL.parse(kmsUrl)?.protocol !== 'https:')
+    throw new CommandError('USAGE', '--kms-url must be an https URL, such as https://kms.example.com:8000');
+  if (output === '' || output === '-') throw new CommandError('USAGE', '--output must name a folder');
+  const root = await rootOf(rootCa, io);
+  const pin = readNamed('--root-ca', () => readRootPin(root));
+  const { issuer, keys } = await fetchTokenKeys(kmsUrl, pin);
+  const jwks = jwksDocument(keys.map(({ publicKey }) => publicKey));
+  const [jwksFile, discoveryFile] = [join(output, JWKS_PATH), join(output, DISCOVERY_PATH)];
+  checkSameIssuer(discoveryFile, issuer);
+  mkdirSync(dirname(jwksFile), { recursive: true });
+  // The keys first, since the other document points to them.
+  await replaceUserFile(jwksFile, asServed(jwks));
+  await replaceUserFile(discoveryFile, asServed(discoveryDocument(issuer)));
+
+  const listed = keys.map(({ publicKey, rootEpoch, state }) => ({
+    kid: tokenJwk(publicKey, 'sig').kid,
+    rootEpoch,
+    state,
+  }));
+  const advice = Object.entries(ADVICE).filter(([wanted]) => keys.some(({ state }) => state === wanted));
+  return {
+    text: [
+      `issuer ${issuer}`,
+      ...table(listed.map(({ kid, rootEpoch, state }) => [`key ${kid}`, `root epoch ${rootEpoch}`, state])),
+      `wrote ${jwksFile} and ${discoveryFile}`,
+      ...advice.map(([, sentence]) => sentence),
+    ],
+    json: { issuer, keys: listed, files: [jwksFile, discoveryFile] },
+  };
+}
+
+const asServed = (document: Readonly<Record<string, unknown>>): string => String(jsonResponse(document).body);
+
+/** A slip in `--output` must not give the relying parties of one issuer the keys of another. */
+function checkSameIssuer(path: string, issuer: string): void {
+  if (!existsSync(path)) return;
+  if (!Buffer.from(readWholeFileSync(path, MAX_DOCUMENT_BYTES)).includes(JSON.stringify(issuer)))
+    throw new CommandError('REFUSED', `${path} is not of the issuer ${issuer}: remove it, or give another --output`);
+}

@@ -1,0 +1,57 @@
+// Public calls of a KMS from a machine without a TEE, which trusts nothing but a pinned root.
+import { defaultRoute } from '../http/client/route.js';
+import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
+import { equalBytes } from '../lib/encoding/bytes.js';
+import { JsonFields } from '../lib/encoding/json-fields.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { checkKmsUsage, checkRootPin, onlyRoot } from './kms-server-trust.js';
+import { prpcUrl } from './provision.js';
+import { prpcCall } from './prpc-call.js';
+import { raTlsConnect } from './ra-tls-connect.js';
+
+export interface PinnedKms {
+  /** The current secp256k1 root, 33 bytes. */
+  readonly signer: Uint8Array;
+  call(method: string, body?: Readonly<Record<string, unknown>>): Promise<JsonFields>;
+}
+
+/**
+ * The pin names the root CA, and public keys are signed by the secp256k1 root. So that one is taken from a connection
+ * which the pinned CA authenticates as a KMS.
+ * @param pin SubjectPublicKeyInfo of the root CA
+ * @throws KmsClientError
+ */
+export async function openPinnedKms(url: string, pin: Uint8Array): Promise<PinnedKms> {
+  const root = onlyRoot((await call(url, null, 'GetMeta')).string('ca_cert'));
+  if (!equalBytes(checkRootPin(root, null), pin))
+    throw new KmsClientError(
+      'KMS_NOT_TRUSTED',
+      `the current root of ${url} is not the pinned one: it is another KMS, or its root was rotated and the new one must be pinned`,
+    );
+  const signer = (await call(url, root, 'GetMeta')).hex('k256_pubkey', 33);
+  return { signer, call: (method, body) => call(url, root, method, body) };
+}
+
+export function isSignedBy(signer: Uint8Array, signature: Uint8Array, digest: Uint8Array): boolean {
+  try {
+    return equalBytes(recoverSecp256k1(signature, digest), signer);
+  } catch {
+    return false;
+  }
+}
+
+async function call(url: string, rootPem: string | null, method: string, body = {}): Promise<JsonFields> {
+  const { host, hostname, port, pathname } = new URL(prpcUrl(url));
+  const signal = AbortSignal.timeout(30_000);
+  const { socket } = await raTlsConnect({
+    host: hostname.replace(/^\[|\]$/g, ''),
+    port: Number(port || 443),
+    trust: { rootPem, check: async (certificate) => (checkKmsUsage(certificate), null) },
+    client: null,
+    openTransport: defaultRoute(),
+    connectTimeoutMs: 10_000,
+    signal,
+  });
+  const response = await prpcCall({ socket, keepOpen: false, host, path: `${pathname}/${method}`, body, signal });
+  return new JsonFields(response, method, (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail));
+}

@@ -1,0 +1,61 @@
+import { NO_ISSUER, TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.js';
+import { messageDigest } from '../lib/crypto/sign-message.js';
+import type { JsonFields } from '../lib/encoding/json-fields.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
+import { isSignedBy, openPinnedKms } from './pinned-kms.js';
+
+export interface TokenKeys {
+  readonly issuer: string;
+  /** In the order of the KMS. */
+  readonly keys: readonly TokenKey[];
+}
+
+export interface TokenKey {
+  /** SubjectPublicKeyInfo, DER. */
+  readonly publicKey: Uint8Array;
+  readonly rootEpoch: number;
+  readonly state: 'retired' | 'signing' | 'pending';
+}
+
+const MAX_KEYS = 64;
+const MAX_EPOCH = 0xffff_ffff;
+
+/**
+ * The keys that verify the tokens of a KMS (spec/identity.md section 4).
+ * @param pin SubjectPublicKeyInfo of its current root CA
+ * @throws KmsClientError
+ */
+export async function fetchTokenKeys(url: string, pin: Uint8Array): Promise<TokenKeys> {
+  const kms = await openPinnedKms(url, pin);
+  const bundle = await kms.call('GetIdentityBundle').catch((cause: unknown) => {
+    if (!(cause instanceof KmsClientError) || cause.code !== 'KMS_REFUSED') throw cause;
+    // Upstream's KMS sends no code.
+    if ((cause.kmsCode ?? 'NOT_FOUND') !== 'NOT_FOUND') throw cause;
+    throw new KmsClientError('KMS_REFUSED', `${url} is not the main port of a KMS of dstack-node 0.3 or later`, {
+      cause,
+    });
+  });
+  return verifyTokenKeys(bundle, kms.signer);
+}
+
+function verifyTokenKeys(bundle: JsonFields, signer: Uint8Array): TokenKeys {
+  if (!bundle.has('token_issuer'))
+    throw new KmsClientError('KMS_REFUSED', 'the KMS issues no tokens: they need dstack-node 0.3 or later');
+  const published = bundle.optionalObject('token_issuer');
+  if (published === null) throw new KmsClientError('KMS_REFUSED', NO_ISSUER);
+  const issuer = published.string('url');
+  const current = bundle.integer('root_epoch', MAX_EPOCH);
+  const keys = published.objects('keys', MAX_KEYS).map((key): TokenKey => {
+    const publicKey = key.hex('public_key', 91);
+    const rootEpoch = key.integer('root_epoch', MAX_EPOCH);
+    if (!isSignedBy(signer, key.hex('signature', 65), messageDigest(TOKEN_KEY_PREFIX, publicKey, Buffer.from(issuer))))
+      throw new KmsClientError(
+        'KMS_NOT_TRUSTED',
+        `the token key of root epoch ${rootEpoch} is not signed by the pinned root for this issuer`,
+      );
+    if (rootEpoch === current) return { publicKey, rootEpoch, state: 'signing' };
+    return { publicKey, rootEpoch, state: rootEpoch < current ? 'retired' : 'pending' };
+  });
+  if (!keys.some(({ state }) => state === 'signing')) throw published.refusal('keys', 'lacks the key that signs now');
+  return { issuer, keys };
+}
