@@ -162,9 +162,12 @@ const ACTIONS: readonly Action[] = [
   ],
 ];
 
-/** A connection of one to eight actions, half of them with a valid start. Ignores its input. */
+/** With these a client on a unix socket is taken for grpc-java, and its bytes take another way. */
+const NO_STREAMS = frame(FRAME.settings, 0, 0, Uint8Array.of(0, 3, 0, 0, 0, 0));
+
+/** A connection of one to eight actions, two thirds of them with a valid start. Ignores its input. */
 export const freshHttp2: StructuredMutator = (_input, random) => {
-  const frames = random.below(2) === 0 ? [frame(FRAME.settings, 0, 0)] : settings(random, 1);
+  const frames = random.pick([[frame(FRAME.settings, 0, 0)], [NO_STREAMS], settings(random, 1)]);
   let stream = 1;
   for (let left = 1 + random.below(8); left > 0; left--) {
     const next = random.pick(ACTIONS)(random, stream);

@@ -1,9 +1,11 @@
 import type { Server, Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import { unattested } from '../caller/caller.js';
 import type { Peer } from '../caller/caller.js';
 import { fairnessKey } from '../caller/peer-key.js';
 import type { PeerInfo } from '../caller/peer-info.js';
 import { cleartextHttp2Refusal } from './cleartext-http2.js';
+import { isGrpcJava, withMaskedAuthority } from './grpc-java.js';
 import type { ListenLimits, ListenOptions } from './listener.js';
 import { DEFAULT_LISTEN_LIMITS } from './listener.js';
 import { detectProtocol } from './preface.js';
@@ -92,20 +94,23 @@ export class Acceptor {
 
   /** The same for a socket that is registered. */
   serveCleartext(socket: Socket, info: PeerInfo, place: Place): void {
-    detectProtocol(socket, this.limits.headersTimeout, (protocol) => {
+    const mayBeJava = info.peer.kind === 'unix' && this.#cleartextHttp2;
+    const needsMore = (seen: Buffer): boolean => mayBeJava && isGrpcJava(seen) === 'incomplete';
+    detectProtocol(socket, this.limits.headersTimeout, needsMore, (protocol, seen) => {
       this.heard(socket);
+      const frames = mayBeJava && protocol === 'h2' && isGrpcJava(seen) === true ? withMaskedAuthority(socket) : socket;
       // An HTTP/1.1 server takes the HTTP/2 preface for a malformed request, and answers it as one.
-      this.serve(socket, info, this.#cleartextHttp2 ? protocol : 'h1', place);
+      this.serve(socket, info, this.#cleartextHttp2 ? protocol : 'h1', place, frames);
     });
   }
 
-  /** Serves a registered socket whose protocol is known. */
-  serve(socket: Socket, info: PeerInfo, protocol: 'h1' | 'h2', place: Place): void {
+  /** Serves a registered socket whose protocol is known. HTTP/2 is spoken on `frames`, which closes with the socket. */
+  serve(socket: Socket, info: PeerInfo, protocol: 'h1' | 'h2', place: Place, frames: Duplex = socket): void {
     // The published JavaScript client half-closes after its HTTP/1.1 request and still reads the answer. Over HTTP/2,
     // and before the first request, a half-closed connection means that the client has gone.
     socket.allowHalfOpen = protocol === 'h1';
     const connection = new SocketConnection(info, this.#identification, this.#state, place);
-    if (protocol === 'h2') this.#wire.serveHttp2(socket, connection);
+    if (protocol === 'h2') this.#wire.serveHttp2(socket, frames, connection);
     else this.#wire.serveHttp1(socket, connection);
   }
 

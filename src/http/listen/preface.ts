@@ -1,16 +1,23 @@
 import type { Socket } from 'node:net';
 
 /** First bytes of an HTTP/2 client with prior knowledge (RFC 9113 section 3.4), 24 bytes. */
-const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'latin1');
+export const PREFACE: Buffer = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'latin1');
+export const FRAME_HEADER_BYTES = 9;
 
 /**
  * Tells HTTP/1.1 from cleartext HTTP/2 by the first bytes, at most 24, and puts them back. The socket must be paused,
  * and is still paused when `found` is called. Nothing happens if the client leaves first; a client that sends nothing
  * for `timeoutMs` milliseconds is disconnected.
+ * @param needsMore true while the caller wants more of the first bytes of an HTTP/2 client
  */
-export function detectProtocol(socket: Socket, timeoutMs: number, found: (protocol: 'h1' | 'h2') => void): void {
-  const undecided = (seen: Buffer): boolean => isLikePreface(seen) && seen.length < PREFACE.length;
-  awaitBytes(socket, timeoutMs, undecided, (seen) => found(isLikePreface(seen) ? 'h2' : 'h1'));
+export function detectProtocol(
+  socket: Socket,
+  timeoutMs: number,
+  needsMore: (seen: Buffer) => boolean,
+  found: (protocol: 'h1' | 'h2', seen: Buffer) => void,
+): void {
+  const undecided = (seen: Buffer): boolean => isLikePreface(seen) && (seen.length < PREFACE.length || needsMore(seen));
+  awaitBytes(socket, timeoutMs, undecided, (seen) => found(isLikePreface(seen) ? 'h2' : 'h1', seen));
 }
 
 /** Waits for the first bytes of the client, under the same conditions. */

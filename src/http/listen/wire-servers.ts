@@ -3,6 +3,7 @@ import type { IncomingMessage, Server as Http1Server, ServerResponse } from 'nod
 import { createServer as createHttp2Server } from 'node:http2';
 import type { Http2Server, IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import type { Socket } from 'node:net';
+import type { Duplex } from 'node:stream';
 import type { Connection, HttpRequest, HttpResponse, RequestHandler } from '../connection.js';
 import { Http2Request, Http2Response } from '../http2-messages.js';
 import type { ListenLimits } from './listener.js';
@@ -109,8 +110,8 @@ export class WireServers {
     socket.resume();
   }
 
-  /** Serves HTTP/2 on a socket, which may be paused. */
-  serveHttp2(socket: Socket, connection: SocketConnection): void {
+  /** Serves HTTP/2 on `frames`: the socket itself, which may be paused, or a stream that closes with it. */
+  serveHttp2(socket: Socket, frames: Duplex, connection: SocketConnection): void {
     this.#http2.once('session', (session) => {
       this.#connections.set(session, connection);
       connection.goAway = () => session.close();
@@ -123,7 +124,7 @@ export class WireServers {
       session.setTimeout(this.#limits.sessionTimeout, () => this.#endIdle(session));
     });
     // Creates the session, and emits the event above, before it returns.
-    this.#http2.emit('connection', socket);
+    this.#http2.emit('connection', frames);
   }
 
   /** Closes a silent session, then gives the client as long again to finish its open requests. */
