@@ -5,6 +5,7 @@ import type { BodyLimits } from './body.js';
 import { BrowserDoor } from './browser-door.js';
 import { LibraryDoor } from './connect/library-door.js';
 import { OWN_PROCEDURES } from './connect/own-procedures.js';
+import { refuseUnknownMethod } from './connect/refusals.js';
 import { UnaryMethod } from './connect/unary-call.js';
 import { ConnectUnary } from './connect/unary.js';
 import type { RequestHandler } from './connection.js';
@@ -33,7 +34,8 @@ interface ProtocolHandler {
 
 /**
  * Everything one listener serves, as one function (spec/api.md section 4). Each protocol checks the path in turn, the
- * most used one first; all share one pipeline. A request that no protocol takes gets 404.
+ * most used one first; all share one pipeline. A request that no protocol takes gets 404, or
+ * UNIMPLEMENTED over gRPC.
  *
  * Throws TypeError when two methods or routes have the same path.
  */
@@ -64,7 +66,7 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
   const dispatch = (exchange: Exchange): void => {
     try {
       for (const protocol of protocols) if (protocol.serve(exchange)) return;
-      sendNotFound(responder, exchange);
+      if (!refuseUnknownMethod(responder, exchange)) sendNotFound(responder, exchange);
     } catch {
       responder.send(exchange, 400, 'text/plain; charset=utf-8', 'Bad Request');
     }

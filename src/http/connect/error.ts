@@ -52,9 +52,17 @@ export function grpcErrorStatus(wire: RpcError): Record<string, string> {
   }
   return {
     'grpc-status': String(code),
-    'grpc-message': encodeURIComponent(wire.message),
+    'grpc-message': grpcMessage(wire.message),
     'grpc-status-details-bin': base64Encode(status.finish(), 'std_raw'),
   };
+}
+
+/**
+ * Escapes only what gRPC demands, and spaces at the ends, which no header may have. grpc-js decodes no `%3A`.
+ * @param text without half a surrogate pair
+ */
+export function grpcMessage(text: string): string {
+  return text.replace(/[^ -$&-~]+|^ | $/g, encodeURIComponent);
 }
 
 export function errorDetails({ code, details }: RpcError): readonly Detail[] {

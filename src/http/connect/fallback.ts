@@ -21,7 +21,9 @@ import { piecesOf, whenClosed } from '../unsent-answers.js';
 import { settleAuthority } from './authority.js';
 import { registryOf } from './codec.js';
 import { toConnectError } from './library-error.js';
+import { asOwnGrpc } from './library-grpc.js';
 import { callUnary, COMPRESSIONS, emptyMessage, protocolOf } from './library-unary.js';
+import { isGrpc } from './refusals.js';
 import { StreamCalls } from './stream-call.js';
 import { clientTimeout, timeoutHeader } from './timeout.js';
 import type { UnaryMethod } from './unary-call.js';
@@ -166,7 +168,10 @@ export class ConnectFallback {
     const discard = (): void => void request.resume();
     response.once('finish', () => void chunks.return?.().then(discard, discard));
     handler({ ...head, body: isUnary ? emptyMessage(exchange) : this.#claimed(chunks, claim, isCompressed(exchange)) })
-      .then((answer) => {
+      .then((answer) => (isGrpc(exchange.request) ? asOwnGrpc(answer) : { answer }))
+      .then((outcome) => {
+        if ('trailersOnly' in outcome) return this.#responder.failGrpc(exchange, outcome.trailersOnly);
+        const { answer } = outcome;
         if (origin.large !== null) answer.header?.delete('content-length');
         const counted = answer.body === undefined ? answer : { ...answer, body: this.#counted(answer.body, origin) };
         return universalResponseToNodeResponse(counted, this.#responder.prepare(exchange));

@@ -3,6 +3,7 @@ import { procedureName } from '../method.js';
 import type { ConnectFallback } from './fallback.js';
 import type { LibraryOptions } from './library.js';
 import { OWN_PROCEDURES } from './own-procedures.js';
+import { refuseUnavailable } from './refusals.js';
 
 /** For services that must not stop for a tenth of a second at the first request that needs the Connect library. */
 export async function loadConnectLibrary(): Promise<void> {
@@ -32,8 +33,7 @@ export class LibraryDoor {
     if (this.#fallback !== null) return this.#fallback.serve(exchange);
     this.#load()
       .then((fallback) => fallback.serve(exchange))
-      // Every protocol defines what status 503 means, so the refusal needs no library.
-      .catch(() => this.#options.responder.send(exchange, 503, 'text/plain; charset=utf-8', 'Service Unavailable'));
+      .catch(() => refuseUnavailable(this.#options.responder, exchange, 'the server could not load its code'));
     return true;
   }
 

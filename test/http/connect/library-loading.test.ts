@@ -1,5 +1,10 @@
 import { Code, createClient } from '@connectrpc/connect';
-import { createGrpcWebTransport } from '@connectrpc/connect-node';
+import {
+  compressionGzip,
+  createConnectTransport,
+  createGrpcTransport,
+  createGrpcWebTransport,
+} from '@connectrpc/connect-node';
 import { expect, it, onTestFinished } from 'vitest';
 import { KMS } from '../../../gen/dstack/kms/v1/kms_pb.js';
 import type { Access } from '../../../src/http/access.js';
@@ -18,12 +23,24 @@ class BrokenOnce extends Map<string, Access> {
   }
 }
 
-it('a Connect library that could not be loaded for one request is loaded for the next', async () => {
+it.each([
+  ['Connect', createConnectTransport],
+  ['gRPC', createGrpcTransport],
+  ['gRPC-Web', createGrpcWebTransport],
+])('a Connect library that could not be loaded for one request of %s is loaded for the next', async (_, transport) => {
   const { options } = fixture();
   const handler = createRequestHandler({ ...options, access: new BrokenOnce(options.access) });
   const listener = await listenTcp({ host: '127.0.0.1', port: 0 }, { handler });
   onTestFinished(() => listener.stop(0));
-  const client = createClient(KMS, createGrpcWebTransport({ httpVersion: '2', baseUrl: baseUrlOf(listener) }));
+  const client = createClient(
+    KMS,
+    transport({
+      httpVersion: '2',
+      baseUrl: baseUrlOf(listener),
+      sendCompression: compressionGzip,
+      compressMinBytes: 0,
+    }),
+  );
   await expect(client.getKey({ name: 'a' })).rejects.toMatchObject({ code: Code.Unavailable });
   expect(Buffer.from((await client.getKey({ name: 'a' })).key)).toEqual(KEY);
 });

@@ -1,0 +1,44 @@
+// Refusals of requests that reach no method. A gRPC client gets a status, because it shows its user nothing else and
+// retries nothing else.
+import { ServiceError } from '../../lib/errors/service-error.js';
+import { isHttp2 } from '../body.js';
+import type { HttpRequest } from '../connection.js';
+import { toWireError } from '../error-map.js';
+import { type Exchange, headerValue } from '../exchange.js';
+import type { Responder } from '../respond.js';
+import { grpcErrorStatus } from './error.js';
+
+const GRPC = /^application\/grpc(?:$|[+;])/i;
+const GRPC_WEB = /^application\/grpc-web(?:$|[+;])/i;
+/** `/<package>.<Service>/<Method>`. Other paths keep their 404 (spec/prpc.md section 8). */
+const PROCEDURE = /^\/[\w.]{1,256}\/\w{1,128}$/;
+
+export function isGrpc(request: HttpRequest): boolean {
+  return isHttp2(request) && isPostOf(GRPC, request);
+}
+
+/** Answers a gRPC or gRPC-Web call of an unknown method; otherwise returns false and does nothing. */
+export function refuseUnknownMethod(responder: Responder, exchange: Exchange): boolean {
+  const { path } = exchange.target;
+  if (!PROCEDURE.test(path)) return false;
+  return sendStatus(responder, exchange, new ServiceError('NOT_FOUND', `this listener has no method ${path.slice(1)}`));
+}
+
+/** Every protocol defines what status 503 means, so Connect needs no encoder here. */
+export function refuseUnavailable(responder: Responder, exchange: Exchange, reason: string): void {
+  if (!sendStatus(responder, exchange, new ServiceError('NOT_READY', reason)))
+    responder.send(exchange, 503, 'text/plain; charset=utf-8', 'Service Unavailable');
+}
+
+function sendStatus(responder: Responder, exchange: Exchange, error: ServiceError): boolean {
+  const status = (): Record<string, string> => grpcErrorStatus(toWireError(error));
+  if (isGrpc(exchange.request)) responder.failGrpc(exchange, status());
+  else if (isPostOf(GRPC_WEB, exchange.request))
+    responder.send(exchange, 200, 'application/grpc-web+proto', '', status());
+  else return false;
+  return true;
+}
+
+function isPostOf(type: RegExp, request: HttpRequest): boolean {
+  return request.method === 'POST' && type.test(headerValue(request, 'content-type') ?? '');
+}

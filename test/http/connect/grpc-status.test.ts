@@ -1,0 +1,102 @@
+// Errors as grpc-js sees them. Plain calls take our own path, and compressed ones that of the Connect library.
+import { readFileSync } from 'node:fs';
+import { Client, compressionAlgorithms, credentials, Metadata, status, type StatusObject } from '@grpc/grpc-js';
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
+import { ANONYMOUS } from '../../../src/http/access.js';
+import { grpcMessage } from '../../../src/http/connect/error.js';
+import type { RequestHandler } from '../../../src/http/connection.js';
+import { listenUnix } from '../../../src/http/listen/unix.js';
+import { bindStream } from '../../../src/http/server-stream.js';
+import { ServiceError } from '../../../src/lib/errors/service-error.js';
+import { GET_KEY_PATH, handlerOf, KEY, post, raw, socketPath } from '../../support/http/fixture.js';
+
+const SERVICE_CONFIG = readFileSync(
+  new URL('../../../deploy/kms/balancer/grpc-service-config.json', import.meta.url),
+  'utf8',
+).replace('"0.5s"', '"0.01s"');
+const TEXT = 'failed: a/b?c=d&e, "100%" of é\n😀';
+const same = (bytes: Buffer): Buffer => bytes;
+
+async function serve(handler: RequestHandler) {
+  const path = socketPath();
+  const listener = await listenUnix({ path }, { handler, peerCredentials: null });
+  onTestFinished(() => listener.stop(0));
+  return { path, listener };
+}
+
+describe.each(['identity', 'gzip'] as const)('with the encoding %s', (encoding) => {
+  /** Resolves to the status of a call, and to what came before it. */
+  async function call(handler: RequestHandler, method: string) {
+    const client = new Client(`unix://${(await serve(handler)).path}`, credentials.createInsecure(), {
+      'grpc.default_compression_algorithm': compressionAlgorithms[encoding],
+      'grpc.service_config': JSON.stringify({ methodConfig: JSON.parse(SERVICE_CONFIG).methodConfig }),
+    });
+    onTestFinished(() => client.close());
+    const stream = client.makeServerStreamRequest(method, same, same, Buffer.alloc(0), new Metadata());
+    const before: string[] = [];
+    for (const event of ['metadata', 'data']) stream.on(event, () => before.push(event));
+    const { code, details, metadata } = await new Promise<StatusObject>((resolve) =>
+      stream.on('status', resolve).on('error', () => undefined),
+    );
+    return { code, details, before, hasDetail: metadata.get('grpc-status-details-bin').length === 1 };
+  }
+
+  it('a call is retried through an outage', async () => {
+    const encodings: unknown[] = [];
+    const handler = handlerOf({}, (_, context) => {
+      if (encodings.push(context.header('grpc-encoding') ?? 'identity') < 3)
+        throw new ServiceError('NOT_READY', 'starting');
+      return KEY;
+    });
+    expect(await call(handler, GET_KEY_PATH)).toMatchObject({ code: status.OK });
+    expect(encodings).toEqual([encoding, encoding, encoding]);
+  });
+
+  it('an error comes without headers before it, and reads as it was written', async () => {
+    const handler = handlerOf({}, () => {
+      throw new ServiceError('KEY_NOT_FOUND', TEXT);
+    });
+    const expected = { code: status.NOT_FOUND, details: TEXT, before: [], hasDetail: true };
+    expect(await call(handler, GET_KEY_PATH)).toEqual(expected);
+  });
+
+  it.each([0, 1])('so does the error of a stream after %i messages', async (count) => {
+    const stream = bindStream(SpiffeWorkloadAPI.method.fetchX509SVID, async function* () {
+      if (count > 0) yield {};
+      throw new ServiceError('NOT_READY', TEXT);
+    });
+    const procedure = 'SpiffeWorkloadAPI/FetchX509SVID';
+    const handler = handlerOf({ streams: [stream], access: new Map([[procedure, ANONYMOUS]]) });
+    const before = count === 0 ? [] : ['metadata', 'data'];
+    const expected = { code: status.UNAVAILABLE, details: TEXT, before, hasDetail: true };
+    expect(await call(handler, `/${procedure}`)).toEqual(expected);
+  });
+
+  it('a call for which there is no room is refused without headers', async () => {
+    const handler = handlerOf({ limits: { bufferedBodies: 8192 } });
+    expect(await call(handler, GET_KEY_PATH)).toMatchObject({ code: status.RESOURCE_EXHAUSTED, before: [] });
+  });
+
+  it.each(['dstack.kms.v1.KMS/Later', 'envoy.service.secret.v3.SecretDiscoveryService/StreamSecrets'])(
+    '%s is unimplemented',
+    async (method) => {
+      const details = `this listener has no method ${method}`;
+      const expected = { code: status.UNIMPLEMENTED, details, before: [], hasDetail: true };
+      expect(await call(handlerOf(), `/${method}`)).toEqual(expected);
+    },
+  );
+});
+
+it('gRPC-Web learns of an unknown method too, and other requests are answered as before', async () => {
+  const { listener } = await serve(handlerOf());
+  const answer = (path: string, type: string) => raw(listener, ...post(path, '', `Content-Type: application/${type}`));
+  expect(await answer('/a.B/C', 'grpc-web+proto')).toMatchObject({ status: 200, headers: { 'grpc-status': '12' } });
+  for (const type of ['json', 'proto', 'grpc']) expect((await answer('/a.B/C', type)).status).toBe(404);
+  expect((await answer('/a/b/C', 'grpc-web')).status).toBe(404);
+  expect((await answer('/prpc/Later', 'grpc-web')).body).toContain('Service not found: Later');
+});
+
+it('a message keeps printable ASCII but for % and outer spaces', () => {
+  expect(grpcMessage(' a: b/c 5%\x7f\té ')).toBe('%20a: b/c 5%25%7F%09%C3%A9%20');
+});
