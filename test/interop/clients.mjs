@@ -1,12 +1,13 @@
-import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { ownPythonSdk, ownRustSdk } from './own-sdks.mjs';
-import { run } from './process.mjs';
+import { run, toolchain } from './process.mjs';
 
 const NODE = { command: 'node', args: ['--version'], least: [20, 19] };
 const PYTHON = { command: 'python3', args: ['--version'], least: [3, 11] };
 const PYTHON313 = { command: process.env.PYTHON313 ?? 'python3.13', args: ['--version'], least: [3, 13] };
-const GO = { command: 'go', args: ['version'], least: [1, 24] };
+const GO = { command: 'go', args: ['version'], least: [1, 26] };
+const MAVEN = { command: 'mvn', args: ['--batch-mode', '--version'], least: [3, 8] };
 const CARGO = { command: 'cargo', args: ['--version'], least: [1, 91] };
 
 /**
@@ -32,7 +33,12 @@ export function clients(root, work) {
       name: 'Python: generated gRPC, PyPI dstack-sdk',
       needs: PYTHON,
       everyPlatform: true,
-      prepare: () => python(join(source, 'python'), join(work, 'python')),
+      // -B: writes no compiled files next to the sources.
+      prepare: async () => [
+        await venv(join(source, 'python'), join(work, 'python')),
+        '-B',
+        join(source, 'python/client.py'),
+      ],
     },
     {
       name: 'environments encrypted by the npm and PyPI packages',
@@ -50,7 +56,7 @@ export function clients(root, work) {
       prepare: () => go(root, join(source, 'go'), join(work, 'go')),
     },
     {
-      name: 'SPIFFE: go-spiffe and Python 3.13',
+      name: 'SPIFFE: go-spiffe, py-spiffe, java-spiffe and Python 3.13',
       needs: PYTHON313,
       prepare: () => spiffe(root, join(source, 'spiffe'), join(work, 'spiffe')),
     },
@@ -70,7 +76,8 @@ async function jsSdk(source) {
   return [process.execPath, join(source, 'client.mjs')];
 }
 
-async function python(source, work) {
+/** Installs the `requirements.txt` of `source`, and resolves to the interpreter. */
+async function venv(source, work) {
   const requirements = readFileSync(join(source, 'requirements.txt'), 'utf8');
   const stamp = join(work, 'installed.txt');
   const interpreter = join(work, 'venv', 'bin', 'python');
@@ -80,8 +87,7 @@ async function python(source, work) {
     await run(interpreter, ['-m', 'pip', 'install', ...options, '--requirement', join(source, 'requirements.txt')], {});
     writeFileSync(stamp, requirements);
   }
-  // -B: writes no compiled files next to the sources.
-  return [interpreter, '-B', join(source, 'client.py')];
+  return interpreter;
 }
 
 async function go(root, source, work) {
@@ -98,11 +104,14 @@ async function go(root, source, work) {
   return [join(bin, 'interop.test'), '-test.v', '-test.failfast'];
 }
 
-/** The scenario needs three applications, so it starts a system of its own. */
+/** The scenarios need several applications, so they start systems of their own. */
 async function spiffe(root, source, work) {
   const options = { cwd: source, env: { GOWORK: 'off' } };
-  await run('go', ['vet', '.'], options);
+  await run('go', ['vet', './...'], options);
   await run('go', ['build', '-buildvcs=false', '-o', join(work, 'service'), '.'], options);
+  await run('go', ['build', '-buildvcs=false', '-o', join(work, 'go'), './libraries/go'], options);
+  await venv(join(source, 'libraries/python'), join(work, 'python'));
+  await java(join(source, 'libraries/java'), join(work, 'java'));
   return [
     process.execPath,
     join(root, 'node_modules/vitest/vitest.mjs'),
@@ -110,6 +119,14 @@ async function spiffe(root, source, work) {
     '-c',
     join(source, 'vitest.config.ts'),
   ];
+}
+
+async function java(source, work) {
+  await toolchain(MAVEN);
+  // Jars of earlier versions would stay on the class path.
+  rmSync(work, { recursive: true, force: true });
+  copy(source, work);
+  await run('mvn', ['--batch-mode', '--quiet', 'compile', 'dependency:copy-dependencies'], { cwd: work });
 }
 
 async function rust(source, work) {

@@ -4,7 +4,7 @@ import { defineConfig } from 'vitest/config';
 export default defineConfig({
   root: join(import.meta.dirname, '../../..'),
   test: {
-    include: ['test/interop/spiffe/scenario.ts'],
+    include: ['test/interop/spiffe/{scenario,libraries}.ts'],
     testTimeout: 40_000,
     hookTimeout: 60_000,
     reporters: [
