@@ -1,4 +1,4 @@
-import { existsSync, statSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import type { CollateralRequest } from '../../attestation/collateral.js';
 import { answersOfCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { collateralJson, parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
@@ -16,6 +16,7 @@ import { DurableFiles } from '../../lib/files/durable-files.js';
 import { createPccs } from '../../verifier/collateral/pccs.js';
 import { readInputText } from '../command-io.js';
 import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
+import { regularFile, replaceUserFile } from '../replace-file.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import {
@@ -176,7 +177,8 @@ async function record(
 
 /** Text of a recording; null if there is none yet. */
 async function present(path: string, io: CollateralCommandIo): Promise<string | null> {
-  if (!existsSync(path)) return null;
+  // Reading a pipe or a terminal would wait for ever. Writing refuses them.
+  if (statSync(path, { throwIfNoEntry: false })?.isFile() !== true) return null;
   const text = await readInputText(path, io);
   try {
     parseRecording(text);
@@ -208,7 +210,10 @@ async function wantedBy(
 /** Replaces the file atomically. */
 async function replaceFile(path: string, content: string): Promise<void> {
   try {
-    await new DurableFiles().replace(path, content, 0o644);
+    const found = statSync(path, { throwIfNoEntry: false });
+    // Only root can keep the ownership of another user's file, and collateral is public.
+    if (found !== undefined && [0, found.uid].includes(process.geteuid?.() ?? 0)) await replaceUserFile(path, content);
+    else await new DurableFiles().replace(regularFile(path), content, 0o644);
   } catch (cause) {
     throw new VerifyInputError('INPUT_UNREADABLE', `cannot write ${path}`, { cause });
   }

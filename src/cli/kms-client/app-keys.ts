@@ -1,5 +1,6 @@
 import type { DstackKmsOptions } from '../../client/index.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { regularFile } from '../replace-file.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import type { CommandIo } from '../command-io.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
@@ -19,7 +20,7 @@ export function getAppKeys(
     const text = JSON.stringify(JSON.parse(keys), null, 2);
     if (output === undefined) return { text: text.split('\n'), json: null };
     try {
-      await new DurableFiles().replace(output, text, 0o600);
+      await new DurableFiles().replace(regularFile(output), text, 0o600);
     } catch (error) {
       throw new CommandError('USAGE', `cannot write ${output}`, { cause: error });
     }

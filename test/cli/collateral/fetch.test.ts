@@ -1,5 +1,5 @@
 import { spawn, spawnSync } from 'node:child_process';
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, lstatSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -75,6 +75,25 @@ describe('dstack collateral fetch', () => {
       expect.stringContaining(`${path} is no recording`),
       expect.stringContaining('no collateral'),
     ]);
+  });
+
+  it.each(['recording', 'out'])('writes --%s through a link, keeps the mode, and replaces no pipe', async (option) => {
+    const [target, link, pipe, dangling] = ['target', 'link', 'pipe', 'dangling'].map((name) =>
+      join(directory, name),
+    ) as [string, string, string, string];
+    expect(await fetchAt(NOW - DAY, { [option]: target })).toBe(0);
+    const before = readFileSync(target, 'utf8');
+    chmodSync(target, 0o640);
+    symlinkSync(target, link);
+    expect(await fetchAt(NOW, { [option]: link })).toBe(0);
+    expect(readFileSync(target, 'utf8')).not.toBe(before);
+    expect([lstatSync(link).isSymbolicLink(), lstatSync(target).mode & 0o777]).toEqual([true, 0o640]);
+    spawnSync('mkfifo', [pipe]);
+    symlinkSync(join(directory, 'nothing'), dangling);
+    for (const path of [pipe, dangling]) {
+      expect(await fetchAt(NOW, { [option]: path })).toBe(2);
+      expect(lstatSync(path).isFile()).toBe(false);
+    }
   });
 
   it('keeps the password of an address out of its messages and files', () => {

@@ -5,6 +5,7 @@ import { DurableFiles } from '../../../lib/files/durable-files.js';
 import type { CommandResult } from '../../command-result.js';
 import type { AdminCall } from '../admin-client.js';
 import { describeBackup } from './describe.js';
+import { regularFile } from '../../replace-file.js';
 import { intactBackup } from './inputs.js';
 
 /** `dstack kms backup`. */
@@ -12,10 +13,11 @@ export async function saveBackup(call: AdminCall, file: string): Promise<Command
   if (file === '-') throw new CommandError('USAGE', '--output takes the name of a file');
   // It may be the only backup of another root.
   if (existsSync(file)) throw new CommandError('USAGE', `${file} exists: choose another name`);
+  const target = regularFile(file);
   const answer = await call('CreateBackup');
   const text = String(answer['backup']);
   const backup = intactBackup(text, 'the answer of the KMS', null);
-  await new DurableFiles().replace(file, text, 0o600).catch((error: unknown) => {
+  await new DurableFiles().replace(target, text, 0o600).catch((error: unknown) => {
     throw new CommandError('USAGE', `cannot write ${file}: ${messageChain(error)}`);
   });
   const problems = Array.isArray(answer['problems']) ? answer['problems'].map(String) : [];
