@@ -3,6 +3,7 @@ import { checkImage } from '../appraisal/image.js';
 import type { ImageRules } from '../appraisal/known-images.js';
 import type { Binding } from '../forms/evidence.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { DstackError } from '../../lib/errors/base.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex, parseHex } from '../../lib/encoding/hex.js';
@@ -40,7 +41,7 @@ export async function expectedChecks(
   const { reportData, appInfo } = confirmed;
   const isMeasured = claims.some(({ name, tier }) => name === 'application-measured' && tier === 'affirming');
   const application = isMeasured ? appInfo : null;
-  return [
+  const before = [
     check('report-data', expected.reportData?.map(padded) ?? null, reportData && padded(reportData), {
       missing: () => mismatch('the evidence has no report data'),
       other: (found) => (vouchesForGpus ? notVouchedFor() : otherReportData(found, expected.challenge)),
@@ -55,7 +56,17 @@ export async function expectedChecks(
       other: (found, wanted) =>
         new AppraisalError('COMPOSE_HASH_MISMATCH', `another compose file: its hash is ${found}, not ${wanted}`),
     }),
-    await imagesCheck(expected.osImageHash ?? [], confirmed, images),
+  ];
+  const image = await imagesCheck(expected.osImageHash ?? [], confirmed, images).catch((error: unknown): Check => {
+    // An image that cannot be had now leaves the verdict open, unless the evidence is refused in any case.
+    const isRefused = [...claims, ...before].some(({ refusal }) => refusal !== null);
+    if (!isRefused || !(error instanceof DstackError)) throw error;
+    const refusal = new AppraisalError('IMAGE_NOT_VERIFIABLE', 'the files of the image cannot be had now');
+    return { name: 'os-image-hash', tier: 'contraindicated', value: null, refusal };
+  });
+  return [
+    ...before,
+    image,
     ...(expected.kmsRoot === null ? [] : [kmsCheck(expected.kmsRoot, application?.keyProviderInfo)]),
   ];
 }

@@ -77,6 +77,8 @@ describe('the OS image that is expected', () => {
     expect(await verify({ osImage: HASH, imageUrl })).toEqual([3, expect.stringContaining('answered 503')]);
     server.respond = (_request, response) => void response.end('<html>a captive portal</html>');
     expect(await verify({ osImage: HASH, imageUrl })).toEqual([3, expect.stringContaining('damaged')]);
+    const replayed = await verify({ osImage: HASH, imageUrl, challenge: '77' });
+    expect(replayed).toEqual([1, expect.stringContaining('REFUSED REPORT_DATA_MISMATCH')]);
   });
 
   it('is a mistake if it is neither', async () => {
