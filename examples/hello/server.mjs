@@ -48,6 +48,7 @@ async function route({ url = '/', headers }, response) {
   if (pathname === '/attestation') {
     // Lets a verifier page on another site read the evidence, which is public, and the errors.
     response.setHeader('access-control-allow-origin', '*');
+    response.setHeader('access-control-expose-headers', 'retry-after');
     return attest(searchParams.get('challenge') ?? '');
   }
   if (pathname === '/sign') return sign(searchParams.get('message') ?? '', headers.authorization ?? '');

@@ -64,6 +64,7 @@ class Handler(BaseHTTPRequestHandler):
         if self.path.partition("?")[0] == "/attestation":
             # Lets a verifier page on another site read the evidence, which is public, and the errors.
             self.send_header("Access-Control-Allow-Origin", "*")
+            self.send_header("Access-Control-Expose-Headers", "Retry-After")
         self.end_headers()
         self.wfile.write(body)
 

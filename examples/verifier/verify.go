@@ -20,9 +20,11 @@ import (
 const maxBytes = 2 << 20
 
 type verdict struct {
-	Accepted bool   `json:"accepted"`
-	Summary  string `json:"summary"`
-	TLSKey   struct {
+	Accepted  bool   `json:"accepted"`
+	Undecided bool   `json:"undecided"`
+	Code      string `json:"code"`
+	Summary   string `json:"summary"`
+	TLSKey    struct {
 		Pin string `json:"pin"`
 	} `json:"tls_key"`
 }

@@ -26,8 +26,10 @@ const KEYS = ['appId', 'composeHashes', 'osImages', 'kmsRoots', 'gpus', 'strict'
  */
 export function parseExpectFile(file: Uint8Array | string | object, name = 'expect.json'): ExpectFile {
   const invalid = (reason: string): Error => new VerifyInputError('INPUT_UNREADABLE', `${name} ${reason}`);
+  // A program that reads a file as text keeps its byte order mark.
+  const given = typeof file === 'string' ? file.replace(/^\uFEFF/, '') : file;
   const json =
-    typeof file === 'string' || file instanceof Uint8Array ? readOrThrow(() => readJson(file), invalid) : file;
+    typeof given === 'string' || given instanceof Uint8Array ? readOrThrow(() => readJson(given), invalid) : given;
   if (!isJsonObject(json) || json['version'] !== 1)
     throw invalid('must be an object with "version": 1, like the expect.json of `dstack init`');
   const { version: _version, ...expected } = json;

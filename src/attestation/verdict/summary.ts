@@ -42,7 +42,7 @@ function warningOf(name: RowName, checks: readonly Check[]): string {
     }
     case 'connection':
       return checkOf(checks, 'connection').value === 'other-machine'
-        ? 'TLS key of another machine'
+        ? "the TLS key is another machine's"
         : 'evidence for the TLS key refused';
     case 'application':
       return 'application id as expected (that alone proves no code)';

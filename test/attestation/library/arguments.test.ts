@@ -6,6 +6,7 @@ import {
   type JudgeOptions,
   knownImages,
   nvidiaRoots,
+  parseExpectFile,
   parseGpuBundle,
   recordedSources,
 } from '../../../src/attestation/index.js';
@@ -73,6 +74,10 @@ it('warns once of any other unknown option, and does not pass it on', async () =
   expect(warning.mock.calls.map(([text]) => text)).toEqual(
     Object.keys(harmless).map((key) => `the options: ${key} is not an option, and is ignored`),
   );
+});
+
+it('reads an expect file that was read as text with its byte order mark', () => {
+  expect(parseExpectFile(`\uFEFF{"version":1,"osImages":["${WRONG}"]}`)).toEqual({ osImages: [WRONG] });
 });
 
 it('lets no blanket weaken a strict verdict', async () => {

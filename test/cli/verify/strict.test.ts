@@ -148,10 +148,10 @@ describe('the connection', () => {
     const [machine, other] = [await startMachine('tdx'), await startMachine('gcp-tdx')];
     const url = await relayTo(machine, await tlsKeyOf(other));
     const { status, lines } = await verify(machine, url);
-    expect([status, lines[0]]).toEqual([0, expect.stringMatching(/^SIMULATED, TLS key of another machine/)]);
+    expect([status, lines[0]]).toEqual([0, expect.stringMatching(/^SIMULATED, the TLS key is another machine's/)]);
     expect(lines.join('\n')).not.toContain('sha256//');
     expect(await strictly(machine, {}, url)).toMatch(/^1 REFUSED CONNECTION_NOT_ATTESTED/);
-    expect(await strictly(machine, { accept: ['forwarded'] }, url)).toMatch(/^0 .*TLS key of another machine/);
+    expect(await strictly(machine, { accept: ['forwarded'] }, url)).toMatch(/^0 .*the TLS key is another machine's/);
     expect(await strictly(machine, { accept: ['forwarded'], connection: true }, url)).toMatch(/^1 REFUSED CONNECTION/);
   });
 
