@@ -17,6 +17,9 @@ function hasUsableAuthority(request: HttpRequest): boolean {
  */
 const PERCENT_ENCODED = /^(?:[\w.~!$&'()*+,;=-]|%[0-9a-fA-F]{2})+$/;
 
+/** The C core of gRPC leaves a colon in the path as it is. */
+const isEncodedPath = (authority: string): boolean => PERCENT_ENCODED.test(authority) || authority.includes('%2F');
+
 /**
  * Replaces an authority that the Connect library cannot take. Clients on the C core of gRPC (Python, C++, Ruby, PHP)
  * send one: they name a unix socket by its percent-encoded path. No decision depends on the name. Returns false when
@@ -24,8 +27,7 @@ const PERCENT_ENCODED = /^(?:[\w.~!$&'()*+,;=-]|%[0-9a-fA-F]{2})+$/;
  */
 export function settleAuthority(request: HttpRequest): boolean {
   if (hasUsableAuthority(request)) return true;
-  if (!isHttp2(request) || !PERCENT_ENCODED.test(request.headers[':authority'] ?? request.headers.host ?? ''))
-    return false;
+  if (!isHttp2(request) || !isEncodedPath(request.headers[':authority'] ?? request.headers.host ?? '')) return false;
   request.headers[':authority'] = 'localhost';
   return true;
 }
@@ -35,7 +37,5 @@ const USUAL = /^(?:[\w.-]+|\[[0-9a-fA-F:.]+\])(?::\d{1,5})?$/;
 /** Fast path of the same check: true for ordinary hosts and socket paths; false means "use the full check". */
 export function hasUsualAuthority(request: HttpRequest): boolean {
   const authority = request.headers[':authority'] ?? request.headers.host;
-  return (
-    typeof authority === 'string' && (USUAL.test(authority) || (isHttp2(request) && PERCENT_ENCODED.test(authority)))
-  );
+  return typeof authority === 'string' && (USUAL.test(authority) || (isHttp2(request) && isEncodedPath(authority)));
 }

@@ -31,11 +31,15 @@ export function refuseUnavailable(responder: Responder, exchange: Exchange, reas
 }
 
 function sendStatus(responder: Responder, exchange: Exchange, error: ServiceError): boolean {
-  const status = (): Record<string, string> => grpcErrorStatus(toWireError(error));
-  if (isGrpc(exchange.request)) responder.failGrpc(exchange, status());
-  else if (isPostOf(GRPC_WEB, exchange.request))
-    responder.send(exchange, 200, 'application/grpc-web+proto', '', status());
-  else return false;
+  const { request } = exchange;
+  const isWeb = isPostOf(GRPC_WEB, request);
+  if (!isWeb && !isGrpc(request)) return false;
+  // No method has failed, and Connect's conformance suite expects no details then.
+  const status = grpcErrorStatus({ ...toWireError(error), details: [] });
+  // Clients look at the codec before the status, although there is no message.
+  const codec = /\+json/i.test(headerValue(request, 'content-type') ?? '') ? 'json' : 'proto';
+  if (isWeb) responder.send(exchange, 200, `application/grpc-web+${codec}`, '', status);
+  else responder.failGrpc(exchange, { 'content-type': `application/grpc+${codec}`, ...status });
   return true;
 }
 

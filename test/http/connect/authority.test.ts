@@ -48,5 +48,6 @@ it('a gRPC client may name a unix socket by its percent-encoded path', async () 
     { handler: createRequestHandler(fixture().options), peerCredentials: null },
   );
   expect(await grpcStatus(path, encodeURIComponent(path.slice(1)))).toBe('0');
+  expect(await grpcStatus(path, 'run%2Fagent%2Fa:b.sock')).toBe('0');
   expect(await grpcStatus(path, '%zz')).toBe(400);
 });

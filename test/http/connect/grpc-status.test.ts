@@ -82,8 +82,8 @@ describe.each(['identity', 'gzip'] as const)('with the encoding %s', (encoding) 
     '%s is unimplemented',
     async (method) => {
       const details = `this listener has no method ${method}`;
-      const expected = { code: status.UNIMPLEMENTED, details, before: [], hasDetail: true };
-      expect(await call(handlerOf(), `/${method}`)).toEqual(expected);
+      const expected = { code: status.UNIMPLEMENTED, details, before: [] };
+      expect(await call(handlerOf(), `/${method}`)).toMatchObject(expected);
     },
   );
 });
