@@ -18,6 +18,7 @@ const SUITES = {
   install: ['scripts/test-install.ts'],
   nodes: ['scripts/test-nodes.mjs'],
   peer: ['scripts/test-peer.mjs'],
+  vault: ['scripts/test.mjs', '--config', 'test/interop/vault/vitest.config.ts'],
 };
 
 /**
