@@ -3,7 +3,7 @@
 from ._client import DstackClient
 from ._client_v1 import DstackClientV1
 from ._error import DstackError
-from ._keys import DerivedKey, DerivedKeyV1, TlsKey
+from ._keys import DerivedKey, DerivedKeyV1, TlsKey, Token
 from ._messages import (
     AttestResponse,
     AttestResponseV1,
@@ -40,6 +40,7 @@ __all__ = [
     "SignResponse",
     "TcbInfo",
     "TlsKey",
+    "Token",
     "VerifyResponse",
     "VersionResponse",
 ]

@@ -4,7 +4,7 @@ from ._answer import Answer
 from ._challenge import answer_challenge
 from ._connection import AgentConnection
 from ._error import DstackError
-from ._keys import DerivedKey, TlsKey
+from ._keys import DerivedKey, TlsKey, Token
 from ._messages import (
     AttestResponse,
     GpuInfoResponse,
@@ -87,6 +87,21 @@ class DstackClient:
         }
         answer = self._agent.call("/GetTlsKey", message)
         return TlsKey(answer.text("key"), answer.texts("certificate_chain"))
+
+    def get_token(self, audience: str) -> Token:
+        """A token with which this application logs in to another service. The agent caches tokens: ask before each use.
+
+        :param audience: the name that the service expects in the claim ``aud``
+        """
+        try:
+            answer = self._agent.call("/GetToken", {"audience": audience})
+        except DstackError as error:
+            # Upstream's agent sends no code, so only the text tells that it lacks the method.
+            if str(error) != "Service not found: GetToken":
+                raise
+            problem = "this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later"
+            raise DstackError("REFUSED", problem) from None
+        return Token(answer.text("token"), answer.text("spiffe_id"), answer.count("expires_at"))
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, to be sent as JSON. Safe for any caller's input.

@@ -41,6 +41,21 @@ class DerivedKeyV1(DerivedKey):
     app_epoch: int
 
 
+class Token:
+    """A short-lived OpenID Connect token (a JWT-SVID). ``print`` and logs do not show the JWT."""
+
+    def __init__(self, token: str, spiffe_id: str, expires_at: int) -> None:
+        #: The JWT. Whoever has it can act as this application at the audience.
+        self.token = token
+        #: The claim ``sub``: ``spiffe://<trust domain>/app/<application id>``.
+        self.spiffe_id = spiffe_id
+        #: The claim ``exp``, Unix seconds.
+        self.expires_at = expires_at
+
+    def __repr__(self) -> str:
+        return f"<Token of {self.spiffe_id}, expires at {self.expires_at}>"
+
+
 class TlsKey:
     """A private key and its certificates."""
 

@@ -68,6 +68,11 @@ impl Answer {
         }
     }
 
+    /// Unix seconds.
+    pub(crate) fn time(&self, name: &str) -> Result<u64, Error> {
+        self.field(name).and_then(Value::as_u64).ok_or_else(|| self.invalid(name, "a time"))
+    }
+
     /// A list of messages; empty where it is absent.
     pub(crate) fn answers(&self, name: &str) -> Result<Vec<Answer>, Error> {
         if self.field(name).is_none() {

@@ -1,6 +1,6 @@
 use crate::connection::Connection;
 use crate::messages::{Attestation, Info, Quote, Signature, SignatureAlgorithm, Version};
-use crate::{Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions};
+use crate::{Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, Token};
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -45,6 +45,19 @@ impl DstackClient {
     /// A new random P-256 key and a certificate for it, signed by the application's CA.
     pub fn get_tls_key(&self, options: &TlsKeyOptions) -> Result<TlsKey, Error> {
         TlsKey::read(&self.agent.call("/GetTlsKey", &options.fields())?)
+    }
+
+    /// A token with which this application logs in to another service. `audience` is the name that the service expects
+    /// in the claim `aud`. The agent caches tokens, so ask before each use.
+    pub fn get_token(&self, audience: &str) -> Result<Token, Error> {
+        match self.agent.call("/GetToken", &[("audience", audience.into())]) {
+            // Upstream's agent sends no code, so only the text tells that it lacks the method.
+            Err(error) if error.to_string() == "Service not found: GetToken" => Err(Error::new(
+                "REFUSED",
+                "this guest agent gives no tokens: they need the agent of dstack-node 0.3 or later",
+            )),
+            answer => Token::read(&answer?),
+        }
     }
 
     /// The answer to `GET /attestation?challenge=…`, as JSON text. Safe for any caller's input: the evidence is over

@@ -142,3 +142,33 @@ impl fmt::Debug for TlsKey {
         f.debug_struct("TlsKey").field("certificate_chain", &self.certificate_chain).finish_non_exhaustive()
     }
 }
+
+/// A short-lived OpenID Connect token (a JWT-SVID). Its `Debug` output does not contain the JWT.
+#[derive(Clone, PartialEq, Eq)]
+pub struct Token {
+    /// The JWT. Whoever has it can act as this application at the audience.
+    pub token: String,
+    /// The claim `sub`: `spiffe://<trust domain>/app/<application id>`.
+    pub spiffe_id: String,
+    /// The claim `exp`, unix seconds.
+    pub expires_at: u64,
+}
+
+impl Token {
+    pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
+        Ok(Self {
+            token: answer.text("token")?,
+            spiffe_id: answer.text("spiffe_id")?,
+            expires_at: answer.time("expires_at")?,
+        })
+    }
+}
+
+impl fmt::Debug for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Token")
+            .field("spiffe_id", &self.spiffe_id)
+            .field("expires_at", &self.expires_at)
+            .finish_non_exhaustive()
+    }
+}

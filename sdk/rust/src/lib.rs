@@ -14,7 +14,7 @@ pub use challenge::Challenge;
 pub use client::DstackClient;
 pub use client_v1::DstackClientV1;
 pub use error::Error;
-pub use keys::{DerivedKey, DerivedKeyV1, KeyAlgorithm, TlsKey, TlsKeyOptions};
+pub use keys::{DerivedKey, DerivedKeyV1, KeyAlgorithm, TlsKey, TlsKeyOptions, Token};
 pub use messages::{
     Attestation, EventLogEntry, GpuEvidence, Info, InfoV1, Quote, Signature, SignatureAlgorithm, TcbInfo, Version,
 };

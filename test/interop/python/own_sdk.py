@@ -4,6 +4,7 @@ INTEROP_SYSTEM names the JSON file that describes the system (test/interop/READM
 documented snippet.
 """
 
+import base64
 import hashlib
 import json
 import os
@@ -32,6 +33,7 @@ def checks(system: dict, snippet: str) -> None:
     _evidence(client, system)
     _challenges(system)
     _certificates(client, system)
+    _tokens(client, system)
     _signs(client)
     _v1(DstackClientV1(system["agentSocket"]), system)
     _failures(system)
@@ -97,6 +99,26 @@ def _certificates(client: DstackClient, system: dict) -> None:
         tls = client.get_tls_key("own", ["own.example"], usage_ra_tls=True, not_after=2_000_000_000)
         equal(tls.certificate_chain[-1].split(), Path(system["kmsCa"]).read_text().split())
         equal(tls.as_uint8array()[0], 0x30)
+
+
+def _tokens(client: DstackClient, system: dict) -> None:
+    with check("dstack-node get_token: a JWT that is not in its text"):
+        issued = client.get_token("vault")
+        claims = json.loads(base64.urlsafe_b64decode(issued.token.split(".")[1] + "=="))
+        equal((claims["aud"], claims["sub"], claims["exp"]), (["vault"], issued.spiffe_id, issued.expires_at))
+        true(issued.spiffe_id.endswith(f"/app/{system['appId']}"), "another application")
+        true(issued.token.split(".")[2] not in f"{issued} {issued!r}", "the token is in its text")
+        equal(raises(DstackError, lambda: client.get_token("")).code, "INVALID_ARGUMENT")
+    with check("dstack-node get_token: an older agent is named"), tempfile.TemporaryDirectory() as directory:
+        with socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:
+            older.bind(f"{directory}/agent.sock")
+            older.listen()
+            call = pool.submit(DstackClient(older.getsockname()).get_token, "vault")
+            with older.accept()[0] as connection:
+                connection.sendall(b'HTTP/1.0 400 Bad Request\r\n\r\n{"error": "Service not found: GetToken"}')
+                connection.shutdown(socket.SHUT_WR)
+                refusal = raises(DstackError, call.result)
+            true(refusal.code == "REFUSED" and "0.3 or later" in str(refusal), str(refusal))
 
 
 def _signs(client: DstackClient) -> None:

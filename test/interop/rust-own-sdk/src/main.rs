@@ -3,9 +3,11 @@
 
 use dstack_sdk::{DstackClient, DstackClientV1, KeyAlgorithm, SignatureAlgorithm, TlsKeyOptions};
 use std::error::Error;
+use std::io::Write;
+use std::net::Shutdown;
 use std::os::unix::net::UnixListener;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 type Outcome = Result<(), Box<dyn Error>>;
 
@@ -35,6 +37,7 @@ fn main() -> Outcome {
         let chain = client.get_tls_key(&options)?.certificate_chain;
         equal(chain[chain.len() - 1].trim(), std::fs::read_to_string(text("kmsCa"))?.trim())
     })?;
+    check("dstack-node get_token: a JWT that is not in the debug output", || tokens(&client, text("appId")))?;
     check("dstack-node sign and verify", || {
         let signed = client.sign(SignatureAlgorithm::Secp256k1, b"message")?;
         let holds = |data| client.verify(SignatureAlgorithm::Secp256k1, data, &signed.signature, &signed.public_key);
@@ -68,6 +71,25 @@ fn evidence(client: &DstackClient, app_id: &str) -> Outcome {
     equal(info.tcb_info.rtmr3, Some(hex(&quote.quote[520..568])))?;
     let event = info.tcb_info.event_log.last().ok_or("no events")?;
     equal((event.event.as_str(), event.event_payload.as_str()), ("own-rust", hex(b"payload").as_str()))
+}
+
+fn tokens(client: &DstackClient, app_id: &str) -> Outcome {
+    let issued = client.get_token("vault")?;
+    let signature = issued.token.split('.').nth(2).ok_or("no JWT")?;
+    equal(format!("{issued:?}").contains(signature), false)?;
+    equal(issued.spiffe_id.ends_with(&format!("/app/{app_id}")), true)?;
+    let now = UNIX_EPOCH.elapsed()?.as_secs();
+    equal((now..=now + 300).contains(&issued.expires_at), true)?;
+    equal(client.get_token("").expect_err("a token without an audience").code(), "INVALID_ARGUMENT")?;
+    let path = std::env::temp_dir().join(format!("own-sdk-older-{}.sock", std::process::id()));
+    let (listener, older) = (UnixListener::bind(&path)?, DstackClient::at(&path.to_string_lossy())?);
+    let call = std::thread::spawn(move || older.get_token("vault"));
+    let (mut connection, _) = listener.accept()?;
+    std::fs::remove_file(&path)?;
+    connection.write_all(b"HTTP/1.0 400 Bad Request\r\n\r\n{\"error\": \"Service not found: GetToken\"}")?;
+    connection.shutdown(Shutdown::Write)?;
+    let refusal = call.join().map_err(|_| "the call panicked")?.expect_err("a token of an older agent");
+    equal((refusal.code(), refusal.to_string().contains("0.3 or later")), ("REFUSED", true))
 }
 
 fn challenges(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
