@@ -43,6 +43,30 @@ it('loses no concurrent edit, and keeps the restrictions of a revoked applicatio
   expect(listPolicy(file).json).toMatchObject({ apps: { [appId]: { composeHashes: [], declaredKeys: ['a'] } } });
 });
 
+it.each([[['vault', 'sts.amazonaws.com']], [[]]])('shows and keeps the token audiences %j', async (tokenAudiences) => {
+  const file = await fileWith(JSON.stringify({ apps: { [appId]: { ...ENTRY, tokenAudiences } } }));
+  await revoke(undefined, { ...file, appId });
+  await allow(undefined, { ...file, appId, composeHash: hash(1) });
+  const { text, json } = listPolicy(file);
+  const name = `apps.${appId}.tokenAudiences`;
+  expect(text.filter((line) => line.startsWith(name))).toEqual([
+    name,
+    ...tokenAudiences.map((one) => `${name} ${one}`),
+  ]);
+  expect(json).toMatchObject({ apps: { [appId]: { tokenAudiences } }, problems: [] });
+});
+
+it.each([[null], ['vault'], [['*']], [['a b']]])(
+  'names the token audiences %j as a mistake',
+  async (tokenAudiences) => {
+    const file = await fileWith(JSON.stringify({ apps: { [appId]: { ...ENTRY, tokenAudiences } } }));
+    expect(listPolicy(file)).toMatchObject({
+      status: 1,
+      json: { problems: [expect.stringContaining('tokenAudiences')] },
+    });
+  },
+);
+
 it('adds an application with its devices, and revokes an image everywhere', async () => {
   const file = await fileWith('{}');
   const osImage = [hash(5)];

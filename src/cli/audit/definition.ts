@@ -22,7 +22,7 @@ const several = (value: string, before: readonly string[]): readonly string[] =>
 
 export function auditCommand(): Command {
   return new Command('audit')
-    .description('the record of keys and certificates that a KMS has released')
+    .description('the record of keys, certificates and tokens that a KMS has released')
     .addCommand(verifyCommand())
     .addCommand(tailCommand())
     .addCommand(exportCommand());

@@ -34,6 +34,20 @@ const exported = (directory: string, options: ExportOptions = {}) =>
 const tail = (directory: string) =>
   printed((io) => tailAudit(directory, { lines: '10', follow: false, json: true }, io));
 
+it('verifies, shows and exports the record of a token', async () => {
+  const directory = newDirectory(onTestFinished);
+  const { audit } = await openLog(directory);
+  const token = { id: '01', subject: `spiffe://a.test/app/${APP}`, audiences: ['vault'], issuedAt: 1, expiresAt: 301 };
+
+  await audit.append({ ...releaseOf(APP, 'call'), method: 'IssueJwtSvid', token });
+  await audit.close();
+  expect(await verify(directory)).toEqual([0, expect.stringMatching(/releases +1/)]);
+  const shown = await printed((io) => tailAudit(directory, { lines: '10', follow: false, json: false }, io));
+  expect(shown.out).toEqual([expect.stringMatching(/IssueJwtSvid {2}app abab.* token for \["vault"\]$/)]);
+  const { out } = await exported(directory, { appId: APP });
+  expect(out.map((line): unknown => JSON.parse(line))).toMatchObject([{ release: 'IssueJwtSvid', token }]);
+});
+
 describe('audit verify', () => {
   const many = textOf(rehashed([...lines, ...Array.from({ length: 2001 }, () => lines[3] ?? '')]));
 

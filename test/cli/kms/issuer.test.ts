@@ -180,3 +180,10 @@ it('leaves the files of another issuer alone, and writes no document that points
   expect(await issuer(url, PIN)).toEqual(failure(1, 'is not of the issuer'));
   expect(existsSync(fileOf('jwks.json'))).toBe(false);
 });
+
+it('needs no native addon', async () => {
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv('NODE_OPTIONS', '--no-addons');
+  expect(await issuer(await mockKms(), PIN)).toMatchObject({ status: 0, stderr: '' });
+  expect(readdirSync(fileOf(''))).toEqual(FILES);
+});
