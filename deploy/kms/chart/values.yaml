@@ -18,11 +18,15 @@ fullnameOverride: ""
 
 # rpc.port in kms.toml.
 containerPort: 8000
+# rpc.health_port in kms.toml. For an image without that setting, 0 sends the probes to containerPort over HTTPS.
+healthPort: 8003
 
 service:
   type: ClusterIP
   port: 8000
   annotations: {}
+  # For NodePort and LoadBalancer: Local keeps the addresses of clients, which Cluster replaces by those of nodes.
+  externalTrafficPolicy: ""
 
 # How long a terminating pod keeps serving, while balancers stop sending to it.
 preStopSeconds: 5

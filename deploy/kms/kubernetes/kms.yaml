@@ -77,18 +77,19 @@ spec:
           image: <registry>/dstack-kms-configured@sha256:<digest>
           ports:
             - { name: ra-tls, containerPort: 8000 }
-          # Until the pod has its keys, its port speaks plain HTTP and no probe succeeds. It has an hour to find a source.
+            # rpc.health_port in kms.toml. A pod that waits for its keys is alive, and not ready.
+            - { name: health, containerPort: 8003 }
           startupProbe:
-            httpGet: { scheme: HTTPS, path: /health, port: ra-tls }
+            httpGet: { path: /health, port: health }
             periodSeconds: 5
             failureThreshold: 720
           livenessProbe:
-            httpGet: { scheme: HTTPS, path: /health, port: ra-tls }
+            httpGet: { path: /health, port: health }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { scheme: HTTPS, path: /ready, port: ra-tls }
+            httpGet: { path: /ready, port: health }
             periodSeconds: 5
             timeoutSeconds: 5
           lifecycle:

@@ -9,6 +9,7 @@ import { joinAnyKms } from '../../onboard/join.js';
 import { type AdminListeners, openAdminListeners } from './admin-listeners.js';
 import { appVersionHeader } from '../../lib/files/build-version.js';
 import type { ServingListener } from '../../http/listen/certificate-renewal.js';
+import { openHealthListener } from './health-listener.js';
 import { createOnboarding, noNewRoot, openOnboardLife } from './onboard-mode.js';
 import { createKmsServices, type KmsOverrides, type KmsServices } from './services.js';
 import { prepareServingMode, type ServingMode } from './normal-mode.js';
@@ -107,9 +108,14 @@ class KmsProcess implements KmsApp {
     readiness.set('root keys', () =>
       this.life === 'serving' ? null : { status: 'failed', reason: 'no root keys are in use yet', detail: '' },
     );
-    readiness.set('in service', () =>
-      this.#isInService ? null : { status: 'failed', reason: 'taken out of service by an administrator', detail: '' },
-    );
+    readiness.set('in service', () => {
+      if (this.#stopping) return { status: 'failed', reason: 'the KMS is stopping', detail: '' };
+      return this.#isInService
+        ? null
+        : { status: 'failed', reason: 'taken out of service by an administrator', detail: '' };
+    });
+    // Only now: without those two checks, a KMS that has no keys would be ready.
+    await openHealthListener(services);
     this.#adminListeners = await openAdminListeners(
       this.#config.admin,
       {

@@ -48,6 +48,9 @@ export async function rehearseKms(config: KmsConfig): Promise<Rehearsal> {
     if (port !== 0 && [rpc, admin.tcp].some((other) => other?.port === port && hostsOverlap(other.address, address)))
       rehearsal.problems.push(`the read-only listener needs a port of its own: ${port} is that of another listener`);
   }
+  const taken = [rpc, onboard.enabled ? onboard : null, admin.tcp, config.readOnly];
+  if (taken.some((other) => other?.port === rpc.healthPort && hostsOverlap(other.address, rpc.address)))
+    rehearsal.problems.push(`rpc.health_port needs a port of its own: ${rpc.healthPort} is that of another listener`);
   const { joinTokenFile } = config;
   await rehearsal.step('core.join_token_file', () => checkSourceToken(joinCredentials({ joinTokenFile }).token));
   rehearsal.weaknesses.push(...kmsWeaknesses(config));

@@ -15,6 +15,8 @@ export const rpcTable = z
   .strictObject({
     address: listenHost.default('0.0.0.0'),
     port: z.number().int().min(0).max(65_535).default(8000),
+    /** Plain HTTP on the same address, with only `/ready` and `/health`; null for none. */
+    health_port: z.number().int().min(1).max(65_535).nullable().default(null),
     /** Part of connections, calls and bytes of requests that one unauthenticated client may hold. */
     peer_share: z.number().positive().max(1).default(0.25),
     /** Host names and IP addresses in its certificate, besides the domain of this KMS. */

@@ -39,6 +39,7 @@ describe('config check', () => {
     ['kms', 'core.evidence.agent_address = "/run/a.sock"', 'unix:<path>'],
     ['kms', 'core.onboard.auto_bootstrap_domain = "https://kms"', 'the name alone'],
     ['kms', 'core.admin = { enabled = true, auth_token = "t", port = 8000 }', 'a port of its own'],
+    ['kms', 'rpc.health_port = 8000', 'rpc.health_port needs a port of its own'],
     ['agent', 'default.log_level = "normal"', /^OK.*\nnot checked: the compose file/],
     ['agent', 'default.log_level = "loud"', 'must be one of trace, '],
     ['agent', `default.core.provisioning.app_id = "0x${'aB'.repeat(20)}"`, /^OK/],

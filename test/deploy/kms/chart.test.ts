@@ -1,6 +1,8 @@
 import { readFileSync } from 'node:fs';
+import { parse } from 'smol-toml';
 import { expect, test } from 'vitest';
 import { parseAllDocuments } from 'yaml';
+import { valueAt } from '../../../src/lib/config/merge.js';
 import { inRepository, run } from '../../support/cluster/programs.js';
 
 const CHART = inRepository('deploy/kms/chart');
@@ -43,7 +45,30 @@ test('values reach the pod as text, and cannot change its selector', async () =>
   });
 });
 
+test('probes go to the health port of the shipped kms.toml, or to the main port of an image without one', async () => {
+  const shipped = parse(readFileSync(inRepository('deploy/kms/kubernetes/kms.toml'), 'utf8'));
+  const main = { name: 'ra-tls', containerPort: 8000 };
+  const health = { name: 'health', containerPort: valueAt(shipped, 'rpc.health_port') };
+  for (const [args, ports, probed] of [
+    [[], [main, health], { port: 'health' }],
+    [['--set=healthPort=0'], [main], { port: 'ra-tls', scheme: 'HTTPS' }],
+  ] as const) {
+    const probe = (path: string): unknown => expect.objectContaining({ httpGet: { path, ...probed } });
+    expect(valueAt((await render(...args))['Deployment/kms'], 'spec.template.spec.containers')).toMatchObject([
+      { ports, startupProbe: probe('/health'), livenessProbe: probe('/health'), readinessProbe: probe('/ready') },
+    ]);
+  }
+});
+
+test('the Service has an external traffic policy only if one is given', async () => {
+  expect((await render())['Service/kms']).not.toHaveProperty('spec.externalTrafficPolicy');
+  const rendered = await render('--set=service.type=LoadBalancer,service.externalTrafficPolicy=Local');
+  expect(rendered['Service/kms']).toMatchObject({ spec: { type: 'LoadBalancer', externalTrafficPolicy: 'Local' } });
+});
+
 test.each([
+  ['service.externalTrafficPolicy=Local', 'needs service.type'],
+  ['service.type=NodePort,service.externalTrafficPolicy=local', 'externalTrafficPolicy'],
   ['image.digest=latest', 'digest'],
   ['image.tag=1', 'tag'],
   ['runtimeClassName=', 'runtimeClassName'],

@@ -11,7 +11,7 @@ const invalid = (value: unknown, key: string): void => {
 describe('KMS configuration', () => {
   it('has the documented defaults, every one of them the safe choice', () => {
     expect(parseKmsConfig({}, 'built-in')).toEqual({
-      rpc: { address: '0.0.0.0', port: 8000, peerShare: 0.25, altNames: [] },
+      rpc: { address: '0.0.0.0', port: 8000, healthPort: null, peerShare: 0.25, altNames: [] },
       admin: { socket: '/etc/kms/certs/admin.sock', tcp: null },
       identity: { svidLifetime: 3600, trustDomain: null, issuer: null, tokenLifetime: 300 },
       backup: null,

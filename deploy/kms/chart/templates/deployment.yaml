@@ -1,3 +1,4 @@
+{{- $probed := ternary "port: ra-tls, scheme: HTTPS" "port: health" (empty .Values.healthPort) -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -46,18 +47,21 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           ports:
             - { name: ra-tls, containerPort: {{ .Values.containerPort }} }
-          # Until the pod has its keys, its port speaks plain HTTP and no probe succeeds. It has an hour to find a source.
+            {{- with .Values.healthPort }}
+            - { name: health, containerPort: {{ . }} }
+            {{- end }}
+          # Over HTTPS no probe succeeds until the pod has its keys. It then has an hour to find a source.
           startupProbe:
-            httpGet: { scheme: HTTPS, path: /health, port: ra-tls }
+            httpGet: { path: /health, {{ $probed }} }
             periodSeconds: 5
             failureThreshold: 720
           livenessProbe:
-            httpGet: { scheme: HTTPS, path: /health, port: ra-tls }
+            httpGet: { path: /health, {{ $probed }} }
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { scheme: HTTPS, path: /ready, port: ra-tls }
+            httpGet: { path: /ready, {{ $probed }} }
             periodSeconds: 5
             timeoutSeconds: 5
           lifecycle:

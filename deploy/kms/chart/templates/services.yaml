@@ -7,6 +7,12 @@ metadata:
   annotations: {{- toYaml .Values.service.annotations | nindent 4 }}
 spec:
   type: {{ .Values.service.type }}
+  {{- with .Values.service.externalTrafficPolicy }}
+  {{- if eq $.Values.service.type "ClusterIP" }}
+  {{- fail "service.externalTrafficPolicy needs service.type NodePort or LoadBalancer" }}
+  {{- end }}
+  externalTrafficPolicy: {{ . }}
+  {{- end }}
   selector: {{- include "dstack-kms.selector" . | nindent 4 }}
   ports:
     - name: ra-tls

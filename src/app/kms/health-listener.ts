@@ -1,0 +1,24 @@
+import { auditTo } from '../../http/call-log.js';
+import { listenTcp } from '../../http/listen/tcp.js';
+import { createRequestHandler } from '../../http/request-handler.js';
+import { healthRoute } from '../../http/rest/health-route.js';
+import { urls } from '../../http/rpcs.js';
+import { readyUrl } from '../../kms/handlers/ready-url.js';
+import type { KmsServices } from './services.js';
+
+/**
+ * Opens `rpc.health_port`, if it is set, for probes that have neither TLS 1.3 nor the PROXY protocol. It stays open in
+ * both modes, and until the main listener has stopped.
+ * @throws the system's error when the port cannot be had
+ */
+export async function openHealthListener({ config, readiness, log, closeToo }: KmsServices): Promise<void> {
+  const { address: host, healthPort: port } = config.rpc;
+  if (port === null) return;
+  const served = urls(
+    healthRoute(),
+    readyUrl(() => readiness.report()),
+  );
+  const handler = createRequestHandler({ ...served, prpc: [], connect: false, audit: auditTo(log) });
+  const listener = await listenTcp({ host, port }, { handler, log });
+  closeToo(() => listener.stop(0));
+}
