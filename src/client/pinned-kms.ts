@@ -1,6 +1,5 @@
 // Public calls of a KMS from a machine without a TEE, which trusts nothing but a pinned root.
 import { defaultRoute } from '../http/client/route.js';
-import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
 import { equalBytes } from '../lib/encoding/bytes.js';
 import { JsonFields } from '../lib/encoding/json-fields.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
@@ -30,14 +29,6 @@ export async function openPinnedKms(url: string, pin: Uint8Array): Promise<Pinne
     );
   const signer = (await call(url, root, 'GetMeta')).hex('k256_pubkey', 33);
   return { signer, call: (method, body) => call(url, root, method, body) };
-}
-
-export function isSignedBy(signer: Uint8Array, signature: Uint8Array, digest: Uint8Array): boolean {
-  try {
-    return equalBytes(recoverSecp256k1(signature, digest), signer);
-  } catch {
-    return false;
-  }
 }
 
 async function call(url: string, rootPem: string | null, method: string, body = {}): Promise<JsonFields> {

@@ -1,8 +1,9 @@
+import { secp256k1 } from '@noble/curves/secp256k1.js';
+import { keccak_256 } from '@noble/hashes/sha3.js';
 import { NO_ISSUER, TOKEN_KEY_PREFIX } from '../lib/crypto/jwt-svid.js';
-import { messageDigest } from '../lib/crypto/sign-message.js';
 import type { JsonFields } from '../lib/encoding/json-fields.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { isSignedBy, openPinnedKms } from './pinned-kms.js';
+import { openPinnedKms } from './pinned-kms.js';
 
 export interface TokenKeys {
   readonly issuer: string;
@@ -48,7 +49,7 @@ function verifyTokenKeys(bundle: JsonFields, signer: Uint8Array): TokenKeys {
   const keys = published.objects('keys', MAX_KEYS).map((key): TokenKey => {
     const publicKey = key.hex('public_key', 91);
     const rootEpoch = key.integer('root_epoch', MAX_EPOCH);
-    if (!isSignedBy(signer, key.hex('signature', 65), messageDigest(TOKEN_KEY_PREFIX, publicKey, Buffer.from(issuer))))
+    if (!isEndorsed(publicKey, issuer, key.hex('signature', 65), signer))
       throw new KmsClientError(
         'KMS_NOT_TRUSTED',
         `the token key of root epoch ${rootEpoch} is not signed by the pinned root for this issuer`,
@@ -58,4 +59,10 @@ function verifyTokenKeys(bundle: JsonFields, signer: Uint8Array): TokenKeys {
   });
   if (!keys.some(({ state }) => state === 'signing')) throw published.refusal('keys', 'lacks the key that signs now');
   return { issuer, keys };
+}
+
+/** Without the native secp256k1 library, which the machine of a web server may lack. All of these values are public. */
+function isEndorsed(publicKey: Uint8Array, issuer: string, signature: Uint8Array, signer: Uint8Array): boolean {
+  const digest = keccak_256(Buffer.concat([Buffer.from(`${TOKEN_KEY_PREFIX}:`), publicKey, Buffer.from(issuer)]));
+  return secp256k1.verify(signature.subarray(0, 64), digest, signer, { prehash: false });
 }

@@ -17,7 +17,7 @@ import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machi
 import { siteServices } from '../../guest-agent/provisioning/site-services.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { type DevelopmentSystem, developmentSystem } from '../dev/system-file.js';
-import { rootOf } from '../kms-client/kms-options.js';
+import { rootOf } from '../root-option.js';
 import type { OnlineOptions } from '../online-options.js';
 import type { OnlinePlaces } from '../online-sources.js';
 import { readNamed } from '../run-command.js';

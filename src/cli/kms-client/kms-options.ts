@@ -2,8 +2,9 @@ import { DstackKms, type DstackKmsOptions, type EpochOptions } from '../../clien
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CommandError, type CommandErrorCode } from '../../lib/errors/command-error.js';
-import { readOrThrow, tryRead } from '../../lib/errors/format-error.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
 import { type CommandIo, readInputText } from '../command-io.js';
+import { rootOf } from '../root-option.js';
 import { type EvidenceOptions, evidenceOptions } from './evidence-options.js';
 
 /** How a program in a TEE without a guest agent names its KMS and itself. */
@@ -88,11 +89,6 @@ function epochOf(option: string, text: string | undefined): number | undefined {
   if (!/^\d+$/.test(text) || Number(text) > 0xffff_ffff)
     throw new CommandError('USAGE', `${option} is no epoch, such as 0 or 1`);
   return Number(text);
-}
-
-/** The text of `--root-ca`, which is hex or names a file. */
-export async function rootOf(root: string, io: CommandIo): Promise<string> {
-  return root !== '' && tryRead(() => readHex(root)) instanceof Uint8Array ? root : readInputText(root, io);
 }
 
 /** The ticket of spec/epochs.md section 10, without the line break that editors add. */

@@ -9,7 +9,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { CommandIo } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
-import { rootOf } from '../kms-client/kms-options.js';
+import { rootOf } from '../root-option.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';

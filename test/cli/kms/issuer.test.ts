@@ -119,6 +119,7 @@ it.each([
   ['a key that another root signed', bundleOf(keyOf(0), keyOf(1, new K256Key(scalar(5)))), 'epoch 1 is not signed'],
   ['a key of another issuer', bundleOf(keyOf(0, SIGNER, 'https://other.example.com')), 'is not signed'],
   ['a key with the signature of another', bundleOf({ ...keyOf(0), public_key: PIN }), 'is not signed'],
+  ['a signature of zeros', bundleOf({ ...keyOf(0), signature: '00'.repeat(65) }), 'is not signed'],
   ['no key', bundleOf(), 'lacks the key that signs now'],
   ['no signing key', bundleOf(keyOf(1)), 'lacks the key that signs now'],
   ['a KMS of 0.2', json({ root_epoch: 0 }), '0.3 or later'],
