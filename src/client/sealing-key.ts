@@ -3,13 +3,9 @@ import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
 import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message.js';
 import { equalBytes, uint32 } from '../lib/encoding/bytes.js';
 import { hex } from '../lib/encoding/hex.js';
-import { JsonFields } from '../lib/encoding/json-fields.js';
+import type { JsonFields } from '../lib/encoding/json-fields.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
-import { prpcUrl } from './provision.js';
-import { defaultRoute } from '../http/client/route.js';
-import { prpcCall } from './prpc-call.js';
-import { checkKmsUsage, checkRootPin, onlyRoot } from './kms-server-trust.js';
-import { raTlsConnect } from './ra-tls-connect.js';
+import { openPinnedKms } from './pinned-kms.js';
 
 export interface SealingKeyRequest {
   readonly appId: Uint8Array;
@@ -23,21 +19,14 @@ const MAX_AGE_SECONDS = 300;
 const MAX_SKEW_SECONDS = 60;
 
 /**
- * The public key to seal an application's environment to. The pin names the root CA, and the key is signed by the
- * secp256k1 root, so that one is taken from a connection which the pinned CA authenticates as a KMS.
+ * The public key to seal an application's environment to.
  * @param pin SubjectPublicKeyInfo of the root CA
  * @throws KmsClientError
  */
 export async function fetchSealingKey(url: string, pin: Uint8Array, request: SealingKeyRequest): Promise<Recipient> {
-  const root = onlyRoot((await call(url, null, 'GetMeta')).string('ca_cert'));
-  if (!equalBytes(checkRootPin(root, null), pin))
-    throw new KmsClientError(
-      'KMS_NOT_TRUSTED',
-      `the current root of ${url} is not the pinned one: it is another KMS, or its root was rotated and the new one must be pinned`,
-    );
-  const signer = (await call(url, root, 'GetMeta')).hex('k256_pubkey', 33);
+  const { signer, call } = await openPinnedKms(url, pin);
   const method = request.legacy ? 'GetAppEnvEncryptPubKey' : 'GetSealedEnvPubKey';
-  return verifySealingKey(await call(url, root, method, { app_id: hex(request.appId) }), signer, request);
+  return verifySealingKey(await call(method, { app_id: hex(request.appId) }), signer, request);
 }
 
 /** @throws KmsClientError KMS_NOT_TRUSTED unless `signer` has signed the key just now, for this application */
@@ -72,20 +61,4 @@ function isSignedBy(signer: Uint8Array, signature: Uint8Array, digest: Uint8Arra
   } catch {
     return false;
   }
-}
-
-async function call(url: string, rootPem: string | null, method: string, body = {}): Promise<JsonFields> {
-  const { host, hostname, port, pathname } = new URL(prpcUrl(url));
-  const signal = AbortSignal.timeout(30_000);
-  const { socket } = await raTlsConnect({
-    host: hostname.replace(/^\[|\]$/g, ''),
-    port: Number(port || 443),
-    trust: { rootPem, check: async (certificate) => (checkKmsUsage(certificate), null) },
-    client: null,
-    openTransport: defaultRoute(),
-    connectTimeoutMs: 10_000,
-    signal,
-  });
-  const response = await prpcCall({ socket, keepOpen: false, host, path: `${pathname}/${method}`, body, signal });
-  return new JsonFields(response, method, (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail));
 }
