@@ -18,8 +18,9 @@ fullnameOverride: ""
 
 # rpc.port in kms.toml.
 containerPort: 8000
-# rpc.health_port in kms.toml. For an image without that setting, 0 sends the probes to containerPort over HTTPS.
-healthPort: 8003
+# rpc.health_port in kms.toml, which is 8003 in the shipped one. 0 sends the probes to containerPort over HTTPS, which
+# works with every image, but not behind the PROXY protocol.
+healthPort: 0
 
 service:
   type: ClusterIP

@@ -20,14 +20,14 @@ test('helm lint accepts the chart', async () => {
   expect(await run('helm', 'lint', '--strict', CHART, REQUIRED)).toContain('0 chart(s) failed');
 });
 
-test('by default it has the objects of the plain manifests, and no ConfigMap or Secret', async () => {
+test("with the guide's values it has the objects of the plain manifests, and no ConfigMap or Secret", async () => {
   const plain = objectsOf(
     readFileSync(inRepository('deploy/kms/kubernetes/kms.yaml'), 'utf8')
       .replace('<registry>', 'example.com')
       .replace('sha256:<digest>', DIGEST)
       .replace('<confidential runtime class>', 'tdx'),
   );
-  const rendered = await render();
+  const rendered = await render('--set=healthPort=8003');
   expect(rendered).toMatchObject(plain);
   expect(Object.keys(rendered)).toHaveLength(Object.keys(plain).length);
 });
@@ -45,13 +45,13 @@ test('values reach the pod as text, and cannot change its selector', async () =>
   });
 });
 
-test('probes go to the health port of the shipped kms.toml, or to the main port of an image without one', async () => {
+test('probes go to the health port of the shipped kms.toml, and by default to the main port, as in 0.2', async () => {
   const shipped = parse(readFileSync(inRepository('deploy/kms/kubernetes/kms.toml'), 'utf8'));
   const main = { name: 'ra-tls', containerPort: 8000 };
   const health = { name: 'health', containerPort: valueAt(shipped, 'rpc.health_port') };
   for (const [args, ports, probed] of [
-    [[], [main, health], { port: 'health' }],
-    [['--set=healthPort=0'], [main], { port: 'ra-tls', scheme: 'HTTPS' }],
+    [['--set=healthPort=8003'], [main, health], { port: 'health' }],
+    [[], [main], { port: 'ra-tls', scheme: 'HTTPS' }],
   ] as const) {
     const probe = (path: string): unknown => expect.objectContaining({ httpGet: { path, ...probed } });
     expect(valueAt((await render(...args))['Deployment/kms'], 'spec.template.spec.containers')).toMatchObject([

@@ -91,6 +91,7 @@ test('three pods of the chart join, serve and roll under load with one root', { 
   const values = {
     image: { repository: 'localhost/kms', digest: await configuredImage(root, url), pullPolicy: 'Never' },
     runtimeClassName: 'simulated',
+    healthPort: 8003,
     resources: { requests: { cpu: '100m' } },
     // The node has no cluster DNS.
     hostAliases: [{ ip: NODE, hostnames: ['kms-peers'] }],
