@@ -15,7 +15,7 @@ export const file_dstack_errors_v1_errors: GenFile = /*@__PURE__*/
   fileDesc("Ch1kc3RhY2svZXJyb3JzL3YxL2Vycm9ycy5wcm90bxIQZHN0YWNrLmVycm9ycy52MSIbCgtFcnJvckRldGFpbBIMCgRjb2RlGAEgASgJQhtaGWRzdGFjay9lcnJvcnMvdjE7ZXJyb3JzdjFiBnByb3RvMw");
 
 /**
- * ErrorDetail is attached to every error of the Connect, gRPC and gRPC-Web protocols, so that clients decide on
+ * ErrorDetail is attached to every error of a method over Connect, gRPC and gRPC-Web, so that clients decide on
  * a code of this project instead of on the message. The prpc door gives the same code in its error body.
  *
  * @generated from message dstack.errors.v1.ErrorDetail
