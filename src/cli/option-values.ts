@@ -49,3 +49,10 @@ export function expandPathOptions(command: Command): void {
       command.setOptionValueWithSource(name, expand(command.getOptionValue(name)), 'cli');
   }
 }
+
+/** The last value would win, and the one before it would be dropped without a word. */
+export function once(value: string, before: string | undefined): string {
+  if (before !== undefined && before !== value)
+    throw new InvalidArgumentError(`Give this option once: it is ${before} already.`);
+  return value;
+}

@@ -2,7 +2,7 @@ import { Command, Option } from 'commander';
 import type { Agent } from './ask-agent.js';
 import type { CommandResult } from '../command-result.js';
 import type { KeyOptions } from './key.js';
-import { epochArgument } from '../option-values.js';
+import { epochArgument, once } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
 
 interface AgentOptions {
@@ -34,7 +34,11 @@ export function keyCommand(): Command {
 
 export function tokenCommand(): Command {
   return agentCommand('token', 'print a short-lived token with which this application logs in to Vault or a cloud')
-    .requiredOption('--audience <name>', 'the name that the service expects in the token, such as sts.amazonaws.com')
+    .requiredOption(
+      '--audience <name>',
+      'the name that the service expects in the token, such as sts.amazonaws.com',
+      once,
+    )
     .action(async (options: AgentOptions & { audience: string }) => {
       const { getToken } = await import('./token.js');
       await ask(options, (agent) => getToken(agent, options.audience));

@@ -1,5 +1,6 @@
-import { Command, InvalidArgumentError, Option } from 'commander';
+import { Command, Option } from 'commander';
 import { addOnlineOptions, type OnlineOptions, onlinePlaces, placesOf } from '../online-options.js';
+import { once } from '../option-values.js';
 import { terminalIo } from '../terminal-io.js';
 
 interface VerifyOptions extends OnlineOptions {
@@ -37,13 +38,6 @@ Examples:
   dstack verify /var/run/dstack.sock --strict --online --expect expect.json`;
 
 const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
-
-/** The last value would win, and the expectation before it would go unchecked. */
-function once(value: string, before: string | undefined): string {
-  if (before !== undefined && before !== value)
-    throw new InvalidArgumentError(`Give this option once: it is ${before} already.`);
-  return value;
-}
 
 export function verifyCommand(): Command {
   const command = new Command('verify')

@@ -10,7 +10,7 @@ import { ServiceError } from '../../lib/errors/service-error.js';
 import { askBundle, type KmsSvidIssuerOptions, refusalOf } from './kms-svid-issuer.js';
 import type { PublishedBundle } from './svid-issuer.js';
 import { CLOCK_TOLERANCE } from './svid-renewal.js';
-import type { GetToken, Token } from './token-cache.js';
+import type { Token, TokenIssuer } from './token-cache.js';
 
 export interface KmsTokenIssuerOptions extends Pick<KmsSvidIssuerOptions, 'evidence' | 'vmConfig'> {
   readonly replicas: KmsReplicas<Pick<KmsClient, 'getIdentityBundle' | 'issueJwtSvid'>>;
@@ -21,7 +21,13 @@ export interface KmsTokenIssuerOptions extends Pick<KmsSvidIssuerOptions, 'evide
 }
 
 /** The client's side of spec/identity.md section 4. */
-export function createKmsTokenIssuer({ replicas, evidence, vmConfig, clock, signal }: KmsTokenIssuerOptions): GetToken {
+export function createKmsTokenIssuer({
+  replicas,
+  evidence,
+  vmConfig,
+  clock,
+  signal,
+}: KmsTokenIssuerOptions): TokenIssuer {
   /** Seconds by which the last KMS was ahead of this guest. */
   let lead = 0;
 
@@ -36,7 +42,7 @@ export function createKmsTokenIssuer({ replicas, evidence, vmConfig, clock, sign
   }
 
   async function ask(
-    { challenge }: PublishedBundle,
+    { challenge, rootEpoch }: PublishedBundle,
     audiences: readonly string[],
     requester?: Requester,
   ): Promise<Token> {
@@ -49,7 +55,7 @@ export function createKmsTokenIssuer({ replicas, evidence, vmConfig, clock, sign
       attestation: hex(encodeAttestation(attestation)),
       vm_config: vmConfig,
     };
-    return replicas.ask(async (kms) => readToken(await kms.issueJwtSvid(request, signal)), signal);
+    return replicas.ask(async (kms) => readToken(await kms.issueJwtSvid(request, signal), rootEpoch), signal);
   }
 
   async function issue(audiences: readonly string[], requester?: Requester): Promise<Token> {
@@ -65,21 +71,26 @@ export function createKmsTokenIssuer({ replicas, evidence, vmConfig, clock, sign
     }
   }
 
-  return (audiences, requester) =>
-    issue(audiences, requester).catch((error: unknown) => {
-      throw kmsCodeOf(error) === 'NOT_FOUND' ? new ServiceError('NOT_FOUND', NO_ISSUER) : refusalOf(error, 'token');
-    });
+  return {
+    bundle,
+    issue: (audiences, requester) =>
+      issue(audiences, requester).catch((error: unknown) => {
+        throw kmsCodeOf(error) === 'NOT_FOUND' ? new ServiceError('NOT_FOUND', NO_ISSUER) : refusalOf(error, 'token');
+      }),
+  };
 }
 
 const kmsCodeOf = (error: unknown): string | null => (error instanceof KmsClientError ? error.kmsCode : null);
 
-function readToken(response: JsonFields): Token {
+/** @param rootEpoch of the challenge, which no other root accepts */
+function readToken(response: JsonFields, rootEpoch: number): Token {
   const token = response.string('token');
   // It goes into files and headers as it is.
   if (!/^[\w-]+\.[\w-]+\.[\w-]+$/.test(token)) throw response.refusal('token', 'is no JWT');
   return {
     spiffeId: response.string('spiffe_id'),
     token,
+    rootEpoch,
     issuedAt: response.integer('issued_at', Number.MAX_SAFE_INTEGER),
     expiresAt: response.integer('expires_at', Number.MAX_SAFE_INTEGER),
   };

@@ -5,6 +5,8 @@ import { checkAudiences } from '../../lib/crypto/jwt-svid.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
+import type { PublishedBundle } from './svid-issuer.js';
+import { CLOCK_TOLERANCE } from './svid-renewal.js';
 
 export interface Token {
   readonly spiffeId: string;
@@ -13,6 +15,8 @@ export interface Token {
   /** Unix seconds, by the clock of the KMS. */
   readonly issuedAt: number;
   readonly expiresAt: number;
+  /** Of the key that signed it. */
+  readonly rootEpoch: number;
 }
 
 /**
@@ -21,9 +25,16 @@ export interface Token {
  */
 export type GetToken = (audiences: readonly string[], requester?: Requester) => Promise<Token>;
 
-export interface TokenCacheOptions {
-  /** Asks the KMS, with new evidence. */
+/** Port: the KMS as issuer of tokens. */
+export interface TokenIssuer {
+  /** With new evidence. */
   readonly issue: GetToken;
+  /** Costs neither evidence nor an audit record. */
+  readonly bundle: () => Promise<Pick<PublishedBundle, 'rootEpoch' | 'timestamp'>>;
+}
+
+export interface TokenCacheOptions {
+  readonly issuer: TokenIssuer;
   /** Milliseconds after a failure in which the KMS is not asked again. The pause grows from one second to this. */
   readonly longestPauseMs: number;
   readonly timing: Timing;
@@ -40,9 +51,21 @@ const MAX_RENEWALS = 16;
 const [RENEW_AT, LAST_USE] = [0.5, 0.1];
 /** Milliseconds that a caller waits for a new token while the old one would do. */
 const PATIENCE_MS = 2_000;
+/** Milliseconds after which a token is compared with the KMS's root and clock again, if somebody wants it. */
+const REVIEW_MS = 15_000;
+
+interface Held {
+  readonly token: Token;
+  /** When it was asked for. */
+  readonly monotonicMs: number;
+  readonly wall: number;
+  reviewedMs: number;
+  /** To be renewed before half time. */
+  isDue: boolean;
+}
 
 interface Entry {
-  held: { readonly token: Token; readonly monotonicMs: number; readonly wall: number } | null;
+  held: Held | null;
   renewal: Promise<Token> | null;
   failure: { readonly error: unknown; readonly count: number; readonly untilMs: number } | null;
 }
@@ -61,8 +84,9 @@ export class TokenCache {
     const audiences = [...new Set(given)];
     checkAudiences(audiences);
     const entry = this.#entries.getOrCreate(audiences.join(' '), () => ({ held: null, renewal: null, failure: null }));
+    if (this.#held(entry, RENEW_AT) !== null) await this.#review(entry);
     const fresh = this.#held(entry, RENEW_AT);
-    if (fresh !== null) return fresh;
+    if (fresh !== null && entry.held?.isDue === false) return fresh;
     const renewal = this.#renew(entry, audiences, requester);
     try {
       if (this.#held(entry, LAST_USE) === null) return await renewal;
@@ -88,6 +112,23 @@ export class TokenCache {
     return age < (expiresAt - issuedAt) * (1 - part) ? held.token : null;
   }
 
+  /** A relying party may soon drop the key of a retired root, and refuses a token from a KMS whose clock was wrong. */
+  async #review(entry: Entry): Promise<void> {
+    const { issuer, timing, clock } = this.#options;
+    const { held } = entry;
+    if (held === null || held.isDue || timing.now() - held.reviewedMs < REVIEW_MS) return;
+    held.reviewedMs = timing.now();
+    const { rootEpoch, issuedAt, expiresAt } = held.token;
+    const compared = issuer.bundle().then(({ rootEpoch: current, timestamp }) => {
+      // A KMS whose clock has gone wrong since would only replace a good token by a bad one.
+      const now = Math.abs(timestamp - clock()) <= CLOCK_TOLERANCE ? timestamp : issuedAt;
+      held.isDue = current !== rootEpoch || now > (issuedAt + expiresAt) / 2;
+      if ((now < issuedAt - CLOCK_TOLERANCE || now >= expiresAt) && entry.held === held) entry.held = null;
+      return null;
+    });
+    await Promise.race([compared.catch(() => null), timing.sleep(PATIENCE_MS)]);
+  }
+
   async #renew(entry: Entry, audiences: readonly string[], requester?: Requester): Promise<Token> {
     if (entry.renewal !== null) return entry.renewal;
     if (entry.failure !== null && this.#options.timing.now() < entry.failure.untilMs) throw entry.failure.error;
@@ -102,11 +143,11 @@ export class TokenCache {
   }
 
   async #fetch(entry: Entry, audiences: readonly string[], requester?: Requester): Promise<Token> {
-    const { issue, longestPauseMs, timing, clock, log } = this.#options;
+    const { issuer, longestPauseMs, timing, clock, log } = this.#options;
     const asked = { monotonicMs: timing.now(), wall: clock() };
     try {
-      const token = await issue(audiences, requester);
-      entry.held = { token, ...asked };
+      const token = await issuer.issue(audiences, requester);
+      entry.held = { token, ...asked, reviewedMs: asked.monotonicMs, isDue: false };
       entry.failure = null;
       return token;
     } catch (error) {

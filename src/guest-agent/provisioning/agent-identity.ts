@@ -48,9 +48,9 @@ export function identityFor(keys: AppKeys, inputs: KeyInputs, shown: Map<string,
   if (files !== null) x509.start();
 
   const closing = new AbortController();
-  const issue = createKmsTokenIssuer({ ...kms, clock, signal: closing.signal });
+  const issuer = createKmsTokenIssuer({ ...kms, clock, signal: closing.signal });
   // A cache of their own, so that callers cannot push the files' tokens out.
-  const getToken = new TokenCache({ ...common, issue, longestPauseMs: PAUSE_MS.files }).get;
+  const getToken = new TokenCache({ ...common, issuer, longestPauseMs: PAUSE_MS.files }).get;
   const tokenFiles = tokens.map((wanted) => new TokenFile(wanted, { ...common, getToken }));
   const tried = Promise.all(tokenFiles.map((file) => file.update()));
   const kept = tried.then(() => Promise.all(tokenFiles.map((file) => file.keep(closing.signal))));
@@ -58,7 +58,7 @@ export function identityFor(keys: AppKeys, inputs: KeyInputs, shown: Map<string,
     credentials: (signal) => x509.credentials(signal),
     bundles: (signal) => x509.bundles(signal),
     now: () => x509.now(),
-    getToken: new TokenCache({ ...common, issue, longestPauseMs: PAUSE_MS.calls }).get,
+    getToken: new TokenCache({ ...common, issuer, longestPauseMs: PAUSE_MS.calls }).get,
     tried,
     async close() {
       closing.abort();

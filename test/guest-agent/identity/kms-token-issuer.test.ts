@@ -45,7 +45,7 @@ it.each([
   ['the KMS refuses', [replica('only', { refuses: true })], 'MEASUREMENT_NOT_FOUND'],
   ['the token would break a header', [replica('a\r\nb')], 'NOT_READY'],
 ])('when %s', async (_, replicas, outcome) => {
-  const issue = createKmsTokenIssuer({
+  const { issue } = createKmsTokenIssuer({
     replicas: new KmsReplicas(replicas),
     evidence: machineOf(testApp('a')),
     vmConfig: '',

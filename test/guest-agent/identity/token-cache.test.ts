@@ -4,17 +4,29 @@ import { TokenCache } from '../../../src/guest-agent/identity/token-cache.js';
 import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 
-/** A cache on simulated clocks, in seconds. The KMS has quite another time, and its tokens last 300 seconds. */
+/** A cache on simulated clocks, in seconds. The KMS has quite another time, unless it is set. Its tokens last 300 seconds. */
 function simulate() {
-  const world = { now: 0, wallAhead: 0, asked: 0, kms: 'up' as 'up' | 'down' | 'refusing' | 'silent' };
+  const world = {
+    now: 0,
+    wallAhead: 0,
+    kmsAhead: 1e9,
+    rootEpoch: 0,
+    asked: 0,
+    kms: 'up' as 'up' | 'down' | 'refusing' | 'silent',
+  };
+  const bundle = async () => {
+    if (world.kms === 'silent') await new Promise(() => undefined);
+    if (world.kms === 'down') throw new ServiceError('NOT_READY', 'down');
+    return { rootEpoch: world.rootEpoch, timestamp: 1e9 + world.now + world.kmsAhead };
+  };
+  const issue = async (audiences: readonly string[]) => {
+    const token = `${audiences.join('+')} ${++world.asked}`;
+    const { rootEpoch, timestamp } = await bundle();
+    if (world.kms === 'refusing') throw new ServiceError('MEASUREMENT_NOT_FOUND', 'refused');
+    return { spiffeId: '', token, rootEpoch, issuedAt: timestamp, expiresAt: timestamp + 300 };
+  };
   const cache = new TokenCache({
-    async issue(audiences) {
-      const token = `${audiences.join('+')} ${++world.asked}`;
-      if (world.kms === 'silent') await new Promise(() => undefined);
-      if (world.kms === 'down') throw new ServiceError('NOT_READY', 'down');
-      if (world.kms === 'refusing') throw new ServiceError('MEASUREMENT_NOT_FOUND', 'refused');
-      return { spiffeId: '', token, issuedAt: 5e9, expiresAt: 5e9 + 300 };
-    },
+    issuer: { issue, bundle },
     longestPauseMs: 4_000,
     timing: { now: () => world.now * 1000, random: () => 1, sleep: () => settled() },
     clock: () => 1e9 + world.now + world.wallAhead,
@@ -61,6 +73,30 @@ it('does not keep a caller waiting for a silent KMS while the old token will do'
   world.kms = 'silent';
   expect([await at(200), await at(210), world.asked]).toEqual(['a 1', 'a 1', 2]);
 });
+
+it('replaces the token of a retired root within 15 seconds, and keeps it while the KMS gives no other', async () => {
+  const { world, at } = simulate();
+  await at(0);
+  world.rootEpoch = 1;
+  expect([await at(14), await at(15), await at(40)]).toEqual(['a 1', 'a 2', 'a 2']);
+  for (const kms of ['down', 'silent'] as const) {
+    Object.assign(world, { rootEpoch: 2, kms });
+    expect(await at(world.now + 20)).toBe('a 2');
+  }
+});
+
+it.each([3600, -200, -600])(
+  'replaces a token from a KMS that was %i seconds ahead, once that is corrected',
+  async (kmsAhead) => {
+    const { world, at } = simulate();
+    world.kmsAhead = kmsAhead;
+    expect([await at(0), await at(20)]).toEqual(['a 1', 'a 1']);
+    world.kmsAhead = 0;
+    expect([await at(40), await at(60)]).toEqual(['a 2', 'a 2']);
+    world.kmsAhead = kmsAhead;
+    expect(await at(80)).toBe('a 2');
+  },
+);
 
 it('forgets the token when the KMS refuses', async () => {
   const { world, at } = simulate();
