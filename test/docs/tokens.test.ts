@@ -19,7 +19,7 @@ it("the page's script starts a program only with a token of the page's issuer, a
   const { core } = parse(blocks.find(({ language }) => language === 'toml')?.text ?? '');
   await fleet.start(3600, core as Record<string, object>);
   const { tokensSock, spiffeId } = await fleet.add('shop', { tokenAudiences: ['vault'] });
-  // Without its loop, which only the end of a container stops.
+  // Without its loop, which would keep standard error open for 30 seconds.
   const script = blocks.find(({ mark }) => mark === 'with-token.sh')?.text.replace('sleep 30', 'false') ?? '';
   const file = join(fleet.workspace.directory, 'token');
   const start = (audience: string, socket: string) =>

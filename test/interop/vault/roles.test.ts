@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
 import { rootCaOf, SOON, TokenServices, urlOf } from '../../support/token-services.js';
 import { startBalancer } from './issuer-hosts.js';
+import { commandWith } from './terminal.js';
 import { tokenOf, Vault } from './vault.js';
 
 it("the guide's role admits one version of one application, for Vault's audience, until it is revoked", async () => {
@@ -19,6 +20,10 @@ it("the guide's role admits one version of one application, for Vault's audience
   expect(await vault.example(nextVersion)).toMatch(/compose_hash.* does not match any associated bound claim/);
   await expect(vault.login(await tokenOf(shop, 'https://other.example.com'))).rejects.toThrow('invalid audience');
   expect(await vault.example(shop, 'http://localhost:1')).toContain('VAULT_ADDR must be an https URL');
+
+  // In a new shell the variables are gone, and Vault would take an empty subject for any.
+  await expect(vault.admin.run(`(unset SPIFFE_ID; ${commandWith('-f role.jq')})`)).rejects.toThrow('set SPIFFE_ID');
+  expect(await vault.example(other)).toContain('invalid subject (sub) claim');
 
   const session = await vault.login(await tokenOf(shop, vault.url));
   services.revoke(shop);

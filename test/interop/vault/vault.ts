@@ -28,6 +28,7 @@ export class Vault {
   readonly url: string;
   readonly admin: Terminal;
   readonly #isStatic: boolean;
+  #last: Promise<unknown> = Promise.resolve();
 
   private constructor(url: string, admin: Terminal, isStatic: boolean) {
     this.url = url;
@@ -62,13 +63,22 @@ export class Vault {
 
   async writeConfiguration(): Promise<void> {
     const command = commandWith('auth/jwt/config');
-    await this.admin.run(this.#isStatic ? command.replace(/oidc_discovery_ca_pem=\S+/, '') : command);
+    await this.#inTurn(() =>
+      this.admin.run(this.#isStatic ? command.replace(/oidc_discovery_ca_pem=\S+/, '') : command),
+    );
+  }
+
+  /** Vault 2.0.1 panics in a login during which its configuration is written, and drops that connection. */
+  #inTurn<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#last.then(step);
+    this.#last = result.catch(() => undefined);
+    return result;
   }
 
   /** @returns Vault's own token */
   async login(jwt: string): Promise<string> {
     const body = JSON.stringify({ role: 'shop', jwt });
-    const response = await fetch(`${this.url}/v1/auth/jwt/login`, { method: 'POST', body });
+    const response = await this.#inTurn(() => fetch(`${this.url}/v1/auth/jwt/login`, { method: 'POST', body }));
     if (!response.ok) throw new Error(await response.text());
     return ((await response.json()) as { auth: { client_token: string } }).auth.client_token;
   }
