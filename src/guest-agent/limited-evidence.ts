@@ -5,7 +5,7 @@ import type { WantedCertificate } from '../client/cert-signer.js';
 import type { Quoter } from './quote.js';
 import type { TlsKeys } from './tls-key.js';
 
-/** What makes evidence and certificates for applications. */
+/** The makers of evidence and certificates for applications. */
 export interface EvidenceMakers {
   readonly evidence: EvidenceSource;
   readonly quoter: Quoter;

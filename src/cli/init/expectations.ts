@@ -46,6 +46,10 @@ export function expectations(
     warnings.push(`${EXPECT} has accept but is not strict, so only a verifier with --strict can use it`);
   if (keepPrevious && earlier !== before.expected)
     warnings.push('--keep-previous keeps nothing that was made for dstack dev, whose keys protect nothing');
+  const images = expected.osImages?.map(plainHex);
+  const dropped = earlier.osImages?.find((image) => images?.includes(plainHex(image)) === false);
+  if (keepPrevious && dropped !== undefined)
+    warnings.push(`--keep-previous keeps no OS image, so machines that still run ${dropped} are refused: name it too`);
   if (expected.gpus === undefined && before.expected.gpus !== undefined)
     warnings.push(
       `${EXPECT} no longer demands GPUs, so verifiers will not check them: add --gpus with the machine's number`,

@@ -5,7 +5,9 @@ import { fetchTokenKeys } from '../../client/token-keys.js';
 import { jsonResponse } from '../../http/rest/json-response.js';
 import { DISCOVERY_PATH, discoveryDocument, JWKS_PATH, jwksDocument } from '../../kms/identity/openid-documents.js';
 import { tokenJwk } from '../../lib/crypto/jwt-svid.js';
+import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { CommandIo } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
@@ -36,7 +38,11 @@ export async function writeIssuer({ kmsUrl, rootCa, output }: IssuerOptions, io:
   if (output === '' || output === '-') throw new CommandError('USAGE', '--output must name a folder');
   const root = await rootOf(rootCa, io);
   const pin = readNamed('--root-ca', () => readRootPin(root));
-  const { issuer, keys } = await fetchTokenKeys(kmsUrl, pin);
+  const { issuer, keys } = await fetchTokenKeys(kmsUrl, pin).catch((error: unknown) => {
+    // A script must tell a KMS that cannot reach its policy from one that is not to be trusted.
+    const isOutage = error instanceof KmsClientError && ['INTERNAL_ERROR', 'NOT_READY'].includes(error.kmsCode ?? '');
+    throw isOutage ? new CommandError('UNAVAILABLE', messageChain(error)) : error;
+  });
   const jwks = jwksDocument(keys.map(({ publicKey }) => publicKey));
   const [jwksFile, discoveryFile] = [join(output, JWKS_PATH), join(output, DISCOVERY_PATH)];
   checkSameIssuer(discoveryFile, issuer);

@@ -192,6 +192,11 @@ describe('an upgrade', () => {
       /keeps its OS images.*env seal` again/,
     );
     expect(p.expected()).toEqual({ ...first, composeHashes: [expect.any(String)], kmsRoots: [other] });
+    const upgrade = async (osImage: string[]) =>
+      (await p.init({ force: true, rootCa: other, keepPrevious: true, osImage })).warnings.join();
+    const [running = '', next] = [first.osImages?.[0], 'ee'.repeat(32)];
+    expect(await upgrade([running, next])).not.toContain('keeps no OS image');
+    expect(await upgrade([next])).toContain(`machines that still run ${running} are refused`);
   });
 
   it('keeps what was added by hand, with sorted keys, also once there are settings', async () => {

@@ -188,3 +188,8 @@ it('needs no native addon', async () => {
   expect(await issuer(await mockKms(), PIN)).toMatchObject({ status: 0, stderr: '' });
   expect(readdirSync(fileOf(''))).toEqual(FILES);
 });
+
+it('reports a KMS that cannot ask its policy as unavailable', async () => {
+  const url = await mockKms(json({ code: 'INTERNAL_ERROR', error: 'could not ask the policy' }, 400));
+  expect(await issuer(url, PIN)).toEqual(failure(3, 'could not ask the policy'));
+});
