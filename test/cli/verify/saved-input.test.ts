@@ -177,13 +177,15 @@ describe('GPUs that no machine vouches for', () => {
     );
     expect(await verify(answer, asked)).toMatch(/^0 .*challenge not checked/);
     expect(await verify(answer, { ...asked, strict: true })).toMatch(/^1 REFUSED EXPECTATION_MISSING: .*no challenge/);
-    expect(await verify(answer, { ...asked, reportData: '00' })).toMatch(
-      /^0 [^]*passed +report data[^]*your challenge/,
-    );
+    const named = {
+      attestation: hex(encodeAttestation(await machine.attest(new Uint8Array(64).fill(7, 0, 1)))),
+      nvidia_payload: payload,
+    };
+    expect(await verify(named, { ...asked, reportData: '07' })).toMatch(/^0 [^]*passed +report data[^]*your challenge/);
     expect(await verify(answer, { ...asked, reportData: '01' })).toMatch(
       /^1 REFUSED REPORT_DATA_MISMATCH: report data are not the expected/,
     );
-    expect(await verify(answer, { ...tolerated, reportData: '00', strict: true })).toMatch(
+    expect(await verify(named, { ...tolerated, reportData: '07', strict: true })).toMatch(
       /^1 REFUSED EXPECTATION_MISSING: the GPUs answer no challenge/,
     );
   });
