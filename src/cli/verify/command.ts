@@ -73,7 +73,6 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     const { verdict } = judgement;
     const hint = composeHint(verdict, compose);
     const isOnline = (options.online ?? null) !== null;
-    if (options.at !== null) io.err(`note: this is the verdict for ${given.at.toISOString()}, not for the present`);
     for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint, isOnline))
       io.out(line);
     if (verdict.accepted) return 0;
