@@ -30,7 +30,7 @@ async function vault(path, options) {
 
 // The audience is the server that gets the token, so that no other server can use it.
 const jwt = await getToken(VAULT_ADDR);
-const { auth } = await vault('auth/jwt/login', { method: 'POST', body: JSON.stringify({ role: 'shop', jwt }) });
+const { auth } = await vault('auth/dstack/login', { method: 'POST', body: JSON.stringify({ role: 'shop', jwt }) });
 const { data } = await vault('secret/data/shop', { headers: { 'x-vault-token': auth.client_token } });
 
 // A real program uses the values here. They must not reach its log.

@@ -32,7 +32,7 @@ it("the guide's role admits one version of one application, for Vault's audience
 
   // Two warnings of the guide: credentials outlive a revocation, and a role without `sub` admits every application.
   expect(await vault.read(session)).toEqual({ password: 'correct horse' });
-  await vault.admin.run(`vault delete auth/jwt/role/shop && vault write auth/jwt/role/shop \
+  await vault.admin.run(`vault delete auth/dstack/role/shop && vault write auth/dstack/role/shop \
     role_type=jwt user_claim=sub bound_audiences="$VAULT_ADDR" token_policies=shop`);
   expect(await vault.example(other)).toBe('read secret/shop, which has: password\n');
 });

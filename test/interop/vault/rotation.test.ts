@@ -84,7 +84,7 @@ it('with static files, no login fails through a rotation; the steps after a leak
   expect([logins.keys, logins.failures]).toEqual([2, []]);
 
   const session = await vault.login(underOldKey);
-  await vault.admin.run('vault auth disable jwt');
+  await vault.admin.run('vault auth disable dstack');
   await expect(vault.read(session)).rejects.toThrow('permission denied');
   vault.pin(rootCaOf(kms));
   await expect.poll(publish, { ...SOON, interval: 1000 }).toBe(1);

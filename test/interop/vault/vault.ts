@@ -62,7 +62,7 @@ export class Vault {
   }
 
   async writeConfiguration(): Promise<void> {
-    const command = commandWith('auth/jwt/config');
+    const command = commandWith('auth/dstack/config');
     await this.#inTurn(() =>
       this.admin.run(this.#isStatic ? command.replace(/oidc_discovery_ca_pem=\S+/, '') : command),
     );
@@ -78,7 +78,7 @@ export class Vault {
   /** @returns Vault's own token */
   async login(jwt: string): Promise<string> {
     const body = JSON.stringify({ role: 'shop', jwt });
-    const response = await this.#inTurn(() => fetch(`${this.url}/v1/auth/jwt/login`, { method: 'POST', body }));
+    const response = await this.#inTurn(() => fetch(`${this.url}/v1/auth/dstack/login`, { method: 'POST', body }));
     if (!response.ok) throw new Error(await response.text());
     return ((await response.json()) as { auth: { client_token: string } }).auth.client_token;
   }
