@@ -64,7 +64,7 @@ class Replica {
 /** Gets one key, as `root/app key`. */
 type Call = () => Promise<string>;
 
-/** Calls the replicas in turn. A failed call is tried once more, at the next replica. */
+/** Calls the replicas in turn. A failed call is tried once more, at the next replica, unless it was refused for an epoch. */
 class Load {
   readonly keys = new Set<string>();
   readonly failures: string[] = [];
@@ -91,7 +91,11 @@ class Load {
   async #run(call: (at: number) => Promise<string>): Promise<void> {
     for (; !this.#isStopped; this.calls++) {
       await call(this.calls)
-        .catch(() => (this.retries++, call(this.calls + 1)))
+        .catch((error: unknown) => {
+          if (messageChain(error).includes('epoch')) throw error;
+          this.retries++;
+          return call(this.calls + 1);
+        })
         .then(
           (key) => this.keys.add(key),
           (error: unknown) => this.failures.push(messageChain(error)),

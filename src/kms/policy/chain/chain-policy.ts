@@ -3,7 +3,7 @@ import { PolicyError } from '../../../lib/errors/policy-error.js';
 import type { AppAuthorizer, Authorization, CurrentRoot, PolicyAdvice } from '../../app-authorizer.js';
 import { SYSTEM_TIMING } from '../../../lib/async/timing.js';
 import { isAboutEntry } from '../contract-advice.js';
-import type { ChainSurroundings, View } from './chain.js';
+import type { Chain, ChainSurroundings, View } from './chain.js';
 import type { Endpoint } from './endpoint.js';
 import { PublicResults } from './public-results.js';
 import type { DecisionRequest } from './requests.js';
@@ -37,43 +37,56 @@ interface Source {
   sawRoots(roots: CurrentRoot | undefined, view: View): void;
 }
 
+/** The roots that a source has found last, and the confirmed block that had them. */
+interface Sighting {
+  readonly roots: string;
+  readonly block: number;
+}
+
 /** Decides by the DstackKms contract (spec/chain.md). The ABI library is loaded by this call, not with this module. */
 export function createChainPolicy(
   config: ChainConfig,
   { peerShare = 0.25, ...surroundings }: ChainPolicyOptions = {},
 ): ChainPolicy {
   let endpoints: readonly Endpoint[] = [];
-  let publicResults: PublicResults | undefined;
+  let readers: { readonly chain: Chain; readonly publicResults: PublicResults } | undefined;
   const { timing = SYSTEM_TIMING } = surroundings;
   const loaded = import('./reader.js').then((reader) => {
     const chain = new reader.Chain(config, surroundings);
     endpoints = chain.quorum.endpoints;
-    publicResults = new PublicResults(chain.withAllowances(), () => timing.now(), peerShare < 1);
-    return { reader, chain, publicResults };
+    const publicResults = new PublicResults(chain.withAllowances(), () => timing.now(), peerShare < 1);
+    readers = { chain, publicResults };
+    return { reader, ...readers };
   });
-  let publicRoots: string | undefined;
+  // The KMS serves by the roots that either source finds first. It would take the other's older results for a policy that
+  // has gone back, so the other catches up at once.
+  let [byPublic, byRelease]: (Sighting | undefined)[] = [];
   const older: Source = {
     ask: (key, read, isGood) =>
       loaded.then((all) => all.publicResults.get(key, (view) => read(all.reader, view), isGood)),
-    sawRoots: (roots) => void (publicRoots = textOf(roots)),
+    sawRoots(roots, view) {
+      byPublic = sighting(roots, view);
+      if (byRelease !== undefined && !overtakes(byPublic, byRelease)) return;
+      byRelease = byPublic;
+      readers?.chain.forgetView();
+    },
   };
   const fresh: Source = {
     ask: (key, read) =>
       loaded.then(({ reader, chain }) => chain.with((view) => view.results.get(key, () => read(reader, view)))),
     sawRoots(roots, view) {
-      // The KMS now serves by these roots, and would take older results for a disagreement with its policy.
-      if (publicRoots !== undefined && publicRoots !== textOf(roots)) {
-        publicRoots = textOf(roots);
-        publicResults?.follow(view);
-      }
+      byRelease = sighting(roots, view);
+      if (byPublic === undefined || !overtakes(byRelease, byPublic)) return;
+      byPublic = byRelease;
+      readers?.publicResults.follow(view);
     },
   };
   const advice = new WeakMap<Error, PolicyAdvice>();
   const common: Pick<AppAuthorizer, 'development' | 'appEpoch' | 'info' | 'advise'> = {
     development: false,
     appEpoch: (appId, sender) =>
-      loaded.then(({ reader, publicResults: results }) =>
-        results.aboutApp(
+      loaded.then(({ reader, publicResults }) =>
+        publicResults.aboutApp(
           appId,
           sender,
           async (view) => (await reader.generationAt(view, view.confirmed)).rootCount > 0,
@@ -140,8 +153,12 @@ function decisions(
   };
 }
 
-function textOf(roots: CurrentRoot | undefined): string {
-  return `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`;
+function sighting(roots: CurrentRoot | undefined, { confirmed }: View): Sighting {
+  return { roots: `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`, block: confirmed.header.number };
+}
+
+function overtakes(one: Sighting, other: Sighting): boolean {
+  return one.roots !== other.roots && one.block >= other.block;
 }
 
 /** The contract names only its first denial reason. So the advice is the command that finds all and knows the owners. */

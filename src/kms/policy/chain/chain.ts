@@ -113,6 +113,11 @@ export class Chain {
     };
   }
 
+  /** Makes the next `with` ask for the present blocks. */
+  forgetView(): void {
+    this.#last = null;
+  }
+
   close(): Promise<void> {
     return this.#http.close();
   }

@@ -123,3 +123,35 @@ it('public calls learn at once of a root that a release has seen', async () => {
   await later().authorizeKms(MACHINE, 'kms_serve');
   expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 1 });
 });
+
+it('releases learn at once of a root that a public call has seen', async () => {
+  const { later } = await counted();
+  await addRoot(node, 2);
+  await listKms(2n);
+  expect(await later().currentRoot?.()).toMatchObject({ rootEpoch: 1 });
+  await activateRoot(node, 2);
+  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 2 });
+  expect(await later(0).authorizeKms(MACHINE, 'kms_serve')).toMatchObject({ epochs: { rootEpoch: 2 } });
+  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 2 });
+});
+
+it('a release that was under way at the activation does not take public calls back to the old root', async () => {
+  const { proxy, later } = await counted();
+  await addRoot(node, 3);
+  await listKms(3n);
+  expect(await later().currentRoot?.()).toMatchObject({ rootEpoch: 2 });
+  await activateRoot(node, 3);
+  const honest = proxy.behaviour;
+  const [asked, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
+  proxy.behaviour = (request) => {
+    proxy.behaviour = honest;
+    asked.resolve();
+    return resumed.promise.then(() => honest(request));
+  };
+  const release = later(0).authorizeKms(MACHINE, 'kms_serve');
+  await asked.promise;
+  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 3 });
+  resumed.resolve();
+  expect(await release).toMatchObject({ epochs: { rootEpoch: 2 } });
+  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 3 });
+});
