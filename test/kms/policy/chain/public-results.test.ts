@@ -142,16 +142,16 @@ it('a release that was under way at the activation does not take public calls ba
   expect(await later().currentRoot?.()).toMatchObject({ rootEpoch: 2 });
   await activateRoot(node, 3);
   const honest = proxy.behaviour;
-  const [asked, resumed] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()];
-  proxy.behaviour = (request) => {
-    proxy.behaviour = honest;
-    asked.resolve();
-    return resumed.promise.then(() => honest(request));
-  };
+  const held = new Promise<() => void>((asked) => {
+    proxy.behaviour = (request) => {
+      proxy.behaviour = honest;
+      return new Promise<void>((resume) => asked(resume)).then(() => honest(request));
+    };
+  });
   const release = later(0).authorizeKms(MACHINE, 'kms_serve');
-  await asked.promise;
+  const resume = await held;
   expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 3 });
-  resumed.resolve();
+  resume();
   expect(await release).toMatchObject({ epochs: { rootEpoch: 2 } });
   expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 3 });
 });
