@@ -29,7 +29,7 @@ it("the page's script starts a program only with a token of the page's issuer, a
 
   for (const [audience, socket, reason] of [
     ['bank', tokensSock, 'audience bank is not in'],
-    ['vault', `${tokensSock}.missing`, 'curl: (7)'],
+    ['vault', `${tokensSock}.missing`, 'no guest agent at'],
   ] as const) {
     const failure = { code: 1, stdout: '', stderr: expect.stringContaining(reason) };
     await expect(start(audience, socket)).rejects.toMatchObject(failure);
