@@ -19,9 +19,10 @@ const lazyHttp = {
  * @param entries paths in the checkout
  * @param folder receives all files, each entry under its own name, since programs look for threads beside themselves
  * @param commonJs writes .cjs files in place of ES modules
- * @returns the licences of the packages in it
+ * @param hashes false leaves the hash of its contents out of a file's name
+ * @returns the ids of the modules in it, and the licences of their packages
  */
-export async function bundleServices(entries, folder, { commonJs }) {
+export async function bundleServices(entries, folder, { commonJs, hashes = true }) {
   const extension = commonJs ? 'cjs' : 'js';
   const bundle = await rolldown({
     cwd: root,
@@ -40,12 +41,13 @@ export async function bundleServices(entries, folder, { commonJs }) {
     dir: folder,
     ...(commonJs ? { format: 'cjs', exports: 'named', strict: true, dynamicImportInCjs: false } : { format: 'es' }),
     entryFileNames: `[name].${extension}`,
-    chunkFileNames: `[name]-[hash].${extension}`,
+    chunkFileNames: `[name]${hashes ? '-[hash]' : ''}.${extension}`,
     // Comments are for the sources. Names and lines stay, so that a stack trace can be read.
     comments: false,
     // Node keeps text with any other character in two bytes each.
     minify: { compress: false, mangle: false, codegen: { asciiOnly: true, removeWhitespace: false } },
   });
   await bundle.close();
-  return licensesOf(output.flatMap(({ moduleIds = [] }) => moduleIds));
+  const modules = output.flatMap(({ moduleIds = [] }) => moduleIds);
+  return { modules, licenses: licensesOf(modules) };
 }

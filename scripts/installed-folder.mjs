@@ -44,7 +44,7 @@ export async function writeInstalledFolder(
   for (const path of ['bin', 'lib/dstack/dist/src/app']) mkdirSync(join(folder, path), { recursive: true });
 
   const entries = [...Object.keys(programs).map((name) => `src/bin/${name}.ts`), ...threads];
-  const licenses = await bundleServices(entries, join(home, 'dist/src/bin'), { commonJs: precompiled });
+  const { licenses } = await bundleServices(entries, join(home, 'dist/src/bin'), { commonJs: precompiled });
   const node = packageOf(`node-linux-${process.arch}`);
   writeFileSync(
     join(home, 'third-party-licenses.txt'),
