@@ -20,7 +20,10 @@ const { values, positionals } = parseArgs({
   allowPositionals: true,
   options: {
     peer: { type: 'string', description: 'socket of another guest agent to put under the same load' },
-    seconds: { type: 'string', description: 'for each figure, 5 unless given; with --fleet 600, with --memory 60' },
+    seconds: {
+      type: 'string',
+      description: 'for each figure, 5 unless given; with --traffic 7, with --fleet 600, with --memory 60',
+    },
     json: { type: 'boolean', default: false },
     grpc: { type: 'boolean', default: false, description: 'only: gRPC and Connect beside node:http2 and grpc-js' },
     handshake: { type: 'boolean', default: false, description: 'only: a new KMS connection beside a bare mTLS server' },
@@ -29,7 +32,15 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: agent memory after mixed prpc and gRPC; with --verify, that of the Verifier service',
     },
-    against: { type: 'string', description: 'instead: prpc beside that of another built checkout' },
+    traffic: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: CPU and memory of one agent and one KMS under all their frequent calls; needs h2load',
+    },
+    against: {
+      type: 'string',
+      description: 'another built checkout: for --traffic; without it, instead: prpc beside that checkout',
+    },
     'quote-storm': {
       type: 'boolean',
       default: false,
@@ -66,7 +77,7 @@ const { values, positionals } = parseArgs({
     },
   } as const,
 });
-const seconds = Number(values.seconds ?? (values.fleet ? 600 : 5));
+const seconds = Number(values.seconds ?? (values.fleet ? 600 : values.traffic ? 7 : 5));
 const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
 const directory = mkdtempSync(join(tmpdir(), 'dstack-bench-'));
 process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
@@ -135,7 +146,9 @@ async function main(): Promise<void> {
   }
 }
 
-if (values.verify && values.memory) await (await import('./verify-service.js')).benchServiceMemory();
+if (values.traffic)
+  await (await import('./traffic/traffic.js')).benchTraffic(directory, values.against ?? null, seconds);
+else if (values.verify && values.memory) await (await import('./verify-service.js')).benchServiceMemory();
 else if (values.verify) await (await import('./verify.js')).benchVerification();
 else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
 else if (values.fleet)

@@ -1,12 +1,11 @@
 // Part of `npm run bench`: the figures of gRPC, prpc, handshakes and memory that have a bound.
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, openSync } from 'node:fs';
 import { join, resolve } from 'node:path';
-import { createSecureContext } from 'node:tls';
 import { bringUp, type RunningSystem } from '../../src/cli/dev/bring-up.js';
 import { freePort } from '../../src/cli/dev/free-port.js';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { residentMiB } from '../resident-memory.js';
-import { handshakeLoad, http2Load, PRPC, prpcLoad } from './loads.js';
+import { appContext, handshakeLoad, http2Load, PRPC, prpcLoad } from './loads.js';
 import { alternate, type Contender, type Result } from './rounds.js';
 import { type Server, Servers } from './servers.js';
 
@@ -49,10 +48,10 @@ export async function compare(
   }
 }
 
-export function print({ name, value, atMost, detail }: Result): void {
+export function print({ name, value, atMost, detail, digits = 2 }: Result): void {
   const met = atMost === null || value <= atMost;
   const bound = atMost === null ? '' : `${met ? 'within' : 'ABOVE'} ${atMost}`;
-  process.stdout.write(`${name.padEnd(52)} ${value.toFixed(2).padStart(6)}  ${bound.padEnd(10)}  ${detail}\n`);
+  process.stdout.write(`${name.padEnd(52)} ${value.toFixed(digits).padStart(6)}  ${bound.padEnd(11)}  ${detail}\n`);
   if (!met) process.exitCode = 1;
 }
 
@@ -92,12 +91,7 @@ async function prpcCost(servers: Servers, checkout: string): Promise<Result[]> {
 }
 
 async function handshakeCost(servers: Servers, { system, processes }: RunningSystem): Promise<Result[]> {
-  const { cert, key } = system.clients.app;
-  const context = createSecureContext({
-    ca: readFileSync(system.kmsCa),
-    cert: readFileSync(cert),
-    key: readFileSync(key),
-  });
+  const context = appContext(system);
   const port = await freePort(0);
   const ratio = await alternate(
     {

@@ -1,10 +1,12 @@
+import { readFileSync } from 'node:fs';
 import { Agent, type IncomingMessage, request as httpRequest } from 'node:http';
 import { type ClientHttp2Session, connect, type OutgoingHttpHeaders } from 'node:http2';
-import { request as httpsRequest } from 'node:https';
+import { Agent as HttpsAgent, request as httpsRequest } from 'node:https';
 import { connect as connectSocket } from 'node:net';
-import type { SecureContext } from 'node:tls';
+import { createSecureContext, type SecureContext } from 'node:tls';
 import { create, toBinary } from '@bufbuild/protobuf';
 import { GuestAgent } from '../../gen/dstack/guestagent/v1/guest_agent_pb.js';
+import type { System } from '../../src/cli/dev/bring-up.js';
 import { envelope } from '../../src/http/connect/envelope.js';
 import type { Load } from './rounds.js';
 
@@ -13,10 +15,11 @@ const JSON_POST = { method: 'POST', headers: { 'content-type': 'application/json
 const KEY = { path: 'my-api-key', purpose: 'bench' };
 const { input } = GuestAgent.method.getKey;
 const MESSAGE = toBinary(input, create(input, KEY));
-const GET_KEY = { ':method': 'POST', ':path': `/${GuestAgent.typeName}/GetKey` };
+export const GET_KEY_PATH = `/${GuestAgent.typeName}/GetKey`;
+const GET_KEY = { ':method': 'POST', ':path': GET_KEY_PATH };
 
 /** GetKey over HTTP/2, always with a deadline. */
-const HTTP2 = {
+export const HTTP2 = {
   grpc: [{ 'content-type': 'application/grpc', te: 'trailers', 'grpc-timeout': '20S' }, envelope(MESSAGE)],
   connect: [{ 'content-type': 'application/proto', 'connect-timeout-ms': '20000' }, MESSAGE],
 } as const;
@@ -73,9 +76,23 @@ export function prpcLoad(socketPath: string, methods: readonly (keyof typeof PRP
   });
 }
 
+/** The TLS settings of the application of a development system, for calls to its KMS. */
+export function appContext({ kmsCa, clients: { app } }: System): SecureContext {
+  return createSecureContext({ ca: readFileSync(kmsCa), cert: readFileSync(app.cert), key: readFileSync(app.key) });
+}
+
 /** GetAppKey, with a full TLS handshake for each call. */
 export function handshakeLoad(url: string, secureContext: SecureContext): Load {
-  const options = { ...JSON_POST, agent: false, secureContext };
+  return appKeyLoad(url, secureContext, false);
+}
+
+/** GetAppKey on connections that stay open. */
+export function keptAliveLoad(url: string, secureContext: SecureContext): Load {
+  return appKeyLoad(url, secureContext, new HttpsAgent({ keepAlive: true, timeout: 10_000 }));
+}
+
+function appKeyLoad(url: string, secureContext: SecureContext, agent: HttpsAgent | false): Load {
+  const options = { ...JSON_POST, agent, secureContext };
   return onEachConnection(() => post(httpsRequest(`${url}/prpc/GetAppKey?json`, options), '{"api_version":1}'), 16);
 }
 

@@ -16,6 +16,8 @@ export interface Result {
   readonly value: number;
   readonly atMost: number | null;
   readonly detail: string;
+  /** Decimal places of the value; 2 unless given. */
+  readonly digits?: number;
 }
 
 const WARM_UP_ROUNDS = 5;
@@ -52,7 +54,7 @@ export async function alternate<Name extends string>(
 }
 
 /** CPU time of all threads. The ticks of /proc/<pid>/stat are too coarse for a short round. */
-function cpuMs(pid: number): number {
+export function cpuMs(pid: number): number {
   return readdirSync(`/proc/${pid}/task`)
     .map((thread) => Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'utf8'), 10) / 1e6)
     .reduce((sum, ms) => sum + ms);

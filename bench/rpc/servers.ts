@@ -1,17 +1,34 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { SecureContext } from 'node:tls';
 import { fileURLToPath } from 'node:url';
+import type { System } from '../../src/cli/dev/bring-up.js';
+import { type DstackProcess, supervise } from '../../src/cli/dev/child.js';
+import { tlsClient } from '../../src/cli/dev/http.js';
+import { answered } from '../../src/cli/dev/responses.js';
 import { firstAnswer, FIXTURE, recordedConfig } from '../recorded-agent.js';
+import { appContext } from './loads.js';
 
 export interface Server {
   readonly pid: number;
   readonly socket: string;
 }
 
-const CHECKOUT = fileURLToPath(new URL('../../../', import.meta.url));
+export interface Kms {
+  readonly pid: number;
+  readonly url: string;
+  /** An application that may have its keys. */
+  readonly client: SecureContext;
+}
+
+export const CHECKOUT = fileURLToPath(new URL('../../../', import.meta.url));
 const BASELINE = fileURLToPath(new URL('baseline-server.js', import.meta.url));
+/** The command of a checkout, as its users start it. */
+const DSTACK = 'bin/dstack.mjs';
+const STOP_MS = 10_000;
 
 /** The server processes of one comparison. */
 export class Servers {
@@ -27,9 +44,23 @@ export class Servers {
   /** `dstack simulator` of a built checkout. */
   async agent(checkout = CHECKOUT): Promise<Server> {
     const folder = mkdtempSync(join(this.#directory, 'agent-'));
-    const entry = join(checkout, 'dist/src/bin/dstack.js');
+    const entry = join(checkout, DSTACK);
     const pid = await this.#start([entry, 'simulator', '--fixture', FIXTURE, '--listen', folder]);
     return { pid, socket: join(folder, 'dstack.sock') };
+  }
+
+  /** `dstack kms` of a built checkout, on the files that `dstack dev` of the same checkout has written. */
+  async kms(checkout: string): Promise<Kms> {
+    const [entry, folder] = [join(checkout, DSTACK), join(mkdtempSync(join(this.#directory, 'kms-')), 'dev')];
+    const described = join(folder, 'system.json');
+    const dev = this.#supervised([entry, 'dev', '--dir', folder, '--kms-port', '0', '--agent-port', '0']);
+    while (!existsSync(described)) await Promise.race([delay(50), dev.failed]);
+    await dev.stop(STOP_MS);
+    const system = JSON.parse(readFileSync(described, 'utf8')) as System;
+    const kms = this.#supervised([entry, 'kms', '--config', join(folder, 'kms.toml')]);
+    const client = tlsClient(system.kmsUrl, system.kmsCa, null);
+    await answered(kms, () => client.get('/prpc/GetMeta')).finally(() => client.close());
+    return { pid: kms.pid, url: system.kmsUrl, client: appContext(system) };
   }
 
   /** `dstack agent` on recorded evidence, started by systemd's own tool at the first connection to its socket. */
@@ -37,7 +68,7 @@ export class Servers {
     const folder = mkdtempSync(join(this.#directory, 'activated-'));
     const [config, socket] = [join(folder, 'agent.json'), join(folder, 'dstack.sock')];
     writeFileSync(config, JSON.stringify(recordedConfig(folder)));
-    const agent = [process.execPath, join(CHECKOUT, 'dist/src/bin/dstack.js'), 'agent', '-c', config];
+    const agent = [process.execPath, join(CHECKOUT, DSTACK), 'agent', '-c', config];
     const child = spawn('systemd-socket-activate', ['--listen', socket, ...agent], { stdio: 'ignore' });
     this.#children.push(child);
     await once(child, 'spawn');
@@ -57,6 +88,12 @@ export class Servers {
 
   stop(): void {
     for (const child of this.#children.splice(0)) child.kill('SIGKILL');
+  }
+
+  #supervised(args: readonly string[]): DstackProcess {
+    const child = spawn(process.execPath, args, { cwd: this.#directory, stdio: 'ignore' });
+    this.#children.push(child);
+    return supervise(args.join(' '), child);
   }
 
   /** Each of the servers prints a line once it listens. */

@@ -1,0 +1,128 @@
+// `npm run bench -- --traffic`: one agent and one KMS under all their frequent calls, beside those of another checkout.
+import { existsSync, realpathSync } from 'node:fs';
+import { join } from 'node:path';
+import { percentile } from '../median.js';
+import { print } from '../rpc/comparisons.js';
+import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.js';
+import type { Load, Result } from '../rpc/rounds.js';
+import { CHECKOUT, type Kms, type Server, Servers } from '../rpc/servers.js';
+import { grpcLoad, jsonLoad, newNamesLoad, requireH2load } from './h2load.js';
+import { mixedRounds, type Turn } from './mixed-rounds.js';
+
+interface Call<S> {
+  readonly name: string;
+  readonly load: (server: S) => Load;
+  /** Bound of the ratio to release 0.2.0, where it is below `NO_DEARER`. */
+  readonly atMost?: number;
+  /** A server that answers this call with a constant. */
+  readonly bare?: { readonly name: string; readonly server: S; readonly atMost: number };
+}
+
+const NO_DEARER = 1.1;
+const TUNED = 0.75;
+const MAX_MIB = { agent: 115, KMS: 130 } as const;
+
+function agentCalls(bareHttp2: Server): Call<Server>[] {
+  const prpc =
+    (method: keyof typeof PRPC, json: string = PRPC[method]) =>
+    ({ socket }: Server): Load =>
+      jsonLoad(socket, method, json);
+  const [headers, message] = HTTP2.grpc;
+  return [
+    { name: 'GetKey, same name', load: prpc('GetKey') },
+    { name: 'Sign secp256k1', load: prpc('Sign') },
+    { name: 'Info', load: prpc('Info') },
+    { name: 'Version', load: prpc('Version') },
+    { name: 'GetQuote', load: prpc('GetQuote') },
+    { name: 'GetTlsKey', load: prpc('GetTlsKey', '{"subject":"a","usage_server_auth":true}'), atMost: TUNED },
+    { name: 'GetTlsKey with evidence', load: prpc('GetTlsKey'), atMost: TUNED },
+    { name: 'GetKey, new names', load: ({ socket }) => newNamesLoad(socket), atMost: TUNED },
+    {
+      name: 'gRPC GetKey',
+      load: ({ socket }) => grpcLoad(socket, headers, GET_KEY_PATH, message),
+      bare: { name: 'bare node:http2', server: bareHttp2, atMost: 1.7 },
+    },
+  ];
+}
+
+/** h2load cannot present a client certificate, so these clients run in Node. */
+const KMS_CALLS: readonly Call<Kms>[] = [
+  { name: 'KMS GetAppKey, kept alive', load: ({ url, client }) => keptAliveLoad(url, client) },
+  { name: 'KMS GetAppKey, new connection', load: ({ url, client }) => handshakeLoad(url, client) },
+];
+
+/**
+ * Prints the figures. A missed bound sets the exit code.
+ * @param against a built checkout; this one itself shows the noise
+ * @param seconds of measured load for each call and server
+ */
+export async function benchTraffic(directory: string, against: string | null, seconds: number): Promise<void> {
+  requireH2load();
+  if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
+  if (against !== null && !existsSync(join(against, 'dist/src/bin/dstack.js')))
+    throw new Error(`--against needs a built checkout, and ${against} has no dist/src/bin/dstack.js`);
+  const checkouts = [CHECKOUT, ...(against === null ? [] : [against])].map((path) => realpathSync(path));
+  const itself = checkouts[0] === checkouts[1];
+  const servers = new Servers(directory);
+  process.stdout.write(
+    `Server CPU per call${against === null ? ' in ms' : `, this checkout : ${itself ? 'itself' : against}`}. ` +
+      'Medians of the rounds; in brackets the middle half of the rounds.\n',
+  );
+  try {
+    const agents = await Promise.all(checkouts.map((checkout) => servers.agent(checkout)));
+    await measure('agent', agents, agentCalls(await servers.baseline('http2')), { seconds, itself });
+    servers.stop();
+    const kmss = await Promise.all(checkouts.map((checkout) => servers.kms(checkout)));
+    await measure('KMS', kmss, KMS_CALLS, { seconds, itself });
+  } finally {
+    servers.stop();
+  }
+}
+
+/** @param servers ours, then that of the other checkout if there is one */
+async function measure<S extends { readonly pid: number }>(
+  service: keyof typeof MAX_MIB,
+  servers: readonly S[],
+  calls: readonly Call<S>[],
+  { seconds, itself }: { readonly seconds: number; readonly itself: boolean },
+): Promise<void> {
+  const rows = calls.map(({ load, bare }) =>
+    [...servers, ...(bare ? [bare.server] : [])].map((server) => ({ pid: server.pid, load: load(server) })),
+  );
+  const turns = await mixedRounds(rows, seconds);
+  for (const [at, { name, atMost = NO_DEARER, bare }] of calls.entries()) {
+    const [ours = [], ...others] = turns[at] ?? [];
+    print(servers.length === 1 ? alone(name, ours) : ratio(name, ours, others[0] ?? [], itself ? NO_DEARER : atMost));
+    if (bare) print(ratio(`${name} : ${bare.name}`, ours, others.at(-1) ?? [], bare.atMost));
+  }
+  const [ours = [], other] = servers.map((_, side) => turns.flatMap((row) => row[side] ?? []).map(({ mib }) => mib));
+  const mib = (samples: readonly number[], of: number): string => percentile(samples, of).toFixed(0);
+  print({
+    name: `MiB under load, ${service}, highest`,
+    value: Math.max(...ours),
+    atMost: MAX_MIB[service],
+    detail: `median ${mib(ours, 50)}${other ? `; the other: highest ${mib(other, 100)}, median ${mib(other, 50)}` : ''}`,
+  });
+}
+
+function alone(name: string, turns: readonly Turn[]): Result {
+  const times = turns.map(({ ms }) => ms);
+  const detail = `${middleHalf(times, 3)}  ${median(turns, 'perSecond', 0)} calls/s`;
+  return { name, value: percentile(times, 50), atMost: null, detail, digits: 3 };
+}
+
+function ratio(name: string, ours: readonly Turn[], other: readonly Turn[], atMost: number): Result {
+  const ratios = ours.map(({ ms }, round) => ms / (other[round]?.ms ?? Number.NaN));
+  const both = (of: keyof Turn, digits: number): string => `${median(ours, of, digits)} : ${median(other, of, digits)}`;
+  const detail = `${middleHalf(ratios, 2)}  ${both('ms', 3)} ms  ${both('perSecond', 0)} calls/s`;
+  return { name, value: percentile(ratios, 50), atMost, detail };
+}
+
+function median(turns: readonly Turn[], of: keyof Turn, digits: number): string {
+  const values = turns.map((turn) => turn[of]);
+  return percentile(values, 50).toFixed(digits);
+}
+
+function middleHalf(values: readonly number[], digits: number): string {
+  return `(${percentile(values, 25).toFixed(digits)} to ${percentile(values, 75).toFixed(digits)})`;
+}
