@@ -1,5 +1,4 @@
 import { Command } from 'commander';
-import { buildVersion } from '../lib/files/build-version.js';
 import { agentCommand } from './agent/definition.js';
 import { imageCommand } from './image/definition.js';
 import { auditCommand } from './audit/definition.js';
@@ -15,9 +14,9 @@ import { envCommand } from './env/definition.js';
 import { initCommand } from './init/definition.js';
 import { getKeyCommand, getKeysCommand } from './kms-client/definition.js';
 import { kmsCommand } from './kms/definition.js';
-import { expandPathOptions } from './option-values.js';
 import { policyCommand } from './policy/definition.js';
 import { relayCommand } from './relay/definition.js';
+import { rootCommand } from './root-command.js';
 import { runProgramCommand } from './run/definition.js';
 import { simulatorCommand } from './simulator/definition.js';
 import { verifierCommand } from './verifier/definition.js';
@@ -28,12 +27,8 @@ import { verifyCommand } from './verify/definition.js';
  * come at once.
  */
 export function createProgram(): Command {
-  const { version, rev } = buildVersion();
-  const program = new Command('dstack')
-    .description('Guest Agent, KMS and Onboard services of the dstack confidential-computing platform')
-    .version(`${version} (${rev})`)
-    // For commands with subcommands: an option behind a subcommand belongs to that.
-    .enablePositionalOptions()
+  const program = rootCommand();
+  program
     .commandsGroup('For developers:')
     .addCommand(devCommand())
     .addCommand(initCommand())
@@ -68,9 +63,8 @@ export function createProgram(): Command {
     .addCommand(
       new Command('version')
         .description('print the version')
-        .action(() => void process.stdout.write(`${version} (${rev})\n`)),
+        .action(() => void process.stdout.write(`${program.version()}\n`)),
     )
-    .hook('preAction', (_program, command) => expandPathOptions(command))
     .helpCommand(true);
   applyHabits(program);
   return program;

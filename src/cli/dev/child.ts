@@ -1,8 +1,11 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 
-export const DSTACK = fileURLToPath(new URL('../../bin/dstack.js', import.meta.url));
+const BUNDLED = new URL('dstack.js', import.meta.url);
+/** The running program: beside this file in a bundle, else among the compiled files. */
+export const DSTACK = fileURLToPath(existsSync(BUNDLED) ? BUNDLED : new URL('../../bin/dstack.js', import.meta.url));
 
 /** Ends a child when its standard input closes: the kernel does that however this process ends, also by SIGKILL. */
 const END_WITH_PARENT =

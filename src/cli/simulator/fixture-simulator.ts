@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { packageFolder } from '../../lib/files/build-version.js';
 import { type AgentConfig, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
 import { readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
@@ -29,7 +29,7 @@ export interface FixtureSimulator {
 }
 
 /** Generated evidence, with the published test keys and ids of upstream's simulator. */
-const OWN_RECORDING = fileURLToPath(new URL('../../../../fixtures/simulator/', import.meta.url));
+const OWN_RECORDING = join(packageFolder(), 'fixtures/simulator');
 
 type Document = Record<string, unknown>;
 

@@ -1,17 +1,16 @@
 import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { HttpClient } from '../../../http/client/client.js';
 import { type AbiValue, contractFunction, type Hex, ZERO_HASH } from '../../../kms/policy/chain/abi.js';
+import { packageFolder } from '../../../lib/files/build-version.js';
 
 /** Anvil's first account. It is unlocked, so nothing here signs. */
 export const OWNER: Hex = '0xf39fd6e51aad88f6f4ce6ab8827279cfffb92266';
 /** Where an ERC-1967 proxy keeps the address of its implementation. */
 export const IMPLEMENTATION_SLOT = '0x360894a13ba1a3210667c828492db98dca3e2076cc3735a920a3ca505d382bbc';
 
-const ARTIFACT = new URL(
-  `${import.meta.url.endsWith('.ts') ? '' : '../'}../../../../fixtures/chain/contracts.json`,
-  import.meta.url,
-);
+const ARTIFACT = join(packageFolder(), 'fixtures/chain/contracts.json');
 const TIMEOUT_MS = 30_000;
 
 export type ContractGeneration = 'old' | 'epochs';

@@ -1,0 +1,81 @@
+// @ts-check
+// Bundles the commands of the npm package, with the packages that they use.
+//   node scripts/bundle-commands.mjs [<folder instead of dist/commands>]
+// In a checkout, `node dist/commands/dstack.js` then runs what an installed `dstack` runs.
+import { rmSync, writeFileSync } from 'node:fs';
+import { builtinModules } from 'node:module';
+import { basename, join, relative } from 'node:path';
+import { goOnInCurrentNode } from '../bin/current-node.mjs';
+import { root } from './native-compile.mjs';
+import { licensesOf } from './third-party-licenses.mjs';
+import { THREADS } from './threads.mjs';
+
+// The bundler needs a current one.
+await goOnInCurrentNode();
+const { rolldown } = await import('rolldown');
+
+const folder = process.argv[2] ?? join(root, 'dist/commands');
+
+/**
+ * An `import` of node:http reads all that it exports, and so loads a WebSocket client.
+ * @type {import('rolldown').Plugin}
+ */
+const lazyHttp = {
+  name: 'lazy-http',
+  resolveId: (id) => (/^(node:)?http$/.test(id) ? '\0http' : null),
+  load: (id) => (id === '\0http' ? "module.exports = process.getBuiltinModule('node:http');" : null),
+};
+
+/**
+ * A chunk is named after a module in it, not after its bytes. A service that runs while the package is replaced then
+ * still finds the chunks that it loads late.
+ * @param {import('rolldown').PreRenderedChunk} chunk
+ */
+function chunkName({ facadeModuleId, moduleIds, name }) {
+  const module = facadeModuleId ?? moduleIds.findLast((id) => id.startsWith(root));
+  const path = module?.startsWith(root) ? relative(root, module) : name;
+  const words = path.replace(/^(src|node_modules)\W+|\.\w+$/g, '').replaceAll(/[^\w-]+/g, '.');
+  return facadeModuleId ? words : `${words}.shared`;
+}
+
+/**
+ * All files go into one folder, since programs look for threads beside themselves.
+ * @param {Record<string, string>} entries paths in the checkout, by the name of their bundle
+ * @param {string} prefix of the names of chunks
+ * @returns the paths of the bundled modules
+ */
+async function bundle(entries, prefix) {
+  const build = await rolldown({
+    cwd: root,
+    input: entries,
+    platform: 'node',
+    external: [...builtinModules],
+    plugins: [lazyHttp],
+    // The main file of jsonc-parser is UMD, whose imports no bundler can follow.
+    resolve: { symlinks: false, alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' } },
+    checks: { pluginTimings: false },
+    onLog(_level, { message }) {
+      throw new Error(message);
+    },
+  });
+  const { output } = await build.write({
+    dir: folder,
+    chunkFileNames: (chunk) => `${prefix}${chunkName(chunk)}.js`,
+    // With one-letter names, chunks of two releases could link to each other's wrong exports.
+    minifyInternalExports: false,
+    comments: false,
+    // Names and lines stay for stack traces. Node keeps text that is not ASCII in two bytes a character.
+    minify: { compress: false, mangle: false, codegen: { asciiOnly: true, removeWhitespace: false } },
+  });
+  await build.close();
+  return output.flatMap((file) => (file.type === 'chunk' ? file.moduleIds : []));
+}
+
+rmSync(folder, { recursive: true, force: true });
+const programs = ['src/bin/dstack', 'src/bin/dstack-guest-agent', ...THREADS];
+const modules = [
+  ...(await bundle(Object.fromEntries(programs.map((path) => [basename(path), `${path}.ts`])), '')),
+  // Among the others, its code is split into the many small chunks that it shares with them.
+  ...(await bundle({ verify: 'src/cli/verify/main.ts' }, 'verify.')),
+];
+writeFileSync(join(folder, 'third-party-licenses.txt'), licensesOf(modules));

@@ -1,0 +1,10 @@
+// `dstack verify` without the other commands: the npm package has it as a bundle of its own, which starts faster.
+import { applyHabits } from '../command-habits.js';
+import { rootCommand } from '../root-command.js';
+import { runProgram } from '../run-program.js';
+import { verifyCommand } from './definition.js';
+
+const program = rootCommand().addCommand(verifyCommand());
+applyHabits(program);
+// Not awaited: the chunks that the command loads may import this one, and would wait for it.
+void runProgram(program);
