@@ -1,4 +1,4 @@
-// `npm test`: installs packages, builds, then runs every test that needs only Node, npm and a C++ compiler.
+// `npm test`: installs packages, builds, then runs the quick suites. Arguments choose among the slow ones too.
 import { spawnSync } from 'node:child_process';
 import { goOnInCurrentNode, requireUsableNode } from '../bin/current-node.mjs';
 import { build, installPackages, root, tool } from './setup.mjs';
@@ -7,7 +7,8 @@ requireUsableNode();
 installPackages();
 await goOnInCurrentNode();
 build();
-const { status } = spawnSync(process.execPath, [tool('vitest', 'vitest.mjs'), 'run', ...process.argv.slice(2)], {
+const choice = process.argv.length > 2 ? process.argv.slice(2) : ['--config', 'vitest.quick.config.ts'];
+const { status } = spawnSync(process.execPath, [tool('vitest', 'vitest.mjs'), 'run', ...choice], {
   cwd: root,
   stdio: 'inherit',
 });
