@@ -1,10 +1,10 @@
 // The services run on a current Node: bytes of a stranger can end an older one (docs/design/dependencies.md).
-// It comes with the packages, and whoever starts on an older one goes on in that. Nothing here may need more than Node
-// 18.
+// A program that starts on an older one goes on in the pinned one. Nothing here may need more than Node 18.
 import { spawn } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { HAS_PINNED_NODE, pinnedNode, remedy } from './pinned-node.mjs';
 
 const require = createRequire(import.meta.url);
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
@@ -16,8 +16,11 @@ const machine = `${process.platform}-${process.arch}`;
  */
 const OLDEST = { node: [24, 0, 0], nghttp2: [1, 68, 1] };
 
-/** Oldest Node to install the packages with; without one among them for this machine, everything runs on it. */
-const OLDEST_TO_START = ['linux-x64', 'linux-arm64'].includes(machine) ? [18, 0, 0] : [20, 18, 1];
+/** Oldest Node that the commands load on, where the pinned one is missing. */
+const OLDEST_TO_GO_ON = [20, 18, 1];
+
+/** Oldest Node to install the packages with. */
+const OLDEST_TO_START = HAS_PINNED_NODE ? [18, 0, 0] : OLDEST_TO_GO_ON;
 
 const IS_CHILD = 'DSTACK_NODE_SWITCHED';
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR2'];
@@ -38,32 +41,34 @@ export function requireUsableNode() {
 }
 
 /**
- * @returns the Node to run on: this one if it is new enough, else that of the packages; null where neither is to be had
+ * @returns the Node to run on: this one if it is new enough, else the pinned one; null where neither is to be had
  */
 export function currentNode() {
   if (Object.entries(OLDEST).every(([name, oldest]) => isAtLeast(name, oldest))) return process.execPath;
-  try {
-    return join(dirname(require.resolve(`node-${machine}/package.json`)), 'bin', 'node');
-  } catch {
-    return null;
-  }
+  return pinnedNode();
 }
 
 /**
  * Resolves on a current Node. On an older one the program starts again in the current one, and this never resolves.
+ * Without a current one it says so, and then resolves or, on a Node that cannot load the commands, ends the process.
  * @returns {Promise<void>}
  */
 export async function goOnInCurrentNode() {
   if (process.env[IS_CHILD] !== undefined) return endWithParent();
   const node = currentNode();
   if (node === process.execPath) return;
-  let reason = `there is no package with a newer one for ${machine}`;
+  let advice = remedy();
   if (node !== null) {
     const args = [...process.execArgv, ...process.argv.slice(1)];
     replaceProcess(node, args);
-    reason = await runAsChild(node, args);
+    advice = `the newer one does not start (${await runAsChild(node, args)}), so use a current Node.js`;
   }
-  console.error(`dstack: going on with Node ${process.versions.node}, which is too old: ${reason}`);
+  if (!isAtLeast('node', OLDEST_TO_GO_ON)) {
+    console.error(`dstack: Node ${process.versions.node} is too old: ${advice}`);
+    process.exit(1);
+  }
+  const risk = isAtLeast('nghttp2', OLDEST.nghttp2) ? '' : ' and lets a stranger crash a service over HTTP/2';
+  console.error(`dstack: going on with Node ${process.versions.node}, which is too old${risk}: ${advice}`);
 }
 
 /**

@@ -1,14 +1,20 @@
-// The installed package ships dist/; a checkout that was never built builds itself first.
+// The installed package runs its bundles. A checkout never does, so that no stale bundle hides a change; it builds
+// itself first if it was never built.
 import { existsSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
 import { goOnInCurrentNode, requireUsableNode } from './current-node.mjs';
 
-/** Runs a program of dist/src/bin. */
-export async function start(program) {
+const at = (path) => new URL(`../${path}`, import.meta.url);
+
+/**
+ * Runs a program of src/bin.
+ * @param bundle its name in dist/commands
+ */
+export async function start(program, bundle = program) {
   requireUsableNode();
-  const entry = new URL(`../dist/src/bin/${program}`, import.meta.url);
-  const built = existsSync(fileURLToPath(entry));
-  if (!built && !existsSync(new URL('../scripts/setup.mjs', import.meta.url))) {
+  const isCheckout = existsSync(at('scripts/setup.mjs'));
+  const entry = at(isCheckout ? `dist/src/bin/${program}` : `dist/commands/${bundle}`);
+  const built = existsSync(entry);
+  if (!built && !isCheckout) {
     console.error(
       'dstack: npm did not run the `prepare` script of this package. Install the tarball of `npm pack` instead.',
     );

@@ -1,12 +1,13 @@
 // @ts-check
-// Bundles the commands of the npm package, with the packages that they use.
+// Bundles the commands of the npm package with the packages that they use, and writes the package's bill of materials.
 //   node scripts/bundle-commands.mjs [<folder instead of dist/commands>]
 // In a checkout, `node dist/commands/dstack.js` then runs what an installed `dstack` runs.
-import { rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { builtinModules } from 'node:module';
 import { basename, join, relative } from 'node:path';
 import { goOnInCurrentNode } from '../bin/current-node.mjs';
 import { root } from './native-compile.mjs';
+import { writeSbom } from './sbom.mjs';
 import { licensesOf } from './third-party-licenses.mjs';
 import { THREADS } from './threads.mjs';
 
@@ -79,3 +80,12 @@ const modules = [
   ...(await bundle({ verify: 'src/cli/verify/main.ts' }, 'verify.')),
 ];
 writeFileSync(join(folder, 'third-party-licenses.txt'), licensesOf(modules));
+
+/** @type {Record<string, { dev?: boolean, link?: boolean }>} */
+const locked = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')).packages;
+const dependencies = Object.entries(locked)
+  .filter(([path, { dev, link }]) => path.startsWith('node_modules/') && !dev && !link)
+  .map(([path]) => path.slice('node_modules/'.length));
+// Only the verifier page and the JavaScript SDK have these. A test compares the list with their licence files.
+const forBrowsers = ['base64-js', 'buffer', 'ieee754'];
+writeSbom(join(folder, 'sbom.cdx.json'), { name: 'dstack-node', modules, packages: [...dependencies, ...forBrowsers] });

@@ -1,10 +1,9 @@
-// Writes dist/.npmignore: the npm package contains only the compiled files that its commands and exports reach.
+// Writes dist/.npmignore: the npm package contains the bundled commands, and only the compiled files that its exports reach.
 //   node scripts/package-files.mjs [<folder instead of dist>]
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from './native-compile.mjs';
 import { reachedFiles } from './reached-files.mjs';
-import { THREADS } from './threads.mjs';
 
 const dist = process.argv[2] ?? join(root, 'dist');
 const { exports } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -12,12 +11,9 @@ const exported = Object.values(exports).flatMap((target) => (typeof target === '
 const generated = readdirSync(join(root, 'gen'), { recursive: true }).filter((name) => name.endsWith('.ts'));
 
 const files = reachedFiles(dist, [
-  'src/bin/dstack.js',
-  'src/bin/dstack-guest-agent.js',
-  ...THREADS.map((module) => `${module}.js`),
   ...exported.filter((path) => !path.includes('*')).map((path) => path.replace('./dist/', '')),
   ...generated.flatMap((name) => ['js', 'd.ts'].map((extension) => join('gen', name.replace(/ts$/, extension)))),
 ]);
-// The revision is read, and the page is opened: nothing imports them.
-const kept = [...files, 'src/app/revision', 'verifier-page/*'].map((file) => `!/${file}`);
+// No export imports these.
+const kept = [...files, 'commands/*', 'src/app/revision', 'verifier-page/*'].map((file) => `!/${file}`);
 writeFileSync(join(dist, '.npmignore'), ['*', '!*/', ...kept, ''].join('\n'));

@@ -7,6 +7,7 @@ import { compile, root, run } from './setup.mjs';
 // setup.mjs compiles by itself after it has installed the packages, and `--omit=dev` leaves no compiler.
 if (process.env['DSTACK_NODE_ADDON'] !== 'later' && existsSync(join(root, 'node_modules/typescript'))) {
   compile();
+  run(process.execPath, ['scripts/bundle-commands.mjs']);
   run(process.execPath, ['scripts/package-files.mjs']);
   run(process.execPath, ['sdk/typescript/build.mjs']);
   run(process.execPath, ['scripts/build-page.mjs']);

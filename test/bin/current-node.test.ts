@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect, onTestFinished, test } from 'vitest';
+import { pinnedVersion, root } from '../support/packed-package.js';
 
 // `npm run test:interop -- nodes` has real older versions. Here the first process only claims to be one.
 const PROGRAM = `
@@ -22,9 +23,9 @@ async function start(...args: string[]): Promise<ChildProcessWithoutNullStreams>
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const node = join(folder, `node_modules/node-${process.platform}-${process.arch}`);
   mkdirSync(join(node, 'bin'), { recursive: true });
-  writeFileSync(join(node, 'package.json'), '{}');
+  writeFileSync(join(node, 'package.json'), JSON.stringify({ version: pinnedVersion }));
   symlinkSync(process.execPath, join(node, 'bin/node'));
-  cpSync(new URL('../../bin/current-node.mjs', import.meta.url), join(folder, 'bin/current-node.mjs'));
+  cpSync(join(root, 'bin'), join(folder, 'bin'), { recursive: true });
   writeFileSync(join(folder, 'bin/program.mjs'), PROGRAM);
   const child = spawn(process.execPath, [join(folder, 'bin/program.mjs'), ...args]);
   expect(String(await once(child.stdout, 'data'))).toBe(`${process.versions.node}\n`);

@@ -33,20 +33,32 @@ const compiled = (): readonly (readonly [string, string])[] =>
 test('no compiled file is there that no other one names', () => {
   const names = [...texts.values()].flatMap((text) => [...text.matchAll(/([\w.-]+\.js)['"]/g)].map(([, name]) => name));
   const named = new Set(names);
-  // A declaration is named by the module it describes.
-  const unnamed = compiled().filter(([path]) => !named.has(basename(path).replace(/\.d\.ts$/, '.js')));
+  // A declaration is named by the module it describes. All generated files are exported.
+  const unnamed = compiled().filter(
+    ([path]) => !named.has(basename(path).replace(/\.d\.ts$/, '.js')) && !/\/dist\/gen\/|\/sbom\.cdx\.json$/.test(path),
+  );
   expect(unnamed.map(([path]) => path)).toEqual([]);
   expect(compiled().filter(([path]) => /\/(bench|fuzz|test)\//.test(path))).toEqual([]);
-  expect(existsSync(join(installed, 'dist/src/bin/dstack.js.map'))).toBe(false);
+  expect(existsSync(join(installed, 'dist/src/bin'))).toBe(false);
 });
 
 test('every module that a compiled file imports is there', () => {
   const missing = compiled().flatMap(([path, text]) =>
-    [...text.matchAll(/(?:from |import\()['"](\.[^'"]+)['"]/g)]
+    [...text.matchAll(/(?:from |import\()['"](\.\.?\/[^'"]+)['"]/g)]
       .map(([, module = '']) => join(dirname(path), path.endsWith('.d.ts') ? module.replace(/\.js$/, '.d.ts') : module))
       .filter((target) => !existsSync(target)),
   );
   expect(missing).toEqual([]);
+});
+
+test('its exports import only Node and its dependencies', () => {
+  const { dependencies } = JSON.parse(texts.get(join(installed, 'package.json')) ?? '') as { dependencies: object };
+  const imported = compiled()
+    .filter(([path]) => !path.includes('/dist/commands/'))
+    .flatMap(([, text]) => [...text.matchAll(/(?:from |import[ (])['"]((?:@[\w-]+\/)?\w[\w:-]*)[\w./-]*['"]/g)])
+    .map(([, name = '']) => name);
+  expect(imported).toContain('undici');
+  expect(imported.filter((name) => !name.startsWith('node:') && !(name in dependencies))).toEqual([]);
 });
 
 test('its command verifies evidence', async () => {
@@ -64,6 +76,22 @@ test('it has the verifier page as one file, with the licences of what is in it',
   expect(file('third-party-licenses.txt')).toMatch(/^@noble\/curves$[^]*Copyright/m);
 });
 
+test('its bill of materials lists the bundled packages and the dependencies', () => {
+  const read = (name: string): string => readFileSync(join(installed, name), 'utf8');
+  const bundled = ['commands', 'verifier-page'].flatMap((name) =>
+    [...read(`dist/${name}/third-party-licenses.txt`).matchAll(/(?<=^|\n\n)([@a-z][\w./-]*)\n\n/g)]
+      .map(([, found = '']) => found)
+      .filter((found) => existsSync(join(root, 'node_modules', found))),
+  );
+  const { dependencies } = JSON.parse(read('package.json')) as { readonly dependencies: object };
+  const { components } = JSON.parse(read('dist/commands/sbom.cdx.json')) as { readonly components: { name: string }[] };
+  const listed = components.map(({ name }) => name);
+  expect(bundled).toEqual(expect.arrayContaining(['zod', 'ox', 'ieee754']));
+  // secp256k1 depends on elliptic.
+  expect([...bundled, ...Object.keys(dependencies), 'elliptic'].filter((name) => !listed.includes(name))).toEqual([]);
+  expect(listed.filter((name) => /^(vitest|typescript|node|node-linux-.*)$/.test(name))).toEqual([]);
+});
+
 test('it has the files of the simulator, and no test data', () => {
   expect(readdirSync(join(installed, 'fixtures/simulator'))).toEqual(readdirSync(join(root, 'fixtures/simulator')));
   expect(existsSync(join(installed, 'test'))).toBe(false);
@@ -75,7 +103,7 @@ test('its version names the commit it was built from', async () => {
 });
 
 test('its development system runs, without a C++ compiler', { timeout: 120_000 }, async () => {
-  const { lines } = await startDev(folder, join(installed, 'dist/src/bin/dstack.js'));
+  const { lines } = await startDev(folder, join(installed, 'bin/dstack.mjs'));
   expect(lines.at(-1)).toBe('ready');
   expect(existsSync(join(installed, 'build'))).toBe(false);
 });
