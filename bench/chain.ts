@@ -1,6 +1,6 @@
 // `npm run bench -- --chain`: GetAppKey with the policy on a chain, beside the same KMS with a policy file.
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { createServer, request as forward } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -53,10 +53,9 @@ export async function benchChain(directory: string): Promise<void> {
 
 async function start(directory: string, chain?: SystemChain): Promise<RunningSystem> {
   const ports = { kms: await freePort(0), agent: await freePort(0) };
-  return bringUp(
-    createWorkspace(directory, ports, Date.now() / 1000, { platform: 'tdx', gpus: 0, chain }),
-    () => undefined,
-  );
+  const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform: 'tdx', gpus: 0, chain });
+  const log = openSync(join(workspace.directory, 'log'), 'w');
+  return bringUp(workspace, () => undefined, log).finally(() => closeSync(log));
 }
 
 function getAppKey({ system: { kmsUrl, kmsCa, clients }, processes }: RunningSystem): Target {
