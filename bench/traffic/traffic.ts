@@ -1,7 +1,7 @@
 // `npm run bench -- --traffic`: one agent and one KMS under all their frequent calls, beside those of another checkout.
-import { existsSync, realpathSync } from 'node:fs';
-import { join } from 'node:path';
-import { percentile } from '../median.js';
+import { realpathSync } from 'node:fs';
+import { installedPackage } from '../installed-package.js';
+import { median, percentile } from '../median.js';
 import { print } from '../rpc/comparisons.js';
 import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.js';
 import type { Load, Result } from '../rpc/rounds.js';
@@ -58,21 +58,19 @@ const KMS_CALLS: readonly Call<Kms>[] = [
  */
 export async function benchTraffic(directory: string, against: string | null, seconds: number): Promise<void> {
   requireH2load();
-  if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
-  if (against !== null && !existsSync(join(against, 'dist/src/bin/dstack.js')))
-    throw new Error(`--against needs a built checkout, and ${against} has no dist/src/bin/dstack.js`);
-  const checkouts = [CHECKOUT, ...(against === null ? [] : [against])].map((path) => realpathSync(path));
-  const itself = checkouts[0] === checkouts[1];
+  const checkouts = [CHECKOUT, ...(against === null ? [] : [against])];
+  const packages = await Promise.all(checkouts.map((checkout) => installedPackage(checkout, directory)));
+  const itself = against !== null && realpathSync(against) === realpathSync(CHECKOUT);
   const servers = new Servers(directory);
   process.stdout.write(
     `Server CPU per call${against === null ? ' in ms' : `, this checkout : ${itself ? 'itself' : against}`}. ` +
-      'Medians of the rounds; in brackets the middle half of the rounds.\n',
+      'Services run as from the npm package. Medians of the rounds; in brackets the middle half of the rounds.\n',
   );
   try {
-    const agents = await Promise.all(checkouts.map((checkout) => servers.agent(checkout)));
+    const agents = await Promise.all(packages.map((folder) => servers.agent(folder)));
     await measure('agent', agents, agentCalls(await servers.baseline('http2')), { seconds, itself });
     servers.stop();
-    const kmss = await Promise.all(checkouts.map((checkout) => servers.kms(checkout)));
+    const kmss = await Promise.all(packages.map((folder) => servers.kms(folder)));
     await measure('KMS', kmss, KMS_CALLS, { seconds, itself });
   } finally {
     servers.stop();
@@ -107,20 +105,21 @@ async function measure<S extends { readonly pid: number }>(
 
 function alone(name: string, turns: readonly Turn[]): Result {
   const times = turns.map(({ ms }) => ms);
-  const detail = `${middleHalf(times, 3)}  ${median(turns, 'perSecond', 0)} calls/s`;
-  return { name, value: percentile(times, 50), atMost: null, detail, digits: 3 };
+  const detail = `${middleHalf(times, 3)}  ${typical(turns, 'perSecond', 0)} calls/s`;
+  return { name, value: median(times), atMost: null, detail, digits: 3 };
 }
 
 function ratio(name: string, ours: readonly Turn[], other: readonly Turn[], atMost: number): Result {
   const ratios = ours.map(({ ms }, round) => ms / (other[round]?.ms ?? Number.NaN));
-  const both = (of: keyof Turn, digits: number): string => `${median(ours, of, digits)} : ${median(other, of, digits)}`;
+  const both = (of: keyof Turn, digits: number): string =>
+    `${typical(ours, of, digits)} : ${typical(other, of, digits)}`;
   const detail = `${middleHalf(ratios, 2)}  ${both('ms', 3)} ms  ${both('perSecond', 0)} calls/s`;
-  return { name, value: percentile(ratios, 50), atMost, detail };
+  return { name, value: median(ratios), atMost, detail };
 }
 
-function median(turns: readonly Turn[], of: keyof Turn, digits: number): string {
+function typical(turns: readonly Turn[], of: keyof Turn, digits: number): string {
   const values = turns.map((turn) => turn[of]);
-  return percentile(values, 50).toFixed(digits);
+  return median(values).toFixed(digits);
 }
 
 function middleHalf(values: readonly number[], digits: number): string {
