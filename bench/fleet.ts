@@ -14,8 +14,6 @@ import { firstEvents } from '../src/simulator/tdx-platform.js';
 import { createDevelopmentQuoter } from '../src/simulator/tdx-quote.js';
 import { DevelopmentTrustDomain } from '../src/simulator/trust-domain.js';
 import { loadCertificateAuthority } from '../src/lib/x509/certificate-authority.js';
-import { NO_DSTACK_EXTENSIONS } from '../src/lib/x509/dstack-extensions.js';
-import { issueCertificate } from '../src/lib/x509/issue.js';
 import { certificatePem } from '../src/lib/x509/pem.js';
 import { issueRaClient } from '../src/lib/x509/profiles.js';
 import { defaultValidity } from '../src/lib/x509/validity.js';
@@ -67,26 +65,6 @@ export function fleet(workspace: Workspace, listed: Application, count: number, 
 export function machine(pki: DevelopmentTdxPki, at: number, imageHash: Uint8Array): DevelopmentTrustDomain {
   const seed = randomBytes(32);
   return new DevelopmentTrustDomain(createDevelopmentQuoter(seed, platformOf(pki, seed, at)), { imageHash });
-}
-
-/** Client certificates of the same CA without evidence, to measure a storm in which there is nothing to verify. */
-export function strangers(count: number, tempCa: Pair): Pair[] {
-  const issuer = loadCertificateAuthority(tempCa.cert, p256KeyFromPem(tempCa.key));
-  const profile = {
-    subject: { organization: null, commonName: 'no evidence' },
-    subjectAltNames: [],
-    extendedKeyUsage: [],
-    caPathLength: null,
-    dstack: NO_DSTACK_EXTENSIONS,
-  };
-  return Array.from({ length: count }, () => {
-    const key = randomP256Key(randomBytes);
-    const certificate = issueCertificate(
-      { ...profile, spki: key.spki, validity: defaultValidity(Date.now() / 1000) },
-      issuer,
-    );
-    return { cert: certificatePem(certificate), key: p256KeyToPem(key) };
-  });
 }
 
 /** Another machine under the same CA. */

@@ -1,82 +1,134 @@
-// Part of `npm run bench -- --verify-storm`: a fleet of unknown machines requests keys from a KMS process, while the
-// health of that process is measured.
-import { execFile } from 'node:child_process';
-import { closeSync, openSync, readFileSync, writeFileSync } from 'node:fs';
-import { availableParallelism } from 'node:os';
+// Part of `npm run bench -- --verify-storm`: fleets of unknown machines boot at once, and ask one KMS for their keys.
+import { fork } from 'node:child_process';
+import { once } from 'node:events';
+import { closeSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import { bringUp, type RunningSystem } from '../src/cli/dev/bring-up.js';
+import { supervise } from '../src/cli/dev/child.js';
+import { freePort } from '../src/cli/dev/free-port.js';
 import { tlsClient } from '../src/cli/dev/http.js';
 import type { Workspace } from '../src/cli/dev/workspace.js';
-import { fleet, type Pair, strangers } from './fleet.js';
-import { type Probed, probed, spread } from './probed.js';
+import { fleet, type Pair } from './fleet.js';
+import { installedPackage } from './installed-package.js';
+import { cpuMillis } from './measure.js';
+import { percentile } from './median.js';
+import { probed, spread } from './probed.js';
+import { residentMiB } from './resident-memory.js';
+import { print } from './rpc/comparisons.js';
+import { CHECKOUT, Servers } from './rpc/servers.js';
 import type { Orders, Outcome } from './storm-client.js';
 
-const MACHINES = 400;
-/**
- * More calls than the KMS handles at once, but few enough for a client on the same cores to finish its TLS handshakes
- * in time.
- */
-const AT_ONCE = 32;
-/** TLS costs the client more CPU than the KMS, so the client gets a lower priority. */
-const CLIENT_NICE = 5;
+/** Compiling costs a fresh KMS more than 300 machines do, which would make any large storm look cheap. */
+const WARM_UP_STORMS = 8;
+/** The speed of a shared core drifts, so small storms are measured on both sides of the large one. */
+const STORMS_EACH_SIDE = 3;
+const MAX_RATIO = 1.1;
+const HEALTH = { ms: 10, timesIdle: 10 };
+/** Closing the connections and collecting their garbage belong to a storm's cost. */
+const SETTLE_MS = 300;
 
-interface Storm {
-  readonly outcomes: readonly Outcome[];
-  /** CPU milliseconds of the KMS during the storm: main thread, and all other threads. */
-  readonly mainMs: number;
-  readonly otherMs: number;
+/** Runs a storm of new machines. `around` gets a function that begins it, once the machines are ready. */
+type Storm = <T>(machines: number, around: (begin: () => Promise<Outcome>) => Promise<T>) => Promise<T>;
+
+/**
+ * Prints the figures. A missed bound sets the exit code.
+ * @param machines in the large storm; a small one has a tenth of them
+ * @throws Error when a machine does not get its keys
+ */
+export async function benchKmsStorm(
+  workspace: Workspace,
+  { machines, idleSeconds }: { readonly machines: number; readonly idleSeconds: number },
+): Promise<void> {
+  const log = openSync(join(workspace.directory, 'log'), 'w');
+  const running = await bringUp(workspace, () => undefined, log, { withAgent: false }).finally(() => closeSync(log));
+  const tempCa = await temporaryCa(running).finally(() => running.stop());
+  const { system } = running;
+  const servers = new Servers(workspace.directory);
+  try {
+    const { pid, url } = await servers.kmsOf(system, await installedPackage(CHECKOUT, workspace.directory));
+    const ca = readFileSync(system.kmsCa, 'utf8');
+    const storm: Storm = (count, around) =>
+      withMachines({ url, ca, identities: fleet(workspace, system, count, tempCa) }, around);
+    process.stdout.write('boot storms: machines that the KMS has never seen all ask for their keys at once\n');
+    await costs(storm, pid, [Math.ceil(machines / 10), machines]);
+    const port = await freePort(0);
+    await servers.idleHttps(port, system.kmsKeys);
+    await health(storm, [`GET ${url}/health`, `GET https://localhost:${port}/`], machines, idleSeconds);
+  } finally {
+    servers.stop();
+  }
 }
 
-/**
- * Prints response times of health and GetMeta when idle, during a storm of calls without evidence, and during one of
- * GetAppKey.
- * @throws Error when a call ended without an answer
- */
-export async function benchKmsStorm(workspace: Workspace): Promise<void> {
-  const log = openSync(join(workspace.directory, 'log'), 'w');
-  const running = await bringUp(workspace, () => undefined, log);
+/** No probe runs during these storms, because its calls would count as the machines' cost. */
+async function costs(storm: Storm, kms: number, [few, many]: readonly [number, number]): Promise<void> {
+  const msEach = (machines: number): Promise<number> =>
+    storm(machines, async (begin) => {
+      const [before, from] = [cpuMillis(kms), performance.now()];
+      const outcome = await begin();
+      if (machines === many) report(outcome, performance.now() - from, `; ${residentMiB(kms).toFixed(0)} MiB after`);
+      await delay(SETTLE_MS);
+      return (cpuMillis(kms) - before) / machines;
+    });
+  const small = async (storms: number): Promise<number[]> => {
+    const each: number[] = [];
+    while (each.length < storms) each.push(await msEach(few));
+    return each;
+  };
+  const list = (each: readonly number[]): string => each.map((ms) => ms.toFixed(2)).join(', ');
+  process.stdout.write(`  ms of CPU for each of ${few} machines, warming up: ${list(await small(WARM_UP_STORMS))}\n`);
+  const [before, large, after] = [await small(STORMS_EACH_SIDE), await msEach(many), await small(STORMS_EACH_SIDE)];
+  // A median cannot be raised by one small storm that pays for the garbage of the large one.
+  const typical = [...before, ...after].toSorted((a, b) => a - b)[STORMS_EACH_SIDE - 1] ?? Number.NaN;
+  print({
+    name: `CPU for each machine, ${many} : ${few}`,
+    value: large / typical,
+    atMost: MAX_RATIO,
+    detail: `${large.toFixed(2)} : ${typical.toFixed(2)} ms; small storms before ${list(before)}, after ${list(after)}`,
+  });
+}
+
+/** @param targets the KMS, and a server with nothing to do, whose delays are those of the probe and of the machine */
+async function health(storm: Storm, targets: readonly string[], machines: number, idleSeconds: number): Promise<void> {
+  const [idle = []] = (await probed(targets, () => delay(idleSeconds * 1000))).answers;
+  const { result, tookMs, answers } = await storm(machines, (begin) => probed(targets, begin));
+  const [busy = [], control = []] = answers;
+  report(result, tookMs, '');
+  process.stdout.write(`  /health when idle, ${spread(idle)}\n  an idle server during the storm, ${spread(control)}\n`);
+  print({
+    name: `ms of /health during a storm of ${machines}, p99`,
+    value: percentile(busy, 99),
+    atMost: Math.max(HEALTH.ms, Math.floor(HEALTH.timesIdle * percentile(idle, 99))),
+    detail: spread(busy),
+  });
+}
+
+function report({ served, failures }: Outcome, tookMs: number, more: string): void {
+  const reasons = [...new Set(failures)].map(
+    (reason) => `    ${failures.filter((each) => each === reason).length} times ${reason}\n`,
+  );
+  process.stdout.write(
+    `  all ${served} got their keys in ${(tookMs / 1000).toFixed(1)} s, ${failures.length} attempts failed${more}\n${reasons.join('')}`,
+  );
+}
+
+async function withMachines<T>(orders: Orders, around: (begin: () => Promise<Outcome>) => Promise<T>): Promise<T> {
+  const child = fork(new URL('storm-client.js', import.meta.url));
+  const client = supervise('the client of the storm', child);
+  const ask = async (message: Orders | 'begin'): Promise<unknown> => {
+    child.send(message);
+    return (await Promise.race([once(child, 'message'), client.failed]))[0];
+  };
   try {
-    const { kmsUrl, kmsCa } = running.system;
-    const kms = running.processes[0]?.pid ?? -1;
-    const targets = [`GET ${kmsUrl}/health`, `POST ${kmsUrl}/prpc/GetMeta?json`];
-    const tempCa = await temporaryCa(running);
-    const of = (identities: readonly Pair[], path: string, body: string) => (): Promise<Storm> =>
-      measured(kms, () =>
-        storm(workspace, {
-          url: kmsUrl,
-          ca: readFileSync(kmsCa, 'utf8'),
-          path,
-          body,
-          identities,
-          atOnce: AT_ONCE,
-          nice: CLIENT_NICE,
-        }),
-      );
-    const [unattested, attested] = [
-      of(strangers(MACHINES, tempCa), '/prpc/GetMeta?json', '{}'),
-      of(
-        fleet(workspace, running.system, MACHINES, tempCa),
-        '/prpc/GetAppKey?json',
-        '{"api_version":1,"vm_config":""}',
-      ),
-    ];
-    process.stdout.write(
-      `KMS storm: ${MACHINES} machines unknown so far, a new RA-TLS connection each, ${AT_ONCE} at once, from a process of nice ${CLIENT_NICE} on the same ${availableParallelism()} cores\n`,
-    );
-    const idle = await probed(targets, () => measured(kms, async () => delay(2_000, [])));
-    const probeMs = idle.result.mainMs / idle.answers.flat().length;
-    process.stdout.write(`  nothing to do, to compare${report(idle, probeMs)}`);
-    process.stdout.write(
-      `  GetMeta each, certificates without evidence: handshakes alone${report(await probed(targets, unattested), probeMs)}`,
-    );
-    process.stdout.write(
-      `  GetAppKey each, other evidence in each certificate${report(await probed(targets, attested), probeMs)}`,
-    );
+    await ask(orders);
+    return await around(async () => {
+      const outcome = (await ask('begin')) as Outcome;
+      const left = orders.identities.length - outcome.served;
+      if (left > 0) throw new Error(`${left} machines got no keys; the last failure: ${outcome.failures.at(-1)}`);
+      return outcome;
+    });
   } finally {
-    await running.stop();
-    closeSync(log);
+    await client.stop(SETTLE_MS);
   }
 }
 
@@ -86,61 +138,4 @@ export async function temporaryCa({ system }: RunningSystem): Promise<Pair> {
   const answer = (await client.post('/prpc/GetTempCaCert?json', {})).json();
   await client.close();
   return { cert: String(answer['temp_ca_cert']), key: String(answer['temp_ca_key']) };
-}
-
-/** @throws Error when a call ended without an answer */
-async function storm({ directory }: Workspace, orders: Orders): Promise<readonly Outcome[]> {
-  const file = join(directory, 'orders.json');
-  writeFileSync(file, JSON.stringify(orders), { mode: 0o600 });
-  const { stdout } = await promisify(execFile)(process.execPath, [
-    new URL('storm-client.js', import.meta.url).pathname,
-    file,
-  ]);
-  const outcomes = JSON.parse(stdout) as Outcome[];
-  const lost = outcomes.filter((code) => code.startsWith('lost'));
-  if (lost.length > 0)
-    throw new Error(
-      `${lost.length} of ${outcomes.length} calls ended without an answer (${[...new Set(lost)].join(', ')})`,
-    );
-  return outcomes;
-}
-
-async function measured(kms: number, work: () => Promise<readonly Outcome[]>): Promise<Storm> {
-  const [main, all] = [cpuMs(kms, kms), cpuMs(kms, null)];
-  const outcomes = await work();
-  const mainMs = cpuMs(kms, kms) - main;
-  return { outcomes, mainMs, otherMs: cpuMs(kms, null) - all - mainMs };
-}
-
-/**
- * CPU milliseconds used so far by a thread, or by its whole process: utime and stime of proc(5), 100 ticks a second.
- */
-function cpuMs(pid: number, thread: number | null): number {
-  const path = thread === null ? `/proc/${pid}/stat` : `/proc/${pid}/task/${thread}/stat`;
-  const fields = readFileSync(path, 'utf8')
-    .replace(/^.*\) /, '')
-    .split(' ');
-  return (Number(fields[11]) + Number(fields[12])) * 10;
-}
-
-/** @param probeMs main-thread CPU milliseconds of one answer to the probe, subtracted from the cost of a call */
-function report({ result: { outcomes, mainMs, otherMs }, tookMs, answers }: Probed<Storm>, probeMs: number): string {
-  const [health = [], meta = []] = answers;
-  const lines = [
-    `: ${tookMs.toFixed(0)} ms, main thread of the KMS busy ${((100 * mainMs) / tookMs).toFixed(0)} %`,
-    `    /health ${spread(health)}`,
-    `    GetMeta ${spread(meta)}`,
-  ];
-  if (outcomes.length > 0) {
-    const answered = outcomes.filter((code) => code === '').length;
-    const codes = [...new Set(outcomes)].filter((code) => code !== '');
-    const each = (ms: number): string => (ms / outcomes.length).toFixed(1);
-    lines.push(
-      `    answered ${answered}, refused ${outcomes.length - answered}${codes.length === 0 ? '' : ` (${codes.join(', ')})`}, lost 0`,
-    );
-    lines.push(
-      `    CPU a call: main thread ${each(mainMs - probeMs * answers.flat().length)} ms, other threads ${each(otherMs)} ms`,
-    );
-  }
-  return `${lines.join('\n')}\n`;
 }

@@ -1,6 +1,5 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { setTimeout as delay } from 'node:timers/promises';
 import { percentile } from './median.js';
 
 export interface Probed<T> {
@@ -25,7 +24,6 @@ export async function probed<T>(targets: readonly string[], work: () => Promise<
     let output = '';
     probe.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
     await Promise.race([once(probe.stdout, 'data'), once(probe, 'close')]);
-    await delay(300);
     const from = performance.now();
     const died = once(probe, 'close').then(() => Promise.reject(new Error(`${targets.join(', ')} did not answer`)));
     died.catch(() => undefined);

@@ -39,7 +39,8 @@ const { values, positionals } = parseArgs({
     },
     against: {
       type: 'string',
-      description: 'another built checkout: for --traffic; without it, instead: prpc beside that checkout',
+      description:
+        'another built checkout: for --traffic and --verify-command; without them, instead: prpc beside that checkout',
     },
     'quote-storm': {
       type: 'boolean',
@@ -51,10 +52,15 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: verification of recorded evidence beside another verifier, and the Verifier service',
     },
+    'verify-command': {
+      type: 'boolean',
+      default: false,
+      description: 'instead: CPU of one `dstack verify` from the npm package, beside `node -e 0`',
+    },
     'verify-storm': {
       type: 'boolean',
       default: false,
-      description: 'instead: cold evidence all at once, and the health of the process',
+      description: 'instead: cold evidence all at once, and boot storms of 300 and 3,000 machines before a KMS',
     },
     fleet: {
       type: 'boolean',
@@ -62,7 +68,7 @@ const { values, positionals } = parseArgs({
       description: 'instead: attested clients that know two KMSs, one of which is killed every minute',
     },
     image: { type: 'boolean', default: false, description: 'instead: start and memory of the folder for OS images' },
-    clients: { type: 'string', default: '500', description: 'of --fleet' },
+    clients: { type: 'string', description: '500 for --fleet and 3,000 for --verify-storm, unless given' },
     audit: {
       type: 'boolean',
       default: false,
@@ -78,7 +84,12 @@ const { values, positionals } = parseArgs({
   } as const,
 });
 const seconds = Number(values.seconds ?? (values.fleet ? 600 : values.traffic ? 7 : 5));
+if (!(seconds > 0)) throw new Error('--seconds must be a number above 0');
+const clients = Number(values.clients ?? (values.fleet ? 500 : 3_000));
+if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number above 0');
 const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
+// Every server would load these certificates, which costs memory. None of them has anything but loopback to reach.
+delete process.env['NODE_EXTRA_CA_CERTS'];
 const directory = mkdtempSync(join(tmpdir(), 'dstack-bench-'));
 process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
 // Exits through 'exit', whose handler stops every process that was started.
@@ -148,18 +159,21 @@ async function main(): Promise<void> {
 
 if (values.traffic)
   await (await import('./traffic/traffic.js')).benchTraffic(directory, values.against ?? null, seconds);
+else if (values['verify-command'])
+  await (await import('./verify-command.js')).benchVerifyCommand(directory, values.against ?? null, seconds);
 else if (values.verify && values.memory) await (await import('./verify-service.js')).benchServiceMemory();
 else if (values.verify) await (await import('./verify.js')).benchVerification();
 else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteStorm(await newWorkspace());
-else if (values.fleet)
-  await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients: Number(values.clients), seconds });
+else if (values.fleet) await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients, seconds });
 else if (values.image) await (await import('./image.js')).benchImage(directory, memorySeconds);
 else if (values.chain) await (await import('./chain.js')).benchChain(directory);
 else if (values.audit) await (await import('./audit.js')).benchAudit(await newWorkspace(), 100_000);
 else if (values.strangers) await (await import('./strangers.js')).benchStrangers(await newWorkspace(), positionals);
 else if (values['verify-storm']) {
-  await (await import('./verify-storm.js')).benchVerificationStorm();
-  await (await import('./kms-storm.js')).benchKmsStorm(await newWorkspace());
+  await (await import('./verify-storm.js')).benchVerificationStorm(clients, seconds);
+  await (
+    await import('./kms-storm.js')
+  ).benchKmsStorm(await newWorkspace(), { machines: clients, idleSeconds: seconds });
 } else if (values.grpc || values.handshake || values.memory || values.against !== undefined) {
   const { grpc, handshake, against = null } = values;
   await compare(await newWorkspace(), { grpc, handshake, against, memorySeconds });

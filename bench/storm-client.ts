@@ -1,54 +1,80 @@
-// Calls a KMS once with each identity in a file, on its own connection. Prints the outcomes as JSON.
-import { readFileSync } from 'node:fs';
+// The machines of a boot storm. They all ask a KMS for their keys at the same moment, each from an address of its own,
+// and try again as a guest agent does. The parent sends the orders, waits for "ready", and then sends the signal to begin.
+import { once } from 'node:events';
 import { request } from 'node:https';
 import { setPriority } from 'node:os';
+import { text } from 'node:stream/consumers';
+import { setTimeout as delay } from 'node:timers/promises';
+import { createSecureContext, type SecureContext } from 'node:tls';
+import { backoff } from '../src/lib/async/timing.js';
 import type { Pair } from './fleet.js';
 
-/** The call to make, and the identities to use. */
 export interface Orders {
   readonly url: string;
   /** PEM. */
   readonly ca: string;
-  readonly path: string;
-  readonly body: string;
   readonly identities: readonly Pair[];
-  /** Connections at a time. */
-  readonly atOnce: number;
-  /** Nice value of this process. */
-  readonly nice: number;
 }
 
-/** Error code; "" for an answer; "lost: …" with the system's error for a connection that ended without either. */
-export type Outcome = string;
+export interface Outcome {
+  /** The number of machines that got their keys. */
+  readonly served: number;
+  /** The reason of every attempt that failed. */
+  readonly failures: readonly string[];
+}
 
-function call({ url, ca, path, body }: Orders, pair: Pair): Promise<Outcome> {
-  return new Promise((resolve) => {
-    const lost = (error: Error): void => resolve(`lost: ${error.message}`);
-    const headers = { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) };
-    const sent = request(`${url}${path}`, { method: 'POST', ca, ...pair, agent: false, headers }, (response) => {
-      let text = '';
-      response.setEncoding('utf8');
-      response.on('data', (chunk: string) => (text += chunk));
-      response.on('error', lost);
-      response.on('end', () => resolve(response.statusCode === 200 ? '' : codeOf(text)));
+/** Real machines have cores of their own, so these give way to the KMS and to the probe of its health. */
+const NICE = 10;
+const PAUSE = { first: 1_000, most: 60_000 };
+const ATTEMPTS = 6;
+const SILENCE_MS = 60_000;
+
+function getAppKey(url: string, secureContext: SecureContext, at: number): Promise<void> {
+  const localAddress = `127.1.${at >> 8}.${at & 255}`;
+  const headers = { 'content-type': 'application/json' };
+  const options = {
+    method: 'POST',
+    headers,
+    agent: false,
+    secureContext,
+    localAddress,
+    family: 4,
+    timeout: SILENCE_MS,
+  };
+  return new Promise((resolve, reject) => {
+    const sent = request(`${url}/prpc/GetAppKey?json`, options, (response) => {
+      const judge = (body: string): void => {
+        if (response.statusCode === 200 && /"disk_crypt_key":"[0-9a-f]{64}"/.test(body)) resolve();
+        else reject(new Error(`status ${response.statusCode}${response.statusCode === 200 ? '' : `: ${body}`}`));
+      };
+      text(response).then(judge, reject);
     });
-    sent.on('error', lost);
-    sent.end(body);
+    sent.on('timeout', () => sent.destroy(new Error('no answer')));
+    sent.on('error', reject).end('{"api_version":1,"vm_config":""}');
   });
 }
 
-function codeOf(text: string): Outcome {
-  const { code } = JSON.parse(text) as Record<string, unknown>;
-  return typeof code === 'string' ? code : 'without a code';
+/** @returns false when every attempt failed */
+async function boot(getKeys: () => Promise<void>, failures: string[]): Promise<boolean> {
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await getKeys();
+      return true;
+    } catch (error) {
+      failures.push(String(error));
+      if (attempt === ATTEMPTS) return false;
+      await delay(backoff(attempt, PAUSE, Math.random));
+    }
+  }
 }
 
-const orders = JSON.parse(readFileSync(process.argv[2] ?? '', 'utf8')) as Orders;
-setPriority(orders.nice);
-const waiting = orders.identities.values();
-const outcomes: Outcome[] = [];
-await Promise.all(
-  Array.from({ length: orders.atOnce }, async () => {
-    for (const pair of waiting) outcomes.push(await call(orders, pair));
-  }),
-);
-process.stdout.write(JSON.stringify(outcomes));
+process.on('disconnect', () => process.exit());
+setPriority(NICE);
+const [{ url, ca, identities }] = (await once(process, 'message')) as [Orders];
+// A context costs more than a handshake, and would spread the machines over seconds.
+const contexts = identities.map((pair) => createSecureContext({ ca, ...pair }));
+process.send?.('ready');
+await once(process, 'message');
+const failures: string[] = [];
+const ends = await Promise.all(contexts.map((context, at) => boot(() => getAppKey(url, context, at), failures)));
+process.send?.({ served: ends.filter(Boolean).length, failures } satisfies Outcome);

@@ -26,7 +26,12 @@ export const machine = createDevelopmentTdx({
   imageHash: osImageHash,
   vmConfig: JSON.stringify(vmConfig),
 });
-const EXPECTED = { composeHash: hex(composeHash), osImageHash: hex(osImageHash), strict: true, accept: ['simulated'] };
+export const EXPECTED = {
+  composeHash: hex(composeHash),
+  osImageHash: hex(osImageHash),
+  strict: true,
+  accept: ['simulated'],
+};
 
 export interface Way {
   readonly name: string;

@@ -19,7 +19,6 @@ import { vmConfigOf } from '../src/simulator/tdx-platform.js';
 import { machine } from './fleet.js';
 import { probed, spread } from './probed.js';
 
-const EVIDENCE = 3_000;
 /** Concurrent calls; a verifier queues up to 1024. */
 const AT_ONCE = 600;
 const clock = (): number => Date.now() / 1000;
@@ -35,8 +34,8 @@ function options(): AttestationVerifierOptions {
 /**
  * Every call comes from another platform, so that no verification finds its certificates or attestation key in a cache.
  */
-function evidence(): Attestation[] {
-  return Array.from({ length: EVIDENCE }, (_, at) => {
+function evidence(count: number): Attestation[] {
+  return Array.from({ length: count }, (_, at) => {
     const domain = machine(pki, at, imageHash);
     const { runtimeEvents } = domain;
     const reportData = new Uint8Array(64).fill(at & 0xff);
@@ -88,18 +87,18 @@ async function verifyAll(verifier: AttestationVerifier, attestations: readonly A
 }
 
 /** Prints the figures for both ways to verify; the KMS uses the threads. */
-export async function benchVerificationStorm(): Promise<void> {
-  const attestations = evidence();
+export async function benchVerificationStorm(calls: number, idleSeconds: number): Promise<void> {
+  const attestations = evidence(calls);
   const inline = createAttestationVerifier(options());
   const threaded = createThreadedVerifier(options());
   threaded.start();
   try {
     process.stdout.write(
-      `verification storm: ${EVIDENCE} calls, ${AT_ONCE} in flight, each of another platform, none seen before\n`,
+      `verification storm: ${calls} calls, ${AT_ONCE} in flight, each of another platform, none seen before\n`,
     );
-    process.stdout.write(`  nothing to verify, to compare: ${await storm(() => delay(1_000))}\n`);
+    process.stdout.write(`  nothing to verify, to compare: ${await storm(() => delay(idleSeconds * 1000))}\n`);
     process.stdout.write(
-      `  ${DEFAULT_THREAD_LIMITS.threads} thread(s): ${await storm(() => verifyAll(threaded, attestations))}   (bound: p99 10 ms)\n`,
+      `  ${DEFAULT_THREAD_LIMITS.threads} thread(s): ${await storm(() => verifyAll(threaded, attestations))}\n`,
     );
     process.stdout.write(`  on the spot: ${await storm(() => verifyAll(inline, attestations))}\n`);
   } finally {

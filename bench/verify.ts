@@ -21,6 +21,9 @@ import { nsmSample, ORIGIN, type Sample, tdxSample } from './verify-evidence.js'
 import { gpus } from './verify-gpus.js';
 import { service } from './verify-service.js';
 
+/** Bound of a cold verification, relative to the signature checks and key imports that no verifier can avoid. */
+const MAX_COLD = 1.3;
+
 /** Verifies the sample with what a cache knows. */
 function wholeQuote({ bytes, json, root, now } = tdxSample()): (cache: VerifierCache) => unknown {
   const collateral = parseCollateralJson(json);
@@ -82,6 +85,8 @@ function tdx(native: boolean): string[] {
     cold: { prepare: () => new VerifierCache(), work: whole },
     qvl: { prepare: nothing, work: () => theirs.verify(bytes, theirCollateral as never, now), inARow: 3 },
   });
+  const cold = ratio('cold', 'floor');
+  if (!(cold <= MAX_COLD)) process.exitCode = 1;
   const row = (name: string, value: number, note = ''): string =>
     `  ${name.padEnd(54)} ${value.toFixed(3)}${note === '' ? '' : `   (${note})`}`;
   return [
@@ -90,11 +95,11 @@ function tdx(native: boolean): string[] {
     row('warm: another quote of a known platform', ms.warm, 'bound 0.5 where dcap-qvl takes 13.5'),
     row('warm, with another attestation key', ms.newKey, '2 signatures, 1 key'),
     row('warm collateral, a platform not seen before', ms.newPlatform, '4 signatures, 3 keys'),
-    row('cold: nothing known but the root', ms.cold, 'bound 1.5 where dcap-qvl takes 13.5: 9 times faster'),
+    row('cold: nothing known but the root', ms.cold),
     row('its 9 signatures and 4 keys alone, by node:crypto', ms.floor),
     row('@phala/dcap-qvl', ms.qvl),
-    `  times faster: warm ${ratio('qvl', 'warm').toFixed(0)} (bound 25), new key ${ratio('qvl', 'newKey').toFixed(0)}, new platform ${ratio('qvl', 'newPlatform').toFixed(0)}, cold ${ratio('qvl', 'cold').toFixed(1)} (bound 9)`,
-    `  cold is ${ratio('cold', 'floor').toFixed(2)} times its signatures and keys`,
+    `  times faster: warm ${ratio('qvl', 'warm').toFixed(0)} (bound 25), new key ${ratio('qvl', 'newKey').toFixed(0)}, new platform ${ratio('qvl', 'newPlatform').toFixed(0)}, cold ${ratio('qvl', 'cold').toFixed(1)}`,
+    `  cold is ${cold.toFixed(2)} times its signatures and keys (${cold <= MAX_COLD ? 'within' : 'ABOVE'} ${MAX_COLD})`,
   ];
 }
 

@@ -41,9 +41,9 @@ async function grpcJs(): Promise<void> {
 }
 
 /** The certificates of the KMS. Like the KMS it issues no session tickets, which would make it dearer. */
-function mtls(): void {
+function https(requestCert: boolean): void {
   const [key, cert, ca] = ['rpc.key', 'rpc.crt', 'tmp-ca.crt'].map((name) => readFileSync(join(keys, name), 'utf8'));
-  const options = { key, cert, ca, requestCert: true, secureOptions: constants.SSL_OP_NO_TICKET };
+  const options = { key, cert, ca, requestCert, secureOptions: constants.SSL_OP_NO_TICKET };
   const server = createHttpsServer(options, (request, response) => {
     request.resume().on('end', () => response.end('{}'));
   });
@@ -52,4 +52,4 @@ function mtls(): void {
 
 if (kind === 'http2') http2();
 else if (kind === 'grpc-js') await grpcJs();
-else mtls();
+else https(kind === 'mtls');

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { closeSync, existsSync, mkdtempSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { SecureContext } from 'node:tls';
@@ -56,8 +56,12 @@ export class Servers {
     const dev = this.#supervised([entry, 'dev', '--dir', folder, '--kms-port', '0', '--agent-port', '0']);
     while (!existsSync(described)) await Promise.race([delay(50), dev.failed]);
     await dev.stop(STOP_MS);
-    const system = JSON.parse(readFileSync(described, 'utf8')) as System;
-    const kms = this.#supervised([entry, 'kms', '--config', join(folder, 'kms.toml')]);
+    return this.kmsOf(JSON.parse(readFileSync(described, 'utf8')) as System, checkout);
+  }
+
+  /** `dstack kms` on the files of a development system that has stopped. */
+  async kmsOf(system: System, checkout: string): Promise<Kms> {
+    const kms = this.#supervised([join(checkout, DSTACK), 'kms', '--config', join(system.directory, 'kms.toml')]);
     const client = tlsClient(system.kmsUrl, system.kmsCa, null);
     await answered(kms, () => client.get('/prpc/GetMeta')).finally(() => client.close());
     return { pid: kms.pid, url: system.kmsUrl, client: appContext(system) };
@@ -86,14 +90,28 @@ export class Servers {
     return this.#start([BASELINE, 'mtls', String(port), keyDirectory]);
   }
 
+  /** An HTTPS server that asks for no certificate. */
+  async idleHttps(port: number, keyDirectory: string): Promise<void> {
+    await this.#start([BASELINE, 'https', String(port), keyDirectory]);
+  }
+
   stop(): void {
     for (const child of this.#children.splice(0)) child.kill('SIGKILL');
   }
 
+  /** The log goes to a file, because reading it from a pipe would take this process's time from the load. */
   #supervised(args: readonly string[]): DstackProcess {
-    const child = spawn(process.execPath, args, { cwd: this.#directory, stdio: 'ignore' });
+    const file = join(mkdtempSync(join(this.#directory, 'log-')), 'log');
+    const log = openSync(file, 'w');
+    const child = spawn(process.execPath, args, { cwd: this.#directory, stdio: ['ignore', 'ignore', log] });
+    closeSync(log);
     this.#children.push(child);
-    return supervise(args.join(' '), child);
+    const supervised = supervise(args.join(' '), child);
+    const failed = supervised.failed.catch((error: Error) => {
+      throw new Error(`${error.message}\n${readFileSync(file, 'utf8').slice(-2000)}`);
+    });
+    failed.catch(() => undefined);
+    return { ...supervised, failed };
   }
 
   /** Each of the servers prints a line once it listens. */
