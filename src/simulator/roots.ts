@@ -2,6 +2,7 @@ import { chmodSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { SnpProduct } from '../attestation/sev-snp/product.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
+import { DEVELOPMENT_ROOT_FILES } from '../lib/config/development-root-files.js';
 import { certificatePem } from '../lib/x509/pem.js';
 import { createDevelopmentNitroPki } from './nitro-pki.js';
 import { developmentSnpRoot } from './snp-pki.js';
@@ -33,18 +34,7 @@ export function developmentRoots(seed: Uint8Array): DevelopmentRoots {
   };
 }
 
-/** Key of a `root_ca` table → file name of its development root. */
-export const DEVELOPMENT_ROOT_FILES = {
-  tdx: 'tdx-root.pem',
-  aws_nitro_enclave: 'nitro-enclave-root.pem',
-  // AWS has one root for both platforms.
-  aws_nitro_tpm: 'nitro-enclave-root.pem',
-  gcp_tpm: 'gcp-tpm-root.pem',
-  sev_snp_genoa: 'sev-snp-genoa-root.pem',
-  sev_snp_milan: 'sev-snp-milan-root.pem',
-  sev_snp_turin: 'sev-snp-turin-root.pem',
-} as const;
-
+export { DEVELOPMENT_ROOT_FILES };
 export type DevelopmentRootKey = keyof typeof DEVELOPMENT_ROOT_FILES;
 export type DevelopmentRootFile = (typeof DEVELOPMENT_ROOT_FILES)[DevelopmentRootKey];
 

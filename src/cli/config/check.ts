@@ -1,14 +1,12 @@
 import { access, constants } from 'node:fs/promises';
-import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
-import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
+import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
-import { agentConfigErrors, kmsConfigErrors } from '../../app/config-errors.js';
+import { kmsConfigErrors } from '../../app/config-errors.js';
 import { otlpSettings } from '../../daemon/config/otlp-settings.js';
 import { weaknessLine } from '../../daemon/config/weakness.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
-import { readVerifierConfig } from '../../verifier/config/verifier-config.js';
 import type { CommandResult } from '../command-result.js';
 import { tryKeyDirectory } from '../kms/check/key-directory.js';
 import type { Rehearsal } from './rehearsal.js';
@@ -47,12 +45,10 @@ async function rehearse(
   file: string | null,
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<readonly [ConfigDocument, Rehearsal]> {
-  if (service === 'verifier') {
-    const document = readVerifierConfig(file, environment);
-    return [document, await (await import('./rehearse-verifier.js')).rehearseVerifier(document)];
-  }
-  const document = service === 'kms' ? readKmsConfig(file) : readConfigFiles(file, DEFAULT_CONFIG_FILES);
-  return [document, await (service === 'kms' ? checkKms(document, environment) : checkAgent(document))];
+  if (service === 'verifier') return (await import('./rehearse-verifier.js')).checkVerifier(file, environment);
+  if (service === 'agent') return (await import('./rehearse-agent.js')).checkAgent(file);
+  const document = readKmsConfig(file);
+  return [document, await checkKms(document, environment)];
 }
 
 async function checkKms(
@@ -74,12 +70,5 @@ async function checkKms(
     rehearsal.notes.push(
       `not checked: the key directory ${keys.tried}, which cannot be read here and is needed at start`,
     );
-  return rehearsal;
-}
-
-async function checkAgent(document: ConfigDocument): Promise<Rehearsal> {
-  const config = parseAgentConfig(document.value, sourceOf(document));
-  const rehearsal = await (await import('./rehearse-agent.js')).rehearseAgent(config);
-  rehearsal.problems.unshift(...agentConfigErrors(config, document));
   return rehearsal;
 }

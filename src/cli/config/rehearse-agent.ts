@@ -4,7 +4,9 @@ import { choosePlatform } from '../../app/agent/choose-platform.js';
 import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
 import { trustRoots } from '../../verifier/config/trust.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
-import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
+import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
+import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
+import { agentConfigErrors } from '../../app/config-errors.js';
 import type { ListenerConfig } from '../../daemon/config/listener-config.js';
 import { agentWeaknesses, assertAgentProfile } from '../../guest-agent/config/weaknesses.js';
 import { NO_SYS_CONFIG } from '../../client/sys-config.js';
@@ -19,8 +21,16 @@ import { hostsOverlap, Rehearsal } from './rehearsal.js';
 /** The host fills this directory when the guest boots, so it is missing where images are built. */
 const HOST_SHARED = '/dstack/.host-shared/';
 
+export async function checkAgent(file: string | null): Promise<readonly [ConfigDocument, Rehearsal]> {
+  const document = readConfigFiles(file, DEFAULT_CONFIG_FILES);
+  const config = parseAgentConfig(document.value, sourceOf(document));
+  const rehearsal = await rehearseAgent(config);
+  rehearsal.problems.unshift(...agentConfigErrors(config, document));
+  return [document, rehearsal];
+}
+
 /** What would keep an agent from starting, apart from its device and its KMS. */
-export async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
+async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
   const rehearsal = new Rehearsal();
   const { core } = config;
   const { collateralFile } = core;

@@ -1,10 +1,18 @@
 import { createVerifierServices, warnOfUnwritableCaches } from '../../app/verifier/services.js';
 import { SILENT } from '../../lib/log/log.js';
-import { parseVerifierConfig, type VerifierDocument } from '../../verifier/config/verifier-config.js';
+import {
+  parseVerifierConfig,
+  readVerifierConfig,
+  type VerifierDocument,
+} from '../../verifier/config/verifier-config.js';
 import { Rehearsal } from './rehearsal.js';
 
 /** Reads every file that the Verifier service reads at its start. @throws ConfigError CONFIG_INVALID */
-export async function rehearseVerifier(document: VerifierDocument): Promise<Rehearsal> {
+export async function checkVerifier(
+  file: string | null,
+  environment: Readonly<Record<string, string | undefined>>,
+): Promise<readonly [VerifierDocument, Rehearsal]> {
+  const document = readVerifierConfig(file, environment);
   const config = parseVerifierConfig(document);
   const rehearsal = new Rehearsal();
   const { problems, notes } = rehearsal;
@@ -14,5 +22,5 @@ export async function rehearseVerifier(document: VerifierDocument): Promise<Rehe
   const log = { ...SILENT, warn: (_fields: object, text: string) => void notes.push(text) };
   await rehearsal.step(null, () => createVerifierServices(config, { log }).close());
   await warnOfUnwritableCaches(config, log);
-  return rehearsal;
+  return [document, rehearsal];
 }

@@ -1,7 +1,7 @@
 import { basename } from 'node:path';
 import { readRoot } from '../../attestation/roots/given-roots.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
 import { readConfiguredFile } from '../../lib/config/load-file.js';
-import { DEVELOPMENT_ROOT_FILES } from '../../simulator/roots.js';
 import { developmentSystem } from './system-file.js';
 
 const MAX_ROOT_BYTES = 64 * 1024;
