@@ -1,5 +1,5 @@
 import { builtinModules } from 'node:module';
-import { basename, join } from 'node:path';
+import { basename, join, relative } from 'node:path';
 import { rolldown } from 'rolldown';
 import { root } from './native-compile.mjs';
 import { licensesOf } from './third-party-licenses.mjs';
@@ -14,22 +14,35 @@ const lazyHttp = {
   load: (id) => (id === '\0http' ? "module.exports = process.getBuiltinModule('node:http');" : null),
 };
 
+/** @param replaced paths in the checkout, each with the path of the module that its importers get instead */
+const replacing = (replaced) => ({
+  name: 'replacing',
+  async resolveId(id, importer) {
+    if (!id.startsWith('.') || importer?.startsWith(join(root, 'src')) !== true) return null;
+    const resolved = await this.resolve(id, importer);
+    const other = resolved === null ? undefined : replaced[relative(root, resolved.id)];
+    return other === undefined ? resolved : join(root, other);
+  },
+});
+
 /**
  * Bundles modules with all they import. What they load only when they need it stays a file of its own.
  * @param entries paths in the checkout
  * @param folder receives all files, each entry under its own name, since programs look for threads beside themselves
  * @param commonJs writes .cjs files in place of ES modules
  * @param hashes false leaves the hash of its contents out of a file's name
+ * @param names of the entries that get another name than their own, by path
+ * @param replaced as for `replacing`
  * @returns the ids of the modules in it, and the licences of their packages
  */
-export async function bundleServices(entries, folder, { commonJs, hashes = true }) {
+export async function bundleServices(entries, folder, { commonJs, hashes = true, names = {}, replaced = {} }) {
   const extension = commonJs ? 'cjs' : 'js';
   const bundle = await rolldown({
     cwd: root,
-    input: Object.fromEntries(entries.map((path) => [basename(path, '.ts'), join(root, path)])),
+    input: Object.fromEntries(entries.map((path) => [names[path] ?? basename(path, '.ts'), join(root, path)])),
     platform: 'node',
     external: builtinModules,
-    plugins: commonJs ? [] : [lazyHttp],
+    plugins: [commonJs ? null : lazyHttp, Object.keys(replaced).length === 0 ? null : replacing(replaced)],
     // Names and their order come from the paths in the checkout, wherever its packages are linked to.
     // The main file of jsonc-parser is UMD, whose imports no bundler can follow.
     resolve: { symlinks: false, alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' } },

@@ -1,48 +1,43 @@
 // `npm run container`: writes build/kms and builds deploy/kms/Containerfile with it, without a container engine. Needs
-// Debian, root or a user namespace, and the package buildah. With --verifier, read `verifier` for each `kms`.
-//   node scripts/container.mjs [--verifier] [--base <image>] [<archive instead of build/dstack-kms.tar>]
+// Debian, root or a user namespace, and the package buildah. With --verifier, read `verifier` for each `kms`. With --lean,
+// the KMS has only its server and administration, and its names in build/ have `kms-lean` for `kms`.
+//   node scripts/container.mjs [--lean | --verifier] [--base <image>] [<archive instead of build/dstack-kms.tar>]
 import { spawnSync } from 'node:child_process';
+import { createHash } from 'node:crypto';
 import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { goOnInCurrentNode } from '../bin/current-node.mjs';
 import { root } from './native-compile.mjs';
-import { THREADS } from './threads.mjs';
+import { writeSbom } from './sbom.mjs';
 
 // The bundler needs a current one.
 await goOnInCurrentNode();
 const { writeInstalledFolder } = await import('./installed-folder.mjs');
 
-/** What Node is linked against: the whole of a base made here. */
-const LIBRARIES = ['libc6', 'libgcc-s1', 'libstdc++6'];
-
-/** The contents of each image, as `writeInstalledFolder` takes them. */
-const CONTENTS = {
-  kms: {
-    programs: { dstack: {} },
-    packages: ['bcryptjs'],
-    files: ['openapi', 'web/icon.svg', 'web/kms', 'web/onboard', 'web/parts.js', 'web/style.css'],
-  },
-  verifier: { programs: { 'dstack-verifier': {} }, files: ['openapi/verifier.json'] },
-};
+const GCC_RUNTIME = 'GPL-3.0-or-later WITH GCC-exception-3.1';
+/** The libraries that Node is linked against, with their licences: the whole of a base made here. */
+const LIBRARIES = { libc6: 'LGPL-2.1-or-later', 'libgcc-s1': GCC_RUNTIME, 'libstdc++6': GCC_RUNTIME };
 
 const { values, positionals } = parseArgs({
-  options: { base: { type: 'string' }, verifier: { type: 'boolean' } },
+  options: { base: { type: 'string' }, lean: { type: 'boolean' }, verifier: { type: 'boolean' } },
   allowPositionals: true,
 });
+if (values.lean && values.verifier) {
+  console.error('--lean is for the KMS: the verifier has one build, without simulator or other commands');
+  process.exit(2);
+}
 const service = values.verifier ? 'verifier' : 'kms';
-const tag = `dstack-${service}`;
+const build = values.lean ? 'kms-lean' : service;
+const tag = `dstack-${build}`;
 const archive = resolve(positionals[0] ?? join(root, `build/${tag}.tar`));
-const context = join(root, 'build', service);
+const context = join(root, 'build', build);
 const scratch = mkdtempSync(join(tmpdir(), 'container-'));
 
 try {
   rmSync(context, { recursive: true, force: true });
-  await writeInstalledFolder(join(context, 'usr'), {
-    ...CONTENTS[service],
-    threads: THREADS.map((module) => `${module}.ts`),
-  });
+  const contents = await writeInstalledFolder(join(context, 'usr'), build);
   mkdirSync(join(context, 'empty'));
   if (values.verifier) {
     const settings = join(context, 'dstack-verifier.toml');
@@ -51,7 +46,7 @@ try {
     chmodSync(settings, 0o644);
   }
 
-  const base = values.base ?? makeBase();
+  const { base, debian } = values.base === undefined ? makeBase() : { base: values.base, debian: [] };
   // Neither the time nor the machine of the build is in the image.
   const built = ['--isolation', 'chroot', '--timestamp', '0', '--build-arg', `BASE=${base}`, '--tag', tag];
   buildah('build', '--quiet', ...built, '--file', join(root, 'deploy', service, 'Containerfile'), context);
@@ -59,6 +54,8 @@ try {
   const digest = join(scratch, 'digest');
   buildah('push', '--quiet', '--digestfile', digest, tag, `oci-archive:${archive}:${tag}`);
   addDockerManifest(readFileSync(digest, 'utf8'));
+  // The list inside the image leaves out the base, since the context can be built on any other.
+  writeSbom(`${archive.replace(/\.tar$/, '')}.cdx.json`, { ...contents, debian });
   console.log(`${archive}\n${readFileSync(digest, 'utf8')}`);
 } finally {
   rmSync(scratch, { recursive: true, force: true });
@@ -73,20 +70,32 @@ function addDockerManifest(digest) {
   run('tar', ['-rf', archive, '-C', scratch, 'manifest.json']);
 }
 
-/** An image with nothing but the libraries of this Debian release. */
+/** An image with nothing but the libraries of this Debian release. @returns its name and its packages */
 function makeBase() {
   const packages = join(scratch, 'packages');
   const files = join(scratch, 'files');
   for (const path of [packages, ...['dev', 'etc', 'proc', 'sys', 'tmp'].map((name) => join(files, name))])
     mkdirSync(path, { recursive: true });
   chmodSync(join(files, 'tmp'), 0o1777);
-  run('apt-get', ['download', '-qq', '-o', 'APT::Sandbox::User=root', ...LIBRARIES], packages);
-  for (const name of readdirSync(packages).sort()) run('dpkg-deb', ['--extract', join(packages, name), files]);
+  run('apt-get', ['download', '-qq', '-o', 'APT::Sandbox::User=root', ...Object.keys(LIBRARIES)], packages);
+  const debs = readdirSync(packages)
+    .sort()
+    .map((name) => join(packages, name));
+  for (const deb of debs) run('dpkg-deb', ['--extract', deb, files]);
   rmSync(join(files, 'usr/share/doc'), { recursive: true, force: true });
   const container = buildah('from', 'scratch');
   buildah('copy', '--quiet', container, files, '/');
   buildah('commit', '--quiet', '--rm', '--timestamp', '0', container, 'dstack-kms-base');
-  return 'localhost/dstack-kms-base';
+  return { base: 'localhost/dstack-kms-base', debian: debs.map(describeDeb) };
+}
+
+/** A .deb file as `writeSbom` takes it. */
+function describeDeb(deb) {
+  const fields = '${Package} ${Version} ${Architecture} ${source:Package}';
+  const [name, version, architecture, source] = run('dpkg-deb', ['--show', '--showformat', fields, deb]).split(' ');
+  const distro = run('sh', ['-c', '. /etc/os-release && echo "$ID-${VERSION_ID:-$VERSION_CODENAME}"']);
+  const sha256 = createHash('sha256').update(readFileSync(deb)).digest('hex');
+  return { name, version, architecture, source, distro, sha256, license: LIBRARIES[name] };
 }
 
 /** Keeps its images in `scratch`, and touches none of this machine's. @returns what it prints */

@@ -1,4 +1,4 @@
-// A folder with programs of src/bin and all they need, a current Node included, to be copied into an image as it is.
+// A folder with a program of src/bin and all it needs, a current Node included, to be copied into an image as it is.
 // The same sources give the same bytes, whoever builds them, where and when.
 import { execFileSync, spawnSync } from 'node:child_process';
 import {
@@ -14,9 +14,10 @@ import {
 } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
-import { bundleServices } from './bundle-services.mjs';
+import { BUILDS, bundleBuild } from './builds.mjs';
 import { compileAddon, compileLauncher, root, SMALL_MEMORY_OPTIONS } from './native-compile.mjs';
 import { requiredLibraries } from './required-libraries.ts';
+import { binariesIn, writeSbom } from './sbom.mjs';
 import { writeRevision } from './write-revision.mjs';
 
 const require = createRequire(import.meta.url);
@@ -26,25 +27,20 @@ const packageOf = (name) => dirname(require.resolve(`${name}/package.json`));
 const MODIFIED = Date.UTC(1980, 0, 2) / 1000;
 
 /**
- * Writes `bin/<program>` for each program, and `lib/dstack` with what they share. That has the places of the npm package,
- * so that the programs find there what they look for.
+ * Writes `bin/<program>`, and `lib/dstack` with all else. That has the places of the npm package, so that the program finds
+ * there what it looks for.
  * @param folder is replaced
- * @param programs names of files in src/bin, without extension, each with the options of its launcher
- * @param packages that the programs resolve while they run, so that no bundle has them
- * @param threads modules that the programs run as threads; paths in the checkout
- * @param files of the checkout that the programs read while they run; a pair for one that has another place there
- * @param precompiled adds bytecode, for a quicker start; for one program without threads
+ * @param buildName a key of BUILDS
+ * @returns the folder's contents, as `writeSbom` takes them
  */
-export async function writeInstalledFolder(
-  folder,
-  { programs, packages = [], threads = [], files, precompiled = false },
-) {
+export async function writeInstalledFolder(folder, buildName) {
+  const build = BUILDS[buildName];
+  const { program, packages, files, precompiled = false, smallMemory = false } = build;
   const home = join(folder, 'lib/dstack');
   rmSync(folder, { recursive: true, force: true });
   for (const path of ['bin', 'lib/dstack/dist/src/app']) mkdirSync(join(folder, path), { recursive: true });
 
-  const entries = [...Object.keys(programs).map((name) => `src/bin/${name}.ts`), ...threads];
-  const { licenses } = await bundleServices(entries, join(home, 'dist/src/bin'), { commonJs: precompiled });
+  const { licenses, ...bundled } = await bundleBuild(build, join(home, 'dist/src/bin'));
   const node = packageOf(`node-linux-${process.arch}`);
   writeFileSync(
     join(home, 'third-party-licenses.txt'),
@@ -66,12 +62,13 @@ export async function writeInstalledFolder(
   for (const path of packages.map((library) => join('node_modules', library)))
     cpSync(join(root, path), join(home, path), { recursive: true });
   strip(join(node, 'bin/node'), join(home, 'node'));
-  for (const [program, options] of Object.entries(programs)) {
-    await compileLauncher(join(folder, 'bin', program), options);
-    if (precompiled) precompile(home, program, options);
-  }
+  await compileLauncher(join(folder, 'bin', program), { smallMemory });
+  if (precompiled) precompile(home, program, { smallMemory });
+  const contents = { name: `dstack-${buildName}`, node: true, binaries: binariesIn(folder), ...bundled };
+  writeSbom(join(home, 'sbom.cdx.json'), contents);
   makeEqual(folder);
   console.error(`${folder} ${requiredLibraries(folder)}`);
+  return contents;
 }
 
 /** Compiles with the folder's own Node, under the options that the launcher gives it. */

@@ -2,7 +2,7 @@
 // The software bill of materials of a build, in CycloneDX 1.6. It has no time and no random value, so that builds stay
 // reproducible.
 import { createHash } from 'node:crypto';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { lstatSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { root } from './native-compile.mjs';
 
@@ -15,8 +15,12 @@ import { root } from './native-compile.mjs';
  * @property {string} name
  * @property {string} version
  * @property {string} architecture
+ * @property {string} source name of its source package, which Debian's advisories use
+ * @property {string} license
  * @property {string} distro such as debian-12
  * @property {string} sha256 of the .deb file, in hex
+ *
+ * @typedef {{ path: string, sha256: string }} Binary a file of machine code, by its path in the build
  *
  * @typedef {{ name: string, version: string, integrity: string, license?: string }} LockedPackage
  */
@@ -48,16 +52,17 @@ export function lockedPackages({ modules, packages = [] }) {
 
 /**
  * @param {string} file is replaced; scanners find it by the ending .cdx.json
- * @param {Contents & { name: string, node?: boolean, debian?: readonly DebianPackage[] }} build `node` is true if it has the
- *   pinned Node for this machine's architecture
+ * @param {Contents & { name: string, node?: boolean, binaries?: readonly Binary[], debian?: readonly DebianPackage[] }} build
+ *   `node` is true if it has the pinned Node for this machine's architecture
  */
-export function writeSbom(file, { name, node = false, debian = [], ...contents }) {
+export function writeSbom(file, { name, node = false, binaries = [], debian = [], ...contents }) {
   const project = readJson('package.json');
-  const components = [
+  const packages = [
     ...(node ? [nodeComponent()] : []),
     ...lockedPackages(contents).map(npmComponent),
     ...debian.map(debianComponent),
   ].map((component) => ({ 'bom-ref': component.purl, ...component }));
+  const components = [...packages, ...binaries.map(binaryComponent)];
   const component = {
     'bom-ref': name,
     type: 'application',
@@ -69,10 +74,31 @@ export function writeSbom(file, { name, node = false, debian = [], ...contents }
   const contentsOfBom = {
     metadata: { component },
     components,
-    dependencies: [{ ref: name, dependsOn: components.map(({ purl }) => purl) }],
+    dependencies: [{ ref: name, dependsOn: components.map((one) => one['bom-ref']) }],
   };
   const bom = { bomFormat: 'CycloneDX', specVersion: '1.6', serialNumber: serialOf(contentsOfBom), version: 1 };
   writeFileSync(file, `${JSON.stringify({ ...bom, ...contentsOfBom }, null, 2)}\n`);
+}
+
+/**
+ * The programs and addons in a folder, in the order of their paths.
+ * @param {string} folder
+ * @returns {Binary[]}
+ */
+export function binariesIn(folder) {
+  return readdirSync(folder, { recursive: true, encoding: 'utf8' })
+    .sort()
+    .filter((path) => lstatSync(join(folder, path)).isFile())
+    .flatMap((path) => {
+      const bytes = readFileSync(join(folder, path));
+      if (bytes.toString('latin1', 0, 4) !== '\x7fELF') return [];
+      return [{ path, sha256: createHash('sha256').update(bytes).digest('hex') }];
+    });
+}
+
+/** @param {Binary} binary */
+function binaryComponent({ path, sha256 }) {
+  return { 'bom-ref': path, type: 'file', name: path, hashes: [{ alg: 'SHA-256', content: sha256 }] };
 }
 
 /** @param {LockedPackage} locked */
@@ -99,13 +125,14 @@ function nodeComponent() {
 }
 
 /** @param {DebianPackage} library */
-function debianComponent({ name, version, architecture, distro, sha256 }) {
+function debianComponent({ name, version, architecture, source, license, distro, sha256 }) {
   const path = `${encodeURIComponent(name)}@${encodeURIComponent(version).replaceAll('%3A', ':')}`;
   return {
     type: 'library',
     name,
     version,
-    purl: `pkg:deb/debian/${path}?arch=${architecture}&distro=${distro}`,
+    purl: `pkg:deb/${distro.split('-')[0]}/${path}?arch=${architecture}&distro=${distro}&upstream=${source}`,
+    licenses: [{ expression: license }],
     hashes: [{ alg: 'SHA-256', content: sha256 }],
   };
 }

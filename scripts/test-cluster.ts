@@ -85,6 +85,7 @@ if (values['no-node'] === true) {
     ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubelet', 'kubectl'],
     ['etcd', 'kubernetes-server=1.34.3', 'kubernetes-client=1.34.3'],
   );
+  // Not --lean: the pods have no agent, and make their evidence with the simulator.
   run(process.execPath, 'scripts/container.mjs', join(work, 'kms.tar'));
   await besideNode(process.execPath, ...VITEST, 'kubernetes.test');
 }

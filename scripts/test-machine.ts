@@ -9,7 +9,8 @@ process.chdir(dirname(import.meta.dirname));
 requireTools({ buildah: 'buildah', strip: 'binutils' });
 if (!existsSync('/dev/fuse')) fail('the simulated devices of guests need /dev/fuse');
 // These need the network, which the machines do not have.
-for (const script of ['build', 'image', 'container']) run('npm', 'run', '-s', script);
+for (const script of ['build', 'container']) run('npm', 'run', '-s', script);
+for (const script of ['image', 'container']) run('npm', 'run', '-s', script, '--', '--lean');
 run('npm', 'run', '-s', 'container', '--', '--verifier');
 const vitest = ['node_modules/vitest/vitest.mjs', 'run', '--config', 'vitest.machine.config.ts'];
 process.exit(await runInSite([process.execPath, ...vitest, ...process.argv.slice(2)]));

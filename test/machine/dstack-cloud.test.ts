@@ -93,6 +93,7 @@ describe('the dstack-cloud guides', () => {
     production.write('guide/workshop/kms/docker-compose.direct.yaml', THEIR_FILE);
     operator = await terminal(CHECKOUT);
     await operator.follow('docs/guides/kms-in-containers.md', { to: 'The first KMS on a dstack host' });
+    // The other files deploy the lean image, and this one the image with every command.
     await operator.run('DIGEST=$(skopeo inspect --format {{.Digest}} docker://registry.example.com/dstack-kms:1)');
     await operator.run('mkdir ~/kms-prod ~/kms-2 ~/workload && cd ~/kms-prod');
     await operator.follow(GCP, { to: 'Register the KMS' });

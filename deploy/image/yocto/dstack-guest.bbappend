@@ -1,5 +1,5 @@
 # Puts the guest agent of dstack-node in place of the one that the recipe dstack-guest installs. Copy this file into a
-# layer of yours, and name in local.conf the folder that `npm run image` has written:
+# layer of yours, and name in local.conf the folder that `npm run image -- --lean` has written:
 #   DSTACK_NODE_IMAGE = "/path/to/dstack-node/build/image"
 
 DSTACK_NODE_IMAGE ?= ""

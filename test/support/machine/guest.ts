@@ -23,7 +23,7 @@ export interface Deployment extends Shape {
   sealed: Readonly<Record<string, Uint8Array>>;
 }
 
-/** A dstack guest on simulated hardware, with the agent of `npm run image`. */
+/** A dstack guest on simulated hardware, with the agent of `npm run image -- --lean`. */
 export class Guest extends Machine {
   readonly deployment: Deployment;
   readonly #host: string;

@@ -8,7 +8,7 @@ import { simulatedVerdict } from '../simulated-verdict.js';
 import { IMAGE_URL, startFront } from './front.js';
 import { LOCAL_KEY_PROVIDER } from './guest/launch.js';
 import { CHECKOUT, startLaptop } from './laptop.js';
-import { type Machine, REGISTRY } from './machine.js';
+import type { Machine } from './machine.js';
 import { OS_IMAGES } from './os-images.js';
 import { GCP_PCR0, VENDOR_FOLDER, VENDOR_OPTIONS, VENDOR_SETTINGS, vendorFiles } from './vendors.js';
 import { Vmm, VMM_TOKEN, VMM_URL } from './vmm.js';
@@ -102,7 +102,8 @@ export class Production {
         for (const { command, output } of examplesOf(block)) {
           const printed = await run(replaced(command));
           if (output !== '') expect(`${printed}\n`, command).toMatch(patternOf(replaced(output)));
-          if (command.startsWith('skopeo copy')) await this.#trustSimulatedHardware();
+          if (command.startsWith('skopeo copy'))
+            await this.#trustSimulatedHardware(command.replace(/.* docker:\/\//, ''));
         }
       }
     };
@@ -110,11 +111,10 @@ export class Production {
   }
 
   /** Adds one layer to the published image of the KMS, so that its measured Compose file can stay as it is shipped. */
-  async #trustSimulatedHardware(): Promise<void> {
+  async #trustSimulatedHardware(image: string): Promise<void> {
     // This list replaces that of the measured file. test/deploy/manifests.test.ts checks the shipped ones.
     const accept = Object.keys(KMS_WEAKNESSES);
     const core = { accept, attestation: VENDOR_SETTINGS, image: { gcp_pcr0: [GCP_PCR0], download_url: IMAGE_URL } };
-    const image = `${REGISTRY}/dstack-kms:1`;
     await this.laptop.run(`cd $(mktemp -d)
       cp -r ${VENDOR_FOLDER} vendors
       echo '${JSON.stringify({ core })}' >kms.json
