@@ -1,3 +1,4 @@
+import { allowChecksWithoutBinding } from '../lib/crypto/secp256k1-choice.js';
 import type { Recipient } from '../lib/crypto/sealed-env/cipher.js';
 import { recoverSecp256k1 } from '../lib/crypto/secp256k1.js';
 import { messageDigest, SIGNED_MESSAGE_PREFIX } from '../lib/crypto/sign-message.js';
@@ -24,6 +25,7 @@ const MAX_SKEW_SECONDS = 60;
  * @throws KmsClientError
  */
 export async function fetchSealingKey(url: string, pin: Uint8Array, request: SealingKeyRequest): Promise<Recipient> {
+  await allowChecksWithoutBinding();
   const { signer, call } = await openPinnedKms(url, pin);
   const method = request.legacy ? 'GetAppEnvEncryptPubKey' : 'GetSealedEnvPubKey';
   return verifySealingKey(await call(method, { app_id: hex(request.appId) }), signer, request);

@@ -1,5 +1,6 @@
 import { createGuestAgentApp } from '../../app/agent/guest-agent.js';
 import { DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
+import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
 import { agentConfigErrors } from '../../app/config-errors.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
@@ -26,6 +27,7 @@ export async function runAgent({ file, watchdog }: AgentOptions): Promise<void> 
   const check = (document: ConfigDocument) => parseAgentConfig(document.value, sourceOf(document));
   const started = read();
   const config = check(started);
+  await chooseSecp256k1({ isSimulated: ['development', 'fixture'].includes(config.core.platform) });
   log.level = rustLogLevel(process.env['RUST_LOG']) ?? config.logLevel;
   for (const mistake of agentConfigErrors(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
   const { sockets } = manager;

@@ -1,4 +1,5 @@
 import { setTimeout as delay } from 'node:timers/promises';
+import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { printable, printableJson } from '../../lib/encoding/printable.js';
@@ -115,6 +116,7 @@ export async function exportAudit(
   { appId, since, until, partial = false }: ExportOptions,
   output: CommandOutput,
 ): Promise<ExitStatus> {
+  await allowChecksWithoutBinding();
   return printing(output, async (warn) => {
     const [from, to] = [timeOf('--since', since), timeOf('--until', until)];
     if (from !== null && to !== null && from > to) throw new CommandError('USAGE', '--since is after --until');

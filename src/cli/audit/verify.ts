@@ -1,3 +1,4 @@
+import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { recordRange } from '../../kms/audit/log-reader.js';
@@ -34,6 +35,7 @@ export async function verifyAudit(
   { root, checkpoint, partial, json }: VerifyAuditOptions,
   output: CommandOutput,
 ): Promise<ExitStatus> {
+  await allowChecksWithoutBinding();
   let isWhole = true;
   const status = await printResult(output, json, async () => {
     const roots = root.map((key) => hex(option('--root', () => readHex(key, 33))));

@@ -26,6 +26,8 @@ const SYSTEM_FAILED = 125;
 
 /** Runs the development system until a signal, its end or that of the command `argv`, then ends this process. */
 export async function runDev(options: DevOptions, argv: readonly string[], usualDirectory: string): Promise<never> {
+  if (process.platform === 'win32')
+    throw new Error('`dstack dev` needs unix sockets, which Node does not offer on Windows: run it in WSL');
   const { once, dir } = options;
   const [program, ...args] = argv;
   const command = program === undefined ? undefined : new UserCommand([program, ...args]);

@@ -1,4 +1,5 @@
 import { createKmsApp } from '../../app/kms/kms.js';
+import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.js';
 import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
 import { kmsConfigErrors } from '../../app/config-errors.js';
@@ -22,6 +23,7 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
   log.info({ files: started.files }, `configuration: ${started.files.join(', ')}`);
   const reloadConfig = configReload({ log, started, read, check, live: {} });
   const config = check(started);
+  await chooseSecp256k1({ isSimulated: config.evidence.source === 'development' });
   for (const mistake of kmsConfigErrors(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
   const app = createKmsApp(config, {
     log,

@@ -4,8 +4,8 @@ import { connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { ListenError } from '../../lib/errors/listen-error.js';
 
-/** Longest socket path on Linux in bytes, without the final zero (unix(7)). */
-export const MAX_SOCKET_PATH = 107;
+/** Longest socket path in bytes, without the final zero (unix(7)). macOS and the BSDs have less room than Linux. */
+export const MAX_SOCKET_PATH = process.platform === 'linux' ? 107 : 103;
 
 /** A socket file created by this process. */
 export interface SocketFile {

@@ -1,42 +1,16 @@
-import { createRequire } from 'node:module';
 import { isAllZero } from '../encoding/bytes.js';
 import { KeyMaterialError } from './key-error.js';
-
-/** The functions used of the native binding; `recid` is 0 to 3. */
-interface NativeSecp256k1 {
-  privateKeyVerify(scalar: Uint8Array): boolean;
-  publicKeyCreate(scalar: Uint8Array, compressed: boolean): Uint8Array;
-  publicKeyVerify(publicKey: Uint8Array): boolean;
-  ecdsaSign(digest: Uint8Array, scalar: Uint8Array): { readonly signature: Uint8Array; readonly recid: number };
-  ecdsaVerify(signature: Uint8Array, digest: Uint8Array, publicKey: Uint8Array): boolean;
-  ecdsaRecover(signature: Uint8Array, recid: number, digest: Uint8Array, compressed: boolean): Uint8Array;
-}
-
-const native = loadNative();
-
-/**
- * Loads the binding directly: the package's main entry silently falls back to a slow library that is not constant-time.
- */
-function loadNative(): NativeSecp256k1 {
-  try {
-    return createRequire(import.meta.url)('secp256k1/bindings.js') as NativeSecp256k1;
-  } catch (cause) {
-    throw new Error(
-      'the native secp256k1 library is missing; reinstall the packages with their install scripts allowed',
-      { cause },
-    );
-  }
-}
+import { privateSecp256k1, publicSecp256k1 } from './secp256k1-choice.js';
 
 /** True when `scalar` is 32 bytes of a number from 1 to n - 1. */
 export function isSecp256k1Scalar(scalar: Uint8Array): boolean {
-  return scalar.length === 32 && native.privateKeyVerify(scalar);
+  return scalar.length === 32 && privateSecp256k1().privateKeyVerify(scalar);
 }
 
 /** 33-byte compressed public key. @throws KeyMaterialError PRIVATE_KEY_INVALID */
 export function secp256k1PublicKey(scalar: Uint8Array): Uint8Array {
   assertScalar(scalar);
-  return native.publicKeyCreate(scalar, true);
+  return privateSecp256k1().publicKeyCreate(scalar, true);
 }
 
 /**
@@ -47,7 +21,7 @@ export function secp256k1PublicKey(scalar: Uint8Array): Uint8Array {
 export function signSecp256k1Recoverable(digest: Uint8Array, scalar: Uint8Array): Uint8Array {
   assertScalar(scalar);
   assertDigest(digest);
-  const { signature, recid } = native.ecdsaSign(digest, scalar);
+  const { signature, recid } = privateSecp256k1().ecdsaSign(digest, scalar);
   const out = new Uint8Array(65);
   out.set(signature);
   out[64] = recid;
@@ -58,7 +32,7 @@ export function signSecp256k1Recoverable(digest: Uint8Array, scalar: Uint8Array)
 export function signSecp256k1(digest: Uint8Array, scalar: Uint8Array): Uint8Array {
   assertScalar(scalar);
   assertDigest(digest);
-  return native.ecdsaSign(digest, scalar).signature;
+  return privateSecp256k1().ecdsaSign(digest, scalar).signature;
 }
 
 /**
@@ -69,12 +43,13 @@ export function signSecp256k1(digest: Uint8Array, scalar: Uint8Array): Uint8Arra
  */
 export function verifySecp256k1(signature: Uint8Array, digest: Uint8Array, publicKey: Uint8Array): boolean {
   assertDigest(digest);
-  if (!isSec1(publicKey) || !native.publicKeyVerify(publicKey))
+  const curve = publicSecp256k1();
+  if (!isSec1(publicKey) || !curve.publicKeyVerify(publicKey))
     throw new KeyMaterialError('PUBLIC_KEY_INVALID', 'invalid public key');
   if (signature.length !== 64 || isAllZero(signature.subarray(0, 32)) || isAllZero(signature.subarray(32)))
     throw malformedSignature();
   try {
-    return native.ecdsaVerify(signature, digest, publicKey);
+    return curve.ecdsaVerify(signature, digest, publicKey);
   } catch (cause) {
     // Key and lengths were checked above, so r or s is not below n.
     throw malformedSignature(cause);
@@ -89,8 +64,9 @@ export function recoverSecp256k1(signature: Uint8Array, digest: Uint8Array): Uin
   assertDigest(digest);
   const recoveryId = signature[64];
   if (signature.length !== 65 || recoveryId === undefined || recoveryId > 3) throw malformedSignature();
+  const curve = publicSecp256k1();
   try {
-    return native.ecdsaRecover(signature.subarray(0, 64), recoveryId, digest, true);
+    return curve.ecdsaRecover(signature.subarray(0, 64), recoveryId, digest, true);
   } catch (cause) {
     throw malformedSignature(cause);
   }

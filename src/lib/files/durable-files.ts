@@ -95,6 +95,8 @@ export class DurableFiles {
   }
 
   async syncDirectory(path: string): Promise<void> {
+    // Windows refuses to sync a folder. Only commands on a user's files run there, and no service.
+    if (process.platform === 'win32') return;
     this.#observe(`sync ${path}`);
     const directory = await open(path, constants.O_RDONLY | constants.O_DIRECTORY);
     try {

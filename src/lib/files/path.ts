@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
-import { join } from 'node:path';
+import { join, sep } from 'node:path';
 import { FormatError } from '../errors/format-error.js';
 
 /**
@@ -12,6 +12,6 @@ export function readPath(text: string): string {
   if (/\p{Cc}/u.test(text)) throw new FormatError('must be a path, but has a line break or another control character');
   // Version 0.1.0 took `~` literally, and may have put root keys there.
   if (!text.startsWith('~') || existsSync(text)) return text;
-  if (text === '~' || text.startsWith('~/')) return join(homedir(), text.slice(1));
+  if (text === '~' || text.startsWith('~/') || text.startsWith(`~${sep}`)) return join(homedir(), text.slice(1));
   throw new FormatError('must be a path: ~user is not expanded, so write the directory in full');
 }

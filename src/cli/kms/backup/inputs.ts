@@ -1,3 +1,4 @@
+import { allowChecksWithoutBinding } from '../../../lib/crypto/secp256k1-choice.js';
 import { decodeText } from '../../../lib/encoding/text.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { readOrThrow } from '../../../lib/errors/format-error.js';
@@ -11,7 +12,8 @@ import { type CommandIo, readInput } from '../../command-io.js';
 const MAX_IDENTITY_BYTES = 64 * 1024;
 
 /** @param root the one it must be of; null for any. @throws CommandError REFUSED */
-export function intactBackup(content: Uint8Array | string, name: string, root: string | null): Backup {
+export async function intactBackup(content: Uint8Array | string, name: string, root: string | null): Promise<Backup> {
+  await allowChecksWithoutBinding();
   return readOrThrow(
     () => {
       const backup = readBackup(content);

@@ -19,7 +19,7 @@ export interface RestoreOptions extends TrustOptions {
 /** `dstack kms restore`: the part of one holder. The exit status is 0 only once the KMS has the keys. */
 export async function restoreKms(address: string, options: RestoreOptions, io: CommandIo): Promise<CommandResult> {
   const kms = kmsUrl(address);
-  const backup = intactBackup(await readInput(options.backup, io), options.backup, options.expectedRoot ?? null);
+  const backup = await intactBackup(await readInput(options.backup, io), options.backup, options.expectedRoot ?? null);
   warnOfFirstFormat(backup, io);
   if (options.expectedRoot === undefined)
     io.err(

@@ -16,7 +16,7 @@ export async function saveBackup(call: AdminCall, file: string): Promise<Command
   const target = regularFile(file);
   const answer = await call('CreateBackup');
   const text = String(answer['backup']);
-  const backup = intactBackup(text, 'the answer of the KMS', null);
+  const backup = await intactBackup(text, 'the answer of the KMS', null);
   await new DurableFiles().replace(target, text, 0o600).catch((error: unknown) => {
     throw new CommandError('USAGE', `cannot write ${file}: ${messageChain(error)}`);
   });

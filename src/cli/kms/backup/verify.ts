@@ -15,7 +15,7 @@ export async function verifyBackupFile(
   { expectedRoot, identity }: VerifyBackupOptions,
   io: CommandIo,
 ): Promise<CommandResult> {
-  const backup = intactBackup(await readInput(file, io), file, expectedRoot);
+  const backup = await intactBackup(await readInput(file, io), file, expectedRoot);
   warnOfFirstFormat(backup, io);
   const holder = identity === undefined ? null : (await ownShare(backup, identity, io)).name;
   const share = holder === null ? 'No share was checked.' : `Your key opens the share of ${holder}.`;
