@@ -1,5 +1,7 @@
 """Keys, attestation and TLS certificates for applications inside a dstack confidential VM or enclave."""
 
+from pkgutil import extend_path as _extend_path
+
 from ._client import DstackClient
 from ._client_v1 import DstackClientV1
 from ._error import DstackError
@@ -18,6 +20,9 @@ from ._messages import (
     VerifyResponse,
     VersionResponse,
 )
+
+# Code generated from the protos is in a package `dstack` too, which this one would hide.
+__path__ = _extend_path(__path__, __name__)
 
 #: Name of the same class in the published SDK 0.6.
 DstackClientV0 = DstackClient
