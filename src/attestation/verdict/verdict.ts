@@ -107,7 +107,5 @@ export interface Check extends Omit<Claim, 'name' | 'refusal'> {
  * Content of genuine evidence as JSON, bytes in lower-case hex, times in ISO 8601. Nothing that the host wrote beside it
  * is in there.
  */
-export interface Claims {
-  readonly [name: string]: ClaimValue;
-}
+export type Claims = { readonly [name: string]: ClaimValue } & { readonly tcbStatus?: string };
 export type ClaimValue = string | number | null | readonly string[] | Claims;
