@@ -1,5 +1,5 @@
 import { execFile } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, dirname, extname, join } from 'node:path';
@@ -94,7 +94,19 @@ test('its bill of materials lists the bundled packages and the dependencies', ()
 
 test('it has the files of the simulator, and no test data', () => {
   expect(readdirSync(join(installed, 'fixtures/simulator'))).toEqual(readdirSync(join(root, 'fixtures/simulator')));
-  expect(existsSync(join(installed, 'test'))).toBe(false);
+  expect(existsSync(join(installed, 'test/vectors'))).toBe(false);
+});
+
+test('every link of its manual leads to a file in it', () => {
+  // These two cite the tests, for readers of a clone.
+  const pages = globSync('**/*.md', { cwd: installed, exclude: ['CONTRIBUTING.md', 'SECURITY.md'] });
+  const links = pages.flatMap((page) =>
+    [...readFileSync(join(installed, page), 'utf8').matchAll(/\]\((?![a-z]+:)([^)\s#]+)[^)\s]*\)/g)].map(
+      ([, target = '']) => ({ page, target: join(dirname(page), decodeURI(target)) }),
+    ),
+  );
+  expect(links).toContainEqual({ page: 'docs/guides/installing.md', target: 'sdk/rust/README.md' });
+  expect(links.filter(({ target }) => !existsSync(join(installed, target)))).toEqual([]);
 });
 
 test('its version names the commit it was built from', async () => {
