@@ -48,11 +48,20 @@ function addThrough(scratch) {
   renameSync(unpacked, ADDED_NODE);
 }
 
+function makeScratch() {
+  try {
+    mkdirSync(dirname(ADDED_NODE), { recursive: true });
+    return mkdtempSync(`${ADDED_NODE}-`);
+  } catch (cause) {
+    const { code } = /** @type {NodeJS.ErrnoException} */ (cause);
+    throw new Error(`${code} in ${dirname(ADDED_NODE)}: run this as a user who may write there`, { cause });
+  }
+}
+
 function add() {
   if (!HAS_PINNED_NODE) throw new Error(`there is none for ${process.platform}-${process.arch}`);
   if (existsSync(ADDED_NODE)) return;
-  mkdirSync(dirname(ADDED_NODE), { recursive: true });
-  const scratch = mkdtempSync(`${ADDED_NODE}-`);
+  const scratch = makeScratch();
   try {
     addThrough(scratch);
   } finally {

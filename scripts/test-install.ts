@@ -10,6 +10,7 @@ import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
 
 const NOBODY = 65_534;
+const MOST_MEGABYTES = 60;
 const root = dirname(import.meta.dirname);
 const home = mkdtempSync(join(tmpdir(), 'dstack-install-'));
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version: string };
@@ -24,6 +25,10 @@ const env = {
   npm_config_audit: 'false',
   npm_config_prefer_offline: 'true',
 };
+
+/** Beginnings of commands that run on another Node than the machine's. */
+const ON_CURRENT = `env PATH="${home}/clone/node_modules/node-linux-${process.arch}/bin:$PATH"`;
+const ON_OLD = `env PATH="${home}/old/node_modules/.bin:$PATH"`;
 
 const CLIENT = `
 import { createClient } from '@connectrpc/connect';
@@ -42,7 +47,7 @@ console.log(typeof DstackKms, typeof verifyEvidence);
 
 after(() => rmSync(home, { recursive: true, force: true }));
 execFileSync('git', ['clone', '--quiet', '--depth=1', `file://${root}`, join(home, 'clone')]);
-for (const folder of ['bin', 'tarball', 'global', 'git']) mkdirSync(join(home, folder));
+for (const folder of ['bin', 'tarball', 'global', 'git', 'old']) mkdirSync(join(home, folder));
 const crossCompiler = `${process.arch === 'x64' ? 'aarch64' : 'x86_64'}-linux-gnu-g++`;
 writeFileSync(join(home, 'bin', crossCompiler), '#!/bin/sh\nexit 127\n', { mode: 0o755 });
 if ('uid' in user) execFileSync('chown', ['-R', `${NOBODY}:${NOBODY}`, home]);
@@ -114,9 +119,12 @@ for (const [folder, source] of Object.entries({ tarball, git: `git+file://${home
   });
 }
 
-void test('globally, from the tarball', async () => {
-  sh('global', `npm install --global --prefix ~/.local ${tarball}`);
-  await tryOut('global', '~/.local/bin/dstack', (folder, key) => {
+void test('globally, on a current Node', async (context) => {
+  sh('global', `${ON_CURRENT} npm install --global --prefix ~/.local ${tarball}`);
+  const megabytes = Number.parseInt(sh('global', 'du --summarize --block-size=1MB ~/.local'), 10);
+  context.diagnostic(`the installation takes ${megabytes} MB`);
+  assert.ok(megabytes <= MOST_MEGABYTES, `the installation takes ${megabytes} MB`);
+  await tryOut('global', `${ON_CURRENT} ~/.local/bin/dstack`, (folder, key) => {
     sh(
       folder,
       'npm init --yes; npm install "$(npm pack --silent ~/.local/lib/node_modules/dstack-node/sdk/typescript)"',
@@ -125,4 +133,17 @@ void test('globally, from the tarball', async () => {
       .then((key) => console.log(Buffer.from(key).toString('hex')))`;
     assert.equal(sh(folder, `node -e "${program}"`), key);
   });
+});
+
+void test('globally, on Node 18 with the npm of Debian 12', async () => {
+  sh('old', `echo {} > package.json; npm install node-linux-${process.arch}@18.20.8 npm@9.2.0`);
+  sh('old', `${ON_OLD} npm install --global --prefix ~/old/prefix ${tarball}`);
+  await tryOut('old', `${ON_OLD} prefix/bin/dstack`);
+});
+
+void test('after a switch to Node 18, the command that the error names mends the installation', () => {
+  const version18 = `${ON_OLD} ~/.local/bin/dstack --version 2>&1`;
+  const [, remedy] = /is too old: .*`(.*)`$/.exec(sh('global', `! ${version18}`)) ?? assert.fail('no remedy');
+  sh('global', `${ON_OLD} ${remedy}`);
+  assert.match(sh('global', version18), /^\S+ \(git:\w+\)$/);
 });
