@@ -92,9 +92,13 @@ function isTransient({ error }: Failure): boolean {
   return error.code === 'KMS_UNREACHABLE' || error.kmsCode === 'INTERNAL_ERROR' || error.kmsCode === 'NOT_READY';
 }
 
-/** A decision says more than a failure to decide, and that more than silence. */
+/**
+ * A decision says more than a failure to decide, and that more than silence. A KMS that lacks a feature speaks only for
+ * itself: during an upgrade, those that are away may have it.
+ */
 function summary(failures: readonly Failure[]): KmsClientError {
-  const refusals = failures.filter(({ error }) => error.code === 'KMS_REFUSED');
+  const capable = failures.filter(({ error }) => error.kmsCode !== 'NOT_FOUND');
+  const refusals = (capable.length > 0 ? capable : failures).filter(({ error }) => error.code === 'KMS_REFUSED');
   const best = failures.length === 1 ? failures[0] : (refusals.find((each) => !isTransient(each)) ?? refusals[0]);
   const reasons = failures.map(({ url, error }) => `${url}: ${messageChain(error)}`);
   return best?.error ?? new KmsClientError('KMS_UNREACHABLE', `no KMS answered: ${reasons.join('; ')}`);

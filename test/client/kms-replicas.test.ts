@@ -66,6 +66,15 @@ it.each([
   expect(asked.join('')).toBe('abc');
 });
 
+it.each([
+  [away, { code: 'KMS_UNREACHABLE', kmsCode: null }],
+  [refused('NOT_READY'), { kmsCode: 'NOT_READY' }],
+  [refused('MEASUREMENT_NOT_FOUND'), { kmsCode: 'MEASUREMENT_NOT_FOUND' }],
+  [refused('NOT_FOUND'), { kmsCode: 'NOT_FOUND' }],
+])('says that a feature is missing only if all lack it: $code $kmsCode of the others', async (others, outcome) => {
+  await expect(replicas({ a: refused('NOT_FOUND'), b: others, c: others }).ask()).rejects.toMatchObject(outcome);
+});
+
 it('says what a KMS refused rather than that others are away', async () => {
   await expect(replicas({ a: away, b: refused(null), c: away }).ask()).rejects.toMatchObject({ code: 'KMS_REFUSED' });
   await expect(replicas({ a: away, b: away, c: away }).ask()).rejects.toMatchObject({

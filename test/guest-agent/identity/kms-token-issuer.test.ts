@@ -36,12 +36,16 @@ function replica(name: string, { epochs = [0], timestamp = 1000, hasIssuer = tru
   return { url: `https://${name}`, client };
 }
 
+const fail = () => Promise.reject(new KmsClientError('KMS_UNREACHABLE', 'away'));
+const down = { url: 'https://down', client: { getIdentityBundle: fail, issueJwtSvid: fail } };
+
 it.each([
   ['a root is activated during the quote', [replica('only', { epochs: [0, 1] })], 'from.the.only'],
   ['one replica has no issuer yet', [replica('old', { hasIssuer: false }), replica('new')], 'from.the.new'],
   ['one replica has a wrong clock', [replica('wrong', { timestamp: 9000 }), replica('right')], 'from.the.right'],
   ['the guest has a wrong clock', [replica('only', { timestamp: 9000 })], 'from.the.only'],
   ['no replica has an issuer', [replica('old', { hasIssuer: false })], 'NOT_FOUND'],
+  ['the replica with an issuer is down', [replica('old', { hasIssuer: false }), down], 'NOT_READY'],
   ['the KMS refuses', [replica('only', { refuses: true })], 'MEASUREMENT_NOT_FOUND'],
   ['the token would break a header', [replica('a\r\nb')], 'NOT_READY'],
 ])('when %s', async (_, replicas, outcome) => {
