@@ -3,7 +3,7 @@ import { DstackError, joinMessages } from '../lib/errors/base.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import type { EvidenceSourceCode } from '../lib/errors/evidence-source-error.js';
 import { isOutage } from '../lib/errors/outage.js';
-import { ImageUnavailable, type PolicyCode, PolicyError } from '../lib/errors/policy-error.js';
+import { ImageUnavailable, MalformedRules, type PolicyCode, PolicyError } from '../lib/errors/policy-error.js';
 import { PayloadTooLargeError, ServiceError } from '../lib/errors/service-error.js';
 import type { ServiceCode } from '../lib/errors/service-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
@@ -94,7 +94,7 @@ function serviceCode(error: unknown): ServiceCode | null {
   if (error instanceof ServiceError) return error.code;
   if (error instanceof AppraisalError && error.code === 'MEASUREMENT_NOT_LISTED') return 'MEASUREMENT_NOT_FOUND';
   if (error instanceof VerificationError || error instanceof AppraisalError) return 'UNAUTHORIZED';
-  if (error instanceof ImageUnavailable) return 'INTERNAL_ERROR';
+  if (error instanceof ImageUnavailable || error instanceof MalformedRules) return 'INTERNAL_ERROR';
   if (error instanceof PolicyError) return POLICY[error.code];
   if (error instanceof EvidenceSourceError) {
     const code = EVIDENCE_SOURCE[error.code];

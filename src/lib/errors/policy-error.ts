@@ -26,3 +26,14 @@ export class ImageUnavailable extends PolicyError {
     this.reason = options.reason ?? message;
   }
 }
+
+/** The policy's rules for an application cannot be read. The message is for the caller, the cause for the log. */
+export class MalformedRules extends PolicyError {}
+
+/** Tells the caller which fields `cause` is about, if any. They must be names from our schemas, not text of the policy. */
+export function namingFields(cause: PolicyError, fields: readonly string[]): PolicyError {
+  if (fields.length === 0) return cause;
+  return new MalformedRules(cause.code, `the policy has a malformed ${fields.join(', ')}; see the log of the KMS`, {
+    cause,
+  });
+}

@@ -166,7 +166,7 @@ describe('the four documented codes', () => {
     expect(await ask(machineOf(declared), 'GetKey', { name: 'signing' })).toHaveProperty('key');
   });
 
-  it('INTERNAL_ERROR: an entry of the policy that is malformed says nothing', async () => {
+  it('INTERNAL_ERROR: an entry of the policy that is malformed names only the field', async () => {
     const entry = { composeHashes: [other.composeHash.toString('hex'), 'mistyped'] };
     writePolicy({
       apps: {
@@ -174,7 +174,10 @@ describe('the four documented codes', () => {
         [other.appId.toString('hex')]: entry,
       },
     });
-    expect(await ask(machineOf(other))).toEqual({ error: 'internal error', code: 'INTERNAL_ERROR' });
+    expect(await ask(machineOf(other))).toEqual({
+      error: 'App not allowed: the policy has a malformed composeHashes; see the log of the KMS',
+      code: 'INTERNAL_ERROR',
+    });
     expect(await ask(machineOf(listed))).toHaveProperty('key');
   });
 });

@@ -185,7 +185,10 @@ it('obeys the audiences of the policy, and refuses an application that was remov
   expect(await issue()).toMatchObject({ code: 'MEASUREMENT_NOT_FOUND' });
   for (const tokenAudiences of [null, 'vault', ['*']]) {
     fleet.allow(app, { tokenAudiences });
-    expect(await issue()).toMatchObject({ code: 'INTERNAL_ERROR' });
+    expect(await issue()).toEqual({
+      code: 'INTERNAL_ERROR',
+      error: 'the policy has a malformed tokenAudiences; see the log of the KMS',
+    });
   }
   fleet.revoke(app);
   expect(await issue()).toMatchObject(refusal('MEASUREMENT_NOT_FOUND', 'app not registered'));

@@ -258,6 +258,22 @@ describe('the policy webhook', () => {
     });
   });
 
+  it.each([
+    ['tokenAudiences', null],
+    ['tokenAudiences', ['*']],
+    ['identityNames', 'db'],
+    ['requireSessionBinding', 'yes'],
+  ])('releases nothing with %s of %j, and the caller learns only the field', async (field, value) => {
+    respond = answerJson({ ...ALLOWED, [field]: value });
+    expect(await getAppKey(named('tdx'))).toEqual({
+      status: 400,
+      body: {
+        error: `App not allowed: the policy has a malformed ${field}; see the log of the KMS`,
+        code: 'INTERNAL_ERROR',
+      },
+    });
+  });
+
   it('is what hands over the root keys: to whom it lists as a KMS, as the existing KMS does', async () => {
     const client = new TlsClient(kms.port, recordedClient());
     const answer = await client.call('GetKmsKey', {});

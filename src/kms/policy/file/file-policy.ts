@@ -1,6 +1,6 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import type { SnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import type {
   AppAuthorizer,
   Authorization,
@@ -13,7 +13,7 @@ import type {
 import { appEpochsOf, epochsOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
-import type { AppRules, PolicyParts } from './policy-format.js';
+import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
 import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
 
 /**
@@ -135,7 +135,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
 
 /** Throws for a malformed entry, which neither allows nor denies. */
 function wellFormed(entry: AppRules | string | undefined): AppRules | undefined {
-  if (typeof entry === 'string')
-    throw new PolicyError('BACKEND_ANSWER_INVALID', `malformed entry of the policy file: ${entry}`);
-  return entry;
+  if (typeof entry !== 'string') return entry;
+  const error = new PolicyError('BACKEND_ANSWER_INVALID', `malformed entry of the policy file: ${entry}`);
+  throw namingFields(error, malformedFields(entry));
 }

@@ -184,6 +184,11 @@ function appEntry(name: string, id: string, value: unknown): AppRules | string {
   return result.success ? result.data : problemsOf(result.error, `apps.${name}`).join('; ');
 }
 
+/** The known fields that the description of a malformed entry is about. */
+export function malformedFields(description: string): readonly string[] {
+  return Object.keys(app.shape).filter((field) => new RegExp(`(^|; )apps\\.\\w+\\.${field}[.:]`).test(description));
+}
+
 function usableStatuses(statuses: readonly string[]): readonly string[] | null {
   return statuses.length > 0 && statusProblems(statuses).length === statuses.length ? null : statuses;
 }

@@ -28,6 +28,11 @@ const extensions = {
   tokenAudiences: tokenAudiences.optional(),
 };
 
+/** The rules for an application that a response fails in. */
+export function malformedExtensions({ issues }: z.ZodError): readonly string[] {
+  return Object.keys(extensions).filter((field) => issues.some(({ path }) => path[0] === field));
+}
+
 export const bootAuthResponse: z.ZodType<Decision> = z.object({
   isAllowed: z.boolean(),
   gatewayAppId: z.string(),

@@ -1,7 +1,8 @@
 import type { z } from 'zod';
-import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { webhookAddress } from './webhook-address.js';
+import { malformedExtensions } from './webhook-calls.js';
 import { traceHeaders } from '../../../lib/log/trace.js';
 
 const MAX_RESPONSE_BYTES = 64 * 1024;
@@ -47,11 +48,12 @@ export function createWebhookExchange(configured: string, version: string, timeo
           throw new PolicyError('BACKEND_UNAVAILABLE', `auth api ${shownUrl} returned ${status}: ${quoted()}`);
         const parsed = schema.safeParse(json);
         if (parsed.success) return parsed.data;
-        throw new PolicyError(
+        const error = new PolicyError(
           'BACKEND_ANSWER_INVALID',
           `failed to decode response from ${shownUrl}, status=${status}, body=${quoted()}`,
           { cause: parsed.error },
         );
+        throw namingFields(error, malformedExtensions(parsed.error));
       },
     };
   };
