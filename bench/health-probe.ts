@@ -43,5 +43,5 @@ async function probe(ask: () => Promise<void>): Promise<number[]> {
 const requesters = process.argv.slice(2).map(requester);
 for (const ask of requesters) for (let warmUp = 0; warmUp < WARM_UP; warmUp++) await ask();
 process.stdout.write('started\n');
-process.stdout.write(`${JSON.stringify(await Promise.all(requesters.map(probe)))}\n`);
-process.exit(0);
+// The times of a long storm are more than a pipe takes at once.
+process.stdout.write(`${JSON.stringify(await Promise.all(requesters.map(probe)))}\n`, () => process.exit(0));

@@ -23,14 +23,15 @@ export async function probed<T>(targets: readonly string[], work: () => Promise<
   try {
     let output = '';
     probe.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
-    await Promise.race([once(probe.stdout, 'data'), once(probe, 'close')]);
+    const closed = once(probe, 'close');
+    await Promise.race([once(probe.stdout, 'data'), closed]);
     const from = performance.now();
-    const died = once(probe, 'close').then(() => Promise.reject(new Error(`${targets.join(', ')} did not answer`)));
+    const died = closed.then(() => Promise.reject(new Error(`${targets.join(', ')} did not answer`)));
     died.catch(() => undefined);
     const result = await Promise.race([work(), died]);
     const tookMs = performance.now() - from;
     probe.stdin.end();
-    if (probe.exitCode === null) await once(probe, 'close');
+    await closed;
     if (probe.exitCode !== 0) throw new Error(`${targets.join(', ')} did not answer`);
     return { result, tookMs, answers: JSON.parse(output.split('\n')[1] ?? '[]') as number[][] };
   } finally {
