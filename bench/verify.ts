@@ -1,6 +1,6 @@
 // `npm run bench -- --verify`: verifies evidence with this project, with @phala/dcap-qvl, and with the
 // signature checks alone. Then measures the Verifier service.
-import { createPublicKey, KeyObject, verify } from 'node:crypto';
+import { KeyObject, verify } from 'node:crypto';
 import dcapQvl from '@phala/dcap-qvl';
 import { CertificateMemory } from '../src/attestation/certificate-memory.js';
 import type { CheckedCollateral } from '../src/attestation/dcap/checked-collateral.js';
@@ -14,14 +14,14 @@ import { parseNsmDocument } from '../src/attestation/nitro/document.js';
 import { verifyNsmDocument } from '../src/attestation/nitro/verify.js';
 import { parseQuote } from '../src/attestation/tdx/quote.js';
 import { useNativeP256 } from '../src/verifier/pool/native-p256.js';
-import { p256Jwk, P256PublicKey } from '../src/lib/crypto/p256-public-key.js';
+import { type P256Import, type P256Point, P256PublicKey, throughNode } from '../src/lib/crypto/p256-public-key.js';
 import { publicKeyOf } from '../src/lib/x509/path.js';
 import { medians, percentile, timesInARow } from './median.js';
 import { nsmSample, ORIGIN, type Sample, tdxSample } from './verify-evidence.js';
 import { gpus } from './verify-gpus.js';
 import { service } from './verify-service.js';
 
-/** Bound of a cold verification, relative to the signature checks and key imports that no verifier can avoid. */
+/** Bound of a cold verification, relative to its signature checks and key imports, done by the same code. */
 const MAX_COLD = 1.3;
 
 /** Verifies the sample with what a cache knows. */
@@ -69,16 +69,24 @@ function tdx(native: boolean): string[] {
 
   const { pck } = checkAttestationKey(checked, quote.auth, now);
   if (!(pck.key instanceof P256PublicKey)) throw new Error('not on P-256');
-  const jwk = p256Jwk(pck.key.coordinates);
-  const imported = (): KeyObject => createPublicKey({ key: jwk, format: 'jwk' });
-  const key = imported();
-  const signature = (by: KeyObject): boolean =>
-    verify('sha256', quote.auth.qeReport.raw, { key: by, dsaEncoding: 'ieee-p1363' }, quote.auth.qeReportSignature);
+  const { coordinates } = pck.key;
+  const signed = { bytes: quote.auth.qeReportSignature, encoding: 'ieee-p1363' } as const;
+  const signature = (by: P256Point | null): void => {
+    if (!by?.verify('sha256', quote.auth.qeReport.raw, signed)) throw new Error('the signature is not valid');
+  };
+  const floor = (imported: P256Import): (() => void) => {
+    const key = imported(coordinates);
+    return () => {
+      for (let i = 0; i < 9; i++) signature(i < 4 ? imported(coordinates) : key);
+    };
+  };
+  const key = P256PublicKey.from(coordinates);
   const nothing = (): null => null;
 
   const { ms, ratio } = medians({
     raw: { prepare: nothing, work: () => signature(key) },
-    floor: { prepare: nothing, work: () => Array.from({ length: 9 }, (_, i) => signature(i < 4 ? imported() : key)) },
+    floor: { prepare: nothing, work: floor((point) => P256PublicKey.from(point)) },
+    nodeFloor: { prepare: nothing, work: floor(throughNode) },
     warm: { prepare: () => known, work: whole },
     newKey: { prepare: newKey, work: (given: CheckedCollateral) => verifyQuoteWith(given, bytes, now) },
     newPlatform: { prepare: newPlatform, work: (given: CheckedCollateral) => verifyQuoteWith(given, bytes, now) },
@@ -96,10 +104,11 @@ function tdx(native: boolean): string[] {
     row('warm, with another attestation key', ms.newKey, '2 signatures, 1 key'),
     row('warm collateral, a platform not seen before', ms.newPlatform, '4 signatures, 3 keys'),
     row('cold: nothing known but the root', ms.cold),
-    row('its 9 signatures and 4 keys alone, by node:crypto', ms.floor),
+    row('its 9 signatures and 4 keys alone', ms.floor),
+    row('the same by node:crypto', ms.nodeFloor),
     row('@phala/dcap-qvl', ms.qvl),
     `  times faster: warm ${ratio('qvl', 'warm').toFixed(0)} (bound 25), new key ${ratio('qvl', 'newKey').toFixed(0)}, new platform ${ratio('qvl', 'newPlatform').toFixed(0)}, cold ${ratio('qvl', 'cold').toFixed(1)}`,
-    `  cold is ${cold.toFixed(2)} times its signatures and keys (${cold <= MAX_COLD ? 'within' : 'ABOVE'} ${MAX_COLD})`,
+    `  cold is ${cold.toFixed(2)} times its signatures and keys (${cold <= MAX_COLD ? 'within' : 'ABOVE'} ${MAX_COLD}), and ${ratio('cold', 'nodeFloor').toFixed(2)} times those of node:crypto`,
   ];
 }
 
