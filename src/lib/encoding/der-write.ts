@@ -90,6 +90,8 @@ function encodeOid(dotted: string): Uint8Array {
 
 const YEAR_1 = -62135596800;
 const YEAR_10000 = 253402300800;
+const DIGIT_0 = 0x30;
+const LETTER_Z = 0x5a;
 
 /**
  * Time of RFC 5280 section 4.1.2.5: UTCTime for 1950 to 2049, GeneralizedTime otherwise. `unixSeconds` is
@@ -98,9 +100,22 @@ const YEAR_10000 = 253402300800;
  */
 export function time(unixSeconds: number): Uint8Array {
   if (!(unixSeconds >= YEAR_1 && unixSeconds < YEAR_10000)) throw new DerError('time outside the years 1 to 9999');
-  const text = new Date(Math.floor(unixSeconds) * 1000).toISOString().replace(/[-:T]|\.\d+/g, '');
-  const year = Number(text.slice(0, 4));
-  return year >= 1950 && year <= 2049
-    ? tlv(TAG.utcTime, Buffer.from(text.slice(2), 'latin1'))
-    : tlv(TAG.generalizedTime, Buffer.from(text, 'latin1'));
+  const at = new Date(Math.floor(unixSeconds) * 1000);
+  const year = at.getUTCFullYear();
+  const isShort = year >= 1950 && year <= 2049;
+  const fields = [
+    year % 100,
+    at.getUTCMonth() + 1,
+    at.getUTCDate(),
+    at.getUTCHours(),
+    at.getUTCMinutes(),
+    at.getUTCSeconds(),
+  ];
+  if (!isShort) fields.unshift(Math.floor(year / 100));
+  const text = new Uint8Array(2 * fields.length + 1).fill(LETTER_Z);
+  fields.forEach((field, i) => {
+    text[2 * i] = DIGIT_0 + Math.floor(field / 10);
+    text[2 * i + 1] = DIGIT_0 + (field % 10);
+  });
+  return tlv(isShort ? TAG.utcTime : TAG.generalizedTime, text);
 }

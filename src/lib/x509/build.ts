@@ -1,14 +1,5 @@
 import { TAG } from '../encoding/der.js';
-import {
-  bitString,
-  contextConstructed,
-  type DerPart,
-  integer,
-  nested,
-  oid,
-  sequence,
-  time,
-} from '../encoding/der-write.js';
+import { contextConstructed, type DerPart, integer, nested, oid, sequence, time } from '../encoding/der-write.js';
 import { nestedExtension } from './standard-extensions.js';
 import type { ExtensionToWrite } from './standard-extensions.js';
 import type { CertificateSigner } from './signer.js';
@@ -45,15 +36,18 @@ export interface CrlToBuild {
   readonly signer: CertificateSigner;
 }
 
+const VERSION_3 = contextConstructed(0, integer(2));
+const NO_UNUSED_BITS = Uint8Array.of(0);
+
 /** DER of an X.509 v3 certificate (RFC 5280 section 4.1). @throws DerError for a time outside the years 1 to 9999 */
 export function buildCertificate(certificate: CertificateToBuild): Uint8Array {
   const { serial, issuer, subject, notBefore, notAfter, spki, extensions, signer } = certificate;
   const tbs = sequence(
-    contextConstructed(0, integer(2)),
+    VERSION_3,
     integer(serial),
     algorithm(signer),
     issuer,
-    sequence(time(notBefore), time(notAfter)),
+    nested(TAG.sequence, time(notBefore), time(notAfter)),
     subject,
     spki,
     ...extensionsField(3, extensions),
@@ -86,10 +80,10 @@ function extensionsField(n: number, extensions: readonly ExtensionToWrite[]): De
   return extensions.length === 0 ? [] : [nested(0xa0 | n, nested(TAG.sequence, ...extensions.map(nestedExtension)))];
 }
 
-function algorithm({ algorithmOid }: CertificateSigner): Uint8Array {
-  return sequence(oid(algorithmOid));
+function algorithm({ algorithmOid }: CertificateSigner): DerPart {
+  return nested(TAG.sequence, oid(algorithmOid));
 }
 
 function signed(tbs: Uint8Array, signer: CertificateSigner): Uint8Array {
-  return sequence(tbs, algorithm(signer), bitString(signer.sign(tbs)));
+  return sequence(tbs, algorithm(signer), nested(TAG.bitString, NO_UNUSED_BITS, signer.sign(tbs)));
 }

@@ -1,5 +1,5 @@
 import { DerError, readDer, TAG } from '../encoding/der.js';
-import { octetString } from '../encoding/der-write.js';
+import { nested } from '../encoding/der-write.js';
 import { MsgpackWriter } from '../encoding/msgpack-write.js';
 import { utf8 } from '../encoding/utf8.js';
 import { VerificationError } from '../errors/verification-error.js';
@@ -54,9 +54,10 @@ export function dstackExtensions({
     [DSTACK_OID.attestation, attestation],
     [DSTACK_OID.keyEpochs, epochs?.finish() ?? null],
   ];
-  return payloads.flatMap(([oid, content]) =>
-    content === null ? [] : [{ oid, critical: false, value: octetString(content) }],
-  );
+  const extensions: ExtensionToWrite[] = [];
+  for (const [oid, content] of payloads)
+    if (content !== null) extensions.push({ oid, critical: false, value: nested(TAG.octetString, content) });
+  return extensions;
 }
 
 /** Special usage in `certificate`, or null. @throws VerificationError EXTENSION_MALFORMED */

@@ -3,6 +3,7 @@ import {
   boolean,
   contextConstructed,
   contextPrimitive,
+  type DerPart,
   integer,
   type Nested,
   nested,
@@ -19,7 +20,7 @@ import { EXTENSION_OID, PKIX_OID } from './oids.js';
 export interface ExtensionToWrite {
   readonly oid: string;
   readonly critical: boolean;
-  readonly value: Uint8Array;
+  readonly value: DerPart;
 }
 
 /** Extension (RFC 5280 section 4.1): criticality only when true. */
