@@ -5,10 +5,16 @@ const SMALL_COLLECTIONS = [
   '--no-concurrent-array-buffer-sweeping',
   '--no-minor-gc-task',
 ] as const;
-/** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
-export const AGENT_V8_FLAGS = [
+const SMALL_OLD_GENERATION = [
   // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
   '--heap-growing-percent=35',
+  // After a burst of queued calls, V8 would create their kinds of objects in the old generation from then on. There
+  // they keep whole requests alive, which makes every later call dearer.
+  '--no-allocation-site-pretenuring',
+] as const;
+/** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
+export const AGENT_V8_FLAGS = [
+  ...SMALL_OLD_GENERATION,
   ...SMALL_COLLECTIONS,
   // Under a sudden load, finished jobs of that compiler pile up before they are freed, and malloc keeps their 10 MiB.
   '--no-maglev-destroy-on-background',
@@ -18,20 +24,23 @@ export const AGENT_V8_FLAGS = [
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
  * 128 MiB, which looks like a leak. Node takes the limit only at its start, so the process begins again, with the same id.
  */
-export function limitKmsHeap(): void {
-  if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
+export async function limitKmsHeap(): Promise<void> {
+  if (!isGiven(OPTION)) {
+    process.env['MALLOC_ARENA_MAX'] ??= '1';
+    restartWith(`${OPTION}=4`);
+  }
+  await setFlags(SMALL_OLD_GENERATION);
 }
 
 /** The same for the Verifier service, whose small collections cost less on one thread than on several. */
 export async function limitVerifierHeap(): Promise<void> {
-  limitKmsHeap();
-  const { setFlagsFromString } = await import('node:v8');
-  for (const flag of SMALL_COLLECTIONS) if (!isGiven(flag)) setFlagsFromString(flag);
+  if (!isGiven(OPTION)) restartWith(`${OPTION}=8`);
+  await setFlags(SMALL_COLLECTIONS);
 }
 
-/** Tighter limits for an agent, which shares its machine's memory with the application. The operator's flags win. */
+/** Tighter limits for an agent, which shares its machine's memory with the application. */
 export async function limitAgentHeap(): Promise<void> {
-  const flags: string[] = AGENT_V8_FLAGS.filter((flag) => !isGiven(flag));
+  const flags: string[] = [...AGENT_V8_FLAGS];
   if (!isGiven(OPTION)) {
     process.env['MALLOC_ARENA_MAX'] ??= '1';
     if (!needsInheritedDescriptors()) {
@@ -41,10 +50,15 @@ export async function limitAgentHeap(): Promise<void> {
     // A running V8 takes no limit, but can keep the young generation at the size it has.
     flags.push('--semi-space-growth-factor=1');
   }
-  if (flags.length === 0) return;
-  // On the command line, a flag that a later V8 has dropped would keep Node from starting.
+  await setFlags(flags);
+}
+
+/** The operator's flags win. On the command line, a flag that a later V8 has dropped would keep Node from starting. */
+async function setFlags(flags: readonly string[]): Promise<void> {
+  const missing = flags.filter((flag) => !isGiven(flag));
+  if (missing.length === 0) return;
   const { setFlagsFromString } = await import('node:v8');
-  for (const flag of flags) setFlagsFromString(flag);
+  for (const flag of missing) setFlagsFromString(flag);
 }
 
 /** True when Node was started with this flag, whatever its value. */

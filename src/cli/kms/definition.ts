@@ -19,7 +19,7 @@ export function kmsCommand(): Command {
     .addCommand(checkCommand())
     .addCommand(issuerCommand())
     .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
-      limitKmsHeap();
+      await limitKmsHeap();
       const { runKms } = await import('./run.js');
       await runKms(config ?? null, logLevel);
     });
