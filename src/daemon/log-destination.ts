@@ -117,7 +117,8 @@ function writeWhatFits(fd: number, bytes: Buffer): number {
  * also affect all other processes that write to the same pipe or terminal.
  */
 export function openStandardError(): number {
-  if (fstatSync(2).isFile()) return 2;
+  // No service runs on Windows, and the last line of a command may wait for its reader.
+  if (process.platform === 'win32' || fstatSync(2).isFile()) return 2;
   try {
     return openSync('/proc/self/fd/2', constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
   } catch {
