@@ -2,6 +2,7 @@
 // Prints the table of trusted code in SECURITY.md. It only bundles, so it needs no compiler and no root.
 // --json lists each build's files and packages. --write updates that table and the lists in deploy/packages.
 //   node scripts/trusted-code.mjs [--json] [--write]
+import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
@@ -23,23 +24,38 @@ const linesOf = (files) =>
 /** @param {number} lines */
 const rounded = (lines) => (Math.round(lines / 100) * 100).toLocaleString('en');
 
-const counts = [];
-const scratch = mkdtempSync(join(tmpdir(), 'trusted-code-'));
-try {
-  for (const [name, build] of Object.entries(BUILDS)) {
-    const contents = await bundleBuild(build, join(scratch, name));
-    const files = contents.modules
-      .filter((id) => id.startsWith(root))
-      .map((id) => relative(root, id))
-      .filter((path, at, all) => !path.includes('node_modules/') && all.indexOf(path) === at)
-      .sort();
-    const simulatorLines = linesOf(files.filter((path) => path.startsWith('src/simulator/')));
-    const packages = lockedPackages(contents).map((locked) => locked.name);
-    counts.push({ name, command: build.command, lines: linesOf(files), simulatorLines, packages, files });
-  }
-} finally {
-  rmSync(scratch, { recursive: true, force: true });
+/**
+ * @param {string} name
+ * @param {string} command
+ * @param {string[]} paths in the checkout
+ * @param {{ name: string }[]} packages
+ */
+function count(name, command, paths, packages) {
+  const files = [...new Set(paths)].filter((path) => !path.includes('node_modules/')).sort();
+  const simulatorLines = linesOf(files.filter((path) => path.startsWith('src/simulator/')));
+  return { name, command, lines: linesOf(files), simulatorLines, packages: packages.map((one) => one.name), files };
 }
+
+/** @param {string} folder receives the bundles */
+async function countAll(folder) {
+  const images = [];
+  for (const [name, build] of Object.entries(BUILDS)) {
+    const contents = await bundleBuild(build, join(folder, name));
+    const paths = contents.modules.filter((id) => id.startsWith(root)).map((id) => relative(root, id));
+    images.push(count(name, build.command, paths, lockedPackages(contents)));
+  }
+  const commands = join(folder, 'npm');
+  execFileSync(process.execPath, [join(root, 'scripts/bundle-commands.mjs'), commands]);
+  /** @type {{ type: string, name: string }[]} */
+  const components = JSON.parse(readFileSync(join(commands, 'sbom.cdx.json'), 'utf8')).components;
+  // The package has the programs of these two images.
+  const paths = images.flatMap(({ name, files }) => (name === 'kms' || name === 'agent' ? files : []));
+  const packages = components.filter(({ type }) => type === 'library');
+  return [...images, count('npm', 'npm pack', paths, packages)];
+}
+
+const scratch = mkdtempSync(join(tmpdir(), 'trusted-code-'));
+const counts = await countAll(scratch).finally(() => rmSync(scratch, { recursive: true, force: true }));
 
 const table = [
   '| build | made by | own lines | of these, the simulator | npm packages |',

@@ -6,6 +6,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { createAgentDirectory } from '../support/agent-directory.js';
 import { createWorkspace } from '../support/development-kms.js';
 import { startKms } from '../support/kms-process.js';
+import { serveEntry } from '../support/native/tsm-entry.js';
 
 // The lean builds off the path of the guides, which the other files follow with them. scripts/test-machine.ts makes the builds.
 
@@ -41,6 +42,15 @@ describe('the lean KMS', () => {
     expect(kms).toMatchObject(refusal);
     expect(run(KMS, 'config', 'check', 'kms', file)).toEqual(refusal);
     expect(run(KMS, 'kms', 'check', '--config', file)).toEqual(refusal);
+  });
+
+  it('finds the device drivers that it loads on demand', async () => {
+    const workspace = createWorkspace();
+    writeFileSync(workspace.policyFile, '{}');
+    const before = `export DCAP_TDX_QUOTE_CONFIGFS_PATH='${await serveEntry()}'`;
+    const kms = await startKms(workspace, { program: [KMS], before, core: { evidence: { source: 'device' } } });
+    onTestFinished(() => kms.kill('SIGKILL'));
+    expect(kms).toMatchObject({ text: '', port: expect.any(Number) as number });
   });
 
   it.each([
