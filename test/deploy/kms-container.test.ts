@@ -27,8 +27,10 @@ beforeEach(({ task, skip }: TestContext) => {
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
 /** @returns digest of the image */
-function build(archive: string): string {
-  const output = execFileSync(process.execPath, [join(root, 'scripts/container.mjs'), archive], { encoding: 'utf8' });
+function build(archive: string, ...options: string[]): string {
+  const output = execFileSync(process.execPath, [join(root, 'scripts/container.mjs'), ...options, archive], {
+    encoding: 'utf8',
+  });
   return /^sha256:[0-9a-f]{64}$/m.exec(output)?.[0] ?? '';
 }
 
@@ -55,6 +57,15 @@ describe('the container image of the KMS', () => {
     unpack(archive);
     expect(digest).not.toBe('');
     expect(build(join(folder, 'again.tar'))).toBe(digest);
+  });
+
+  test('has the same digest and bill of materials when it is built again with --lean', { timeout: 5 * MINUTES }, () => {
+    const [first, second] = ['lean', 'lean-again'].map((name) => ({
+      digest: build(join(folder, `${name}.tar`), '--lean'),
+      bill: readFileSync(join(folder, `${name}.cdx.json`), 'utf8'),
+    }));
+    expect(first?.digest).not.toBe('');
+    expect(second).toEqual(first);
   });
 
   test('has no other program than the KMS and the Node it runs on', () => {

@@ -1,12 +1,16 @@
-import { spawnSync } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createAgentDirectory } from '../support/agent-directory.js';
-import { createWorkspace } from '../support/development-kms.js';
+import { createWorkspace, SEED } from '../support/development-kms.js';
 import { startKms } from '../support/kms-process.js';
 import { serveEntry } from '../support/native/tsm-entry.js';
+import { call, startAgent } from '../support/running-agent.js';
+import { TlsClient } from '../support/tls-client.js';
 
 // The lean builds off the path of the guides, which the other files follow with them. scripts/test-machine.ts makes the builds.
 
@@ -42,6 +46,46 @@ describe('the lean KMS', () => {
     expect(kms).toMatchObject(refusal);
     expect(run(KMS, 'config', 'check', 'kms', file)).toEqual(refusal);
     expect(run(KMS, 'kms', 'check', '--config', file)).toEqual(refusal);
+  });
+
+  it('makes its keys beside an agent, and its own commands check, back up and audit it', async () => {
+    const { directory: agent } = await startAgent(
+      {},
+      { default: { core: { simulator: { mock_attestation_seed: SEED.toString('hex') } } } },
+    );
+    const workspace = createWorkspace();
+    const at = (name: string): string => join(workspace.directory, name);
+    const identities = [await generateIdentity(), await generateIdentity()] as const;
+    const holders = await Promise.all(
+      identities.map(async (identity, n) => ({ name: `holder-${n}`, recipient: await identityToRecipient(identity) })),
+    );
+    writeFileSync(at('holder.key'), identities[0], { mode: 0o600 });
+    const { json: info } = await call(agent.dstackSock, 'http://agent/Info');
+    const allowed = { mrAggregated: [info['mr_aggregated']], allowAnyDevice: true };
+    writeFileSync(workspace.policyFile, JSON.stringify({ osImages: [info['os_image_hash']], kms: allowed }));
+    const core = {
+      evidence: { source: 'agent', agent_address: `unix:${agent.dstackSock}` },
+      image: { verify: false },
+      onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
+      backup: { threshold: 2, holders },
+    };
+    const kms = await startKms(workspace, { program: [KMS], core });
+    onTestFinished(() => kms.kill('SIGKILL'));
+    expect(kms.text).toBe('');
+    // Not `run`: the agent answers in this process.
+    const dstack = async (...args: string[]): Promise<string> => (await promisify(execFile)(KMS, args)).stdout;
+    const config = ['--config', at('config.json')];
+    expect(await dstack('config', 'check', 'kms', at('config.json'))).toMatch(/^OK/);
+    expect(await dstack('kms', 'check', ...config)).toMatch(/ok +evidence +guest agent/);
+    expect(await dstack('kms', 'status', ...config)).toContain('ready');
+    await dstack('kms', 'backup', ...config, '--output', at('backup.json'));
+    const client = new TlsClient(kms.port ?? 0);
+    onTestFinished(() => client.close());
+    const root = ['--expected-root', String((await client.call('GetMeta')).json()['k256_pubkey'])];
+    const opened = await dstack('kms', 'verify-backup', at('backup.json'), ...root, '--identity', at('holder.key'));
+    expect(opened).toContain('holder-0');
+    expect(await dstack('audit', 'tail', join(workspace.keys, 'audit'))).toMatch(/backup/i);
+    await dstack('audit', 'verify', join(workspace.keys, 'audit'));
   });
 
   it('finds the device drivers that it loads on demand', async () => {
