@@ -30,12 +30,11 @@ const replacing = (replaced) => ({
  * @param entries paths in the checkout
  * @param folder receives all files, each entry under its own name, since programs look for threads beside themselves
  * @param commonJs writes .cjs files in place of ES modules
- * @param hashes false leaves the hash of its contents out of a file's name
  * @param names of the entries that get another name than their own, by path
  * @param replaced as for `replacing`
  * @returns the ids of the modules in it, and the licences of their packages
  */
-export async function bundleServices(entries, folder, { commonJs, hashes = true, names = {}, replaced = {} }) {
+export async function bundleServices(entries, folder, { commonJs, names, replaced }) {
   const extension = commonJs ? 'cjs' : 'js';
   const bundle = await rolldown({
     cwd: root,
@@ -54,7 +53,7 @@ export async function bundleServices(entries, folder, { commonJs, hashes = true,
     dir: folder,
     ...(commonJs ? { format: 'cjs', exports: 'named', strict: true, dynamicImportInCjs: false } : { format: 'es' }),
     entryFileNames: `[name].${extension}`,
-    chunkFileNames: `[name]${hashes ? '-[hash]' : ''}.${extension}`,
+    chunkFileNames: `[name]-[hash].${extension}`,
     // Comments are for the sources. Names and lines stay, so that a stack trace can be read.
     comments: false,
     // Node keeps text with any other character in two bytes each.
