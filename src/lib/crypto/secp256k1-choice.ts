@@ -1,14 +1,5 @@
 import { createRequire } from 'node:module';
-
-/** The functions used of the native binding; `recid` is 0 to 3. */
-export interface Secp256k1 {
-  privateKeyVerify(scalar: Uint8Array): boolean;
-  publicKeyCreate(scalar: Uint8Array, compressed: boolean): Uint8Array;
-  publicKeyVerify(publicKey: Uint8Array): boolean;
-  ecdsaSign(digest: Uint8Array, scalar: Uint8Array): { readonly signature: Uint8Array; readonly recid: number };
-  ecdsaVerify(signature: Uint8Array, digest: Uint8Array, publicKey: Uint8Array): boolean;
-  ecdsaRecover(signature: Uint8Array, recid: number, digest: Uint8Array, compressed: boolean): Uint8Array;
-}
+import type { Secp256k1 } from './secp256k1-javascript.js';
 
 let binding: Secp256k1 | Error | undefined;
 let forPublicValues: Secp256k1 | undefined;

@@ -1,7 +1,16 @@
 import { createHmac } from 'node:crypto';
 import { secp256k1 } from '@noble/curves/secp256k1.js';
 import { bytesToNumberBE, concatBytes, createHmacDrbg } from '@noble/curves/utils.js';
-import type { Secp256k1 } from './secp256k1-choice.js';
+
+/** The functions used of the native binding; `recid` is 0 to 3. */
+export interface Secp256k1 {
+  privateKeyVerify(scalar: Uint8Array): boolean;
+  publicKeyCreate(scalar: Uint8Array, compressed: boolean): Uint8Array;
+  publicKeyVerify(publicKey: Uint8Array): boolean;
+  ecdsaSign(digest: Uint8Array, scalar: Uint8Array): { readonly signature: Uint8Array; readonly recid: number };
+  ecdsaVerify(signature: Uint8Array, digest: Uint8Array, publicKey: Uint8Array): boolean;
+  ecdsaRecover(signature: Uint8Array, recid: number, digest: Uint8Array, compressed: boolean): Uint8Array;
+}
 
 const { Point, Signature, utils } = secp256k1;
 const { Fn } = Point;

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { expect, it } from 'vitest';
-import { privateSecp256k1, type Secp256k1 } from '../../../src/lib/crypto/secp256k1-choice.js';
-import { JAVASCRIPT_SECP256K1 } from '../../../src/lib/crypto/secp256k1-javascript.js';
+import { privateSecp256k1 } from '../../../src/lib/crypto/secp256k1-choice.js';
+import { JAVASCRIPT_SECP256K1, type Secp256k1 } from '../../../src/lib/crypto/secp256k1-javascript.js';
 import { hex } from '../../support/bytes.js';
 
 const ORDER = 0xfffffffffffffffffffffffffffffffebaaedce6af48a03bbfd25e8cd0364141n;
