@@ -9,8 +9,8 @@ import { root, run } from './setup.mjs';
 
 /** Node 18 and 20 as shipped by distributions, and the newest long-term support version. */
 const VERSIONS = ['18.20.8', '20.20.2', '26.15.0'];
-/** The last npm version that runs on all of them. */
-const NPM = '10.9.4';
+/** Debian 12 has npm 9.2.0 with Node 18. npm 10 is the last that runs on all others. */
+const npmFor = (version) => (version.startsWith('18.') ? '9.2.0' : '10.9.4');
 
 const USE_CLIENT = `
 import { createServer } from 'node:http';
@@ -43,7 +43,7 @@ function testOn(version, place) {
     '--no-fund',
     '--loglevel=error',
     `node-${process.platform}-${process.arch}@${version}`,
-    `npm@${NPM}`,
+    `npm@${npmFor(version)}`,
   ]);
   const PATH = `${join(machine, 'node_modules/.bin')}:${process.env.PATH.split(':')
     .filter((entry) => !entry.includes('node_modules'))
