@@ -51,6 +51,12 @@ test('every module that a compiled file imports is there', () => {
   expect(missing).toEqual([]);
 });
 
+test('no chunk imports the program, which would wait for that chunk for ever', () => {
+  expect(texts.get(join(installed, 'dist/commands/dstack.js'))).toMatch(/^await /m);
+  const importers = compiled().filter(([, text]) => /(from|import) "\.\/dstack\.js"/.test(text));
+  expect(importers.map(([path]) => path)).toEqual([]);
+});
+
 test('its exports import only Node and its dependencies', () => {
   const { dependencies } = JSON.parse(texts.get(join(installed, 'package.json')) ?? '') as { dependencies: object };
   const imported = compiled()
