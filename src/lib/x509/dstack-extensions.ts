@@ -1,5 +1,5 @@
 import { DerError, readDer, TAG } from '../encoding/der.js';
-import { nested } from '../encoding/der-write.js';
+import { octetString } from '../encoding/der-write.js';
 import { MsgpackWriter } from '../encoding/msgpack-write.js';
 import { utf8 } from '../encoding/utf8.js';
 import { VerificationError } from '../errors/verification-error.js';
@@ -56,7 +56,7 @@ export function dstackExtensions({
   ];
   const extensions: ExtensionToWrite[] = [];
   for (const [oid, content] of payloads)
-    if (content !== null) extensions.push({ oid, critical: false, value: nested(TAG.octetString, content) });
+    if (content !== null) extensions.push({ oid, critical: false, value: octetString(content) });
   return extensions;
 }
 

@@ -3,7 +3,6 @@ import {
   boolean,
   contextConstructed,
   contextPrimitive,
-  type DerPart,
   integer,
   type Nested,
   nested,
@@ -20,7 +19,7 @@ import { EXTENSION_OID, PKIX_OID } from './oids.js';
 export interface ExtensionToWrite {
   readonly oid: string;
   readonly critical: boolean;
-  readonly value: DerPart;
+  readonly value: Uint8Array;
 }
 
 /** Extension (RFC 5280 section 4.1): criticality only when true. */
