@@ -23,6 +23,5 @@ export async function installedPackage(path: string, directory: string): Promise
   for (const name of readdirSync(checkout))
     if (![...COPIED, ...LEFT_OUT].includes(name)) symlinkSync(join(checkout, name), join(folder, name));
   await promisify(execFile)(process.execPath, [bundler, join(folder, 'dist/commands')]);
-  symlinkSync(join(checkout, 'dist/src'), join(folder, 'dist/src'));
   return folder;
 }

@@ -4,10 +4,11 @@ import { join, resolve } from 'node:path';
 import { bringUp, type RunningSystem } from '../../src/cli/dev/bring-up.js';
 import { freePort } from '../../src/cli/dev/free-port.js';
 import type { Workspace } from '../../src/cli/dev/workspace.js';
+import { installedPackage } from '../installed-package.js';
 import { residentMiB } from '../resident-memory.js';
 import { appContext, handshakeLoad, http2Load, PRPC, prpcLoad } from './loads.js';
 import { alternate, type Contender, type Result } from './rounds.js';
-import { type Server, Servers } from './servers.js';
+import { CHECKOUT, type Server, Servers } from './servers.js';
 
 export interface Comparisons {
   readonly grpc: boolean;
@@ -18,6 +19,8 @@ export interface Comparisons {
   readonly against: string | null;
 }
 
+/** Bounds of resident memory under load. */
+export const MAX_MIB = { agent: 115, KMS: 130 } as const;
 const CALLS = 3_000;
 const HANDSHAKES = 160;
 
@@ -34,14 +37,14 @@ export async function compare(
   if (against !== null) await report(prpcCost(servers, resolve(against)));
   if (!handshake && memorySeconds === null) return;
   const log = openSync(join(workspace.directory, 'log'), 'w');
-  const running = await bringUp(workspace, () => undefined, log);
+  const running = await bringUp(workspace, () => undefined, log, { withAgent: false });
   try {
     if (handshake) await report(handshakeCost(servers, running));
     if (memorySeconds === null) return;
-    const agent = { pid: running.processes[1]?.pid ?? -1, socket: running.system.agentSocket };
-    await report(memory('dstack simulator', await servers.agent(), memorySeconds));
-    await report(memory('socket activation', await servers.activatedAgent(), memorySeconds));
-    await report(memory('dstack agent with a KMS', agent, memorySeconds));
+    const installed = await installedPackage(CHECKOUT, workspace.directory);
+    await report(memory('dstack simulator', await servers.agent(installed), memorySeconds));
+    await report(memory('socket activation', await servers.activatedAgent(installed), memorySeconds));
+    await report(memory('dstack agent with a KMS', await servers.agentOf(workspace, installed), memorySeconds));
   } finally {
     await running.stop();
     closeSync(log);
@@ -116,5 +119,5 @@ export async function memory(name: string, { pid, socket }: Server, seconds: num
     peak = Math.max(peak, residentMiB(pid));
   }
   const detail = `${before.toFixed(0)} before, ${peak.toFixed(0)} at most, ${calls} calls in ${seconds} s`;
-  return [{ name: `MiB after mixed load, ${name}`, value: residentMiB(pid), atMost: 150, detail }];
+  return [{ name: `MiB after mixed load, ${name}`, value: residentMiB(pid), atMost: MAX_MIB.agent, detail }];
 }

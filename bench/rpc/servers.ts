@@ -7,8 +7,9 @@ import type { SecureContext } from 'node:tls';
 import { fileURLToPath } from 'node:url';
 import type { System } from '../../src/cli/dev/bring-up.js';
 import { type DstackProcess, supervise } from '../../src/cli/dev/child.js';
-import { tlsClient } from '../../src/cli/dev/http.js';
+import { tlsClient, unixClient } from '../../src/cli/dev/http.js';
 import { answered } from '../../src/cli/dev/responses.js';
+import type { Workspace } from '../../src/cli/dev/workspace.js';
 import { firstAnswer, FIXTURE, recordedConfig } from '../recorded-agent.js';
 import { appContext } from './loads.js';
 
@@ -67,12 +68,20 @@ export class Servers {
     return { pid: kms.pid, url: system.kmsUrl, client: appContext(system) };
   }
 
+  /** `dstack agent` of a development system whose KMS runs. */
+  async agentOf({ paths }: Workspace, checkout: string): Promise<Server> {
+    const agent = this.#supervised([join(checkout, DSTACK), 'agent', '--config', paths.agentConfig]);
+    const client = unixClient(paths.agentSocket);
+    await answered(agent, () => client.post('/Info', {})).finally(() => client.close());
+    return { pid: agent.pid, socket: paths.agentSocket };
+  }
+
   /** `dstack agent` on recorded evidence, started by systemd's own tool at the first connection to its socket. */
-  async activatedAgent(): Promise<Server> {
+  async activatedAgent(checkout: string): Promise<Server> {
     const folder = mkdtempSync(join(this.#directory, 'activated-'));
     const [config, socket] = [join(folder, 'agent.json'), join(folder, 'dstack.sock')];
     writeFileSync(config, JSON.stringify(recordedConfig(folder)));
-    const agent = [process.execPath, join(CHECKOUT, DSTACK), 'agent', '-c', config];
+    const agent = [process.execPath, join(checkout, DSTACK), 'agent', '-c', config];
     const child = spawn('systemd-socket-activate', ['--listen', socket, ...agent], { stdio: 'ignore' });
     this.#children.push(child);
     await once(child, 'spawn');

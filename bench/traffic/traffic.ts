@@ -2,7 +2,7 @@
 import { realpathSync } from 'node:fs';
 import { installedPackage } from '../installed-package.js';
 import { median, percentile } from '../median.js';
-import { print } from '../rpc/comparisons.js';
+import { MAX_MIB, print } from '../rpc/comparisons.js';
 import { GET_KEY_PATH, handshakeLoad, HTTP2, keptAliveLoad, PRPC } from '../rpc/loads.js';
 import type { Load, Result } from '../rpc/rounds.js';
 import { CHECKOUT, type Kms, type Server, Servers } from '../rpc/servers.js';
@@ -20,7 +20,6 @@ interface Call<S> {
 
 const NO_DEARER = 1.1;
 const TUNED = 0.75;
-const MAX_MIB = { agent: 115, KMS: 130 } as const;
 
 function agentCalls(bareHttp2: Server): Call<Server>[] {
   const prpc =
