@@ -50,7 +50,9 @@ export async function benchKmsStorm(
     const ca = readFileSync(system.kmsCa, 'utf8');
     const storm: Storm = (count, around) =>
       withMachines({ url, ca, identities: fleet(workspace, system, count, tempCa) }, around);
-    process.stdout.write('boot storms: machines that the KMS has never seen all ask for their keys at once\n');
+    process.stdout.write(
+      'boot storms: machines that the KMS has never seen ask for their keys, each on a new connection\n',
+    );
     await costs(storm, pid, [Math.ceil(machines / 10), machines]);
     const port = await freePort(0);
     await servers.idleHttps(port, system.kmsKeys);

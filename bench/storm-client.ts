@@ -1,5 +1,6 @@
-// The machines of a boot storm. They all ask a KMS for their keys at the same moment, each from an address of its own,
-// and try again as a guest agent does. The parent sends the orders, waits for "ready", and then sends the signal to begin.
+// The machines of a boot storm. They ask a KMS for their keys without waiting for each other's answers, each from an
+// address of its own, and try again as a guest agent does. The parent sends the orders, waits for "ready", and then
+// sends the signal to begin.
 import { once } from 'node:events';
 import { request } from 'node:https';
 import { setPriority } from 'node:os';
@@ -25,11 +26,17 @@ export interface Outcome {
 
 /** Real machines have cores of their own, so these give way to the KMS and to the probe of its health. */
 const NICE = 10;
+/**
+ * One process does the TLS of all machines. With thousands of handshakes under way it answers so late that the KMS
+ * drops them, which no real machine would cause.
+ */
+const HANDSHAKES = 600;
 const PAUSE = { first: 1_000, most: 60_000 };
 const ATTEMPTS = 6;
 const SILENCE_MS = 60_000;
 
-function getAppKey(url: string, secureContext: SecureContext, at: number): Promise<void> {
+/** @param connected is called when the handshake has ended, also if it failed */
+function getAppKey(url: string, secureContext: SecureContext, at: number, connected: () => void): Promise<void> {
   const localAddress = `127.1.${at >> 8}.${at & 255}`;
   const headers = { 'content-type': 'application/json' };
   const options = {
@@ -49,6 +56,7 @@ function getAppKey(url: string, secureContext: SecureContext, at: number): Promi
       };
       text(response).then(judge, reject);
     });
+    sent.on('socket', (socket) => socket.on('secureConnect', connected)).on('close', connected);
     sent.on('timeout', () => sent.destroy(new Error('no answer')));
     sent.on('error', reject).end('{"api_version":1,"vm_config":""}');
   });
@@ -76,5 +84,14 @@ const contexts = identities.map((pair) => createSecureContext({ ca, ...pair }));
 process.send?.('ready');
 await once(process, 'message');
 const failures: string[] = [];
-const ends = await Promise.all(contexts.map((context, at) => boot(() => getAppKey(url, context, at), failures)));
+const boots: Promise<boolean>[] = [];
+const waiting = contexts.entries();
+const lane = async (): Promise<void> => {
+  for (const [at, context] of waiting)
+    await new Promise<void>(
+      (connected) => void boots.push(boot(() => getAppKey(url, context, at, connected), failures)),
+    );
+};
+await Promise.all(Array.from({ length: HANDSHAKES }, lane));
+const ends = await Promise.all(boots);
 process.send?.({ served: ends.filter(Boolean).length, failures } satisfies Outcome);
