@@ -40,6 +40,12 @@ export const DEFAULT_THREAD_LIMITS: ThreadLimits = {
   deadlineMs: 60_000,
 };
 
+/**
+ * A listener begins one handshake per tick, and a job takes two steps or more. With fewer steps per tick, the queue
+ * would grow throughout a boot storm, while the threads had time to spare.
+ */
+const STEPS_PER_TICK = 4;
+
 export interface ThreadedVerifier extends AttestationVerifier {
   /** Starts the first thread early, so that the first call need not wait for it. */
   start(): void;
@@ -73,7 +79,7 @@ class VerificationPool implements ThreadedVerifier {
   /** One lane per sender, served in turn: a burst of one sender delays no other. */
   readonly #queue = new FairLanes<Job>();
   #threads: VerificationThread[] = [];
-  readonly #turns = new TickQueue();
+  readonly #turns = new TickQueue(STEPS_PER_TICK);
   #closed = false;
 
   constructor(options: AttestationVerifierOptions, limits: ThreadLimits, entry: string | URL) {

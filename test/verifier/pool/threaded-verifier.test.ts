@@ -285,7 +285,7 @@ describe('limits and failures', () => {
       expect(late).not.toMatchObject({ code: 'RTMR3_MISMATCH' });
   });
 
-  test('verdicts that come all at once are given one a turn of the event loop', async () => {
+  test('verdicts that come all at once are given at most four a turn of the event loop', async () => {
     const verifier = createThreadedVerifier(
       { ...parts, collateral: never },
       { ...LIMITS, threads: 1, jobsPerThread: 20, workingPerThread: 20 },
@@ -306,7 +306,8 @@ describe('limits and failures', () => {
       ),
     );
     clearImmediate(turning.timer);
-    expect([...given.values()]).toEqual(Array<number>(20).fill(1));
+    expect([...given.values()].reduce((sum, count) => sum + count)).toBe(20);
+    expect(Math.max(...given.values())).toBeLessThanOrEqual(4);
   });
 
   test('an answer that cannot be sent fails its call only', async () => {
