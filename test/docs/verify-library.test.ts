@@ -79,7 +79,7 @@ async function startApplication(): Promise<(code: string) => string> {
       .replace('strict: true', `$&, ${simulated}`);
 }
 
-describe.each([...nodes])('on Node %s', (_, node) => {
+describe.each([...nodes])('on Node %s', (version, node) => {
   /** Runs an example at the time its evidence is from. */
   async function example(index: number, at: number): Promise<string> {
     const program = join(folder, `example-${index}.mjs`);
@@ -133,7 +133,7 @@ describe.each([...nodes])('on Node %s', (_, node) => {
       console.log(accepted, [...kinds].filter((kind) => /TCP|UDP|PIPE|ADDRINFO|TLS|HTTP/.test(kind)));`,
     );
     // With this flag Node refuses addons, processes, threads and writing files.
-    const permission = node === process.execPath ? '--permission' : '--experimental-permission';
+    const permission = Number.parseInt(version.slice(1), 10) >= 24 ? '--permission' : '--experimental-permission';
     const { stdout } = await run(node, [permission, '--allow-fs-read=*', program], { cwd: folder });
     expect(stdout).toBe('true []\n');
   });
