@@ -12,8 +12,8 @@ const ROW = /^(\S.*?) +(\d+\.\d+) {2}(within|ABOVE) ([\d.]+)/gm;
 export async function bench(...args: string[]): Promise<{ stdout: string; bounds: Record<string, number> }> {
   const { status, stdout, stderr } = await new Promise<{ status: unknown; stdout: string; stderr: string }>(
     (resolve) => {
-      execFile(process.execPath, ['dist/bench/run.js', ...args], { cwd: CHECKOUT }, (error, stdout, stderr) =>
-        resolve({ status: error?.code ?? 0, stdout, stderr }),
+      execFile(process.execPath, ['dist/bench/run.js', ...args], { cwd: CHECKOUT }, (error, out, err) =>
+        resolve({ status: error?.code ?? 0, stdout: out, stderr: err }),
       );
     },
   );
