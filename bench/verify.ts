@@ -21,7 +21,7 @@ import { nsmSample, ORIGIN, type Sample, tdxSample } from './verify-evidence.js'
 import { gpus } from './verify-gpus.js';
 import { service } from './verify-service.js';
 
-/** Bound of a cold verification, relative to its signature checks and key imports, done by the same code. */
+/** Bound of a cold verification, relative to its signature checks and key imports by node:crypto. */
 const MAX_COLD = 1.3;
 
 /** Verifies the sample with what a cache knows. */
@@ -93,7 +93,7 @@ function tdx(native: boolean): string[] {
     cold: { prepare: () => new VerifierCache(), work: whole },
     qvl: { prepare: nothing, work: () => theirs.verify(bytes, theirCollateral as never, now), inARow: 3 },
   });
-  const cold = ratio('cold', 'floor');
+  const cold = ratio('cold', 'nodeFloor');
   if (!(cold <= MAX_COLD)) process.exitCode = 1;
   const row = (name: string, value: number, note = ''): string =>
     `  ${name.padEnd(54)} ${value.toFixed(3)}${note === '' ? '' : `   (${note})`}`;
@@ -108,7 +108,7 @@ function tdx(native: boolean): string[] {
     row('the same by node:crypto', ms.nodeFloor),
     row('@phala/dcap-qvl', ms.qvl),
     `  times faster: warm ${ratio('qvl', 'warm').toFixed(0)} (bound 25), new key ${ratio('qvl', 'newKey').toFixed(0)}, new platform ${ratio('qvl', 'newPlatform').toFixed(0)}, cold ${ratio('qvl', 'cold').toFixed(1)}`,
-    `  cold is ${cold.toFixed(2)} times its signatures and keys (${cold <= MAX_COLD ? 'within' : 'ABOVE'} ${MAX_COLD}), and ${ratio('cold', 'nodeFloor').toFixed(2)} times those of node:crypto`,
+    `  cold is ${cold.toFixed(2)} times its signatures and keys by node:crypto (${cold <= MAX_COLD ? 'within' : 'ABOVE'} ${MAX_COLD}), and ${ratio('cold', 'floor').toFixed(2)} times those by its own code`,
   ];
 }
 
