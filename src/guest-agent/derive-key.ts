@@ -1,6 +1,6 @@
 import { BoundedMap } from '../lib/async/bounded-map.js';
 import { ed25519Key } from '../lib/crypto/ed25519.js';
-import { hkdfSha256 } from '../lib/crypto/hkdf.js';
+import { hkdfChildrenOf } from '../lib/crypto/hkdf.js';
 import { secp256k1PublicKey } from '../lib/crypto/secp256k1.js';
 import { signPurpose } from '../lib/crypto/sign-message.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
@@ -41,8 +41,9 @@ const CACHED_KEYS = { capacity: 1024, maxKeyLength: 544 };
  */
 export function createKeyDeriver({ k256Key, k256Signature }: Pick<AppKeys, 'k256Key' | 'k256Signature'>): KeyDeriver {
   const cache = new BoundedMap<AppKey>(CACHED_KEYS);
+  const childKey = hkdfChildrenOf(k256Key);
   const derive = (path: string, purpose: string, algorithm: KeyAlgorithm): AppKey => {
-    const key = hkdfSha256(k256Key, [Buffer.from(path, 'utf8')]);
+    const key = childKey([Buffer.from(path, 'utf8')]);
     return { key, signatureChain: [signPurpose(k256Key, purpose, publicKeyOf(key, algorithm)), k256Signature] };
   };
   return {

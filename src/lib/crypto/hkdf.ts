@@ -27,7 +27,20 @@ export function hkdfSha256(
 ): Uint8Array {
   if (!Number.isInteger(length) || length < 1 || length > MAX_LENGTH)
     throw new RangeError(`HKDF length must be 1 to ${MAX_LENGTH} bytes`);
-  const pseudoRandomKey = createHmac('sha256', salt).update(ikm).digest();
+  return expand(extract(ikm, salt), contexts, length);
+}
+
+/** `hkdfSha256` with its defaults for many children of one parent, at half the cost each. */
+export function hkdfChildrenOf(ikm: Uint8Array): (contexts: readonly Uint8Array[]) => Uint8Array {
+  const pseudoRandomKey = createSecretKey(extract(ikm, HKDF_SALT.ratls));
+  return (contexts) => expand(pseudoRandomKey, contexts, HASH_LENGTH);
+}
+
+function extract(ikm: Uint8Array, salt: KeyObject): Uint8Array {
+  return createHmac('sha256', salt).update(ikm).digest();
+}
+
+function expand(pseudoRandomKey: Uint8Array | KeyObject, contexts: readonly Uint8Array[], length: number): Uint8Array {
   const out = new Uint8Array(length);
   let block: Uint8Array = new Uint8Array(0);
   for (let counter = 1, at = 0; at < length; counter++, at += HASH_LENGTH) {
