@@ -62,6 +62,23 @@ describe('a burst', () => {
     expect(done).toEqual([0, 1, 2, 3, 4, 5]);
   });
 
+  it('of quick calls begins eight a turn, which then take their steps together', async () => {
+    let ms = 0;
+    const turns = new CallScheduler({ now: () => ms });
+    void turns.run('large', () => (ms += 2), unasked);
+    const steps: string[] = [];
+    const work = async () => {
+      steps.push('a');
+      await null;
+      steps.push('b');
+    };
+    for (let call = 0; call < 10; call++) void turns.run('large', work, never);
+    await nextTurn();
+    expect(steps.join('')).toBe('aaaaaaaabbbbbbbb');
+    await nextTurn();
+    expect(steps.slice(16).join('')).toBe('aabb');
+  });
+
   it('of large calls lets small ones pass, and no large one', async () => {
     const turns = slow();
     const done: string[] = [];
