@@ -199,6 +199,8 @@ export class QuoteService {
     // The next operation begins before the callers of this one continue.
     this.#next();
     settle(flight.callers, outcome);
+    // A Map's outgrown tables keep their entries until a full collection, and the callers hold whole requests.
+    flight.callers.clear();
   }
 }
 
