@@ -148,19 +148,20 @@ const REFUSAL = {
   stderr: expect.stringContaining('real keys need the constant-time binding of the package secp256k1'),
 };
 
-it('a KMS that is not simulated refuses to start', async () => {
+it.each(['agent', 'development'])('a KMS outside dev refuses to start, with evidence from: %s', async (source) => {
   const { directory, core } = createWorkspace();
   onTestFinished(() => rmSync(directory, { recursive: true }));
-  const evidence = { source: 'agent', agent_address: `unix:${join(directory, 'agent.sock')}` };
+  const agent = { source, agent_address: `unix:${join(directory, 'agent.sock')}` };
+  const evidence = source === 'agent' ? agent : { source, seed_file: join(directory, 'seed') };
   const file = join(directory, 'real.json');
   writeFileSync(file, JSON.stringify({ rpc: { address: '127.0.0.1', port: 0 }, core: { ...core, evidence } }));
   expect(await run(`kms --config ${file}`, 'linux')).toMatchObject(REFUSAL);
 });
 
-it('an agent that is not simulated refuses to start', async () => {
+it.each(['tdx', 'development'])('an agent outside dev refuses to start, on the platform %s', async (platform) => {
   const files = createAgentDirectory();
   onTestFinished(files.remove);
-  const core = { platform: 'tdx', docker_socket: join(files.path, 'docker.sock') };
+  const core = { platform, docker_socket: join(files.path, 'docker.sock') };
   expect(await run(`agent --config ${files.configFile({ default: { core } })}`, 'linux')).toMatchObject(REFUSAL);
 });
 

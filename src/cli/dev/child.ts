@@ -2,6 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { STARTED_BY_DEV } from '../../lib/crypto/secp256k1-choice.js';
 
 const BUNDLED = new URL('dstack.js', import.meta.url);
 /** The running program: beside this file in a bundle, else among the compiled files. */
@@ -9,7 +10,8 @@ export const DSTACK = fileURLToPath(existsSync(BUNDLED) ? BUNDLED : new URL('../
 
 /** Ends a child when its standard input closes: the kernel does that however this process ends, also by SIGKILL. */
 const END_WITH_PARENT =
-  "data:text/javascript,process.stdin.on('end', () => process.exit()).on('error', () => process.exit()).resume().unref()";
+  "process.stdin.on('end', () => process.exit()).on('error', () => process.exit()).resume().unref()";
+const PRELUDE = `data:text/javascript,globalThis.${STARTED_BY_DEV} = true; ${END_WITH_PARENT}`;
 
 /** A process of the development system. */
 export interface DstackProcess {
@@ -32,7 +34,7 @@ export function startDstack(
   log: number | 'inherit' = 'inherit',
   cwd = process.cwd(),
 ): DstackProcess {
-  const child = spawn(process.execPath, ['--import', END_WITH_PARENT, DSTACK, ...args], {
+  const child = spawn(process.execPath, ['--import', PRELUDE, DSTACK, ...args], {
     stdio: ['pipe', 'ignore', log],
     cwd,
     detached: true,

@@ -1,6 +1,6 @@
 import type { Server } from 'node:net';
 import { basename } from 'node:path';
-import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.js';
+import { requireSecp256k1Binding } from '../../lib/crypto/secp256k1-choice.js';
 import { type FixtureSimulator, type FixtureSimulatorOptions, startFixtureSimulator } from './fixture-simulator.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { serve } from '../../daemon/serve.js';
@@ -21,7 +21,7 @@ export interface SimulatorOptions extends FixtureSimulatorOptions {
 export async function runSimulator(options: SimulatorOptions, logLevel: string): Promise<void> {
   useNativeP256();
   const service = becomeService(logLevel);
-  await chooseSecp256k1({ isSimulated: true });
+  requireSecp256k1Binding();
   // The reader of the output may leave; the simulator keeps running.
   process.stdout.on('error', () => undefined);
   const say = (where: string): void => void process.stdout.write(`listening on ${where}\n`);

@@ -1,6 +1,9 @@
 import { createRequire } from 'node:module';
 import type { Secp256k1 } from './secp256k1-javascript.js';
 
+/** The global by which `dstack dev` marks the services that it starts. Unlike a setting, no operator gives it by mistake. */
+export const STARTED_BY_DEV = 'dstackStartedByDev';
+
 let binding: Secp256k1 | Error | undefined;
 let forPublicValues: Secp256k1 | undefined;
 let forPrivateKeys: Secp256k1 | undefined;
@@ -20,7 +23,7 @@ function loadBinding(): Secp256k1 | Error {
 }
 
 /** The error is no DstackError, which callers would take for a bad key or signature. */
-function requireSecp256k1Binding(): Secp256k1 {
+export function requireSecp256k1Binding(): Secp256k1 {
   const loaded = loadBinding();
   if (loaded instanceof Error) throw loaded;
   return loaded;
@@ -40,11 +43,12 @@ export async function allowChecksWithoutBinding(): Promise<void> {
 
 /**
  * Decides how this process uses private keys. The time that JavaScript takes depends on the key, so it stands in for a
- * missing binding only on simulated hardware, whose keys protect nothing.
+ * missing binding only in the services of `dstack dev`, whose keys protect nothing. Simulated hardware is not enough:
+ * an operator may practise a restore on it with real keys.
  * @throws Error without the binding
  */
 export async function chooseSecp256k1({ isSimulated }: { readonly isSimulated: boolean }): Promise<void> {
-  if (!isSimulated) return void requireSecp256k1Binding();
+  if (!isSimulated || !(STARTED_BY_DEV in globalThis)) return void requireSecp256k1Binding();
   await allowChecksWithoutBinding();
   forPrivateKeys = forPublicValues;
 }

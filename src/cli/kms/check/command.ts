@@ -1,4 +1,4 @@
-import { chooseSecp256k1 } from '../../../lib/crypto/secp256k1-choice.js';
+import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
 import { sourceOf, type ConfigDocument } from '../../../lib/config/config-files.js';
 import { type KmsConfig, parseKmsConfig, readKmsConfig } from '../../../kms/config/kms-config.js';
 import { kmsConfigErrors } from '../../../app/config-errors.js';
@@ -33,9 +33,11 @@ export async function checkKms(
     ...kmsConfigErrors(config, document),
     ...rehearsal.problems.map((text) => text.replace(/\n {2}weakness .*/g, '')),
   ];
-  await chooseSecp256k1({ isSimulated: config.evidence.source === 'development' }).catch((error: Error) =>
-    problems.push(error.message),
-  );
+  try {
+    requireSecp256k1Binding();
+  } catch (error) {
+    problems.push((error as Error).message);
+  }
   const trials: readonly Trial[] = [
     {
       subject: 'configuration',

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { chooseSecp256k1 } from '../../../lib/crypto/secp256k1-choice.js';
+import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
 import { K256Key } from '../../../lib/crypto/sign-message.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
@@ -44,7 +44,7 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly F
   protectMemory();
   let roots: readonly PublicRoots[];
   try {
-    await chooseSecp256k1({ isSimulated: config.evidence.source === 'development' });
+    requireSecp256k1Binding();
     roots = await Promise.all(folders.map(publicRoot));
   } catch (error) {
     const isForbidden = error instanceof Error && Reflect.get(Object(error.cause), 'code') === 'EACCES';
