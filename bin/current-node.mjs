@@ -22,6 +22,9 @@ const OLDEST_TO_GO_ON = [20, 18, 1];
 /** Oldest Node to install the packages with. */
 const OLDEST_TO_START = HAS_PINNED_NODE ? [18, 0, 0] : OLDEST_TO_GO_ON;
 
+/** The exit status of a wrong use. A script would take 1 for the verdict "refused". */
+export const CANNOT_RUN = 2;
+
 const IS_CHILD = 'DSTACK_NODE_SWITCHED';
 const FORWARDED_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR2'];
 
@@ -37,7 +40,7 @@ export function requireUsableNode() {
   console.error(
     `dstack needs Node.js ${OLDEST_TO_START.join('.')} or newer, and this is ${process.versions.node}: https://nodejs.org`,
   );
-  process.exit(1);
+  process.exit(CANNOT_RUN);
 }
 
 /**
@@ -61,11 +64,11 @@ export async function goOnInCurrentNode() {
   if (node !== null) {
     const args = [...process.execArgv, ...process.argv.slice(1)];
     replaceProcess(node, args);
-    advice = `the newer one does not start (${await runAsChild(node, args)}), so use a current Node.js`;
+    advice = `the newer one does not start (${await runAsChild(node, args)}), so ${advice}`;
   }
   if (!isAtLeast('node', OLDEST_TO_GO_ON)) {
     console.error(`dstack: Node ${process.versions.node} is too old: ${advice}`);
-    process.exit(1);
+    process.exit(CANNOT_RUN);
   }
   const risk = isAtLeast('nghttp2', OLDEST.nghttp2) ? '' : ' and lets a stranger crash a service over HTTP/2';
   console.error(`dstack: going on with Node ${process.versions.node}, which is too old${risk}: ${advice}`);

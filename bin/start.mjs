@@ -1,7 +1,7 @@
 // The installed package runs its bundles. A checkout never does, so that no stale bundle hides a change; it builds
 // itself first if it was never built.
 import { existsSync } from 'node:fs';
-import { goOnInCurrentNode, requireUsableNode } from './current-node.mjs';
+import { CANNOT_RUN, goOnInCurrentNode, requireUsableNode } from './current-node.mjs';
 
 const at = (path) => new URL(`../${path}`, import.meta.url);
 
@@ -18,7 +18,7 @@ export async function start(program, bundle = program) {
     console.error(
       'dstack: npm did not run the `prepare` script of this package. Install the tarball of `npm pack` instead.',
     );
-    process.exit(1);
+    process.exit(CANNOT_RUN);
   }
   const setup = built ? null : await import('../scripts/setup.mjs');
   setup?.installPackages();

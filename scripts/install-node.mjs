@@ -4,8 +4,8 @@
 // npm runs it with the option: it then adds nothing beside a current Node, and a failure does not fail the installation.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
 import { currentNode } from '../bin/current-node.mjs';
 import {
   ADDED_NODE,
@@ -44,6 +44,7 @@ function addThrough(scratch) {
   // The user of a service is seldom the one who installs.
   for (const path of ['.', 'bin', 'bin/node']) chmodSync(join(unpacked, path), 0o755);
   run('it does not run on this system, and needs glibc', join(unpacked, 'bin/node'), ['--version']);
+  rmSync(ADDED_NODE, { recursive: true, force: true });
   // The folder appears whole or not at all.
   renameSync(unpacked, ADDED_NODE);
 }
@@ -51,6 +52,9 @@ function addThrough(scratch) {
 function makeScratch() {
   try {
     mkdirSync(dirname(ADDED_NODE), { recursive: true });
+    // An interrupted run leaves its folder.
+    for (const name of readdirSync(dirname(ADDED_NODE)).filter((one) => one.startsWith(`${basename(ADDED_NODE)}-`)))
+      rmSync(join(dirname(ADDED_NODE), name), { recursive: true });
     return mkdtempSync(`${ADDED_NODE}-`);
   } catch (cause) {
     const { code } = /** @type {NodeJS.ErrnoException} */ (cause);
@@ -60,7 +64,7 @@ function makeScratch() {
 
 function add() {
   if (!HAS_PINNED_NODE) throw new Error(`there is none for ${process.platform}-${process.arch}`);
-  if (existsSync(ADDED_NODE)) return;
+  if (spawnSync(join(ADDED_NODE, 'bin/node'), ['--version']).status === 0) return;
   const scratch = makeScratch();
   try {
     addThrough(scratch);

@@ -71,7 +71,8 @@ test.each([
 });
 
 test('other bytes than the pinned ones are refused, and leave nothing behind', { timeout: 60_000 }, async () => {
-  const { run, folder } = await installation();
+  const { run, write, folder } = await installation();
+  write(`build/${NAME}-${pinnedVersion}-interrupted/node.tgz`, 'half');
   await expect(run(NODE_20, [INSTALL])).rejects.toMatchObject({
     code: 1,
     stderr: expect.stringContaining('has another checksum'),
@@ -104,7 +105,7 @@ test('without the pinned Node, a command warns on Node 20 and ends on Node 18', 
   expect(stderr).toContain('too old and lets a stranger crash a service');
   expect(stderr).toContain(remedy);
   await expect(run(NODE_18, ['bin/dstack.mjs'])).rejects.toMatchObject({
-    code: 1,
+    code: 2,
     stdout: '',
     stderr: expect.stringContaining(remedy),
   });
