@@ -11,6 +11,10 @@ export async function replaceUserFile(path: string, content: string | Uint8Array
   const umask = process.umask(0);
   try {
     await new DurableFiles().replace(target, content, found.mode & 0o777, found);
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).syscall !== 'fchown') throw cause;
+    const owner = `${found.uid}:${found.gid}`;
+    throw new CommandError('USAGE', `${path} must keep its owner ${owner}: run this command as that user, or as root`);
   } finally {
     process.umask(umask);
   }
