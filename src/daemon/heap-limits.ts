@@ -5,20 +5,17 @@ const SMALL_COLLECTIONS = [
   '--no-concurrent-array-buffer-sweeping',
   '--no-minor-gc-task',
 ] as const;
-const SMALL_OLD_GENERATION = [
+const SMALL_FOOTPRINT = [
   // By default the old generation grows to four times what is in use, and every HTTP/2 request leaves garbage there.
   '--heap-growing-percent=35',
   // After a burst of queued calls, V8 would create their kinds of objects in the old generation from then on. There
   // they keep whole requests alive, which makes every later call dearer.
   '--no-allocation-site-pretenuring',
-] as const;
-/** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
-export const AGENT_V8_FLAGS = [
-  ...SMALL_OLD_GENERATION,
-  ...SMALL_COLLECTIONS,
   // Under a sudden load, finished jobs of that compiler pile up before they are freed, and malloc keeps their 10 MiB.
   '--no-maglev-destroy-on-background',
 ] as const;
+/** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
+export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS] as const;
 
 /**
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
@@ -29,7 +26,7 @@ export async function limitKmsHeap(): Promise<void> {
     process.env['MALLOC_ARENA_MAX'] ??= '1';
     restartWith(`${OPTION}=4`);
   }
-  await setFlags(SMALL_OLD_GENERATION);
+  await setFlags(SMALL_FOOTPRINT);
 }
 
 /** The same for the Verifier service, whose small collections cost less on one thread than on several. */
