@@ -21,9 +21,11 @@ export function decodeBody(entry: PrpcEntry, mode: PrpcMode, encoding: PrpcEncod
   const { method, unread } = entry;
   if (body.length === 0) return create(method.input);
   if (method.input.typeName === 'google.protobuf.Empty') {
-    // Any body is accepted here, also one that is not JSON.
-    const start = Buffer.from(body.subarray(0, SEARCHED_BYTES)).toString('latin1');
-    unread.checkNoEpoch(start.match(/(?<=")[\w-]{1,16}(?="\s*:)/g) ?? []);
+    // Any body is accepted here, also one that is not JSON. The SDKs send `{}`, which has no room for a name.
+    if (body.length > 2) {
+      const start = Buffer.from(body.subarray(0, SEARCHED_BYTES)).toString('latin1');
+      unread.checkNoEpoch(start.match(/(?<=")[\w-]{1,16}(?="\s*:)/g) ?? []);
+    }
     return create(method.input);
   }
   if (encoding === 'protobuf') return decodePrpcBinary(method.input, body, unread);

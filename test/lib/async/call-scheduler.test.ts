@@ -69,7 +69,7 @@ describe('a burst', () => {
     const steps: string[] = [];
     const work = async () => {
       steps.push('a');
-      await null;
+      await Promise.resolve();
       steps.push('b');
     };
     for (let call = 0; call < 10; call++) void turns.run('large', work, never);
