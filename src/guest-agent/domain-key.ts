@@ -1,7 +1,7 @@
 import { BoundedMap } from '../lib/async/bounded-map.js';
 import { ed25519Key } from '../lib/crypto/ed25519.js';
 import { HKDF_SALT, hkdfSha256 } from '../lib/crypto/hkdf.js';
-import { keccak_256 } from '@noble/hashes/sha3.js';
+import { keccak256 } from '../lib/crypto/keccak.js';
 import { isSecp256k1Scalar, secp256k1PublicKey, signSecp256k1Recoverable } from '../lib/crypto/secp256k1.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppKeys } from '../client/app-keys.js';
@@ -50,7 +50,7 @@ export function createDomainKeyDeriver({
     const info = lengthPrefixed('dstack-guest-v1-key', algorithm, domain);
     const key = hkdfSha256(k256Key, [info], 32, HKDF_SALT.guestV1);
     const publicKey = publicKeyOf(key, algorithm);
-    const claim = keccak_256(lengthPrefixed('dstack-guest-v1-key-claim', algorithm, domain, publicKey));
+    const claim = keccak256(lengthPrefixed('dstack-guest-v1-key-claim', algorithm, domain, publicKey));
     const signatureChain = [signSecp256k1Recoverable(claim, k256Key), k256Signature] as const;
     return { key, publicKey, signatureChain, rootEpoch: heldRoot, appEpoch: heldApp };
   };

@@ -1,5 +1,5 @@
-import { keccak_256 } from '@noble/hashes/sha3.js';
 import { hex } from '../encoding/hex.js';
+import { keccak256 } from './keccak.js';
 import { KeyMaterialError } from './key-error.js';
 import { recoverSecp256k1, secp256k1PublicKey, signSecp256k1Recoverable } from './secp256k1.js';
 
@@ -35,7 +35,7 @@ export const SIGNED_MESSAGE_PREFIX = {
 
 /** Keccak-256(prefix ‖ ":" ‖ appId ‖ message), 32 bytes (spec/kms.md section 4.4). */
 export function messageDigest(prefix: string, appId: Uint8Array, message: Uint8Array): Uint8Array {
-  return keccak_256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, message]));
+  return keccak256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, message]));
 }
 
 /** Keccak-256(prefix ‖ ":" ‖ appId ‖ u64 big-endian timestamp ‖ message), 32 bytes; `timestamp` in unix seconds. */
@@ -47,7 +47,7 @@ export function timestampedMessageDigest(
 ): Uint8Array {
   const time = Buffer.alloc(8);
   time.writeBigUInt64BE(timestamp);
-  return keccak_256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, time, message]));
+  return keccak256(Buffer.concat([Buffer.from(`${prefix}:`, 'utf8'), appId, time, message]));
 }
 
 /** 65-byte recoverable signature over `messageDigest`. `appId` is 20 bytes. @throws KeyMaterialError */
@@ -71,7 +71,7 @@ export function signTimestampedMessage(
 
 /** Keccak-256(purpose ‖ ":" ‖ lower-case hex of publicKey), 32 bytes (spec/guest-agent.md section 6.2). */
 export function purposeDigest(purpose: string, publicKey: Uint8Array): Uint8Array {
-  return keccak_256(Buffer.from(`${purpose}:${hex(publicKey)}`, 'utf8'));
+  return keccak256(Buffer.from(`${purpose}:${hex(publicKey)}`, 'utf8'));
 }
 
 /**
