@@ -16,6 +16,14 @@ const SMALL_FOOTPRINT = [
 ] as const;
 /** V8's flags for an agent. The launcher of OS images passes them itself (scripts/native-compile.mjs). */
 export const AGENT_V8_FLAGS = [...SMALL_FOOTPRINT, ...SMALL_COLLECTIONS] as const;
+/**
+ * Node 24 suspends small collections while it marks, and keeps the 15 MiB by which a busy heap grows meanwhile. The flag
+ * gives it the behaviour of Node 22. Other versions do not get it, since an unknown flag keeps Node from starting.
+ */
+const AGENT_START_OPTIONS = [
+  `${OPTION}=4`,
+  ...(process.versions.v8.startsWith('13.6.') && !isGiven('--separate-gc-phases') ? ['--no-separate-gc-phases'] : []),
+];
 
 /**
  * Limits the memory for new objects, unless the operator has. Under steady load Node doubles it every few minutes, up to
@@ -41,8 +49,8 @@ export async function limitAgentHeap(): Promise<void> {
   if (!isGiven(OPTION)) {
     process.env['MALLOC_ARENA_MAX'] ??= '1';
     if (!needsInheritedDescriptors()) {
-      if (process.env['LISTEN_FDS'] === undefined) restartWith(`${OPTION}=4`);
-      else await restartWithSockets(`${OPTION}=4`);
+      if (process.env['LISTEN_FDS'] === undefined) restartWith(...AGENT_START_OPTIONS);
+      else await restartWithSockets(...AGENT_START_OPTIONS);
     }
     // A running V8 takes no limit, but can keep the young generation at the size it has.
     flags.push('--semi-space-growth-factor=1');
@@ -69,20 +77,20 @@ function needsInheritedDescriptors(): boolean {
   return process.channel !== undefined || process.argv.some((word) => /\/fd\/\d+$/.test(word));
 }
 
-function commandWith(option: string): string[] {
-  return [process.argv0, option, ...process.execArgv, ...process.argv.slice(1)];
+function commandWith(options: readonly string[]): string[] {
+  return [process.argv0, ...options, ...process.execArgv, ...process.argv.slice(1)];
 }
 
 /** Keeps only the standard streams. Returns only where the process cannot be replaced. */
-function restartWith(option: string): void {
-  if (process.platform === 'linux') process.execve?.(process.execPath, commandWith(option), process.env);
+function restartWith(...options: string[]): void {
+  if (process.platform === 'linux') process.execve?.(process.execPath, commandWith(options), process.env);
 }
 
 /** The same with the addon's execve, which also keeps the sockets of a service manager. */
-async function restartWithSockets(option: string): Promise<void> {
+async function restartWithSockets(...options: string[]): Promise<void> {
   const { loadNative } = await import('../native/loader.js');
   try {
-    loadNative().execute({ path: process.execPath, argv: Buffer.from([...commandWith(option), ''].join('\0')) });
+    loadNative().execute({ path: process.execPath, argv: Buffer.from([...commandWith(options), ''].join('\0')) });
   } catch {
     // The agent goes on in this process, and reports a missing addon when it takes the sockets.
   }
