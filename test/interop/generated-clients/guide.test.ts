@@ -27,7 +27,7 @@ it('Python 3.13 accepts the KMS, and applications as server and client, with its
 
 it('the Python, Go and Java clients of the guide generate, and reach agent and KMS', async () => {
   const own = {
-    '$(npm root -g)/dstack-node': root,
+    '$HOME/.local/lib/node_modules/dstack-node': root,
     '/var/run/dstack.sock': agentSocket,
     'kms.example.com:8000': new URL(kmsUrl).host,
   };
