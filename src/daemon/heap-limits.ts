@@ -61,7 +61,8 @@ export async function limitAgentHeap(): Promise<void> {
 /** The operator's flags win. On the command line, a flag that a later V8 has dropped would keep Node from starting. */
 async function setFlags(flags: readonly string[]): Promise<void> {
   const missing = flags.filter((flag) => !isGiven(flag));
-  if (missing.length === 0) return;
+  // An older Node, which has been warned of, would print an error for each flag that it does not know.
+  if (missing.length === 0 || Number.parseInt(process.versions.node, 10) < 24) return;
   const { setFlagsFromString } = await import('node:v8');
   for (const flag of missing) setFlagsFromString(flag);
 }
