@@ -1,6 +1,6 @@
 // @ts-check
 // The Node that an older one switches to. Nothing here may need more than Node 18.
-import { existsSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -22,13 +22,36 @@ export const HAS_PINNED_NODE = NODE_PACKAGE in PINNED_INTEGRITY;
 /** The folder that scripts/install-node.mjs unpacks the package into. */
 export const ADDED_NODE = join(root, 'build', `${NODE_PACKAGE}-${PINNED_VERSION}`);
 
+/**
+ * True for a 64-bit ELF file that reaches to the end of its section table, which comes last. A shell would run an empty
+ * file instead, with status 0, which is the verdict "accepted".
+ * @param {string} path
+ */
+function isWholeProgram(path) {
+  let file;
+  try {
+    file = openSync(path, 'r');
+    const header = Buffer.alloc(64);
+    if (readSync(file, header) < header.length || header.toString('latin1', 0, 5) !== '\x7FELF\x02') return false;
+    return (
+      fstatSync(file).size >= Number(header.readBigUInt64LE(40)) + header.readUInt16LE(58) * header.readUInt16LE(60)
+    );
+  } catch {
+    return false;
+  } finally {
+    if (file !== undefined) closeSync(file);
+  }
+}
+
 /** @returns {string | null} the program, added to this installation or among the packages around it */
 export function pinnedNode() {
-  if (existsSync(ADDED_NODE)) return join(ADDED_NODE, 'bin/node');
+  const added = join(ADDED_NODE, 'bin/node');
+  if (isWholeProgram(added)) return added;
   try {
     const manifest = require.resolve(`${NODE_PACKAGE}/package.json`);
+    const program = join(dirname(manifest), 'bin/node');
     // A project may have that package for itself, and an old version of it would switch to itself for ever.
-    return require(manifest).version === PINNED_VERSION ? join(dirname(manifest), 'bin/node') : null;
+    return require(manifest).version === PINNED_VERSION && isWholeProgram(program) ? program : null;
   } catch {
     return null;
   }

@@ -4,7 +4,18 @@
 // npm runs it with the option: it then adds nothing beside a current Node, and a failure does not fail the installation.
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
-import { chmodSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import {
+  chmodSync,
+  closeSync,
+  fsyncSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+} from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { currentNode } from '../bin/current-node.mjs';
 import {
@@ -44,8 +55,11 @@ function addThrough(scratch) {
   // The user of a service is seldom the one who installs.
   for (const path of ['.', 'bin', 'bin/node']) chmodSync(join(unpacked, path), 0o755);
   run('it does not run on this system, and needs glibc', join(unpacked, 'bin/node'), ['--version']);
+  const program = openSync(join(unpacked, 'bin/node'), 'r');
+  fsyncSync(program);
+  closeSync(program);
   rmSync(ADDED_NODE, { recursive: true, force: true });
-  // The folder appears whole or not at all.
+  // The folder appears whole or not at all, also after a power failure.
   renameSync(unpacked, ADDED_NODE);
 }
 
@@ -64,7 +78,8 @@ function makeScratch() {
 
 function add() {
   if (!HAS_PINNED_NODE) throw new Error(`there is none for ${process.platform}-${process.arch}`);
-  if (spawnSync(join(ADDED_NODE, 'bin/node'), ['--version']).status === 0) return;
+  const { stdout } = spawnSync(join(ADDED_NODE, 'bin/node'), ['--version'], { encoding: 'utf8' });
+  if (stdout === `v${PINNED_VERSION}\n`) return;
   const scratch = makeScratch();
   try {
     addThrough(scratch);

@@ -150,7 +150,7 @@ void test('after a switch to Node 18, the command that the error names mends the
 
 void test('the same command replaces an added Node that is damaged', () => {
   const version18 = `${ON_OLD} ~/.local/bin/dstack --version 2>&1`;
-  sh('global', 'truncate --size 1000000 ~/.local/lib/node_modules/dstack-node/build/node-*/bin/node');
+  sh('global', 'truncate --size 0 ~/.local/lib/node_modules/dstack-node/build/node-*/bin/node');
   sh('global', `${ON_OLD} node ~/.local/lib/node_modules/dstack-node/scripts/install-node.mjs`);
   assert.match(sh('global', version18), /^\S+ \(git:\w+\)$/);
 });

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { chmodSync, cpSync, existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
@@ -21,7 +21,7 @@ const INSTALL = 'scripts/install-node.mjs';
 async function installation() {
   const folder = await scratch();
   for (const path of ['bin', INSTALL]) cpSync(join(root, path), join(folder, path), { recursive: true });
-  const write = (path: string, text: string): void => {
+  const write = (path: string, text: string | Buffer): void => {
     mkdirSync(join(folder, path, '..'), { recursive: true });
     writeFileSync(join(folder, path), text);
   };
@@ -109,4 +109,23 @@ test('without the pinned Node, a command warns on Node 20 and ends on Node 18', 
     stdout: '',
     stderr: expect.stringContaining(remedy),
   });
+});
+
+test.each([
+  ['empty', ''],
+  ['cut short', Buffer.from(readFileSync(process.execPath).subarray(0, 100_000))],
+  ['all zeros', Buffer.alloc(4096)],
+])('a pinned Node that is %s counts as missing, and the script fetches it again', async (_, content) => {
+  const { run, write, folder, requests } = await installation();
+  write(`node_modules/${NAME}/package.json`, JSON.stringify({ version: pinnedVersion }));
+  for (const place of [`build/${NAME}-${pinnedVersion}`, `node_modules/${NAME}`]) {
+    write(`${place}/bin/node`, content);
+    chmodSync(join(folder, place, 'bin/node'), 0o755);
+  }
+  await expect(run(NODE_18, ['bin/dstack.mjs'])).rejects.toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining(INSTALL),
+  });
+  await expect(run(NODE_18, [INSTALL])).rejects.toThrow('has another checksum');
+  expect(requests).toContain('/node.tgz');
 });
