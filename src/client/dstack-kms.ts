@@ -1,10 +1,12 @@
 import { randomBytes } from 'node:crypto';
+import { isUint8Array } from 'node:util/types';
 import { TlsKey, type TlsKeyOptions } from '../../sdk/typescript/src/index.js';
 import { STRICT_POLICY } from '../attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { publicServices } from '../attestation/public-services.js';
 import { vendorRoots } from '../attestation/roots/vendor-roots.js';
+import type { TrustRoots } from '../attestation/trust-roots.js';
 import { deviceGpus } from '../attester/gpu/device-gpus.js';
 import { randomP256Key } from '../lib/crypto/p256.js';
 import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
@@ -27,6 +29,8 @@ import { ownEvidence } from './evidence.js';
 import type { DstackKmsOptions } from './options.js';
 import { provisionFromKms } from './provision.js';
 
+const DER_SEQUENCE = 0x30;
+
 /**
  * The KMS, for programs in a TEE that have no guest agent. Both ends attest themselves in their TLS certificates
  * (RA-TLS).
@@ -47,7 +51,7 @@ export class DstackKms {
       evidence: this.#evidence,
       verifier: createAttestationVerifier({
         ...(options.sources ?? publicServices(asFetch(new HttpClient(openTransport)))),
-        roots: { ...vendorRoots(), ...options.trustRoots },
+        roots: trustedRoots(options),
         clock,
       }),
       appraisal: { ...STRICT_POLICY, ...options.tcb },
@@ -117,6 +121,21 @@ export class DstackKms {
 
 function random(length: number): Uint8Array {
   return Uint8Array.from(randomBytes(length));
+}
+
+/** A root in another form would be ignored, and the KMS then refused for no visible reason. */
+function trustedRoots({ trustRoots }: DstackKmsOptions): TrustRoots {
+  const given = trustRoots ?? {};
+  const { tdx, nitroEnclave, nitroTpm, gcpTpm, sevSnp } = given;
+  const isAbsentOrDer = (root: unknown): boolean =>
+    root === undefined || root === null || (isUint8Array(root) && root[0] === DER_SEQUENCE);
+  const roots = [tdx, nitroEnclave, nitroTpm, gcpTpm, ...Object.values(sevSnp ?? {})];
+  if (typeof given !== 'object' || Symbol.iterator in given || !roots.every(isAbsentOrDer))
+    throw new ConfigError(
+      'CONFIG_INVALID',
+      'trustRoots must name certificates in DER by platform, as in { tdx: bytes }',
+    );
+  return { ...vendorRoots(), ...given };
 }
 
 /** The key to pin, from a certificate or from hex; null for none. */

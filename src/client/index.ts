@@ -4,6 +4,8 @@ export type { DstackKmsOptions } from './options.js';
 export { sealEnv, type SealEnvOptions } from './seal-env.js';
 export { parseDotenv } from '../lib/encoding/dotenv.js';
 export type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
+export { CollateralError } from '../lib/errors/collateral-error.js';
 export { ConfigError } from '../lib/errors/config-error.js';
 export { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 export { KmsClientError } from '../lib/errors/kms-client-error.js';
+export { VerificationError } from '../lib/errors/verification-error.js';

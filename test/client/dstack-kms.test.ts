@@ -124,6 +124,12 @@ describe('DstackKms', () => {
     await expect(program({ attest }).getKey('a')).rejects.toMatchObject({ name: 'EvidenceSourceError' });
   });
 
+  it('refuses trust roots that are not certificates in DER by platform', () => {
+    const forms = [[trustRoots.tdx], trustRoots.tdx, ROOT_PEM, 42, { tdx: ROOT_PEM }, { tdx: Buffer.from(ROOT_PEM) }];
+    for (const wrong of [...forms, { tdx: [trustRoots.tdx] }, { sevSnp: { Milan: ROOT_PEM } }])
+      expect(() => program({ trustRoots: wrong as never })).toThrow('trustRoots must name certificates in DER');
+  });
+
   it('says what is wrong with its options, and that this machine has no TEE device', async () => {
     for (const wrong of [{ urls: [] }, { urls: ['http://localhost'] }, { root: 'the root' }])
       expect(() => program(wrong)).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }) as Error);
