@@ -76,6 +76,7 @@ it('dev runs, and the commands of developers and verifiers work with it', async 
   expect(await output(`verify ${system['agentUrl']} --dev`)).toMatch(/^SIMULATED/);
   expect(await output(`kms issuer ${kms} --output public`)).toContain('jwks');
   expect(await output('audit verify .dstack-dev/kms-keys/audit')).toContain('The log is whole');
+  expect(readFileSync(join(home, '.dstack-dev/services.log'), 'utf8')).toContain('the audit log is not locked');
 });
 
 const machine = machineOf(testApp('kms'));

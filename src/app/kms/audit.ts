@@ -17,6 +17,7 @@ import { startRetention } from '../../kms/audit/retention.js';
 import { SegmentFiles } from '../../kms/audit/segment-files.js';
 import { createKmsCall } from '../../client/kms-call.js';
 import { withCertificateLog } from '../../kms/certificate-log.js';
+import type { LockFile } from '../../kms/store/directory-lock.js';
 import { lockIfPossible } from '../../kms/store/open-key-store.js';
 import type { KmsServices } from './services.js';
 
@@ -44,10 +45,13 @@ export async function startAudit(
     log.error({ aside }, `the audit log of root epoch ${rootEpoch} was of another root, and is now in ${aside}`);
   const putBack = (file: string): void =>
     log.error({ directory, file }, 'the open file of the audit log was removed or replaced, and has been put back');
+  const unlocked = (): void =>
+    log.warn({ directory }, 'without the native addon the audit log is not locked: a second KMS on it would damage it');
+  const lockFile: LockFile = (request) => lockIfPossible(request, unlocked);
   const store =
     directory === null
       ? processLogStore(records)
-      : new SegmentFiles({ directory, segmentBytes: config.audit.segmentBytes, lockFile: lockIfPossible, putBack });
+      : new SegmentFiles({ directory, segmentBytes: config.audit.segmentBytes, lockFile, putBack });
   const otherLogs = base === null ? [] : (await namedLogs(base)).filter(({ epoch }) => epoch !== rootEpoch);
   const audit = new AuditLog({
     store,

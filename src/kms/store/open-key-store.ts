@@ -53,12 +53,16 @@ const lock: LockFile = async (request) => loadNative().lockFile(request);
  * Without the native addon, which is missed loudly at start, nothing is locked. For keys of the development platform,
  * which protect nothing, and for the audit log, without which no key could be released.
  */
-export const lockIfPossible: LockFile = async (request) => {
+export const lockIfPossible = async (
+  request: Parameters<LockFile>[0],
+  onUnlocked?: () => void,
+): ReturnType<LockFile> => {
   try {
     return await lock(request);
   } catch (error) {
-    if (error instanceof NativeModuleError) return { release: () => undefined };
-    throw error;
+    if (!(error instanceof NativeModuleError)) throw error;
+    onUnlocked?.();
+    return { release: () => undefined };
   }
 };
 
