@@ -16,6 +16,7 @@ import { ConfigError } from '../lib/errors/config-error.js';
 import { tryRead } from '../lib/errors/format-error.js';
 import { formatAppKeys } from './app-keys.js';
 import { asFetch } from './as-fetch.js';
+import { checkEpochOptions, checkOptions } from './check-arguments.js';
 import { HttpClient } from '../http/client/client.js';
 import type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 import { attestedCsr } from './kms-cert-signer.js';
@@ -40,9 +41,9 @@ export class DstackKms {
   readonly #vmConfig: string;
   readonly #replicas: KmsReplicas<KmsClient>;
 
-  /** @throws ConfigError CONFIG_INVALID for a malformed URL or root, or without URLs */
+  /** @throws ConfigError CONFIG_INVALID for a malformed option, or without URLs */
   constructor(options: DstackKmsOptions) {
-    if (options.urls.length === 0) throw new ConfigError('CONFIG_INVALID', 'urls must name at least one KMS');
+    checkOptions(options);
     this.#evidence = ownEvidence(options);
     this.#vmConfig = options.vmConfig ?? '';
     const clock = (): number => Date.now() / 1000;
@@ -84,6 +85,7 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getKeyWithEpochs(name: string, epochs: EpochOptions = {}): Promise<KeyWithEpochs> {
+    checkEpochOptions(epochs);
     return this.#replicas.ask((kms) => kms.getKey(name, epochs));
   }
 
@@ -115,6 +117,7 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getAppKeys(epochs: EpochOptions = {}): Promise<string> {
+    checkEpochOptions(epochs);
     return this.#replicas.ask((kms, url) => appKeysFile(kms, url, epochs));
   }
 }

@@ -4,6 +4,7 @@ import { encodeVariables } from '../lib/crypto/sealed-env/variables.js';
 import { readHex } from '../lib/encoding/hex.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { readOrThrow } from '../lib/errors/format-error.js';
+import { checkFlags } from './check-arguments.js';
 import { readRootPin } from './root-pin.js';
 import { fetchSealingKey } from './sealing-key.js';
 
@@ -29,6 +30,7 @@ export async function sealEnv(
 ): Promise<Uint8Array> {
   if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
     throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);
+  checkFlags({ legacy });
   const entries = variables instanceof Map ? variables : new Map(Object.entries(variables));
   const plaintext = checked('the environment', () => encodeVariables(entries));
   const pin = checked('the KMS root', () => readRootPin(root));

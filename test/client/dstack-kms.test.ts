@@ -6,7 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { NO_SOURCES } from '../../src/attestation/sources.js';
-import { DstackKms, type DstackKmsOptions } from '../../src/client/index.js';
+import { DstackKms, type DstackKmsOptions, sealEnv } from '../../src/client/index.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { developmentRoots } from '../../src/simulator/roots.js';
 import { createDevelopmentCollateral } from '../../src/simulator/tdx-collateral.js';
@@ -130,8 +130,24 @@ describe('DstackKms', () => {
       expect(() => program({ trustRoots: wrong as never })).toThrow('trustRoots must name certificates in DER');
   });
 
+  it('takes no text for a flag, and no epoch under another name', async () => {
+    for (const name of ['insecureAllowUnpinnedKms', 'insecureAllowUnattestedKms', 'bindSession'])
+      expect(() => program({ [name]: 'false' })).toThrow(`${name} is neither true nor false`);
+    await expect(sealEnv({}, { url, root, appId: '', legacy: 'false' as never })).rejects.toThrow('legacy is neither');
+    for (const wrong of [7, { app_epoch: 7 }, { epoch: 7 }] as never[]) {
+      await expect(program().getKey('a', wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
+      await expect(program().getAppKeys(wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
+    }
+  });
+
   it('says what is wrong with its options, and that this machine has no TEE device', async () => {
-    for (const wrong of [{ urls: [] }, { urls: ['http://localhost'] }, { root: 'the root' }])
+    for (const wrong of [
+      { urls: [] },
+      { urls: url as never },
+      { timeoutMs: -1 },
+      { urls: ['http://localhost'] },
+      { root: 'the root' },
+    ])
       expect(() => program(wrong)).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }) as Error);
     const client = new DstackKms({ urls: [url], root, trustRoots, sources: { ...NO_SOURCES, collateral } });
     await expect(client.getKey('a')).rejects.toMatchObject({ code: 'NOT_THIS_PLATFORM' });
