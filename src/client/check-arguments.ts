@@ -3,12 +3,15 @@ import { ConfigError } from '../lib/errors/config-error.js';
 import type { EpochOptions } from './key-epochs.js';
 import type { DstackKmsOptions } from './options.js';
 
+/** Released programs may pass any of these, and each counts as what it says. */
+const UNAMBIGUOUS: ReadonlySet<unknown> = new Set([true, 'true', 1, '1', false, 0, '', null, undefined]);
+
 const invalid = (message: string): ConfigError => new ConfigError('CONFIG_INVALID', message);
 
 /** The text "false" of an environment variable would count as true. @throws ConfigError */
 export function checkFlags(flags: Readonly<Record<string, unknown>>): void {
   for (const [name, value] of Object.entries(flags))
-    if (typeof (value ?? false) !== 'boolean') throw invalid(`${name} is neither true nor false`);
+    if (!UNAMBIGUOUS.has(value)) throw invalid(`${name} is neither true nor false`);
 }
 
 /** @throws ConfigError */
@@ -19,13 +22,9 @@ export function checkOptions(options: DstackKmsOptions): void {
   checkFlags({ bindSession, insecureAllowUnpinnedKms, insecureAllowUnattestedKms });
 }
 
-/** An epoch under another name would be ignored, and the caller get the current key. @throws ConfigError */
-export function checkEpochOptions(epochs: EpochOptions): void {
-  const isMisnamed = ([name, value]: [string, unknown]): boolean =>
-    value !== undefined && value !== null && /^(root_?|app_?)?epoch$/i.test(name);
-  if (
-    typeof epochs !== 'object' ||
-    ((epochs.rootEpoch ?? epochs.appEpoch) === undefined && Object.entries(epochs).some(isMisnamed))
-  )
+/** An epoch under its name on the wire would be ignored, and the caller get the current key. @throws ConfigError */
+export function checkEpochOptions(epochs: EpochOptions & { root_epoch?: unknown; app_epoch?: unknown }): void {
+  const isIgnored = (misnamed: unknown, named: unknown): boolean => misnamed !== undefined && named === undefined;
+  if (isIgnored(epochs.root_epoch, epochs.rootEpoch) || isIgnored(epochs.app_epoch, epochs.appEpoch))
     throw invalid('epochs must be given as { rootEpoch, appEpoch }');
 }

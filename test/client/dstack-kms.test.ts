@@ -130,11 +130,16 @@ describe('DstackKms', () => {
       expect(() => program({ trustRoots: wrong as never })).toThrow('trustRoots must name certificates in DER');
   });
 
-  it('takes no text for a flag, and no epoch under another name', async () => {
+  it('takes a flag from an environment variable, and the index that `map` passes', async () => {
+    const client = program({ insecureAllowUnpinnedKms: 'true' as never });
+    expect(await client.getKey('a', 3 as never)).toEqual(await program().getKey('a'));
+  });
+
+  it('does not take "false" for true, nor ignore an epoch under its name on the wire', async () => {
     for (const name of ['insecureAllowUnpinnedKms', 'insecureAllowUnattestedKms', 'bindSession'])
       expect(() => program({ [name]: 'false' })).toThrow(`${name} is neither true nor false`);
     await expect(sealEnv({}, { url, root, appId: '', legacy: 'false' as never })).rejects.toThrow('legacy is neither');
-    for (const wrong of [7, { app_epoch: 7 }, { epoch: 7 }] as never[]) {
+    for (const wrong of [{ root_epoch: 0 }, { rootEpoch: 0, app_epoch: 7 }] as never[]) {
       await expect(program().getKey('a', wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
       await expect(program().getAppKeys(wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
     }
