@@ -16,7 +16,7 @@ import { ConfigError } from '../lib/errors/config-error.js';
 import { tryRead } from '../lib/errors/format-error.js';
 import { formatAppKeys } from './app-keys.js';
 import { asFetch } from './as-fetch.js';
-import { checkEpochOptions, checkOptions } from './check-arguments.js';
+import { checkEpochOptions, checkFlags, checkOptions } from './check-arguments.js';
 import { HttpClient } from '../http/client/client.js';
 import type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 import { attestedCsr } from './kms-cert-signer.js';
@@ -94,6 +94,8 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getTlsKey(options: TlsKeyOptions = {}): Promise<TlsKey> {
+    const { usageServerAuth, usageClientAuth, usageRaTls, withAppInfo } = options;
+    checkFlags({ usageServerAuth, usageClientAuth, usageRaTls, withAppInfo });
     const key = randomP256Key(random);
     const { csr, signature } = await attestedCsr({
       key,

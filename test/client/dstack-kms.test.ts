@@ -138,6 +138,8 @@ describe('DstackKms', () => {
   it('does not take "false" for true, nor ignore an epoch under its name on the wire', async () => {
     for (const name of ['insecureAllowUnpinnedKms', 'insecureAllowUnattestedKms', 'bindSession'])
       expect(() => program({ [name]: 'false' })).toThrow(`${name} is neither true nor false`);
+    for (const name of ['usageServerAuth', 'usageClientAuth', 'usageRaTls', 'withAppInfo'])
+      await expect(program().getTlsKey({ [name]: 'false' })).rejects.toThrow(`${name} is neither true nor false`);
     await expect(sealEnv({}, { url, root, appId: '', legacy: 'false' as never })).rejects.toThrow('legacy is neither');
     for (const wrong of [{ root_epoch: 0 }, { rootEpoch: 0, app_epoch: 7 }] as never[]) {
       await expect(program().getKey('a', wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
