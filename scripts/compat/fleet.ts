@@ -53,7 +53,8 @@ export async function readFleet(checkout: Checkout, observer: Observer): Promise
     }
     const { roots, collateral, knownMeasurements } = verification;
     const trust = `--root ${roots[0]} --collateral ${collateral} --known-measurements ${knownMeasurements}`;
-    const { checks } = await observer.command('verify --expect', `project/expect.json ${agentUrl} ${trust}`);
+    const accept = readJson('project/expect.json').strict ? ' --accept simulated' : '';
+    const { checks } = await observer.command('verify --expect', `project/expect.json ${agentUrl} ${trust}${accept}`);
     for (const { name, tier } of checks) observer.value(`verdict with expect.json, ${name}`, tier);
     const { kmsRoots, osImages } = readJson('project/expect.json');
     const again = `project/compose.yaml --root-ca ${kmsRoots[0]} --os-image ${osImages[0]}`;
@@ -101,6 +102,7 @@ async function rotate(release: Checkout, policyFile: string): Promise<void> {
     await save();
   }
   policy.currentRootEpoch = 1;
+  policy.apps['ab'.repeat(20)] = { composeHashes: ['ab'.repeat(32)], currentAppEpoch: 2 };
   await save();
 }
 
@@ -137,6 +139,8 @@ async function writeExpiredLog(release: Checkout): Promise<void> {
     await withDev(release, system, async () => undefined);
     await withKms(release, kms(audit), (url) => curl(`-kf ${client} ${url}/prpc/GetKey?name=[1-1300]`));
   });
+  // As the guide advises for a KMS that was idle: retention counts only time that the KMS has seen pass.
+  writeFileSync('aged/log/retention.json', JSON.stringify({ time: new Date() }));
   await withKms(release, kms({ ...audit, retention_days: 1 }), (url) => getKey(url, 'app', {}, 'aged'));
   cpSync('aged/log', 'expired-audit', { recursive: true });
   rmSync('aged', { recursive: true });

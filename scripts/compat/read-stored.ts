@@ -5,7 +5,8 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { typesIn, valuesIn } from './facts.ts';
-import { readFleet } from './fleet.ts';
+import { type Observer, readFleet } from './fleet.ts';
+import { readOperatorFiles } from './operator-files.ts';
 import { AGENT, cachedImage, DEV, getKey, ROOTS, withDev, withKms, withRotatedKms } from './services.ts';
 
 export const OBSERVED = ['stored', 'json', 'metrics'] as const;
@@ -34,8 +35,9 @@ export async function readStored(checkout: Checkout, archive: string): Promise<O
     await reader.auditLogs();
     await reader.developmentFolder();
     await reader.keyDirectories();
-    // 0.1.0 stored none of it.
-    if (existsSync('fleet')) await reader.fleet();
+    // Earlier releases stored none of these.
+    if (existsSync('report.json')) await readOperatorFiles(checkout, reader.observer);
+    if (existsSync('fleet')) await readFleet(checkout, reader.observer);
   });
   return reader.observed;
 }
@@ -44,6 +46,10 @@ const digest = (content: string | Uint8Array): string => createHash('sha256').up
 
 class Reader {
   readonly observed: Observed = { stored: [], json: [], metrics: [] };
+  readonly observer: Observer = {
+    value: (source, value) => this.#read(source, value),
+    command: (name, args) => this.#command(name, args),
+  };
   readonly #checkout: Checkout;
 
   constructor(checkout: Checkout) {
@@ -106,6 +112,9 @@ class Reader {
         await this.#command(`kms ${name}`, '--config dev/kms.toml');
       await this.#command('kms drain', '--config dev/kms.toml --undo');
       await this.#command('config check', 'agent dev/dstack.toml');
+      const trust = '--root dev/tdx-root.pem --collateral dev/collateral.json';
+      await this.#command('doctor', `--config dev/dstack.toml ${agent} ${trust} --report new-report.json`);
+      this.#fields("the doctor's report", readJson('new-report.json'));
       this.#metrics('agent', await curl(`-f ${AGENT}/metrics`));
       this.#metrics('kms', await curl(`-kf ${kmsUrl}/metrics`));
     });
@@ -136,13 +145,6 @@ class Reader {
       this.#fields('onboard /status.json', JSON.parse(await curl(`-f ${url}/status.json`)));
       await this.#command('kms bootstrap', url);
       await this.#command('kms finish', url);
-    });
-  }
-
-  fleet(): Promise<void> {
-    return readFleet(this.#checkout, {
-      value: (source, value) => this.#read(source, value),
-      command: (name, args) => this.#command(name, args),
     });
   }
 

@@ -16,6 +16,8 @@ const release = new Checkout(resolve(process.argv[2]));
 const folder = join(RECORDINGS, JSON.parse(release.read('package.json')).version);
 const archive = join(folder, 'stored.tar.gz');
 mkdirSync(folder, { recursive: true });
+const commit = execFileSync('git', ['rev-parse', 'HEAD'], { cwd: release.root, encoding: 'utf8' }).trim();
+writeFacts(join(folder, 'commit.txt'), [commit]);
 
 const buf = join(REPOSITORY, 'node_modules/.bin/buf');
 execFileSync(buf, ['build', release.root, '--exclude-source-info', '-o', join(REPOSITORY, 'proto/baseline.binpb')]);

@@ -4,11 +4,16 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Checkout, Untyped } from './checkout.ts';
 
-const PARSERS = { kms: 'parseKmsConfig', agent: 'parseAgentConfig' } as const;
+const SERVICES = ['kms', 'agent', 'verifier'];
 
 /** Those of `facts` that hold, found by giving each setting to the parser of its service. */
 export async function holdingSettings(checkout: Checkout, facts: readonly string[]): Promise<string[]> {
-  const parsers: Untyped = { kms: await checkout.load(PARSERS.kms), agent: await checkout.load(PARSERS.agent) };
+  const parseVerifierConfig = await checkout.load('parseVerifierConfig');
+  const parsers: Untyped = {
+    kms: await checkout.load('parseKmsConfig'),
+    agent: await checkout.load('parseAgentConfig'),
+    verifier: (value: unknown, file: string) => parseVerifierConfig({ value, files: [file] }),
+  };
   const holds = (fact: string): boolean => {
     const [, service = '', key = '', verb, json = '0'] =
       /^(\w+) (\S+) (exists|accepts|defaults to)(?: (.+))?$/.exec(fact) ?? [];
@@ -23,12 +28,16 @@ export async function holdingSettings(checkout: Checkout, facts: readonly string
       return verb === 'exists' && !/unrecognized key|unknown key/i.test(String(error));
     }
   };
-  const controls = ['kms core.absent exists', 'agent absent exists', 'kms rpc.port defaults to 1'];
+  const controls = [
+    ...SERVICES.map((service) => `${service} absent exists`),
+    'kms core.absent exists',
+    'kms rpc.port defaults to 1',
+  ];
   assert.deepEqual(controls.filter(holds), [], 'a removed setting or a changed default would go unnoticed');
   return facts.filter(holds);
 }
 
-/** Every key of the two schemas, with its default, its words and its bounds. */
+/** Every key of the services' schemas, with its default, its words and its bounds. */
 export async function recordSettings(release: Checkout): Promise<string[]> {
   // The modules do not export their schemas.
   const hooks = registerHooks({
@@ -38,7 +47,7 @@ export async function recordSettings(release: Checkout): Promise<string[]> {
     },
   });
   const candidates: string[] = [];
-  for (const service of Object.keys(PARSERS)) {
+  for (const service of SERVICES) {
     const [module = ''] = release.glob(`dist/src/**/config/${service}-config.js`);
     const { schema, z } = await import(join(release.root, `${module}?schema`));
     const described = z.toJSONSchema(schema, { io: 'input', unrepresentable: 'any' });

@@ -7,6 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { type Checkout, curl, readJson, type Untyped } from './checkout.ts';
 import { writeFleet } from './fleet.ts';
+import { writeOperatorFiles } from './operator-files.ts';
 import { cachedImage, DEV, getKey, ROOTS, withDev, withRotatedKms } from './services.ts';
 
 /** Has a release write each of its stored formats into the working directory. All evidence is simulated. */
@@ -33,8 +34,10 @@ export async function writeStored(release: Checkout): Promise<void> {
   await writeAgentFiles(release);
   writePolicy();
   await writeFleet(release);
+  await writeOperatorFiles(release);
   // These describe the recording machine.
   for (const name of ['dev/env', 'dev/services.log', 'running-kms.json']) rmSync(name);
+  writeFileSync('report.json', readFileSync('report.json', 'utf8').replace(/(?<="kernel": ")[^"]+/, '6.12.0'));
   for (const lock of globSync('**/.lock'))
     writeFileSync(lock, readFileSync(lock, 'utf8').replace(/ \S+/, ' localhost'));
 }
