@@ -73,7 +73,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: kms
-          # By digest: it is what the measurement of the pod covers.
+          # The pod's measurement must cover this digest, and every container's command, arguments, variables and mounts.
           image: <registry>/dstack-kms-configured@sha256:<digest>
           ports:
             - { name: ra-tls, containerPort: 8000 }

@@ -42,7 +42,7 @@ spec:
       terminationGracePeriodSeconds: {{ add .Values.preStopSeconds 25 }}
       containers:
         - name: kms
-          # By digest: it is what the measurement of the pod covers.
+          # The pod's measurement must cover this digest, and every container's command, arguments, variables and mounts.
           image: {{ printf "%s@%s" .Values.image.repository .Values.image.digest | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           ports:
