@@ -40,3 +40,8 @@ describe.each(['kms', 'gcp'])('Compose in deploy/%s', (folder) => {
 
   test('the KMS takes the configuration in it', () => expectLoads(file.configs['kms.toml']?.content ?? '', true));
 });
+
+test('the chart has the version of the package', () => {
+  const { version } = JSON.parse(textOf('package.json'));
+  expect(parse(textOf('deploy/kms/chart/Chart.yaml'))).toMatchObject({ version, appVersion: version });
+});
