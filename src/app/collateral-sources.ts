@@ -9,7 +9,7 @@ import type { Metric } from '../lib/metrics/metric.js';
 import { type CacheState, CollateralCache } from '../verifier/collateral/collateral-cache.js';
 import { createCollateralDirectory } from '../verifier/collateral/collateral-directory.js';
 import { CollateralMetrics } from '../verifier/collateral/collateral-metrics.js';
-import { acceptanceOf, checkedSource } from '../verifier/collateral/collateral-source.js';
+import { acceptanceAtOwnDate, acceptanceOf, checkedSource } from '../verifier/collateral/collateral-source.js';
 import { earlyCollateral } from '../verifier/collateral/early-collateral.js';
 import { createPccs } from '../verifier/collateral/pccs.js';
 import { PckCache } from '../verifier/collateral/pck-cache.js';
@@ -23,6 +23,8 @@ import { HttpClient } from '../http/client/client.js';
 import type { OpenTransport } from '../http/client/transport.js';
 import type { Log } from '../lib/log/log.js';
 import type { SiteServices } from '../guest-agent/provisioning/site-services.js';
+import { NewestLists } from '../verifier/collateral/newest-lists.js';
+import { VerificationClock } from '../verifier/collateral/verification-clock.js';
 
 /** Sources of the collateral and certificates that verification needs besides the evidence. */
 export interface CollateralSources {
@@ -30,6 +32,8 @@ export interface CollateralSources {
   /** Collateral with the TCB recoveries that Intel has announced; null where no PCCS is asked. */
   readonly early: CollateralGetter | null;
   readonly certificates: CertificateFetcher;
+  /** The time at which evidence must be judged. */
+  readonly time: VerificationClock;
   /** Loads what is stored on disk and starts refreshing it. */
   start(): Promise<void>;
   /** Stops refreshing and aborts requests in flight. */
@@ -74,21 +78,33 @@ export function createCollateralSources(
   { roots, clock, log, peerShare = 0.25, openTransport }: SourceContext,
 ): CollateralSources {
   const { collateralFile, pccsUrls, collateralCache, certificateHosts } = places;
+  const time = new VerificationClock(clock, log);
+  const lists = new NewestLists(roots, time.advance);
   const recorded =
     collateralFile === null
       ? null
-      : new CollateralFile(collateralFile, (path, error) =>
-          log.warn(
-            { path, error: messageChain(error) },
-            'the collateral file cannot be used; what it held before is used on',
-          ),
+      : new CollateralFile(
+          collateralFile,
+          (path, error) =>
+            log.warn(
+              { path, error: messageChain(error) },
+              'the collateral file cannot be used; what it held before is used on',
+            ),
+          lists,
         );
   const { directory } = collateralCache;
   const ending = new AbortController();
   const http = new HttpClient(openTransport);
   const metrics = new CollateralMetrics();
   const certificateMetrics = new CertificateMetrics();
-  const accept = acceptanceOf({ root: roots.tdx, clock, maxAgeSeconds: collateralCache.maxAgeSeconds });
+  const rules = { root: roots.tdx, maxAgeSeconds: collateralCache.maxAgeSeconds, signed: time.advance };
+  const accept = acceptanceOf({ ...rules, clock: time.now });
+  const acceptStored = acceptanceAtOwnDate(rules);
+  /** The date of each set in the file counts, also of one that no machine asks for. */
+  const readDatesOfFile = async (): Promise<void> => {
+    const sets = (await recorded?.sets()) ?? [];
+    await Promise.allSettled(sets.map(async ([wanted, collateral]) => acceptStored(collateral, wanted)));
+  };
   const service = { urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls, accept, signal: ending.signal, http };
   const pccs = createPccs({
     ...service,
@@ -100,7 +116,8 @@ export function createCollateralSources(
   });
   const cache = new CollateralCache({
     source: recorded === null ? pccs : checkedSource(recorded.collateral, accept),
-    accept,
+    accept: acceptStored,
+    judgedAt: time.now,
     directory: recorded !== null || directory === null ? null : createCollateralDirectory(directory),
     clock,
     random: Math.random,
@@ -109,7 +126,7 @@ export function createCollateralSources(
   });
   // A client of their own: a rate limit that made-up quotes provoke must not pause the requests for collateral.
   const pckHttp = new HttpClient(openTransport);
-  const acceptChain = pckAcceptance([roots.tdx], clock);
+  const acceptChain = pckAcceptance([roots.tdx], time.now);
   const chains = new PckCache({
     source: createPckSource({ ...service, accept: acceptChain, http: pckHttp }),
     accept: acceptChain,
@@ -127,6 +144,8 @@ export function createCollateralSources(
     hosts: certificateHosts,
     amdKdsUrls: places.amdKdsUrls,
     clock,
+    judgedAt: time.now,
+    lists,
     signal: ending.signal,
     http,
     finishLookups: true,
@@ -137,10 +156,14 @@ export function createCollateralSources(
     warn: (error) => log.warn({ error: messageChain(error) }, 'published certificates on disk are not used'),
   });
   return {
-    collateral: recorded === null ? fetched : followingFile(recorded, cache, () => cache.refreshAll()),
+    collateral:
+      recorded === null
+        ? fetched
+        : followingFile(recorded, cache, () => readDatesOfFile().then(() => cache.refreshAll())),
     early: recorded === null ? { ...earlyCollateral(service), getPckChain } : null,
     certificates: recorded?.certificates ?? published,
-    start: async () => void (await Promise.all([cache.start(), published.start()])),
+    time,
+    start: async () => void (await Promise.all([cache.start(), published.start(), readDatesOfFile()])),
     async close() {
       ending.abort();
       await Promise.all([cache.close(), published.close(), chains.close()]);
@@ -155,13 +178,14 @@ export function createCollateralSources(
 /** Sources around collateral that another component maintains, e.g. the development platform. */
 export function givenSources(
   collateral: CollateralGetter,
-  certificates: CertificateFetcher = NO_CERTIFICATES,
+  { clock, log }: Pick<SourceContext, 'clock' | 'log'>,
 ): CollateralSources {
   const nothing = async (): Promise<void> => undefined;
   return {
     collateral,
     early: null,
-    certificates,
+    certificates: NO_CERTIFICATES,
+    time: new VerificationClock(clock, log),
     start: nothing,
     close: nothing,
     metrics: () => [],
@@ -181,6 +205,6 @@ export function agentSources(
   own: CollateralGetter | null,
   context: SourceContext,
 ): CollateralSources {
-  if (own !== null && core.collateralFile === null) return givenSources(own);
+  if (own !== null && core.collateralFile === null) return givenSources(own, context);
   return createCollateralSources({ ...core, pccsUrls }, context);
 }

@@ -5,7 +5,7 @@ import type { GpuAnswers } from '../attestation/gpu/options.js';
 import { type GpuServices, NVIDIA_SERVICES } from '../attestation/gpu/published.js';
 import { publicServices } from '../attestation/public-services.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
-import { type AcceptCollateral, acceptanceOf } from '../verifier/collateral/collateral-source.js';
+import { type AcceptCollateral, acceptanceAtOwnDate, acceptanceOf } from '../verifier/collateral/collateral-source.js';
 import { createPccs } from '../verifier/collateral/pccs.js';
 import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.js';
 import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
@@ -62,9 +62,13 @@ export function onlineGpuAnswers(gpus: GpuServices = NVIDIA_SERVICES): GpuAnswer
   return publicServices(asFetch(new HttpClient()), { gpus, nvidiaServiceKey }).gpus;
 }
 
-/** Accepts collateral under the first root for which it verifies. */
-export function acceptUnderAny(roots: readonly Uint8Array[], clock: () => number): AcceptCollateral {
-  const ways = roots.map((root) => acceptanceOf({ root, clock, maxAgeSeconds: null }));
+/** Accepts collateral under the first root for which it verifies, at the clock's time or at its own date. */
+export function acceptUnderAny(roots: readonly Uint8Array[], clock: (() => number) | 'own date'): AcceptCollateral {
+  const ways = roots.map((root) =>
+    clock === 'own date'
+      ? acceptanceAtOwnDate({ root, maxAgeSeconds: null })
+      : acceptanceOf({ root, clock, maxAgeSeconds: null }),
+  );
   return (collateral, wanted) => {
     let reason: CollateralError | null = null;
     for (const accept of ways) {

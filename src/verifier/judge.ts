@@ -10,6 +10,7 @@ import type { TrustRoots } from '../attestation/trust-roots.js';
 import { type DetailedVerdict, judgeAnswer } from '../attestation/verdict/judge-answer.js';
 import type { AnswerOptions } from '../attestation/verdict/request.js';
 import type { Schedule } from '../lib/async/sender-turns.js';
+import type { VerificationClock } from './collateral/verification-clock.js';
 import type { NamedImages } from './images/named-images.js';
 
 /** The options of a verdict that its caller chooses. All others are the operator's. */
@@ -28,8 +29,7 @@ export interface Judge {
   readonly images: NamedImages;
   /** Evidence is read on the main thread, and bare evidence is verified there too. So senders take turns. */
   readonly inTurn: Schedule;
-  /** Unix seconds. */
-  readonly clock: () => number;
+  readonly time: VerificationClock;
 }
 
 const NONE: ReadonlySet<string> = new Set();
@@ -45,10 +45,9 @@ export function judgeFor(
   demands: Demands,
   judge: Judge,
 ): Promise<DetailedVerdict> {
-  const { roots, gpuRoots, cache, verifier, sources, sevSnpTcbRequirements, clock } = judge;
+  const { roots, gpuRoots, cache, verifier, sources, sevSnpTcbRequirements, time } = judge;
   const options = {
     ...demands,
-    at: new Date(clock() * 1000),
     tcb: ANY_TCB,
     sevSnpTcbRequirements,
     images: imageRulesFor(sender, judge),
@@ -60,7 +59,9 @@ export function judgeFor(
     roots: gpuRoots,
     engine: { roots, cache, verifier: verifierFor(sender, verifier) },
   };
-  return new Promise((resolve) => judge.inTurn(sender, () => resolve(judgeAnswer(evidence, options))));
+  const judgeNow = (): Promise<DetailedVerdict> =>
+    judgeAnswer(evidence, { ...options, at: new Date(time.now() * 1000) });
+  return time.judging(() => new Promise((resolve) => judge.inTurn(sender, () => resolve(judgeNow()))));
 }
 
 export function imageRulesFor(sender: string, { references, images }: Judge): ImageRules {

@@ -14,6 +14,7 @@ import { cleanups } from '../support/cleanups.js';
 import { clock, NOW, SEED } from '../support/development-kms.js';
 import { temporaryFolder } from '../support/images/small-image.js';
 import { attestationOf, machineOn } from '../support/verifier/machines.js';
+import { VerificationClock } from '../../src/verifier/collateral/verification-clock.js';
 
 it("charges turns and lookups to the sender, on the pool's threads and on this one", async () => {
   const recorded = recordedSources(recordingJson(vendorAnswers(SEED, { now: NOW })));
@@ -36,7 +37,7 @@ it("charges turns and lookups to the sender, on the pool's threads and on this o
     references: NO_KNOWN_IMAGES,
     images: new NamedImages({ ...disk, log: SILENT, clock, peerShare: 1 }),
     inTurn: (sender, work) => (turns.push(sender), work()),
-    clock,
+    time: new VerificationClock(clock, SILENT),
   };
   const { machine } = machineOn('sev-snp');
   const { platform } = await machine.attest(new Uint8Array(64));

@@ -254,13 +254,15 @@ async function prepare(
   await sources.start();
   const verifier =
     overrides.verifier ??
-    createAttestationVerifier({
-      roots,
-      collateral: sources.collateral,
-      certificates: sources.certificates,
-      amdKdsUrl: site.amdKdsUrl,
-      clock,
-    });
+    sources.time.guarding(
+      createAttestationVerifier({
+        roots,
+        collateral: sources.collateral,
+        certificates: sources.certificates,
+        amdKdsUrl: site.amdKdsUrl,
+        clock: sources.time.now,
+      }),
+    );
   const runtimeEventLog = overrides.runtimeEventLog ?? RUNTIME_EVENT_PATHS.log;
   const keyInputs = {
     config,

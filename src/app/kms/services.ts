@@ -112,18 +112,25 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const sources =
     overrides.collateral === undefined
       ? createCollateralSources(config.attestation, { roots, clock, log, peerShare: config.rpc.peerShare })
-      : givenSources(overrides.collateral);
-  const verifier = createThreadedVerifier({
+      : givenSources(overrides.collateral, { clock, log });
+  const pool = createThreadedVerifier({
     roots,
     collateral: sources.collateral,
     certificates: sources.certificates,
     amdKdsUrl: config.attestation.amdKdsUrl,
-    clock,
+    clock: sources.time.now,
   });
+  const verifier = { ...sources.time.guarding(pool), start: () => pool.start(), close: () => pool.close() };
   const evidence = overrides.evidence ?? (await chooseKmsEvidence(config.evidence, { clock, environment, log }));
   const quoteMetrics = new QuoteMetrics();
   const policy = observedPolicy(createKmsPolicy(config, build.version, log));
-  const forecast = new TcbForecast({ early: sources.early, root: roots.tdx, appraisal: config.appraisal, clock, log });
+  const forecast = new TcbForecast({
+    early: sources.early,
+    root: roots.tdx,
+    appraisal: config.appraisal,
+    clock: sources.time.now,
+    log,
+  });
   const rules: AdmissionRules = {
     authorizer: policy.authorizer,
     appraisal: config.appraisal,

@@ -1,8 +1,7 @@
 import { KeptGpuAnswers } from '../../attestation/gpu/kept-answers.js';
 import type { GpuAnswers } from '../../attestation/gpu/options.js';
-import { recordedGpuAnswers } from '../../attestation/gpu/recorded-answers.js';
 import { publicServices } from '../../attestation/public-services.js';
-import { recordingJson } from '../../attestation/recording.js';
+import { isRecordingText, parseRecording, recordingJson } from '../../attestation/recording.js';
 import { recordedSources } from '../../attestation/sources.js';
 import { asFetch } from '../../client/as-fetch.js';
 import type { HttpClient } from '../../http/client/client.js';
@@ -14,6 +13,8 @@ import type { Log } from '../../lib/log/log.js';
 import { MAX_FILE_BYTES } from '../../verifier/collateral/collateral-file.js';
 import { loadGpuResponses } from '../../verifier/collateral/gpu-store.js';
 import type { VerifierConfig } from '../../verifier/config/verifier-config.js';
+import { NewestStatuses } from '../../verifier/collateral/newest-statuses.js';
+import type { VerificationClock } from '../../verifier/collateral/verification-clock.js';
 
 /** Milliseconds after which a recording is read again. */
 const READ_AGAIN_MS = 60_000;
@@ -23,6 +24,9 @@ interface Surroundings {
   readonly environment: Readonly<Record<string, string | undefined>>;
   /** Unix seconds. */
   readonly clock: () => number;
+  readonly time: VerificationClock;
+  /** Trust anchors beside NVIDIA's, DER. */
+  readonly gpuRoots: readonly Uint8Array[];
   readonly log: Log;
 }
 
@@ -32,26 +36,35 @@ interface Surroundings {
  */
 export function gpuAnswers(
   { collateralFile, collateralCache: { directory } }: VerifierConfig['attestation'],
-  { http, environment, clock, log }: Surroundings,
-): GpuAnswers {
-  if (collateralFile !== null)
-    return onDisk(async () => recordedSources(readConfiguredText(collateralFile, MAX_FILE_BYTES)).gpus);
+  { http, environment, clock, time, gpuRoots, log }: Surroundings,
+): GpuAnswers & { start(): Promise<void> } {
+  const newest = new NewestStatuses(time.advance);
+  const recording = new Recent(() => read().catch(unreadable), { maxAgeMs: READ_AGAIN_MS });
+  const onDisk: GpuAnswers = { lookUp: async (question) => (await recording.get()).lookUp(question) };
   const nvidiaServiceKey = environment['NV_ATTESTATION_SERVICE_KEY'] ?? '';
-  return new KeptGpuAnswers(
-    publicServices(asFetch(http), { nvidiaServiceKey }).gpus,
-    clock,
-    directory === null
-      ? null
-      : onDisk(async () => recordedGpuAnswers(recordingJson(await loadGpuResponses(directory)))),
-    (error) => log.warn({ error: messageChain(error) }, 'an answer about GPUs could not be renewed'),
-  );
+  const source =
+    collateralFile !== null
+      ? onDisk
+      : new KeptGpuAnswers(publicServices(asFetch(http), { nvidiaServiceKey }).gpus, clock, onDisk, (error) =>
+          log.warn({ error: messageChain(error) }, 'an answer about GPUs could not be renewed'),
+        );
+  let seen = '';
+  // Whoever needs the recording is told if it cannot be read.
+  return { ...newest.guarding(source), start: async () => void (await read().catch(() => null)) };
 
-  function onDisk(read: () => Promise<GpuAnswers>): GpuAnswers {
-    const unreadable = (error: unknown): never => {
-      log.warn({ error: messageChain(error) }, 'the recorded answers about GPUs cannot be read');
-      throw new CollateralError('COLLATERAL_UNAVAILABLE', 'the recorded answers about GPUs cannot be read');
-    };
-    const recording = new Recent(() => read().catch(unreadable), { maxAgeMs: READ_AGAIN_MS });
-    return { lookUp: async (question) => (await recording.get()).lookUp(question) };
+  async function read(): Promise<GpuAnswers> {
+    const text =
+      collateralFile === null
+        ? recordingJson(directory === null ? [] : await loadGpuResponses(directory))
+        : readConfiguredText(collateralFile, MAX_FILE_BYTES).trimStart();
+    const { gpus } = recordedSources(text);
+    if (text !== seen && isRecordingText(text)) newest.add(parseRecording(text), gpuRoots);
+    seen = text;
+    return gpus;
+  }
+
+  function unreadable(error: unknown): never {
+    log.warn({ error: messageChain(error) }, 'the recorded answers about GPUs cannot be read');
+    throw new CollateralError('COLLATERAL_UNAVAILABLE', 'the recorded answers about GPUs cannot be read');
   }
 }

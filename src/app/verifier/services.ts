@@ -60,9 +60,11 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
   const roots = overrides.roots ?? trustRoots(attestation.rootCa, log, true);
   const known = knownImagesIn(config.knownMeasurements, log);
   const kept = createCollateralSources(attestation, { roots, clock, log, peerShare });
+  const { time } = kept;
   const sources = { collateral: kept.collateral, certificates: kept.certificates, amdKdsUrl: attestation.amdKdsUrl };
-  const verifier = createThreadedVerifier({ ...sources, roots, clock });
+  const verifier = createThreadedVerifier({ ...sources, roots, clock: time.now });
   const http = new HttpClient();
+  const gpus = gpuAnswers(attestation, { http, environment, clock, time, gpuRoots, log });
   const images = new NamedImages({
     directory: config.imageCacheDir,
     downloadUrl: config.imageDownloadUrl,
@@ -76,18 +78,18 @@ export function createVerifierServices(config: VerifierConfig, overrides: Verifi
     judge: {
       roots,
       gpuRoots,
-      sources: { ...sources, gpus: gpuAnswers(attestation, { http, environment, clock, log }) },
+      sources: { ...sources, gpus },
       cache: new VerifierCache(),
       verifier,
       sevSnpTcbRequirements: attestation.sevSnpTcbRequirements ?? undefined,
       references: { known, gcpFirmware: config.gcpFirmware },
       images,
       inTurn: senderTurns(PAUSE),
-      clock,
+      time,
     },
     verdicts,
     async start() {
-      await Promise.all([kept.start(), warnOfUnwritableCaches(config, log)]);
+      await Promise.all([kept.start(), gpus.start(), warnOfUnwritableCaches(config, log)]);
       verifier.start();
     },
     async close() {

@@ -1,5 +1,6 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
 import { publicKeyOf } from '../../lib/x509/path.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
@@ -7,9 +8,9 @@ import { verifySignature } from '../../lib/x509/signature.js';
 import { type CollateralRequest, type QuoteCollateral, sharedCollateral } from '../collateral.js';
 import { pckCaOf } from '../tdx/pck-extension.js';
 import { checkCollateral } from './checked-collateral.js';
-import type { QeIdentity } from './qe-identity.js';
+import { parseQeIdentity, type QeIdentity } from './qe-identity.js';
 import { readChain } from './signed-document.js';
-import type { TcbInfo } from './tcb-info.js';
+import { parseTcbInfo, type TcbInfo } from './tcb-info.js';
 import type { CheckedAnchor } from './trust-anchor.js';
 
 /** Collateral whose signatures are all valid, with its parsed contents. */
@@ -62,6 +63,43 @@ export function acceptCollateral(
   };
 }
 
+export type CollateralParts = Pick<AcceptedCollateral, 'tcbInfo' | 'qeIdentity' | 'rootCaCrl' | 'pckCrl'>;
+
+/** Reads the signed parts, and verifies nothing. @throws VerificationError */
+export function partsOf({ rootCaCrl, pckCrl, tcbInfo, qeIdentity }: QuoteCollateral): CollateralParts {
+  return {
+    rootCaCrl: parseCrl(rootCaCrl),
+    pckCrl: parseCrl(pckCrl),
+    tcbInfo: parseTcbInfo(tcbInfo),
+    qeIdentity: parseQeIdentity(qeIdentity),
+  };
+}
+
+/**
+ * The latest date of issue that collateral states, unix seconds; it is proven once the collateral verifies at that date.
+ * A document counts only if the root itself certified its signer, because keys further down are those of machines.
+ * @param root DER of the trust anchor
+ * @throws VerificationError for a part that cannot be read
+ */
+export function statedDate(collateral: QuoteCollateral, root: Uint8Array): number {
+  const { subjectRaw } = parseCertificate(root);
+  const dateOf = (issueDate: number, ...chain: Parameters<typeof readChain>): number => {
+    const [signer] = readChain(...chain);
+    return equalBytes(signer.issuerRaw, subjectRaw) ? Math.max(issueDate, signer.notBefore) : 0;
+  };
+  const { tcbInfoIssuerChain, qeIdentityIssuerChain } = collateral;
+  const { rootCaCrl, pckCrl, tcbInfo, qeIdentity } = partsOf(collateral);
+  return Math.max(
+    rootCaCrl.thisUpdate,
+    pckCrl.thisUpdate,
+    dateOf(tcbInfo.issueDate, tcbInfoIssuerChain, { code: 'TCB_INFO_CHAIN_TOO_SHORT', subject: 'TCB Info' }),
+    dateOf(qeIdentity.issueDate, qeIdentityIssuerChain, {
+      code: 'QE_IDENTITY_CHAIN_TOO_SHORT',
+      subject: 'QE Identity',
+    }),
+  );
+}
+
 /** The list must be signed by a CA that the root certified, and still be valid. */
 function checkPckCrl(
   { pckCrl, pckCrlIssuerChain }: QuoteCollateral,
@@ -94,11 +132,13 @@ function checkPckCrl(
  * True when a part of `a` is older than the same part of `b`: by its date, its number where it has one, or the TCB
  * recovery it was published with. Otherwise anybody between a service and its clients could undo a revocation by
  * sending old collateral.
+ * @param now unix seconds. Once `b` has ended, its TCB recovery no longer counts: Intel's early collateral is up to a
+ *   year ahead, and one response with it would shut out the standard collateral for that long
  */
-export function isOlder(a: AcceptedCollateral, b: AcceptedCollateral): boolean {
+export function isOlder(a: CollateralParts, b: AcceptedCollateral, now: number): boolean {
   return (
     a.tcbInfo.issueDate < b.tcbInfo.issueDate ||
-    a.tcbInfo.tcbEvaluationDataNumber < b.tcbInfo.tcbEvaluationDataNumber ||
+    (now <= b.validUntil && a.tcbInfo.tcbEvaluationDataNumber < b.tcbInfo.tcbEvaluationDataNumber) ||
     a.qeIdentity.issueDate < b.qeIdentity.issueDate ||
     isOlderList(a.rootCaCrl, b.rootCaCrl) ||
     isOlderList(a.pckCrl, b.pckCrl)

@@ -1,6 +1,7 @@
 import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
+import { parseOcspResponse } from '../../lib/x509/ocsp.js';
 import type { AnswerValidity, GpuAnswers, GpuQuestion } from './options.js';
 
 /** Answers kept: two files for each kind of firmware, and an answer about the key of each GPU. */
@@ -12,6 +13,16 @@ const RETRY_SECONDS = 60;
 
 interface Kept extends AnswerValidity {
   readonly answer: Uint8Array;
+}
+
+/**
+ * The first second at which an OCSP response claims to be valid; null for reference measurements, which have no date.
+ * @throws VerificationError for one that cannot be read
+ */
+export function ownDateOf({ kind }: GpuQuestion, answer: Uint8Array): number | null {
+  if (kind !== 'status') return null;
+  const { window, signer } = parseOcspResponse(answer);
+  return Math.max(window.from, signer?.notBefore ?? 0);
 }
 
 /**
@@ -52,7 +63,7 @@ export class KeptGpuAnswers implements GpuAnswers {
   async #renew(question: GpuQuestion): Promise<Kept> {
     const known = this.#kept.get(question.key) ?? (await this.#fromEarlier(question));
     try {
-      const fresh = await this.#ask(this.#source, question);
+      const fresh = await this.#ask(this.#source, question, () => this.#clock());
       // Somebody on the way could otherwise undo a revocation, even one that is no longer in force itself.
       if ((fresh.issuedAt ?? 0) < (known?.value.issuedAt ?? 0))
         throw new CollateralError('COLLATERAL_REJECTED', `the answer to ${question.key} is older than the one before`);
@@ -69,17 +80,18 @@ export class KeptGpuAnswers implements GpuAnswers {
   async #fromEarlier(question: GpuQuestion): Promise<Renewable<Kept> | undefined> {
     if (this.#earlier === null) return undefined;
     try {
-      this.#kept.set(question.key, await this.#ask(this.#earlier, question), 0);
+      const atOwnDate = (answer: Uint8Array): number => ownDateOf(question, answer) ?? this.#clock();
+      this.#kept.set(question.key, await this.#ask(this.#earlier, question, atOwnDate), 0);
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;
     }
     return this.#kept.get(question.key);
   }
 
-  async #ask(source: GpuAnswers, question: GpuQuestion): Promise<Kept> {
+  async #ask(source: GpuAnswers, question: GpuQuestion, at: (answer: Uint8Array) => number): Promise<Kept> {
     const answer = await source.lookUp(question);
     try {
-      return { answer, ...question.verify(answer, this.#clock()) };
+      return { answer, ...question.verify(answer, at(answer)) };
     } catch (cause) {
       if (!(cause instanceof VerificationError)) throw cause;
       throw new CollateralError('COLLATERAL_REJECTED', `the answer to ${question.key} does not verify`, { cause });

@@ -1,6 +1,5 @@
 import { join } from 'node:path';
 import {
-  collateralKey,
   collateralRequestFromKey,
   type CollateralRequest,
   type QuoteCollateral,
@@ -24,7 +23,7 @@ import { GPUS_FILE, loadGpuResponses } from '../../verifier/collateral/gpu-store
 import { readInputText } from '../command-io.js';
 import type { CollateralCommandIo } from './command.js';
 import { publishedInRecording } from './published.js';
-import { subjectOf, subjectsOfRecording } from './request.js';
+import { recordedSets } from '../../attestation/dcap/recorded-sets.js';
 
 /** Contents of a file or directory, unverified. */
 export interface Contents {
@@ -54,23 +53,13 @@ export async function contentsOfFile(file: string, io: CollateralCommandIo): Pro
 
 /** @throws CollateralError, VerificationError */
 export async function contentsOfText(text: string): Promise<Contents> {
-  const { collateral } = recordedSources(text);
-  if (!isRecordingText(text)) {
-    const single = await collateral.getCollateral({ tee: 'tdx', fmspc: new Uint8Array(6), ca: 'platform' });
-    return { sets: [[subjectOf(single), single]], chains: [], published: [], gpus: [], unreadable: 0 };
-  }
-  // A recording does not say which CA belongs to which kind of platform. So all combinations are tried, and those that
-  // are incomplete are skipped.
-  const sets = new Map<string, readonly [CollateralRequest, QuoteCollateral]>();
-  for (const wanted of subjectsOfRecording(text)) {
-    const found = await collateral.getCollateral(wanted).catch(ignoreUnavailable);
-    if (found !== null) sets.set(collateralKey(subjectOf(found)), [subjectOf(found), found]);
-  }
+  const sets = await recordedSets(text, recordedSources(text).collateral);
+  if (!isRecordingText(text)) return { sets, chains: [], published: [], gpus: [], unreadable: 0 };
   const recorded = parseRecording(text);
   const gpus = recorded.filter((answer) => answer.status === 200 && recordedKindOf(answer) === 'gpu');
-  const rootCaCrls = [...sets.values()].map(([, { rootCaCrl }]) => rootCaCrl);
+  const rootCaCrls = sets.map(([, { rootCaCrl }]) => rootCaCrl);
   return {
-    sets: [...sets.values()],
+    sets,
     chains: recordedChains(recorded),
     published: publishedInRecording(text, rootCaCrls),
     gpus,
@@ -104,9 +93,4 @@ export async function contentsOfDirectory(path: string, io: CollateralCommandIo)
   const gpus = await orNothing(GPUS_FILE, () => loadGpuResponses(path));
   const chains = await orNothing(PCK_DIRECTORY, () => new PckDirectory(path).read());
   return { sets, chains, published, gpus, unreadable };
-}
-
-function ignoreUnavailable(error: unknown): null {
-  if (error instanceof CollateralError && error.code === 'COLLATERAL_UNAVAILABLE') return null;
-  throw error;
 }

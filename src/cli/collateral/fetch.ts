@@ -155,7 +155,12 @@ async function fetchSet(options: Wanted, io: CollateralCommandIo): Promise<reado
   if (out !== null) {
     // Reading a pipe or a terminal would wait for ever.
     if (statSync(out, { throwIfNoEntry: false })?.isFile() === true)
-      await refuseOlderSet([wanted, set], async () => parseCollateralJson(await readInputText(out, io)), accept, out);
+      await refuseOlderSet(
+        [wanted, set],
+        async () => parseCollateralJson(await readInputText(out, io)),
+        { explicit: await explicitRoots(roots, io), now: io.now() },
+        out,
+      );
     await replaceFile(out, `${collateralJson({ ...collateral, pckCertificateChain: chain })}\n`);
   }
   for (const line of describeCollateral(collateral, wanted, io.now())) io.out(line);

@@ -1,3 +1,5 @@
+import { ownDateOf } from '../../attestation/gpu/kept-answers.js';
+import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
@@ -36,6 +38,9 @@ export async function importableGpuAnswers(
       throw new CollateralError('COLLATERAL_REJECTED', `${cacheDir} holds a newer ${gpuAnswerName(question)}`);
     kept.set(question.key, answer);
   }
+  // Only a signed date shows that an answer has ended: the clock may be ahead.
+  const time = Math.max(...arriving.map(({ issuedAt }) => issuedAt ?? 0));
+  for (const [key, { endsAt }] of kept) if (endsAt < time) kept.delete(key);
   if (kept.size > MAX_ANSWERS)
     throw new CollateralError(
       'COLLATERAL_REJECTED',
@@ -56,7 +61,8 @@ async function stillGood({ cacheDir, extraRoots }: Destination, io: CollateralCo
   });
   return present.flatMap((entry) => {
     try {
-      return [verifyGpuAnswer(entry, extraRoots, io.now())];
+      const at = ownDateOf(recordedGpuQuestion(entry, extraRoots), entry.body) ?? io.now();
+      return [verifyGpuAnswer(entry, extraRoots, at)];
     } catch (error) {
       if (error instanceof DstackError) return [];
       throw error;

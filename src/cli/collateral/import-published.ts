@@ -51,11 +51,13 @@ export async function importablePublished(
   const present = [...imported, ...(await presentIn(cacheDir, PUBLISHED_FILE, io))];
   const known = judgePublished([...answers, ...present], anchors, io.now());
   refuseOtherKeys(verdicts, known, cacheDir);
-  refuseOlderLists(verdicts, known, cacheDir);
+  refuseOlderLists(verdicts, judgePublished([...answers, ...present], anchors, 'own date'), cacheDir);
   const replaced = new Set(answers.map(cacheKeyOf));
+  // Only a signed date shows that an answer has ended: the clock may be ahead.
+  const time = Math.max(...verdicts.map(({ validity }) => validity?.issuedAt ?? 0));
   const all = [
     ...answers,
-    ...imported.filter((answer) => !replaced.has(cacheKeyOf(answer)) && !hasEnded(answer, io.now())),
+    ...imported.filter((answer) => !replaced.has(cacheKeyOf(answer)) && !hasEnded(answer, time)),
   ];
   refuseTooMuch(all, cacheDir);
   return async () => {

@@ -46,8 +46,9 @@ export async function importContents(
   const accept = await acceptanceUnder(roots, io);
   const directory = createCollateralDirectory(cacheDir);
   const accepted = sets.map(([wanted, collateral]) => [wanted, accept(collateral, wanted)] as const);
-  for (const set of accepted) await refuseOlderSet(set, () => directory.read(collateralKey(set[0])), accept, cacheDir);
   const explicit = await explicitRoots(roots, io);
+  for (const set of accepted)
+    await refuseOlderSet(set, () => directory.read(collateralKey(set[0])), { explicit, now: io.now() }, cacheDir);
   const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
   for (const { pem } of chains) acceptChain(pem);
   const saveGpus = await importableGpuAnswers(gpus, { cacheDir, extraRoots: gpuRootsAmong(explicit) }, io);

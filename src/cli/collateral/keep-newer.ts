@@ -1,12 +1,14 @@
-// Older collateral could undo a revocation, so no command puts it in the place of newer collateral that verifies.
+// Older collateral could undo a revocation, so no command puts it in the place of newer collateral. What is stored
+// is verified at its own date, so that this does not depend on the clock.
 import { isRevocationList } from '../../attestation/certificate-fetcher.js';
 import { collateralKey, type CollateralRequest, type QuoteCollateral } from '../../attestation/collateral.js';
-import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
+import { type CollateralParts, isOlder } from '../../attestation/dcap/accept-collateral.js';
 import { addressOf } from '../../http/client/failures.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { cacheKeyOf } from '../../verifier/collateral/certificate-store.js';
-import type { AcceptCollateral } from '../../verifier/collateral/collateral-source.js';
+import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
+import { acceptUnderAny } from '../online-sources.js';
 import type { PublishedVerdict } from './published.js';
 
 /**
@@ -15,14 +17,15 @@ import type { PublishedVerdict } from './published.js';
  * @throws CollateralError COLLATERAL_REJECTED
  */
 export async function refuseOlderSet(
-  [wanted, set]: readonly [CollateralRequest, AcceptedCollateral],
+  [wanted, set]: readonly [CollateralRequest, CollateralParts],
   load: () => Promise<QuoteCollateral | null>,
-  accept: AcceptCollateral,
+  { explicit, now }: { readonly explicit: readonly ExplicitRoot[]; readonly now: number },
   path: string,
 ): Promise<void> {
+  const accept = acceptUnderAny(tdxRoots(explicit), 'own date');
   try {
     const present = await load();
-    if (present === null || !isOlder(set, accept(present, wanted))) return;
+    if (present === null || !isOlder(set, accept(present, wanted), now)) return;
   } catch (error) {
     if (error instanceof DstackError) return;
     throw error;
@@ -33,7 +36,7 @@ export async function refuseOlderSet(
   );
 }
 
-/** @throws CollateralError COLLATERAL_REJECTED */
+/** @param present judged at their own dates. @throws CollateralError COLLATERAL_REJECTED */
 export function refuseOlderLists(
   arriving: readonly PublishedVerdict[],
   present: readonly PublishedVerdict[],

@@ -72,12 +72,12 @@ export interface PublishedVerdict {
  * Judges which answers lead to an anchor, with the help of the certificates among them, and are valid now. A service
  * needs no more to keep an answer. Whether certificates may sign what they signed, and what is revoked, is judged with
  * the evidence.
- * @param now unix seconds
+ * @param now unix seconds, or each answer's own date
  */
 export function judgePublished(
   answers: readonly StoredResponse[],
   anchors: PublishedAnchors,
-  now: number,
+  now: number | 'own date',
 ): readonly PublishedVerdict[] {
   const certificates = {
     vtpm: certificatesOf(answers, ['certificate']),
@@ -100,7 +100,8 @@ export function judgePublished(
   return answers.map((answer) => {
     try {
       const validity = validityOf(answer.body, answer.kind, answer.url);
-      return { answer, validity, key: checkedKey(answer, validity, { now, vouchedKeyOf }), refusal: null };
+      const at = now === 'own date' ? validity.issuedAt : now;
+      return { answer, validity, key: checkedKey(answer, validity, { now: at, vouchedKeyOf }), refusal: null };
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;
       return { answer, validity: null, key: null, refusal: error };

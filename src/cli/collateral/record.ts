@@ -3,6 +3,8 @@ import type { CollateralGetter } from '../../attestation/collateral.js';
 import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
 import { recordedAnswers } from '../../attestation/dcap/recorded-answers.js';
+import { partsOf } from '../../attestation/dcap/accept-collateral.js';
+import { recordedSets } from '../../attestation/dcap/recorded-sets.js';
 import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
 import { parseRecording, recordingJson, type RecordedAnswer } from '../../attestation/recording.js';
 import { KeyService } from '../../attestation/sev-snp/key-service.js';
@@ -142,17 +144,22 @@ export async function refuseOlderAnswers(
   const replaced = parseRecording(before).filter(({ url, status }) => status === 200 && resources.has(resourceOf(url)));
   const { sets, published } = await contentsOfText(recordingJson(answers));
   const accept = acceptUnderAny(tdxRoots(explicit), io.now);
+  const judging = { explicit, now: io.now() };
   for (const [wanted, collateral] of sets) {
     const set = accept(collateral, wanted);
     for (const answer of replaced) {
       const withIt = recordedAnswers(recordingJson([answer, ...answers]));
-      await refuseOlderSet([wanted, set], () => withIt.getCollateral(wanted), accept, path);
+      await refuseOlderSet([wanted, set], () => withIt.getCollateral(wanted), judging, path);
     }
   }
+  // Answers whose dates are far apart are never valid together, so each stored set is also compared with what it becomes.
+  const after = recordedAnswers(addToRecording(before, answers));
+  for (const [wanted, stored] of await recordedSets(before, recordedAnswers(before)).catch(() => []))
+    await refuseOlderSet([wanted, partsOf(await after.getCollateral(wanted))], async () => stored, judging, path);
   const present = published.flatMap(({ url, kind }) =>
     replaced.filter((answer) => resourceOf(answer.url) === resourceOf(url)).map(({ body }) => ({ url, kind, body })),
   );
-  const verdicts = judgePublished([...published, ...present], publishedAnchors(explicit), io.now());
+  const verdicts = judgePublished([...published, ...present], publishedAnchors(explicit), 'own date');
   refuseOlderLists(verdicts.slice(0, published.length), verdicts, path);
 }
 

@@ -1,14 +1,10 @@
-import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
-import { parseTcbInfo } from '../../attestation/dcap/tcb-info.js';
-import { parseRecording } from '../../attestation/recording.js';
+import type { CollateralRequest } from '../../attestation/collateral.js';
 import { SNP_PRODUCTS, type SnpProduct } from '../../attestation/sev-snp/product.js';
-import { pckCaOf } from '../../attestation/tdx/pck-extension.js';
 import { parseQuote, type Quote } from '../../attestation/tdx/quote.js';
 import { decodeAttestation } from '../../attestation/wire/decode.js';
 import { readEnum } from '../../lib/encoding/enum.js';
 import { readHex } from '../../lib/encoding/hex.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
-import { parseCrl } from '../../lib/x509/crl.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
 
@@ -58,32 +54,4 @@ export function wantedChip(product: string, chipId: string, tcb: string): Wanted
     chipId: option('--chip-id', () => readHex(chipId, 64)),
     reportedTcb: option('--tcb', () => readHex(tcb, 8)),
   };
-}
-
-/**
- * The platform that collateral is for.
- * @throws VerificationError TCB_INFO_MALFORMED, CRL_MALFORMED
- */
-export function subjectOf({ tcbInfo, pckCrl }: QuoteCollateral): CollateralRequest {
-  const { id, fmspc } = parseTcbInfo(tcbInfo);
-  return { tee: id === 'TDX' ? 'tdx' : 'sgx', fmspc, ca: pckCaOf(parseCrl(pckCrl).issuerRaw) };
-}
-
-/**
- * All combinations that the answers of a recording allow: each TCB info with each PCK list.
- * @throws CollateralError
- */
-export function subjectsOfRecording(text: string): readonly CollateralRequest[] {
-  const targets = parseRecording(text).map(({ target }) => target);
-  const cas = (['processor', 'platform'] as const).filter((ca) =>
-    targets.some((target) => target.includes(`/pckcrl?ca=${ca}&`)),
-  );
-  const found = new Map<string, CollateralRequest>();
-  for (const target of targets) {
-    const [, tee, fmspc] = /\/(tdx|sgx)\/certification\/v4\/tcb\?fmspc=([0-9A-Fa-f]{12})$/.exec(target) ?? [];
-    if ((tee !== 'tdx' && tee !== 'sgx') || fmspc === undefined) continue;
-    for (const ca of cas)
-      found.set(`${tee} ${fmspc.toUpperCase()} ${ca}`, { tee, ca, fmspc: Uint8Array.from(Buffer.from(fmspc, 'hex')) });
-  }
-  return [...found.values()];
 }

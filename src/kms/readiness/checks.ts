@@ -2,13 +2,12 @@ import { messageChain } from '../../lib/errors/base.js';
 import type { SelfAuthorization } from '../self-authorization.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
 import { madeAt } from '../../lib/x509/validity.js';
+import { CLOCK_TOLERANCE } from '../../verifier/collateral/verification-clock.js';
 import type { Problem, Readiness } from './readiness.js';
 
 const DAY = 86_400;
 /** Seconds before the end of a certificate from which on it is a warning. */
 const ENDS_SOON = 30 * DAY;
-/** Seconds by which a clock may be wrong: clients refuse signatures with a time further away (spec/kms.md section 13). */
-const CLOCK_TOLERANCE = 300;
 /** Refreshes of collateral that may fail in a row without a warning. */
 const MISSED_REFRESHES = 2;
 /** Seconds before the end of collateral from which on it is a warning: time to carry a file to a site without a network. */
@@ -23,8 +22,8 @@ export interface WatchedServices {
   readonly readiness: Readiness;
   readonly policy: { assertUsable(): Promise<void> };
   readonly sources: {
+    readonly time: { readonly signedAt: number };
     state(): {
-      readonly issuedAt: number | null;
       readonly oldestSeconds: number | null;
       readonly firstEndSeconds: number | null;
     } | null;
@@ -86,11 +85,11 @@ export function watchServingKms(
   readiness.set('clock', () => {
     const now = clock();
     if (now >= latest || performance.now() - rightAt > SET_BACK_MS) [latest, rightAt] = [now, performance.now()];
-    const issuedAt = sources.state()?.issuedAt ?? 0;
-    if (now < issuedAt - CLOCK_TOLERANCE)
+    const { signedAt } = sources.time;
+    if (now < signedAt - CLOCK_TOLERANCE)
       return failed(
         'the clock is wrong',
-        `it is earlier than ${time(issuedAt)}, when Intel signed the collateral in use`,
+        `it is earlier than ${time(signedAt)}, when a vendor signed collateral that this KMS has`,
       );
     if (now < latest - CLOCK_TOLERANCE)
       return warning('the clock was set back', `this KMS has seen ${time(latest)}, and now it is ${time(now)}`);

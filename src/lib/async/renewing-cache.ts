@@ -3,6 +3,8 @@ import { BoundedMap, type MapBounds } from './bounded-map.js';
 export interface RenewingCacheOptions<T> extends MapBounds {
   /** Unix seconds. */
   readonly clock: () => number;
+  /** The time that decides whether a value has ended, if it is not that of `clock`. */
+  readonly judgedAt?: () => number;
   /** Last unix second at which a value may be used. */
   readonly endsAt: (value: T) => number;
 }
@@ -28,8 +30,9 @@ export class RenewingCache<T extends object> {
 
   /** @param renewIn seconds until the value is due for renewal */
   set(key: string, value: T, renewIn: number): void {
-    const { clock, endsAt } = this.#options;
-    const entry = new Renewable(value, endsAt(value), clock);
+    const { clock, judgedAt = clock, endsAt } = this.#options;
+    const end = endsAt(value);
+    const entry = new Renewable(value, () => judgedAt() <= end, clock);
     entry.renewIn(renewIn);
     this.#entries.set(key, entry);
   }
@@ -65,21 +68,21 @@ export class Renewable<T> {
   readonly keptAt: number;
   /** Failed renewals, counted by whoever renews. */
   failures = 0;
-  readonly #endsAt: number;
+  readonly #isValid: () => boolean;
   readonly #clock: () => number;
   #renewAt = 0;
   #decidedAt = 0;
 
-  constructor(value: T, endsAt: number, clock: () => number) {
+  constructor(value: T, isValid: () => boolean, clock: () => number) {
     this.value = value;
     this.keptAt = clock();
-    this.#endsAt = endsAt;
+    this.#isValid = isValid;
     this.#clock = clock;
   }
 
   /** True while the value may be used. */
   get isValid(): boolean {
-    return this.#clock() <= this.#endsAt;
+    return this.#isValid();
   }
 
   /** Also true when the clock was set back to before the decision, since the renewal is then too far away. */

@@ -16,6 +16,7 @@ import { CertificateMetrics } from './certificate-metrics.js';
 import { type CertificateStore, cacheKeyOf } from './certificate-store.js';
 import { validityOf } from './certificate-validity.js';
 import { type CachedResponse, StoredResponses } from './stored-responses.js';
+import type { NewestLists } from './newest-lists.js';
 
 /** Responses kept. The machines of one site need a handful, and one more for each AMD chip. */
 const KEPT = { capacity: 256, maxKeyLength: 2_200 };
@@ -52,6 +53,10 @@ export interface CertificateCacheOptions {
   readonly hosts: readonly string[];
   /** Unix seconds. */
   readonly clock: () => number;
+  /** The time at which evidence is judged (default: that of `clock`). */
+  readonly judgedAt?: () => number;
+  /** Learns of every list, stored or fetched. No list that is older than one of these is taken. */
+  readonly lists?: NewestLists | null;
   /** Milliseconds for one request (default 10 s). */
   readonly requestMs?: number;
   readonly timing?: Timing;
@@ -79,7 +84,8 @@ export class CertificateCache implements CertificateFetcher {
   readonly #amdKdsUrls: readonly string[];
   /** null in commands, which wait for AMD's revocation list as for any response. */
   readonly #optional: OptionalLookups | null;
-  readonly #clock: () => number;
+  readonly #judgedAt: () => number;
+  readonly #lists: NewestLists | null;
   readonly #timing: Timing;
   readonly #waitMs: number;
   readonly #lookupMs: number;
@@ -93,6 +99,8 @@ export class CertificateCache implements CertificateFetcher {
     hosts,
     amdKdsUrls = [],
     clock,
+    judgedAt = clock,
+    lists = null,
     requestMs = DEFAULT_REQUEST_MS,
     timing = SYSTEM_TIMING,
     signal = new AbortController().signal,
@@ -108,16 +116,22 @@ export class CertificateCache implements CertificateFetcher {
     this.#hosts = hosts;
     this.#amdKdsUrls = amdKdsUrls;
     this.#optional = finishLookups ? new OptionalLookups(clock) : null;
-    this.#clock = clock;
+    this.#judgedAt = judgedAt;
+    this.#lists = lists;
     this.#timing = timing;
     this.#waitMs = waitMs;
     this.#lookupMs = finishLookups ? UNATTENDED_SECONDS * 1000 : waitMs;
     this.#metrics = metrics;
     this.#client = new CertificateClient({ clock, timing, requestMs, signal, peerShare, metrics, http });
-    this.#stored = new StoredResponses({ store, imports, warn });
+    this.#stored = new StoredResponses({
+      store,
+      imports,
+      warn,
+      loaded: (read) => lists?.add(read, [...read, ...this.#newestFirst()]),
+    });
     const endsAt = ({ validity }: CachedResponse): number => validity.endsAt;
-    this.#verified = new RenewingCache({ ...KEPT, clock, endsAt });
-    this.#unverified = new RenewingCache({ ...KEPT, clock, endsAt });
+    this.#verified = new RenewingCache({ ...KEPT, clock, judgedAt, endsAt });
+    this.#unverified = new RenewingCache({ ...KEPT, clock, judgedAt, endsAt });
   }
 
   /** Loads the stored responses. They serve while a host does not deliver, as long as they are valid. Never rejects. */
@@ -155,8 +169,9 @@ export class CertificateCache implements CertificateFetcher {
       const lookUp = (): Promise<CachedResponse> =>
         this.#unverified.lookUp(key, async () => {
           // Nobody waits out a rate limit while an earlier response is still valid.
-          const earlier = usable?.value ?? (await this.#stored.find(key));
-          const canFallBack = earlier !== null && this.#clock() <= earlier.validity.endsAt;
+          const stored = await this.#stored.find(key);
+          const earlier = usable?.value ?? stored;
+          const canFallBack = earlier !== null && this.#judgedAt() <= earlier.validity.endsAt;
           const get = (from: string): Promise<CachedResponse> =>
             this.#client.get(from, kind, payer, canFallBack ? 0 : this.#lookupMs, read);
           return isOfKeyService(kind) ? fromAnyKeyService(url, this.#amdKdsUrls, get) : get(url);
@@ -165,7 +180,7 @@ export class CertificateCache implements CertificateFetcher {
       return (await this.#inTime(lookUp(), key, url)).body;
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;
-      const instead = await this.#insteadOfHost(key, usable);
+      const instead = this.#orNewestList(key, await this.#insteadOfHost(key, usable));
       if (instead === null) throw error;
       this.#metrics.stale.add({ kind });
       return instead.body;
@@ -185,12 +200,28 @@ export class CertificateCache implements CertificateFetcher {
       this.#verified.set(key, response, SHORT_SECONDS);
     } else {
       this.#verified.set(key, response, RENEW_SECONDS[kind] * (0.8 + 0.2 * this.#timing.random()));
-      const newestFirst = this.#verified.entries().toReversed();
-      this.#stored.save(
-        newestFirst.map(([, { value }]) => value),
-        key,
-      );
+      const inUse = this.#newestFirst();
+      const known = [...inUse, ...this.#stored.all()];
+      this.#lists?.add([response], known);
+      const keys = new Set(known.map(cacheKeyOf));
+      const evicted = this.#lists?.all().filter((list) => !keys.has(cacheKeyOf(list)));
+      this.#stored.save([...inUse, ...(evicted ?? [])], key);
     }
+  }
+
+  #newestFirst(): readonly CachedResponse[] {
+    return this.#verified
+      .entries()
+      .toReversed()
+      .map(([, { value }]) => value);
+  }
+
+  /** AMD's list also serves after its end: a verdict may do without a current one, but not without a known revocation. */
+  #orNewestList(key: string, found: CachedResponse | null): CachedResponse | null {
+    const newest = this.#lists?.get(key);
+    if (newest === undefined || (found !== null && found.validity.issuedAt >= newest.validity.issuedAt)) return found;
+    this.#unverified.delete(key);
+    return newest.kind === 'amd-crl' || this.#judgedAt() <= newest.validity.endsAt ? newest : null;
   }
 
   /**
@@ -213,7 +244,7 @@ export class CertificateCache implements CertificateFetcher {
     const stored = await this.#stored.find(key);
     usable?.renewIn(SHORT_SECONDS);
     const known = usable?.value ?? null;
-    if (stored === null || this.#clock() > stored.validity.endsAt) return known;
+    if (stored === null || this.#judgedAt() > stored.validity.endsAt) return known;
     if (known !== null && stored.validity.issuedAt <= known.validity.issuedAt) return known;
     this.#keepUnverified(key, stored);
     return stored;
@@ -224,9 +255,11 @@ export class CertificateCache implements CertificateFetcher {
     const validity = validityOf(body, kind, url);
     const refused = (what: string): CollateralError =>
       new CollateralError('COLLATERAL_REJECTED', `${addressOf(url)} answered with ${what}`);
-    if (isRevocationList(kind) && this.#clock() > validity.endsAt) throw refused('a revocation list that has expired');
+    if (isRevocationList(kind) && this.#judgedAt() > validity.endsAt)
+      throw refused('a revocation list that has expired');
     // An attacker on the network could otherwise undo a revocation.
-    if (isRevocationList(kind) && validity.issuedAt < (this.#verified.get(key)?.value.validity.issuedAt ?? 0))
+    const before = [this.#verified.get(key)?.value, this.#lists?.get(key)];
+    if (isRevocationList(kind) && before.some((list) => validity.issuedAt < (list?.validity.issuedAt ?? 0)))
       throw refused('an older revocation list than before');
     const response = { url, kind, body, validity };
     this.#keepUnverified(key, response);

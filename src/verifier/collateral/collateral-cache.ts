@@ -43,8 +43,6 @@ export interface CacheState {
   /** Seconds since the oldest entry was confirmed, and until the first one ends; null when there is none. */
   readonly oldestSeconds: number | null;
   readonly firstEndSeconds: number | null;
-  /** When Intel issued the newest TCB info of the entries, unix seconds; 0 without any. */
-  readonly issuedAt: number;
 }
 
 /**
@@ -61,7 +59,8 @@ export class CollateralCache implements CollateralGetter {
 
   constructor(options: CollateralCacheOptions) {
     this.#options = options;
-    this.#cache = new RenewingCache({ ...KEPT, clock: options.clock, endsAt: ({ validUntil }) => validUntil });
+    const { clock, judgedAt } = options;
+    this.#cache = new RenewingCache({ ...KEPT, clock, judgedAt, endsAt: ({ validUntil }) => validUntil });
     this.#stored = new StoredCollateral(options);
   }
 
@@ -71,10 +70,10 @@ export class CollateralCache implements CollateralGetter {
     const known = this.#cache.get(key);
     if (known?.isValid === true) return known.value.collateral;
     genuine?.();
-    const found = await this.#lookUp(
-      key,
-      async () => (await this.#fromDisk(key, wanted)) ?? (await this.#fetch(key, wanted)),
-    );
+    const found = await this.#lookUp(key, async () => {
+      const stored = await this.#stored.read(key, wanted);
+      return this.#fromDisk(key, stored) ?? this.#fetch(key, wanted, stored);
+    });
     return found.collateral;
   }
 
@@ -82,7 +81,13 @@ export class CollateralCache implements CollateralGetter {
   async start(): Promise<void> {
     for (const key of await this.#stored.keys()) {
       const wanted = collateralRequestFromKey(key);
-      if (wanted !== null) await this.#fromDisk(key, wanted);
+      const stored = wanted === null ? null : await this.#stored.read(key, wanted);
+      if (stored !== null && this.#fromDisk(key, stored) === null)
+        this.#options.warn(
+          'collateral on disk is not used',
+          key,
+          new CollateralError('COLLATERAL_REJECTED', 'it has ended'),
+        );
     }
     this.#timer = setInterval(() => void this.refreshDue(), TICK_MS).unref();
   }
@@ -110,8 +115,8 @@ export class CollateralCache implements CollateralGetter {
     for (const [key, entry] of this.#cache.entries()) {
       const wanted = collateralRequestFromKey(key);
       if (wanted === null || !entry.isDue) continue;
-      await this.#lookUp(key, () => this.#fetch(key, wanted)).catch((error: unknown) =>
-        this.#refreshFailed(key, wanted, entry, error),
+      await this.#lookUp(key, async () => this.#fetch(key, wanted, await this.#stored.read(key, wanted))).catch(
+        (error: unknown) => this.#refreshFailed(key, wanted, entry, error),
       );
     }
   }
@@ -126,7 +131,6 @@ export class CollateralCache implements CollateralGetter {
       entries: entries.length,
       oldestSeconds: oldest === null ? null : Math.max(0, now - oldest),
       firstEndSeconds: firstEnd === null ? null : firstEnd - now,
-      issuedAt: Math.max(0, ...entries.map(({ value }) => value.tcbInfo.issueDate)),
     };
   }
 
@@ -146,27 +150,37 @@ export class CollateralCache implements CollateralGetter {
     });
   }
 
-  async #fetch(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral> {
-    return this.#take(key, wanted, await this.#options.source.fetch(wanted), true);
-  }
-
-  /** null when there is none on disk, or none still valid. */
-  async #fromDisk(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral | null> {
-    const stored = await this.#stored.read(key, wanted);
-    return stored === null ? null : this.#take(key, wanted, stored, false);
-  }
-
   /**
-   * Replaces the entry, unless that is newer and still valid.
+   * Replaces the entry and the file, unless one of them is newer. If that one has ended, older collateral is refused.
    * @returns the collateral then in use
    */
-  #take(key: string, wanted: CollateralRequest, accepted: AcceptedCollateral, fetched: boolean): AcceptedCollateral {
-    const known = this.#cache.get(key);
-    const keeps = known?.isValid === true && isOlder(accepted, known.value);
-    const kept = keeps ? known.value : accepted;
-    this.#cache.set(key, kept, fetched ? this.#interval(kept) : AFTER_DISK_SECONDS * this.#options.random());
-    if (fetched && !keeps) this.#stored.write(key, wanted, accepted);
+  async #fetch(key: string, wanted: CollateralRequest, stored: AcceptedCollateral | null): Promise<AcceptedCollateral> {
+    const { source, judgedAt } = this.#options;
+    const known = this.#cache.get(key)?.value ?? null;
+    const newest = known === null || (stored !== null && this.#replaces(stored, known)) ? stored : known;
+    const kept = await source.fetch(wanted, (fetched) => {
+      if (newest === null || !isOlder(fetched, newest, judgedAt())) return fetched;
+      if (judgedAt() <= newest.validUntil) return newest;
+      throw new CollateralError('COLLATERAL_REJECTED', 'a part of the collateral is older than what was seen before');
+    });
+    this.#cache.set(key, kept, this.#interval(kept));
+    if (kept !== newest) this.#stored.write(key, wanted, kept);
     return kept;
+  }
+
+  /** Takes collateral from disk into use; null when there is none, it has ended, or the entry is not older. */
+  #fromDisk(key: string, stored: AcceptedCollateral | null): AcceptedCollateral | null {
+    const { judgedAt, random } = this.#options;
+    const known = this.#cache.get(key)?.value;
+    if (stored === null || judgedAt() > stored.validUntil) return null;
+    if (known !== undefined && !this.#replaces(stored, known)) return null;
+    this.#cache.set(key, stored, AFTER_DISK_SECONDS * random());
+    return stored;
+  }
+
+  #replaces(stored: AcceptedCollateral, known: AcceptedCollateral): boolean {
+    const now = this.#options.judgedAt();
+    return isOlder(known, stored, now) && !isOlder(stored, known, now);
   }
 
   /**
@@ -193,8 +207,7 @@ export class CollateralCache implements CollateralGetter {
       return;
     }
     // On a site without a network, an operator may have put newer collateral on disk.
-    const stored = await this.#stored.read(key, wanted);
-    if (stored !== null && isOlder(entry.value, stored)) this.#take(key, wanted, stored, false);
+    this.#fromDisk(key, await this.#stored.read(key, wanted));
   }
 
   /**

@@ -1,10 +1,15 @@
 import { statSync } from 'node:fs';
 import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../../attestation/collateral.js';
+import { type CollateralSet, recordedSets } from '../../attestation/dcap/recorded-sets.js';
+import { recordedKindOf } from '../../attestation/recorded-kind.js';
+import { isRecordingText, parseRecording } from '../../attestation/recording.js';
 import { recordedSources, type Sources } from '../../attestation/sources.js';
 import { readConfiguredText } from '../../lib/config/load-file.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { versionOf } from '../../lib/files/bounded-file.js';
+import { cacheKeyOf, type StoredResponse } from './certificate-store.js';
+import type { NewestLists } from './newest-lists.js';
 
 export const MAX_FILE_BYTES = 24 * 1024 * 1024;
 
@@ -15,12 +20,17 @@ export const MAX_FILE_BYTES = 24 * 1024 * 1024;
 export class CollateralFile implements Sources {
   readonly #path: string;
   readonly #warn: (path: string, error: unknown) => void;
+  readonly #lists: NewestLists | null;
   #version: string;
   #sources: Sources;
   #edition = 0;
 
-  /** @throws ConfigError, CollateralError for a file that holds no collateral */
-  constructor(path: string, warn: (path: string, error: unknown) => void) {
+  /**
+   * @param lists learns of the lists in each version, and serves in the place of older ones
+   * @throws ConfigError, CollateralError for a file that holds no collateral
+   */
+  constructor(path: string, warn: (path: string, error: unknown) => void, lists: NewestLists | null = null) {
+    this.#lists = lists;
     this.#path = path;
     this.#warn = warn;
     this.#version = this.#versionNow();
@@ -40,8 +50,21 @@ export class CollateralFile implements Sources {
 
   readonly certificates: CertificateFetcher = {
     allows: (url) => this.#look().certificates.allows(url),
-    fetch: async (url, kind) => this.#look().certificates.fetch(url, kind),
+    fetch: async (url, kind) => {
+      const { certificates } = this.#look();
+      return this.#lists?.get(cacheKeyOf({ url, kind }))?.body ?? certificates.fetch(url, kind);
+    },
   };
+
+  /** Intel's collateral in the file, unverified; none if a part of it cannot be read. */
+  async sets(): Promise<readonly CollateralSet[]> {
+    try {
+      return await recordedSets(this.#text(), this.collateral);
+    } catch (error) {
+      if (error instanceof DstackError) return [];
+      throw error;
+    }
+  }
 
   #look(): Sources {
     const version = this.#versionNow();
@@ -63,8 +86,22 @@ export class CollateralFile implements Sources {
   }
 
   #read(): Sources {
-    return recordedSources(readConfiguredText(this.#path, MAX_FILE_BYTES));
+    const text = this.#text();
+    const sources = recordedSources(text);
+    if (isRecordingText(text)) this.#lists?.add(publishedIn(text));
+    return sources;
   }
+
+  #text(): string {
+    return readConfiguredText(this.#path, MAX_FILE_BYTES).trimStart();
+  }
+}
+
+function publishedIn(recording: string): readonly StoredResponse[] {
+  return parseRecording(recording).flatMap((answer) => {
+    const kind = answer.status === 200 ? recordedKindOf(answer) : null;
+    return kind === null || kind === 'dcap' || kind === 'gpu' ? [] : [{ url: answer.url, kind, body: answer.body }];
+  });
 }
 
 /**

@@ -1,13 +1,20 @@
 import type { CollateralGetter, CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
-import { acceptCollateral, type AcceptedCollateral } from '../../attestation/dcap/accept-collateral.js';
+import { acceptCollateral, type AcceptedCollateral, statedDate } from '../../attestation/dcap/accept-collateral.js';
+import { parseQeIdentity } from '../../attestation/dcap/qe-identity.js';
+import { parseTcbInfo } from '../../attestation/dcap/tcb-info.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 
 /** Delivers only collateral that was accepted. */
 export interface CollateralSource {
-  /** @throws CollateralError */
-  fetch(wanted: CollateralRequest): Promise<AcceptedCollateral>;
+  /**
+   * @param check throws CollateralError for collateral that is of no use to the caller, so that another service is asked
+   * @throws CollateralError
+   */
+  fetch(wanted: CollateralRequest, check?: CheckCollateral): Promise<AcceptedCollateral>;
 }
+
+export type CheckCollateral = (accepted: AcceptedCollateral) => AcceptedCollateral;
 
 /** @throws CollateralError COLLATERAL_REJECTED, the failed check as its cause */
 export type AcceptCollateral = (collateral: QuoteCollateral, wanted: CollateralRequest) => AcceptedCollateral;
@@ -22,31 +29,57 @@ export interface AcceptanceRules {
    * valid.
    */
   readonly maxAgeSeconds: number | null;
+  /** Told the date of collateral that verifies. With it, a date after the clock's time is believed, and not refused. */
+  readonly signed?: (issuedAt: number) => void;
 }
 
 /** Accepts collateral that is signed under the root, valid, for the requested platform, and young enough. */
-export function acceptanceOf({ root, clock, maxAgeSeconds }: AcceptanceRules): AcceptCollateral {
+export function acceptanceOf(rules: AcceptanceRules): AcceptCollateral {
+  const { root, clock, maxAgeSeconds, signed } = rules;
   return (collateral, wanted) => {
-    const now = clock();
-    const accepted = checked(collateral, wanted, { root, now });
-    if (maxAgeSeconds === null) return accepted;
-    const endsAt = Math.min(accepted.tcbInfo.issueDate, accepted.qeIdentity.issueDate) + maxAgeSeconds;
-    if (endsAt < now)
+    const date = signed === undefined ? 0 : checked(collateral, () => statedDate(collateral, root));
+    const now = Math.max(clock(), date);
+    const accepted = checked(collateral, () => acceptCollateral(collateral, wanted, { root, now }));
+    signed?.(date);
+    if (endOfAge(accepted, rules) < now)
       throw new CollateralError(
         'COLLATERAL_REJECTED',
         `the collateral is older than the configured ${maxAgeSeconds} s`,
       );
-    return { ...accepted, validUntil: Math.min(accepted.validUntil, endsAt) };
+    return withAgeLimit(accepted, rules);
   };
 }
 
-function checked(
-  collateral: QuoteCollateral,
-  wanted: CollateralRequest,
-  options: { readonly root: Uint8Array; readonly now: number },
-): AcceptedCollateral {
+/** Accepts stored collateral at its own date, whatever the clock says. The caller must heed `validUntil`. */
+export function acceptanceAtOwnDate(rules: Omit<AcceptanceRules, 'clock'>): AcceptCollateral {
+  const { root, signed } = rules;
+  return (collateral, wanted) =>
+    checked(collateral, () => {
+      const date = statedDate(collateral, root);
+      const now = Math.max(
+        date,
+        parseTcbInfo(collateral.tcbInfo).issueDate,
+        parseQeIdentity(collateral.qeIdentity).issueDate,
+      );
+      const accepted = acceptCollateral(collateral, wanted, { root, now });
+      signed?.(date);
+      return withAgeLimit(accepted, rules);
+    });
+}
+
+type AgeLimit = Pick<AcceptanceRules, 'maxAgeSeconds'>;
+
+function endOfAge({ tcbInfo, qeIdentity }: AcceptedCollateral, { maxAgeSeconds }: AgeLimit): number {
+  return Math.min(tcbInfo.issueDate, qeIdentity.issueDate) + (maxAgeSeconds ?? Infinity);
+}
+
+function withAgeLimit(accepted: AcceptedCollateral, limit: AgeLimit): AcceptedCollateral {
+  return { ...accepted, validUntil: Math.min(accepted.validUntil, endOfAge(accepted, limit)) };
+}
+
+function checked<T>(collateral: QuoteCollateral, check: () => T): T {
   try {
-    return acceptCollateral(collateral, wanted, options);
+    return check();
   } catch (cause) {
     if (!(cause instanceof VerificationError)) throw cause;
     // The signature of the list was verified before its entries were used.
@@ -57,5 +90,7 @@ function checked(
 
 /** Collateral of a getter that verifies nothing, such as a file. */
 export function checkedSource(getter: CollateralGetter, accept: AcceptCollateral): CollateralSource {
-  return { fetch: async (wanted) => accept(await getter.getCollateral(wanted), wanted) };
+  return {
+    fetch: async (wanted, check = (accepted) => accepted) => check(accept(await getter.getCollateral(wanted), wanted)),
+  };
 }

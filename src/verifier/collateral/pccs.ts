@@ -2,7 +2,7 @@ import type { CollateralRequest } from '../../attestation/collateral.js';
 import type { AcceptedCollateral } from '../../attestation/dcap/accept-collateral.js';
 import { type CollateralCode, CollateralError } from '../../lib/errors/collateral-error.js';
 import { Circuit } from './circuit.js';
-import type { AcceptCollateral, CollateralSource } from './collateral-source.js';
+import type { AcceptCollateral, CheckCollateral, CollateralSource } from './collateral-source.js';
 import { HttpClient } from '../../http/client/client.js';
 import { NoResponse, UnwantedStatus } from '../../http/client/failures.js';
 import { askPccs } from './pccs-endpoint.js';
@@ -55,12 +55,12 @@ export function createPccs({
       ),
   );
   return {
-    async fetch(wanted) {
+    async fetch(wanted, check = (accepted) => accepted) {
       const failures: CollateralError[] = [];
       for (let round = 1; round <= ROUNDS && !signal.aborted; round++) {
         // Another address is better than waiting for one that limits the request rate.
         const waitMs = round === 1 ? 0 : RATE_LIMIT_MS / endpoints.length;
-        const outcome = await inOrder(endpoints, wanted, waitMs, failures);
+        const outcome = await inOrder(endpoints, (endpoint) => endpoint.fetch(wanted, waitMs, check), failures);
         if (outcome !== null) return outcome;
         if (round === ROUNDS || !failures.slice(-endpoints.length).some(mayPass)) break;
         await timing
@@ -100,10 +100,10 @@ class Endpoint {
    * null when the address is skipped.
    * @throws CollateralError
    */
-  async fetch(wanted: CollateralRequest, waitMs: number): Promise<AcceptedCollateral | null> {
+  async fetch(wanted: CollateralRequest, waitMs: number, check: CheckCollateral): Promise<AcceptedCollateral | null> {
     if (!this.#circuit.admits()) return null;
     try {
-      const accepted = await this.#circuit.call(() => this.#ask(wanted, waitMs));
+      const accepted = check(await this.#circuit.call(() => this.#ask(wanted, waitMs)));
       this.#observe(null);
       return accepted;
     } catch (error) {
@@ -115,13 +115,12 @@ class Endpoint {
 
 async function inOrder(
   endpoints: readonly Endpoint[],
-  wanted: CollateralRequest,
-  waitMs: number,
+  ask: (endpoint: Endpoint) => Promise<AcceptedCollateral | null>,
   failures: CollateralError[],
 ): Promise<AcceptedCollateral | null> {
   for (const endpoint of endpoints) {
     try {
-      const accepted = await endpoint.fetch(wanted, waitMs);
+      const accepted = await ask(endpoint);
       if (accepted !== null) return accepted;
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;

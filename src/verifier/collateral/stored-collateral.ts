@@ -7,8 +7,10 @@ import { DiskWrites } from './disk-writes.js';
 export interface StoredCollateralOptions {
   /** null: nothing is stored. */
   readonly directory: CollateralDirectory | null;
-  /** Checks collateral read from disk. */
+  /** Checks collateral read from disk, at its own date. */
   readonly accept: AcceptCollateral;
+  /** The time at which evidence is judged, unix seconds. */
+  readonly judgedAt: () => number;
   /** Called with errors that no caller gets. */
   readonly warn: (message: string, key: string, error: unknown) => void;
 }
@@ -32,7 +34,7 @@ export class StoredCollateral {
     }
   }
 
-  /** null when there is none, or none that is accepted now. */
+  /** null when there is none, or none that verifies. It may have ended. */
   read(key: string, wanted: CollateralRequest): Promise<AcceptedCollateral | null> {
     return this.#accepted(key, wanted).catch((error: unknown) => {
       this.#options.warn('collateral on disk is not used', key, error);
@@ -44,7 +46,8 @@ export class StoredCollateral {
     void this.#change(key, async (directory) => {
       // An operator may have imported newer collateral before this write is repeated.
       const present = await this.#accepted(key, wanted).catch(() => null);
-      if (present === null || !isOlder(accepted, present)) await directory.write(key, accepted.collateral);
+      if (present === null || !isOlder(accepted, present, this.#options.judgedAt()))
+        await directory.write(key, accepted.collateral);
     });
   }
 

@@ -12,6 +12,8 @@ export interface StoredResponsesOptions {
   readonly store: CertificateStore | null;
   /** Responses that an operator imported; null for none. */
   readonly imports: CertificateStore | null;
+  /** Called with the responses of a file that was read, and the others from disk, which may be their issuers. */
+  readonly loaded: (responses: readonly CachedResponse[]) => void;
   /** Called with the errors of either store. */
   readonly warn: (error: unknown) => void;
 }
@@ -45,6 +47,10 @@ export class StoredResponses {
   async find(key: string): Promise<CachedResponse | null> {
     await this.#loadImports();
     return this.#responses.get(key) ?? null;
+  }
+
+  all(): readonly CachedResponse[] {
+    return [...this.#responses.values()];
   }
 
   /** True when `response` is from here, and not from a host. */
@@ -84,15 +90,18 @@ export class StoredResponses {
 
   /** An unreadable response does not affect the others. */
   #add(responses: readonly StoredResponse[]): void {
+    const read: CachedResponse[] = [];
     for (const { url, kind, body } of responses) {
       try {
         const key = cacheKeyOf({ url, kind });
         const validity = validityOf(body, kind, url);
+        read.push({ url, kind, body, validity });
         if ((this.#responses.get(key)?.validity.issuedAt ?? 0) <= validity.issuedAt)
           this.#responses.set(key, { url, kind, body, validity });
       } catch (error) {
         this.#options.warn(error);
       }
     }
+    this.#options.loaded([...new Set([...read, ...this.all()])]);
   }
 }

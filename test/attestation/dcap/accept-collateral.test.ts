@@ -63,8 +63,12 @@ describe('isOlder', () => {
   const accepted = (collateral: QuoteCollateral) => acceptCollateral(collateral, WANTED, options);
   it('tells by the dates and by the TCB recovery', () => {
     const [now, before] = [accepted(signedCollateral()), accepted(signedCollateral(NOW - DAY))];
-    expect([isOlder(before, now), isOlder(now, before), isOlder(now, now)]).toEqual([true, false, false]);
+    expect([isOlder(before, now, NOW), isOlder(now, before, NOW), isOlder(now, now, NOW)]).toEqual([
+      true,
+      false,
+      false,
+    ]);
     const recovered = accepted(signedCollateral(NOW, { tcbEvaluationDataNumber: 2 }));
-    expect([isOlder(now, recovered), isOlder(recovered, now)]).toEqual([true, false]);
+    expect([isOlder(now, recovered, NOW), isOlder(recovered, now, NOW)]).toEqual([true, false]);
   });
 });

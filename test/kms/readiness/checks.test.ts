@@ -9,7 +9,7 @@ const [DAY, MIB] = [86_400, 1024 * 1024];
 const earlierCert = keys.rootCa.certificatePem;
 
 function watched(maxAgeSeconds: number | null = null) {
-  const state = { issuedAt: 0, oldestSeconds: 0, firstEndSeconds: 30 * DAY, now: 1_800_000_000 };
+  const state = { oldestSeconds: 0, firstEndSeconds: 30 * DAY, now: 1_800_000_000 };
   const audit = { problem: null, nextProblem: null, freeBytes: 1024 * MIB };
   const shown = new Map<string, string>();
   const readiness = new Readiness();
@@ -22,7 +22,7 @@ function watched(maxAgeSeconds: number | null = null) {
       readiness,
       config,
       policy: { assertUsable: async () => undefined },
-      sources: { state: () => state },
+      sources: { state: () => state, time: { signedAt: 0 } },
       clock: () => state.now,
     } as never,
     { self: { checkRecent: async () => undefined }, shown, earlierCert, audit } as never,

@@ -7,7 +7,11 @@ import { collateralJson } from '../../../src/attestation/dcap/collateral-format.
 import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { CollateralCache } from '../../../src/verifier/collateral/collateral-cache.js';
 import { createCollateralDirectory } from '../../../src/verifier/collateral/collateral-directory.js';
-import { acceptanceOf, checkedSource } from '../../../src/verifier/collateral/collateral-source.js';
+import {
+  acceptanceAtOwnDate,
+  acceptanceOf,
+  checkedSource,
+} from '../../../src/verifier/collateral/collateral-source.js';
 import { DAY, forged, NOW, pki, signedByAnother, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 
 const HOUR = 3_600;
@@ -33,7 +37,8 @@ function setUp(directory: string | null = null) {
   };
   const cache = new CollateralCache({
     source: checkedSource({ getCollateral }, accept),
-    accept,
+    accept: acceptanceAtOwnDate({ root: pki.root, maxAgeSeconds: null }),
+    judgedAt: clock,
     directory: directory === null ? null : createCollateralDirectory(directory),
     clock,
     random: () => 0.999_999,

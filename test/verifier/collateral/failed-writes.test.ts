@@ -36,6 +36,7 @@ async function cacheAfterFailure() {
   const cache = new CollateralCache({
     source: checkedSource({ getCollateral: async () => signedCollateral(NOW - DAY) }, accept),
     accept,
+    judgedAt: clock,
     directory,
     clock,
     random: () => 0,

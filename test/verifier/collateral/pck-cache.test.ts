@@ -65,6 +65,19 @@ it('asks once for each host, and needs no network after a restart', async () => 
   for (const { quote } of [host, neighbour]) expect(await second.verify(withoutChain(quote))).toBe('UpToDate');
 });
 
+it.each([
+  ['present', host, 0],
+  ['earlier', neighbour, 1],
+])(
+  'asks the service only if the chain on disk is not of the present key of its host: %s',
+  async (_, { chain }, lookups) => {
+    const [server, directory] = [await pccs([host]), newDirectory()];
+    await new PckDirectory(directory).write({ qeId: host.qeId, pem: chain });
+    const { verify } = await service({ pccsUrls: [server.url] }, directory);
+    expect([await verify(withoutChain(host.quote)), server.lookups()]).toEqual(['UpToDate', lookups]);
+  },
+);
+
 it('keeps no certificate of another machine, and asks the next service', async () => {
   const [wrong, right, directory] = [
     await pccs([{ ...host, leaf: neighbour.leaf }]),

@@ -1,0 +1,55 @@
+import { ownDateOf } from '../../attestation/gpu/kept-answers.js';
+import type { GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
+import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
+import { recordedKindOf } from '../../attestation/recorded-kind.js';
+import type { RecordedAnswer } from '../../attestation/recording.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { DstackError } from '../../lib/errors/base.js';
+
+/** As many as `KeptGpuAnswers` keeps. */
+const KEPT = { capacity: 1024, maxKeyLength: 128 };
+
+/** The newest OCSP response that NVIDIA has signed about each certificate, whatever the clock says. */
+export class NewestStatuses {
+  readonly #signed: (issuedAt: number) => void;
+  readonly #statuses = new BoundedMap<{ readonly answer: Uint8Array; readonly issuedAt: number }>(KEPT);
+
+  /** @param signed told the dates that a root, or its responder, has signed. Keys further down may be those of a GPU */
+  constructor(signed: (issuedAt: number) => void) {
+    this.#signed = signed;
+  }
+
+  /** Keeps the responses of a recording that verify. @param extraRoots trust anchors beside NVIDIA's, DER */
+  add(recorded: readonly RecordedAnswer[], extraRoots: readonly Uint8Array[]): void {
+    for (const entry of recorded) {
+      try {
+        if (recordedKindOf(entry) === 'gpu') this.#newer(recordedGpuQuestion(entry, extraRoots), entry.body);
+      } catch (error) {
+        if (!(error instanceof DstackError)) throw error;
+      }
+    }
+  }
+
+  /** Answers as `source`, but with the newest response in the place of an older one. */
+  guarding(source: GpuAnswers): GpuAnswers {
+    return { lookUp: async (question) => this.#newer(question, await source.lookUp(question)) };
+  }
+
+  #newer(question: GpuQuestion, answer: Uint8Array): Uint8Array {
+    const known = this.#statuses.get(question.key);
+    if (known !== undefined && equalBytes(known.answer, answer)) return answer;
+    try {
+      const at = ownDateOf(question, answer);
+      const issuedAt = at === null ? null : question.verify(answer, at).issuedAt;
+      if (issuedAt === null) return answer;
+      if (known !== undefined && issuedAt < known.issuedAt) return known.answer;
+      this.#statuses.set(question.key, { answer, issuedAt });
+      if (question.chain.length === 2) this.#signed(issuedAt);
+    } catch (error) {
+      // The verdict says what is wrong with it.
+      if (!(error instanceof DstackError)) throw error;
+    }
+    return answer;
+  }
+}

@@ -1,0 +1,57 @@
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
+import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
+import { runCollateralImport } from '../../../src/cli/collateral/import.js';
+import { createDevelopmentGpus } from '../../../src/simulator/gpus.js';
+import { developmentRoots } from '../../../src/simulator/roots.js';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import {
+  directory,
+  file,
+  FMSPC,
+  io,
+  NO_OPTIONS,
+  pccs,
+  places,
+  root,
+  useFixture,
+} from '../../support/cli/collateral-fixture.js';
+import { SEED } from '../../support/development-kms.js';
+import { DAY, NOW, signedCollateral } from '../../support/signed-collateral.js';
+
+useFixture();
+
+/** Runs a command with the clock and the data of three days, of which the second is 400 days before the first. */
+async function keepsNewer(run: (world: ReturnType<typeof io>) => Promise<number>): Promise<void> {
+  const outcomes = [];
+  for (const world of [io(NOW), io(NOW - 400 * DAY), io(NOW + 400 * DAY)])
+    outcomes.push([await run(world), ...world.errors]);
+  expect(outcomes).toEqual([[0], [1, expect.stringContaining('newer')], [0]]);
+}
+
+it.each(['out', 'cacheDir', 'recording'])('fetch keeps newer collateral in %s when the clock is set back', (place) =>
+  keepsNewer(async (world) => {
+    const wanted = { fmspc: FMSPC, ca: 'platform', places: places(await pccs(signedCollateral(world.now()))) };
+    return runCollateralFetch({ ...NO_OPTIONS, ...wanted, roots: [root], [place]: join(directory, 'kept') }, world);
+  }),
+);
+
+const gpusAt = (now: number) => createDevelopmentGpus({ seed: SEED, count: 1, clock: () => now });
+const ofGoogle = (now: number): readonly RecordedAnswer[] =>
+  vendorAnswers(SEED, { now, publishedAt: 'http://google.invalid' }).filter(({ url }) => url.includes('google'));
+
+it.each([
+  ['revocation lists', ofGoogle, [developmentRoots(SEED).gcpTpm]],
+  [
+    'responses about GPUs',
+    (now: number) => gpusAt(now).recording(),
+    [gpusAt(NOW).roots.device, gpusAt(NOW).roots.reference],
+  ],
+])('import keeps newer %s when the clock is set back', (_, answersAt, anchors) =>
+  keepsNewer((world) => {
+    const roots = anchors.map((der, i) => file(`${i}.der`, der));
+    const options = { roots, cacheDir: join(directory, 'cache'), certificateHosts: ['google.invalid'] };
+    return runCollateralImport({ ...options, file: file('new.json', recordingJson(answersAt(world.now()))) }, world);
+  }),
+);
