@@ -20,11 +20,14 @@ export const CLAIMS = [
   'tcb_status',
 ] as const;
 
-/** OpenID Connect Discovery 1.0 section 3, without the endpoints of a login. */
+/** OpenID Connect Discovery 1.0 section 3. */
 export function discoveryDocument(issuer: string): Readonly<Record<string, unknown>> {
   return {
     issuer,
     jwks_uri: issuer + JWKS_PATH,
+    // Required, although nobody logs in here and nothing answers it. Only the implicit grant needs no token endpoint.
+    authorization_endpoint: `${issuer}/no-login`,
+    grant_types_supported: ['implicit'],
     response_types_supported: ['id_token'],
     subject_types_supported: ['public'],
     id_token_signing_alg_values_supported: [TOKEN_ALGORITHM],

@@ -108,6 +108,8 @@ it('serves the same documents on both listeners', async () => {
   expect(await jsonAt(`${readOnly}/.well-known/openid-configuration`)).toEqual({
     issuer: ISSUER,
     jwks_uri: `${ISSUER}/.well-known/jwks.json`,
+    authorization_endpoint: expect.stringMatching(/^https:.*\/no-login$/),
+    grant_types_supported: ['implicit'],
     response_types_supported: ['id_token'],
     subject_types_supported: ['public'],
     id_token_signing_alg_values_supported: ['ES256'],
