@@ -65,7 +65,10 @@ export const PLAIN_URLS = {
     operationId: 'quote',
     summary:
       'A TDX quote in base64 (in hex with `encoding=hex`, and in OS images), with its measurement registers. Intel TDX only.',
-    parameters: [parameter('report_data', "At most 64 bytes, padded with zeros on the right. Never a caller's bytes.")],
+    parameters: [
+      parameter('report_data', "At most 64 bytes, padded with zeros on the right. Never a caller's bytes."),
+      parameter('challenge', "A verifier's challenge of at most 64 bytes, in place of report_data."),
+    ],
     responses: answers({
       quote: base64('TDX quote.'),
       rtmr0: hex('Register 0, read from the quote.'),

@@ -37,6 +37,8 @@ export interface AppKeys {
   /** Generations of the root keys and of the application's (spec/epochs.md section 1); missing for the first. */
   readonly rootEpoch?: number;
   readonly appEpoch?: number;
+  /** A boot flow before dstack 0.6.4 gets the current keys of a KMS, and does not record their epochs. */
+  readonly epochsUnknown?: true;
   readonly gatewayAppId: string;
   /** PEM. */
   readonly caCert: string;
@@ -96,10 +98,12 @@ export function sealedEnvKeyOf(fields: JsonFields): Pick<AppKeys, 'sealedEnvKey'
 }
 
 /** Upstream dstack stores the epochs in `key_provider.Kms`; version 0.1 stored them at the top level. */
-function storedEpochs(file: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEpoch'> {
+function storedEpochs(file: JsonFields): Pick<AppKeys, 'rootEpoch' | 'appEpoch' | 'epochsUnknown'> {
   const kms = file.object('key_provider').optionalObject('Kms');
   if (kms === null) return epochsOf(file);
-  for (const key of ['root_epoch', 'app_epoch']) {
+  const names = ['root_epoch', 'app_epoch'];
+  if (!names.some((key) => file.has(key) || kms.has(key))) return { epochsUnknown: true };
+  for (const key of names) {
     if (file.has(key) && kms.has(key) && file.value(key) !== kms.value(key))
       throw file.refusal(key, `differs from key_provider.Kms.${key}`);
   }
@@ -145,7 +149,7 @@ function provider(file: JsonFields): KeyProvider {
   }
 }
 
-function providerJson({ keyProvider: provided, rootEpoch = 0, appEpoch = 0 }: AppKeys): unknown {
+function providerJson({ keyProvider: provided, rootEpoch = 0, appEpoch = 0, epochsUnknown }: AppKeys): unknown {
   switch (provided.kind) {
     case 'none':
       return { None: { key: provided.key } };
@@ -160,8 +164,7 @@ function providerJson({ keyProvider: provided, rootEpoch = 0, appEpoch = 0 }: Ap
           pubkey: hex(provided.pubkey),
           tmp_ca_key: provided.tmpCaKey,
           tmp_ca_cert: provided.tmpCaCert,
-          root_epoch: rootEpoch,
-          app_epoch: appEpoch,
+          ...(epochsUnknown ? {} : { root_epoch: rootEpoch, app_epoch: appEpoch }),
         },
       };
   }

@@ -28,7 +28,9 @@ export interface KmsClient extends KmsKeySource {
    * PEM chain, leaf first (spec/kms.md section 13.6), from any KMS under a root known beforehand. `csr` is version 2.
    */
   signCert(csr: Uint8Array, signature: Uint8Array, vmConfig: string, signal?: AbortSignal): Promise<readonly string[]>;
-  /** These three trust the KMS as `signCert` does. Their messages are written and read in guest-agent/identity. */
+  /** These trust the KMS as `signCert` does. Their messages are written and read in guest-agent/. */
+  getMeta(signal: AbortSignal): Promise<JsonFields>;
+  getSealedEnvPubKey(appId: Uint8Array, signal: AbortSignal): Promise<JsonFields>;
   getIdentityBundle(signal: AbortSignal): Promise<JsonFields>;
   issueSvid(request: Readonly<Record<string, string>>, signal: AbortSignal): Promise<JsonFields>;
   issueJwtSvid(request: object, signal: AbortSignal): Promise<JsonFields>;
@@ -130,6 +132,9 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     );
   return {
     getTempCaCert: () => tempCa.get(),
+    getMeta: async (signal) => call('GetMeta', {}, await publicSession(false), deadline(signal)),
+    getSealedEnvPubKey: async (appId, signal) =>
+      call('GetSealedEnvPubKey', { app_id: hex(appId) }, await publicSession(false), deadline(signal)),
     getIdentityBundle: async (signal) => call('GetIdentityBundle', {}, await publicSession(false), deadline(signal)),
     issueSvid: (request, signal) => certify('IssueSvid', request, signal),
     issueJwtSvid: (request, signal) => certify('IssueJwtSvid', request, signal),

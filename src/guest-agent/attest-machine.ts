@@ -3,10 +3,12 @@ import type { GpuEvidence, GpuSource } from '../attestation/evidence/gpu-source.
 import { invalidArgument } from '../lib/errors/service-error.js';
 import { bindGpus, boottimeGpuEvidence, check32Bytes } from './gpu-evidence.js';
 import type { Quoter } from './quote.js';
+import { statementOf } from './statement.js';
 
 /** Wishes of a caller; empty byte arrays stand for none. */
 export interface MachineQuestion {
   readonly reportData: Uint8Array;
+  readonly challenge: Uint8Array;
   readonly includeBoottimeGpuEvidence: boolean;
   /** 32 bytes of a verifier who wants the GPUs attested too. */
   readonly gpuChallenge: Uint8Array;
@@ -35,11 +37,13 @@ export async function attestMachine(
   question: MachineQuestion,
   options: EvidenceOptions,
 ): Promise<MachineEvidence> {
-  const { reportData, gpuChallenge, sessionKeySha256 } = question;
+  const { gpuChallenge, sessionKeySha256 } = question;
   checkQuestion(question);
   const sessionKey = sessionKeySha256.length > 0 ? sessionKeySha256 : undefined;
   const bound =
-    gpuChallenge.length > 0 ? await bindGpus(gpus, gpuChallenge, sessionKey, options) : { reportData, evidence: [] };
+    gpuChallenge.length > 0
+      ? await bindGpus(gpus, gpuChallenge, sessionKey, options)
+      : { reportData: statementOf(question), evidence: [] };
   return {
     attestation: await quoter.attestV1(bound.reportData, options),
     boottimeGpuEvidence: question.includeBoottimeGpuEvidence ? boottimeGpuEvidence(await gpus.bootRecord()) : [],
@@ -48,9 +52,10 @@ export async function attestMachine(
 }
 
 /** @throws ServiceError INVALID_ARGUMENT */
-function checkQuestion({ reportData, gpuChallenge, sessionKeySha256 }: MachineQuestion): void {
+function checkQuestion({ reportData, challenge, gpuChallenge, sessionKeySha256 }: MachineQuestion): void {
   if (gpuChallenge.length > 0) {
     check32Bytes('gpu_challenge', gpuChallenge);
+    if (challenge.length > 0) throw invalidArgument('give challenge or gpu_challenge, not both');
     if (reportData.length > 0)
       throw invalidArgument('report_data must be empty with gpu_challenge, which determines the report data');
   } else if (sessionKeySha256.length > 0) throw invalidArgument('session_key_sha256 needs gpu_challenge');

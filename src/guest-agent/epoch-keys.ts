@@ -12,7 +12,27 @@ export interface EpochPair {
 }
 
 /** The keys of an application that change with its epochs. */
-export type EpochKeys = Omit<AppKeys, 'keyProvider' | 'caCert' | 'gatewayAppId'>;
+export interface EpochKeys extends Omit<AppKeys, 'keyProvider' | 'caCert' | 'gatewayAppId'> {
+  /** Stands in for the epochs of boot keys whose file names none. */
+  readonly epochSearch?: {
+    /** @throws ServiceError NOT_READY */
+    find(): Promise<EpochPair>;
+    /** Asks no KMS; null while they are unknown. */
+    soFar(): Promise<EpochPair | null>;
+  };
+}
+
+const stated = ({ rootEpoch = 0, appEpoch = 0 }: EpochKeys): EpochPair => ({ rootEpoch, appEpoch });
+
+/** @throws ServiceError NOT_READY while they are unknown */
+export async function bootEpochs(boot: EpochKeys): Promise<EpochPair> {
+  return boot.epochSearch?.find() ?? stated(boot);
+}
+
+async function orBootEpochs(boot: EpochKeys, rootEpoch?: number | null, appEpoch?: number | null): Promise<EpochPair> {
+  const booted = await bootEpochs(boot);
+  return { rootEpoch: rootEpoch ?? booted.rootEpoch, appEpoch: appEpoch ?? booted.appEpoch };
+}
 
 /**
  * @param needed a key that boot flows before dstack 0.6.4 leave out of the keys file, so that the KMS may be asked for it
@@ -28,9 +48,9 @@ const CACHED_PAIRS = { capacity: 32, maxKeyLength: 21 };
  * @param fromKms null for an instance without a KMS
  */
 export function createKeysOfEpochs(boot: EpochKeys, fromKms: KeysOfEpochs | null): KeysOfEpochs {
-  const { rootEpoch: bootRoot = 0, appEpoch: bootApp = 0 } = boot;
   const cache = new BoundedMap<Recent<EpochKeys>>(CACHED_PAIRS);
   return async ({ rootEpoch, appEpoch }, needed) => {
+    const { rootEpoch: bootRoot, appEpoch: bootApp } = await bootEpochs(boot);
     const isBootPair = rootEpoch === bootRoot && appEpoch === bootApp;
     if (isBootPair && (needed === undefined || boot[needed] !== undefined || fromKms === null)) return boot;
     if (fromKms === null) {
@@ -50,7 +70,7 @@ export function createKeysOfEpochs(boot: EpochKeys, fromKms: KeysOfEpochs | null
 }
 
 export interface EpochDomainKeys {
-  /** Synchronous for a request that names no epoch. */
+  /** Synchronous for a request that names no epoch, if the keys file named them. */
   getKey(request: DomainKeyRequest): DomainKey | Promise<DomainKey>;
 }
 
@@ -60,18 +80,23 @@ export function createEpochDomainKeys(boot: EpochKeys, keysOf: KeysOfEpochs): Ep
   return {
     getKey(request) {
       const { rootEpoch, appEpoch } = request;
-      if (rootEpoch === null && appEpoch === null) return deriverOf(boot).getKey(request);
-      const epochs = { rootEpoch: rootEpoch ?? boot.rootEpoch ?? 0, appEpoch: appEpoch ?? boot.appEpoch ?? 0 };
-      return keysOf(epochs).then((keys) => deriverOf(keys).getKey(request));
+      if (rootEpoch === null && appEpoch === null && !boot.epochSearch) return deriverOf(boot).getKey(request);
+      return orBootEpochs(boot, rootEpoch, appEpoch).then(async (epochs) => ({
+        ...deriverOf(await keysOf(epochs)).getKey({ ...request, rootEpoch: null, appEpoch: null }),
+        ...epochs,
+      }));
     },
   };
 }
 
 export interface EpochPathKeys {
-  /** Synchronous for a request that names no epoch. Its answer names none either, as long as both are 0. */
+  /**
+   * A request that names no epoch needs no KMS. Its answer names none either while they are unknown, or if both are 0
+   * and `withEpochs` is not set.
+   */
   getKey(
     request: KeyRequest,
-    wanted: { readonly [Name in keyof EpochPair]?: number | undefined },
+    wanted: { readonly [Name in keyof EpochPair]?: number | undefined } & { readonly withEpochs?: boolean },
   ): PathKey | Promise<PathKey>;
 }
 
@@ -80,13 +105,17 @@ export type PathKey = AppKey & Partial<EpochPair>;
 /** The unversioned GetKey for any pair of epochs. */
 export function createEpochPathKeys(boot: EpochKeys, keysOf: KeysOfEpochs): EpochPathKeys {
   const deriverOf = perObject((keys: EpochKeys) => createKeyDeriver(keys));
-  const booted = { rootEpoch: boot.rootEpoch ?? 0, appEpoch: boot.appEpoch ?? 0 };
-  const named = booted.rootEpoch + booted.appEpoch === 0 ? {} : booted;
   return {
-    getKey(request, { rootEpoch, appEpoch }) {
-      if (rootEpoch === undefined && appEpoch === undefined) return { ...deriverOf(boot).getKey(request), ...named };
-      const epochs = { rootEpoch: rootEpoch ?? booted.rootEpoch, appEpoch: appEpoch ?? booted.appEpoch };
-      return keysOf(epochs).then((keys) => ({ ...deriverOf(keys).getKey(request), ...epochs }));
+    getKey(request, { rootEpoch, appEpoch, withEpochs = false }) {
+      if (rootEpoch !== undefined || appEpoch !== undefined)
+        return orBootEpochs(boot, rootEpoch, appEpoch).then(async (epochs) => ({
+          ...deriverOf(await keysOf(epochs)).getKey(request),
+          ...epochs,
+        }));
+      const key = deriverOf(boot).getKey(request);
+      const named = (epochs: EpochPair | null): PathKey =>
+        epochs !== null && (withEpochs || epochs.rootEpoch + epochs.appEpoch > 0) ? { ...key, ...epochs } : key;
+      return boot.epochSearch?.soFar().then(named) ?? named(stated(boot));
     },
   };
 }

@@ -3,6 +3,7 @@ import { isTokenReportData } from '../lib/crypto/jwt-svid.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { WantedCertificate } from '../client/cert-signer.js';
 import type { Quoter } from './quote.js';
+import type { Statement } from './statement.js';
 import type { TlsKeys } from './tls-key.js';
 
 /** The makers of evidence and certificates for applications. */
@@ -15,6 +16,12 @@ export interface EvidenceMakers {
 /** Bytes of report data that callers without keys may choose; the others are zero. */
 const FREE_BYTES = 32;
 
+export interface SocketRights {
+  readonly methods: ReadonlySet<string>;
+  /** Those that the socket has by another entry than the group `challenge`, so that they take report data. */
+  readonly unrestricted: ReadonlySet<string>;
+}
+
 const GETS_KEYS = 'can get the keys of the application, which this socket does not give';
 
 /**
@@ -22,8 +29,12 @@ const GETS_KEYS = 'can get the keys of the application, which this socket does n
  *
  * A KMS gives keys to whoever shows evidence over a TLS key of his own, and that is 64 bytes of SHA-512
  * (`certificateReportData`). With half of them zero, nobody finds a key that fits. Evidence for a token has a tag.
+ * The statement of a KMS about its root has 32 bytes and looks like any hash, so only `challenge` excludes it.
  */
-export function limitedTo(methods: ReadonlySet<string>, { evidence, quoter, tlsKeys }: EvidenceMakers): EvidenceMakers {
+export function limitedTo(
+  { methods, unrestricted }: SocketRights,
+  { evidence, quoter, tlsKeys }: EvidenceMakers,
+): EvidenceMakers {
   const hasKeys = methods.has('GetKey');
   const hasTokens = methods.has('GetToken') || methods.has('FetchJWTSVID');
   const check = (field: string, data: Uint8Array): void => {
@@ -32,10 +43,12 @@ export function limitedTo(methods: ReadonlySet<string>, { evidence, quoter, tlsK
       throw invalidArgument(`${field}: evidence over these bytes can get a token, which this socket does not give`);
   };
   const checked =
-    <T>(make: (reportData: Uint8Array, options?: EvidenceOptions) => Promise<T>): typeof make =>
-    async (reportData, options) => {
-      check('report_data', reportData);
-      return make(reportData, options);
+    <T>(method: string, make: (statement: Statement, options?: EvidenceOptions) => Promise<T>): typeof make =>
+    async (statement, options) => {
+      if ('challenge' in statement) return make(statement, options);
+      if (!unrestricted.has(method)) throw invalidArgument('challenge is missing: this socket attests nothing else');
+      check('report_data', statement);
+      return make(statement, options);
     };
   const { nsmDocument } = evidence;
   return {
@@ -50,10 +63,10 @@ export function limitedTo(methods: ReadonlySet<string>, { evidence, quoter, tlsK
             },
     },
     quoter: {
-      getQuote: checked(quoter.getQuote),
-      getTdxQuote: checked(quoter.getTdxQuote),
-      attest: checked(quoter.attest),
-      attestV1: checked(quoter.attestV1),
+      getQuote: checked('GetQuote', quoter.getQuote),
+      getTdxQuote: checked('GetQuote', quoter.getTdxQuote),
+      attest: checked('Attest', quoter.attest),
+      attestV1: checked('Attest', quoter.attestV1),
     },
     tlsKeys: hasKeys ? tlsKeys : withoutEvidence(tlsKeys),
   };

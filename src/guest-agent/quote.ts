@@ -4,6 +4,7 @@ import type { EvidenceOptions, EvidenceSource } from '../attestation/evidence/ev
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { stripForQuoteAnswer } from '../attestation/wire/strip.js';
 import { paddedReportData } from '../lib/crypto/report-data.js';
+import { reportDataOf, type Statement } from './statement.js';
 import { unsupportedPlatform } from './unsupported-platform.js';
 
 /** The answer of GetQuote (spec/guest-agent.md section 6.3). */
@@ -22,13 +23,13 @@ export interface QuoteAnswer {
 /** Makes evidence for callers, with one hardware quote for each call. */
 export interface Quoter {
   /** @throws ServiceError INVALID_ARGUMENT above 64 bytes; EvidenceSourceError */
-  getQuote(reportData: Uint8Array, options?: EvidenceOptions): Promise<QuoteAnswer>;
+  getQuote(statement: Statement, options?: EvidenceOptions): Promise<QuoteAnswer>;
   /** As `getQuote`. @throws ServiceError UNSUPPORTED_PLATFORM without TDX */
-  getTdxQuote(reportData: Uint8Array, options?: EvidenceOptions): Promise<QuoteAnswer>;
+  getTdxQuote(statement: Statement, options?: EvidenceOptions): Promise<QuoteAnswer>;
   /** Versioned attestation with the full event log. @throws as `getQuote` */
-  attest(reportData: Uint8Array, options?: EvidenceOptions): Promise<Uint8Array>;
+  attest(statement: Statement, options?: EvidenceOptions): Promise<Uint8Array>;
   /** As `attest`, always in the MessagePack form (spec/guest-api-v1.md section 7). */
-  attestV1(reportData: Uint8Array, options?: EvidenceOptions): Promise<Uint8Array>;
+  attestV1(statement: Statement, options?: EvidenceOptions): Promise<Uint8Array>;
 }
 
 export interface QuoterOptions {
@@ -43,11 +44,11 @@ export interface QuoterOptions {
 }
 
 export function createQuoter({ evidence, vmConfig, simulatorForm }: QuoterOptions): Quoter {
-  const attestPadded = async (given: Uint8Array, options?: EvidenceOptions): Promise<[Attestation, Uint8Array]> => {
-    const reportData = paddedReportData(given);
+  const attestPadded = async (given: Statement, options?: EvidenceOptions): Promise<[Attestation, Uint8Array]> => {
+    const reportData = paddedReportData(reportDataOf(given));
     return [await evidence.attest(reportData, options), reportData];
   };
-  const getQuote = async (given: Uint8Array, options?: EvidenceOptions): Promise<QuoteAnswer> => {
+  const getQuote = async (given: Statement, options?: EvidenceOptions): Promise<QuoteAnswer> => {
     const [attestation, reportData] = await attestPadded(given, options);
     const tdx = tdxPart(attestation);
     return {

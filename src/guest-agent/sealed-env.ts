@@ -3,7 +3,7 @@ import { checkAllowed, decodeVariables, type Variables } from '../lib/crypto/sea
 import { FormatError } from '../lib/errors/format-error.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppCompose } from './app-compose.js';
-import type { EpochKeys, KeysOfEpochs } from './epoch-keys.js';
+import { bootEpochs, type EpochKeys, type KeysOfEpochs } from './epoch-keys.js';
 
 export interface SealedEnvInputs {
   readonly keys: EpochKeys;
@@ -50,10 +50,13 @@ async function* candidateKeys(
   { keys, keysOfEpochs }: SealedEnvInputs,
 ): AsyncGenerator<Uint8Array | undefined> {
   if (epochs !== null) {
+    if (keys.epochSearch && keys.sealedEnvKey) yield keys.sealedEnvKey;
     yield (await keysOfEpochs(epochs, 'sealedEnvKey')).sealedEnvKey;
     return;
   }
-  const newest = keys.rootEpoch ?? 0;
+  // The usual file opens without a KMS.
+  if (keys.epochSearch) yield keys.envCryptKey;
+  const { rootEpoch: newest } = await bootEpochs(keys);
   for (let rootEpoch = newest; rootEpoch >= 0 && rootEpoch > newest - MAX_LEGACY_ROOTS; rootEpoch--)
     yield (await keysOfEpochs({ rootEpoch, appEpoch: 0 })).envCryptKey;
 }

@@ -22,12 +22,13 @@ const file = (kms: object, top: object = {}): string =>
 it.each([
   ['upstream 0.6', file(EPOCHS), [1, 2]],
   ['upstream 0.6, one epoch missing', file({ app_epoch: 2 }), [0, 2]],
-  ['upstream 0.5', file(TEMPORARY_CA, { sealed_env_key: undefined }), [0, 0]],
-  ['a guest whose KMS has no sealed environments', file({}, { sealed_env_key: '' }), [0, 0]],
+  ['upstream 0.5', file(TEMPORARY_CA, { sealed_env_key: undefined }), 'unknown'],
+  ['a guest whose KMS has no sealed environments', file({}, { sealed_env_key: '' }), 'unknown'],
   ['version 0.1', file(TEMPORARY_CA, { ...EPOCHS, sealed_env_key: undefined }), [1, 2]],
 ])('reads the epochs in a file of %s', (_writer, text, expected) => {
-  const { rootEpoch = 0, appEpoch = 0 } = parseAppKeys(text);
-  expect([rootEpoch, appEpoch]).toEqual(expected);
+  const { rootEpoch = 0, appEpoch = 0, epochsUnknown } = parseAppKeys(text);
+  expect(epochsUnknown ? 'unknown' : [rootEpoch, appEpoch]).toEqual(expected);
+  expect(parseAppKeys(formatAppKeys(parseAppKeys(text)))).toEqual(parseAppKeys(text));
 });
 
 it('writes an upstream file back byte for byte', () => {

@@ -29,6 +29,7 @@ import { linuxMachine } from '../../guest-agent/machine/linux-machine.js';
 import { logEnvironmentProxy, proxyRoute } from '../../http/client/route.js';
 import { watchApplicationHealth } from '../../guest-agent/machine/application-health.js';
 import { certSignerFor, keysOfEpochsFor, obtainKeys } from '../../guest-agent/provisioning/agent-keys.js';
+import { withEpochSearch } from '../../guest-agent/provisioning/boot-epochs.js';
 import { type AgentListeners, type ListenerInputs, openExternalListener } from './external-listener.js';
 import type { AgentPlatform } from './platform.js';
 import { choosePlatform } from './choose-platform.js';
@@ -291,11 +292,12 @@ async function prepare(
   const machine = linuxMachine({ dataDisks: core.dataDisks, environment: overrides.environment ?? {} });
   const identity = identityFor(provisioned.keys, keyInputs, shown);
   closing.push(() => identity.close());
+  const keys = withEpochSearch(provisioned.keys, keyInputs, attempts.signal);
   const services = createAgentServices({
     getToken: identity.getToken,
     platform,
-    keys: provisioned.keys,
-    keysOfEpochs: keysOfEpochsFor(provisioned.keys, keyInputs),
+    keys,
+    keysOfEpochs: keysOfEpochsFor(keys, keyInputs),
     compose,
     vmConfig: sys.vmConfig,
     log: measured,

@@ -100,7 +100,7 @@ export class GuestSockets {
       );
     this.#answer(
       guest(guestAgent),
-      (methods) => guest(limitedTo(methods, guestAgent)),
+      (socket) => guest(limitedTo(socket, guestAgent)),
       tappdService(tappd),
       guestMounts({ hasTdx: hasTdx(guestAgent.evidence) }),
     );
@@ -117,10 +117,9 @@ export class GuestSockets {
     this.#answer(guest, () => guest, withoutKeys(Tappd, build, refusal), guestMounts({ hasTdx: true }));
   }
 
-  /** @param limitedGuest for a socket with these methods */
   #answer(
     guest: Served,
-    limitedGuest: (methods: ReadonlySet<string>) => Served,
+    limitedGuest: (socket: LimitedSocket) => Served,
     tappd: Served,
     mounts: readonly PrpcMount[],
   ): void {
@@ -141,7 +140,7 @@ export class GuestSockets {
     this.#internalV0.become(answer(together(tappd, urls(openapiUrl('tappd'))), TAPPD_MOUNTS));
     for (const { socket, handler } of this.#limited) {
       const { methods } = socket;
-      const limited = only(methods, limitedGuest(methods), notOnThisSocket);
+      const limited = only(methods, limitedGuest(socket), notOnThisSocket);
       handler.become(answer(together(limited, urls(openapiUrl('guest-agent', methods))), mounts));
     }
   }

@@ -14,7 +14,12 @@ import type { Containers } from '../../guest-agent/containers.js';
 import { createKeyDeriver } from '../../guest-agent/derive-key.js';
 import { createFreshLimit, type FreshLimitOptions } from '../../guest-agent/fresh-limit.js';
 import { createDomainKeyDeriver } from '../../guest-agent/domain-key.js';
-import { createEpochDomainKeys, createEpochPathKeys, type KeysOfEpochs } from '../../guest-agent/epoch-keys.js';
+import {
+  createEpochDomainKeys,
+  createEpochPathKeys,
+  type EpochKeys,
+  type KeysOfEpochs,
+} from '../../guest-agent/epoch-keys.js';
 import { createInfo, type InstanceInfo, publicInfo, publicInfoV1 } from '../../guest-agent/info.js';
 import type { Machine } from '../../guest-agent/machine.js';
 import type { MeasuredLog } from '../../guest-agent/measured-log.js';
@@ -65,7 +70,7 @@ export interface AgentServices {
 
 export interface AgentServicesInputs {
   readonly platform: AgentPlatform;
-  readonly keys: AppKeys;
+  readonly keys: AppKeys & EpochKeys;
   readonly keysOfEpochs: KeysOfEpochs;
   readonly compose: AppCompose;
   readonly vmConfig: string;

@@ -15,7 +15,14 @@ export const socketsList = z
         /** Groups, or names of methods in any version of the guest API. */
         methods: z.array(z.enum([...SOCKET_GROUPS.keys(), ...GUEST_METHODS])).min(1),
       })
-      .transform(({ methods, ...socket }) => ({ ...socket, methods: expanded(methods) }) as const),
+      .transform(
+        ({ methods, ...socket }) =>
+          ({
+            ...socket,
+            methods: expanded(methods),
+            unrestricted: expanded(methods.filter((name) => name !== 'challenge')),
+          }) as const,
+      ),
   )
   .max(16)
   .default([]);

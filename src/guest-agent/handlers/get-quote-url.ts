@@ -1,12 +1,13 @@
 import { tdReportOf } from '../../attestation/tdx/quote.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Quoter, QuoteAnswer } from '../quote.js';
+import { statementOf } from '../statement.js';
 import type { PlainRoute } from '../../http/rest/plain-route.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
 import { base64Text, jsonResponse } from '../../http/rest/json-response.js';
 import { checkEncoding, checkParameters, queryBytes, wantsHex } from './query.js';
 
-const PARAMETERS = ['report_data', 'encoding'];
+const PARAMETERS = ['report_data', 'challenge', 'encoding'];
 
 /**
  * `GET /GetQuote` (spec/api.md section 1.1). Hex is the prpc handler's.
@@ -23,7 +24,8 @@ export function getQuoteUrl(quoter: Quoter, encoding: 'base64' | 'hex'): PlainRo
       checkParameters(query, PARAMETERS);
       checkEncoding(query);
       const reportData = queryBytes(query, 'report_data') ?? new Uint8Array();
-      return jsonResponse(documented(await quoter.getTdxQuote(reportData, evidenceOptions(call))));
+      const statement = statementOf({ reportData, challenge: queryBytes(query, 'challenge') ?? new Uint8Array() });
+      return jsonResponse(documented(await quoter.getTdxQuote(statement, evidenceOptions(call))));
     },
   };
 }

@@ -10,6 +10,7 @@ import { getNsmDocument } from '../nsm-document.js';
 import type { Quoter } from '../quote.js';
 import { openSealedEnv, type SealedEnvInputs } from '../sealed-env.js';
 import type { AppSigner } from '../sign.js';
+import { statementOf } from '../statement.js';
 import type { TlsKeys } from '../tls-key.js';
 import { verifySignature } from '../verify.js';
 import type { CallScheduler } from '../../lib/async/call-scheduler.js';
@@ -59,8 +60,11 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     v0: 'served',
     rpc: ({ keys, turns }) =>
       anonymous(
-        scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
-          const key = keys.getKey({ path: keyPath(path, name), purpose, algorithm }, { rootEpoch, appEpoch });
+        scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
+          const key = keys.getKey(
+            { path: keyPath(path, name), purpose, algorithm },
+            { rootEpoch, appEpoch, withEpochs },
+          );
           return key instanceof Promise ? key.then(keyResponse) : keyResponse(key);
         }),
         { mainFields: ['path', 'name'], prpcAliases: ['getKey'] },
@@ -71,8 +75,8 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     group: 'evidence',
     v0: { tdxOnly: 'GetQuote is available on Intel TDX only; use Attest' },
     rpc: ({ quoter }) =>
-      anonymous(({ reportData }, call) => quoter.getQuote(reportData, evidenceOptions(call)), {
-        mainFields: ['report_data'],
+      anonymous((request, call) => quoter.getQuote(statementOf(request), evidenceOptions(call)), {
+        mainFields: ['report_data', 'challenge'],
         moreForGet: registersOf,
       }),
   },
@@ -94,10 +98,10 @@ export const GUEST_AGENT_ROWS: AgentRows<typeof GuestAgent, GuestAgentDependenci
     v0: 'served',
     rpc: ({ quoter }) =>
       anonymous(
-        async ({ reportData }, call) => ({
-          attestation: await quoter.attest(reportData, evidenceOptions(call)),
+        async (request, call) => ({
+          attestation: await quoter.attest(statementOf(request), evidenceOptions(call)),
         }),
-        { mainFields: ['report_data'] },
+        { mainFields: ['report_data', 'challenge'] },
       ),
   },
 

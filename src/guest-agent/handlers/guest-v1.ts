@@ -52,7 +52,7 @@ export const GUEST_V1_ROWS: AgentRows<typeof DstackGuest, GuestV1Dependencies, I
             gpuEvidence: [...made.gpuEvidence],
           };
         },
-        { mainFields: ['report_data', 'gpu_challenge'] },
+        { mainFields: ['report_data', 'gpu_challenge', 'challenge'] },
       ),
   },
 

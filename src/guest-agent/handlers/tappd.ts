@@ -37,8 +37,9 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
       ),
 
       deriveK256Key: anonymous(
-        scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch }) => {
-          if ((rootEpoch ?? appEpoch) !== undefined) throw invalidArgument('DeriveK256Key takes no epoch: use GetKey');
+        scheduled(turns, 'small', ({ path, name, purpose, algorithm, rootEpoch, appEpoch, withEpochs }) => {
+          if ((rootEpoch ?? appEpoch) !== undefined || withEpochs)
+            throw invalidArgument('DeriveK256Key takes no epoch: use GetKey');
           const { key, signatureChain } = keys.getKey({ path: keyPath(path, name), purpose, algorithm });
           return { k256Key: key, k256SignatureChain: [...signatureChain] };
         }),
@@ -51,9 +52,10 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
         { mainFields: ['report_data'] },
       ),
 
-      rawQuote: anonymous(({ reportData }, call) =>
-        quoter.quote({ content: reportData, hashAlgorithm: 'raw', prefix: '' }, evidenceOptions(call)),
-      ),
+      rawQuote: anonymous(({ reportData, challenge }, call) => {
+        if (challenge.length > 0) throw invalidArgument('RawQuote takes no challenge: use Attest');
+        return quoter.quote({ content: reportData, hashAlgorithm: 'raw', prefix: '' }, evidenceOptions(call));
+      }),
 
       info: anonymous(async () => infoMessage(await getInfo())),
 

@@ -8,7 +8,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { type AppKeys, keyProviderId, parseAppKeys } from '../../client/app-keys.js';
 import type { CertSigner } from '../../client/cert-signer.js';
-import { createKeysOfEpochs, type KeysOfEpochs } from '../epoch-keys.js';
+import { createKeysOfEpochs, type EpochKeys, type KeysOfEpochs } from '../epoch-keys.js';
 import { createLocalCertSigner } from '../local-cert-signer.js';
 import { createOwnAppId } from '../own-app-id.js';
 import { type Provisioned, provisionFromKms, prpcUrl } from '../../client/provision.js';
@@ -120,7 +120,7 @@ export function certSignerFor(keys: AppKeys, inputs: KeyInputs): CertSigner {
 }
 
 /** Keys of any epochs for an instance that booted with `keys`, from the same KMSs. */
-export function keysOfEpochsFor(keys: AppKeys, inputs: KeyInputs): KeysOfEpochs {
+export function keysOfEpochsFor(keys: AppKeys & EpochKeys, inputs: KeyInputs): KeysOfEpochs {
   if (keys.keyProvider.kind !== 'kms') return createKeysOfEpochs(keys, null);
   const replicas = replicasOf(keys, inputs, 'a KMS gave no keys of an epoch');
   return createKeysOfEpochs(keys, async (epochs) => {
