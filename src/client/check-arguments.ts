@@ -1,4 +1,14 @@
 // Programs in JavaScript have no compiler to stop these mistakes.
+import type { TlsKeyOptions } from '../../sdk/typescript/src/messages.js';
+import {
+  type OptionRules,
+  readCertificateOptions,
+  readEpochs,
+  readOptions,
+  warnOnce,
+} from '../../sdk/typescript/src/options.js';
+import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
+import type { TrustRoots } from '../attestation/trust-roots.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import type { EpochOptions } from './key-epochs.js';
 import type { DstackKmsOptions } from './options.js';
@@ -6,7 +16,7 @@ import type { DstackKmsOptions } from './options.js';
 /** Released programs may pass any of these, and each counts as what it says. */
 const UNAMBIGUOUS: ReadonlySet<unknown> = new Set([true, 'true', 1, '1', false, 0, '', null, undefined]);
 
-const invalid = (message: string): ConfigError => new ConfigError('CONFIG_INVALID', message);
+export const invalid = (message: string): ConfigError => new ConfigError('CONFIG_INVALID', message);
 
 /** The text "false" of an environment variable would count as true. @throws ConfigError */
 export function checkFlags(flags: Readonly<Record<string, unknown>>): void {
@@ -14,17 +24,74 @@ export function checkFlags(flags: Readonly<Record<string, unknown>>): void {
     if (!UNAMBIGUOUS.has(value)) throw invalid(`${name} is neither true nor false`);
 }
 
+/** Whatever relaxes a check is `literal`: no misspelling turns it on. */
+const OPTIONS: OptionRules<DstackKmsOptions> = {
+  known: {
+    urls: 'plain',
+    root: 'plain',
+    insecureAllowUnpinnedKms: 'literal',
+    insecureAllowUnattestedKms: 'literal',
+    attest: 'plain',
+    proxy: 'plain',
+    appId: 'vital',
+    sysConfigFile: 'plain',
+    vmConfig: 'plain',
+    mrConfig: 'plain',
+    launchTicket: 'plain',
+    bindSession: 'vital',
+    timeoutMs: 'plain',
+    sources: 'plain',
+    tcb: 'literal',
+    trustRoots: 'literal',
+  },
+  refused: /epoch|sessionbind/,
+};
+
+const TCB: OptionRules<Partial<AppraisalPolicy>> = {
+  known: {
+    acceptedTcbStatuses: 'literal',
+    acceptedAdvisoryIds: 'literal',
+    tcbGraceSeconds: 'literal',
+    minimumTcbEvaluationNumber: 'vital',
+    measurements: 'vital',
+    insecureAllowDebug: 'literal',
+  },
+};
+
+const ROOTS: OptionRules<Partial<TrustRoots>> = {
+  known: { tdx: 'literal', nitroEnclave: 'literal', nitroTpm: 'literal', gcpTpm: 'literal', sevSnp: 'literal' },
+};
+
 /** @throws ConfigError */
-export function checkOptions(options: DstackKmsOptions): void {
+export function checkOptions(given: DstackKmsOptions): DstackKmsOptions {
+  // Only then is a missing root no error.
+  const root = given?.insecureAllowUnpinnedKms ? 'vital' : 'plain';
+  const options = readOptions('DstackKms', given, { ...OPTIONS, known: { ...OPTIONS.known, root } }, invalid);
   const { urls, timeoutMs, bindSession, insecureAllowUnpinnedKms, insecureAllowUnattestedKms } = options;
   if (!Array.isArray(urls) || urls.length === 0) throw invalid('urls must name at least one KMS, in an array');
   if (timeoutMs !== undefined && !(timeoutMs >= 0)) throw invalid('timeoutMs is no number of milliseconds');
   checkFlags({ bindSession, insecureAllowUnpinnedKms, insecureAllowUnattestedKms });
+  for (const name of ['appId', 'sysConfigFile', 'mrConfig'] as const)
+    if (options.attest && options[name]) warnOnce(`DstackKms ignores the option "${name}": attest makes the evidence`);
+  readOptions('trustRoots of DstackKms', options.trustRoots ?? {}, ROOTS, invalid);
+  return {
+    ...options,
+    tcb: readOptions<Partial<AppraisalPolicy>>('tcb of DstackKms', options.tcb ?? {}, TCB, invalid),
+  };
 }
 
-/** An epoch under its name on the wire would be ignored, and the caller get the current key. @throws ConfigError */
-export function checkEpochOptions(epochs: EpochOptions & { root_epoch?: unknown; app_epoch?: unknown }): void {
-  const isIgnored = (misnamed: unknown, named: unknown): boolean => misnamed !== undefined && named === undefined;
-  if (isIgnored(epochs.root_epoch, epochs.rootEpoch) || isIgnored(epochs.app_epoch, epochs.appEpoch))
-    throw invalid('epochs must be given as { rootEpoch, appEpoch }');
+/** @throws ConfigError */
+export function checkEpochOptions(call: string, epochs: EpochOptions): EpochOptions {
+  if (typeof epochs !== 'number') return readEpochs(call, epochs, invalid);
+  // Released programs pass the index of `map` here.
+  warnOnce(`${call} ignores a number in place of { rootEpoch, appEpoch }, and gives the current key`);
+  return {};
+}
+
+/** @throws ConfigError */
+export function checkCertificateOptions(given: TlsKeyOptions): TlsKeyOptions {
+  const options = readCertificateOptions('getTlsKey', given, invalid);
+  const { usageServerAuth, usageClientAuth, usageRaTls, withAppInfo } = options;
+  checkFlags({ usageServerAuth, usageClientAuth, usageRaTls, withAppInfo });
+  return options;
 }

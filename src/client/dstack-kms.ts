@@ -16,7 +16,7 @@ import { ConfigError } from '../lib/errors/config-error.js';
 import { tryRead } from '../lib/errors/format-error.js';
 import { formatAppKeys } from './app-keys.js';
 import { asFetch } from './as-fetch.js';
-import { checkEpochOptions, checkFlags, checkOptions } from './check-arguments.js';
+import { checkCertificateOptions, checkEpochOptions, checkOptions } from './check-arguments.js';
 import { HttpClient } from '../http/client/client.js';
 import type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 import { attestedCsr } from './kms-cert-signer.js';
@@ -42,8 +42,8 @@ export class DstackKms {
   readonly #replicas: KmsReplicas<KmsClient>;
 
   /** @throws ConfigError CONFIG_INVALID for a malformed option, or without URLs */
-  constructor(options: DstackKmsOptions) {
-    checkOptions(options);
+  constructor(given: DstackKmsOptions) {
+    const options = checkOptions(given);
     this.#evidence = ownEvidence(options);
     this.#vmConfig = options.vmConfig ?? '';
     const clock = (): number => Date.now() / 1000;
@@ -85,17 +85,16 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getKeyWithEpochs(name: string, epochs: EpochOptions = {}): Promise<KeyWithEpochs> {
-    checkEpochOptions(epochs);
-    return this.#replicas.ask((kms) => kms.getKey(name, epochs));
+    const wanted = checkEpochOptions('getKey', epochs);
+    return this.#replicas.ask((kms) => kms.getKey(name, wanted));
   }
 
   /**
    * A new random P-256 key and a certificate for it, signed by the CA of this application.
    * @throws as `getKey`
    */
-  async getTlsKey(options: TlsKeyOptions = {}): Promise<TlsKey> {
-    const { usageServerAuth, usageClientAuth, usageRaTls, withAppInfo } = options;
-    checkFlags({ usageServerAuth, usageClientAuth, usageRaTls, withAppInfo });
+  async getTlsKey(given: TlsKeyOptions = {}): Promise<TlsKey> {
+    const options = checkCertificateOptions(given);
     const key = randomP256Key(random);
     const { csr, signature } = await attestedCsr({
       key,
@@ -119,8 +118,8 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getAppKeys(epochs: EpochOptions = {}): Promise<string> {
-    checkEpochOptions(epochs);
-    return this.#replicas.ask((kms, url) => appKeysFile(kms, url, epochs));
+    const wanted = checkEpochOptions('getAppKeys', epochs);
+    return this.#replicas.ask((kms, url) => appKeysFile(kms, url, wanted));
   }
 }
 

@@ -1,10 +1,11 @@
+import { type OptionRules, readOptions } from '../../sdk/typescript/src/options.js';
 import { seal } from '../lib/crypto/sealed-env/cipher.js';
 import { encodeEnvelope } from '../lib/crypto/sealed-env/envelope.js';
 import { encodeVariables } from '../lib/crypto/sealed-env/variables.js';
 import { readHex } from '../lib/encoding/hex.js';
 import { ConfigError } from '../lib/errors/config-error.js';
 import { readOrThrow } from '../lib/errors/format-error.js';
-import { checkFlags } from './check-arguments.js';
+import { checkFlags, invalid } from './check-arguments.js';
 import { readRootPin } from './root-pin.js';
 import { fetchSealingKey } from './sealing-key.js';
 
@@ -19,6 +20,11 @@ export interface SealEnvOptions {
   readonly legacy?: boolean;
 }
 
+const OPTIONS: OptionRules<SealEnvOptions> = {
+  known: { url: 'plain', root: 'plain', appId: 'plain', legacy: 'vital' },
+  refused: /epoch/,
+};
+
 /**
  * Encrypts variables for one application, to a public key that the pinned KMS has signed. Needs no TEE.
  * @returns the content of the file
@@ -26,8 +32,9 @@ export interface SealEnvOptions {
  */
 export async function sealEnv(
   variables: ReadonlyMap<string, string> | Readonly<Record<string, string>>,
-  { url, root, appId, legacy = false }: SealEnvOptions,
+  options: SealEnvOptions,
 ): Promise<Uint8Array> {
+  const { url, root, appId, legacy = false } = readOptions('sealEnv', options, OPTIONS, invalid);
   if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
     throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);
   checkFlags({ legacy });

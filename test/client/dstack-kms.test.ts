@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { checkOptions } from '../../src/client/check-arguments.js';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
 import { NO_SOURCES } from '../../src/attestation/sources.js';
@@ -135,16 +136,30 @@ describe('DstackKms', () => {
     expect(await client.getKey('a', 3 as never)).toEqual(await program().getKey('a'));
   });
 
-  it('does not take "false" for true, nor ignore an epoch under its name on the wire', async () => {
+  it('does not take "false" for true, nor ignore an epoch under another name', async () => {
     for (const name of ['insecureAllowUnpinnedKms', 'insecureAllowUnattestedKms', 'bindSession'])
       expect(() => program({ [name]: 'false' })).toThrow(`${name} is neither true nor false`);
     for (const name of ['usageServerAuth', 'usageClientAuth', 'usageRaTls', 'withAppInfo'])
       await expect(program().getTlsKey({ [name]: 'false' })).rejects.toThrow(`${name} is neither true nor false`);
     await expect(sealEnv({}, { url, root, appId: '', legacy: 'false' as never })).rejects.toThrow('legacy is neither');
-    for (const wrong of [{ root_epoch: 0 }, { rootEpoch: 0, app_epoch: 7 }] as never[]) {
+    for (const wrong of [{ epoch: 0 }, { rootEpoch: 0, appEpoc: 7 }, '0'] as never[]) {
       await expect(program().getKey('a', wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
       await expect(program().getAppKeys(wrong)).rejects.toThrow('{ rootEpoch, appEpoch }');
     }
+  });
+
+  it('honours other spellings and its own results, and refuses a lost option by name', async () => {
+    const client = program();
+    const found = await client.getKeyWithEpochs('a');
+    expect(await client.getKey('a', found)).toEqual(found.key);
+    await expect(client.getKey('a', found.key as never)).rejects.toThrow('is unknown');
+    await expect(client.getKey('a', { app_epoch: 7 } as never)).rejects.toThrow(/app.epoch/i);
+    const { certificate_chain: chain } = await client.getTlsKey({ alt_names: ['a.example'] } as never);
+    expect(new X509Certificate(chain[0] ?? '').subjectAltName).toBe('DNS:a.example');
+    expect(checkOptions({ urls: [url], bindsession: true } as never).bindSession).toBe(true);
+    expect(() => program({ bindSesion: true } as never)).toThrow('"bindSesion"');
+    expect(() => program({ root: undefined, insecure_allow_unpinned_kms: true } as never)).toThrow('root is missing');
+    await expect(sealEnv({}, { url, root, appId: '', appEpoch: 0 } as never)).rejects.toThrow('"appEpoch"');
   });
 
   it('says what is wrong with its options, and that this machine has no TEE device', async () => {

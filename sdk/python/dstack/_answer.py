@@ -11,6 +11,9 @@ class Answer:
         self._call = call
         self._fields: Dict[str, Any] = fields if isinstance(fields, dict) else {}
 
+    def has(self, name: str) -> bool:
+        return self._fields.get(name) is not None
+
     def text(self, name: str, absent: Optional[str] = None) -> str:
         """``absent`` is taken where older agents have no such field."""
         value = self._fields.get(name, absent)

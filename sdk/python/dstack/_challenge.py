@@ -3,10 +3,9 @@
 import hashlib
 import re
 import threading
-from collections.abc import Callable
 
+from ._connection import AgentConnection
 from ._error import DstackError
-from ._messages import AttestResponse
 
 MAX_BYTES = 64
 #: The agent has one queue for each process. Strangers get a small part of it, so the process's own calls still pass.
@@ -14,13 +13,16 @@ MAX_IN_FLIGHT = 4
 _places = threading.BoundedSemaphore(MAX_IN_FLIGHT)
 
 
-def answer_challenge(challenge: object, attest: "Callable[[bytes], AttestResponse]") -> "dict[str, str]":
+def answer_challenge(challenge: object, agent: AgentConnection, path: str) -> "dict[str, str]":
+    given = _read(challenge)
     # Under this tag, no challenge gives the report data that vouch for a key.
-    report_data = hashlib.sha512(b"app-data:" + _read(challenge)).digest()
+    report_data = hashlib.sha512(b"app-data:" + given).hexdigest()
     if not _places.acquire(blocking=False):
         raise DstackError("RESOURCE_EXHAUSTED", f"{MAX_IN_FLIGHT} challenges are being answered: try again in a second")
     try:
-        return {"attestation": attest(report_data).attestation}
+        # A socket with fewer rights needs the challenge, and older agents read only its hash.
+        answer = agent.call(path, {"challenge": given.hex(), "report_data": report_data})
+        return {"attestation": answer.hex("attestation")}
     finally:
         _places.release()
 

@@ -1,3 +1,5 @@
+from contextlib import suppress
+from numbers import Number
 from typing import Dict, List, Optional, Union
 
 from ._answer import Answer
@@ -36,7 +38,15 @@ class DstackClient:
         """
         self._agent = AgentConnection(endpoint, timeout)
 
-    def get_key(self, path: str = "", purpose: str = "", algorithm: Optional[str] = None) -> DerivedKey:
+    def get_key(
+        self,
+        path: str = "",
+        purpose: str = "",
+        algorithm: Optional[str] = None,
+        *,
+        root_epoch: Optional[int] = None,
+        app_epoch: Optional[int] = None,
+    ) -> DerivedKey:
         """A key of this application.
 
         The same path gives the same 32 bytes in every instance, and other bytes in every other application.
@@ -44,15 +54,31 @@ class DstackClient:
         :param purpose: goes into the signature chain and does not change the key
         :param algorithm: ``secp256k1`` (default) or ``ed25519``: what the signature chain vouches for; does not change
             the key
+        :param root_epoch: with ``app_epoch``, those of an earlier key, to get it again after a rotation
         """
         if algorithm is None and purpose in ("secp256k1", "ed25519"):
             raise TypeError(
                 f"get_key(path, purpose, algorithm): {purpose} is an algorithm. For get_key(domain, algorithm), which "
                 "gives other keys, use DstackClientV1"
             )
-        message = {"path": path, "purpose": purpose, "algorithm": algorithm or "secp256k1"}
+        message = {
+            "path": path,
+            "purpose": purpose,
+            "algorithm": algorithm or "secp256k1",
+            "root_epoch": root_epoch,
+            "app_epoch": app_epoch,
+            # Beside an empty path, older agents refuse a field that they do not know.
+            "with_epochs": True if path else None,
+        }
         answer = self._agent.call("/GetKey", message)
-        return DerivedKey(bytes.fromhex(answer.hex("key")), answer.hexes("signature_chain"))
+        key = DerivedKey(bytes.fromhex(answer.hex("key")), answer.hexes("signature_chain"))
+        if answer.has("root_epoch"):
+            key.root_epoch, key.app_epoch = answer.count("root_epoch"), answer.count("app_epoch")
+        # Older agents ignore the epochs, and answer with the key of their boot.
+        if any(message[name] not in (None, getattr(key, name, None)) for name in ("root_epoch", "app_epoch")):
+            problem = "the guest agent ignored the epochs: they need the agent of dstack-node 0.3 or later"
+            raise DstackError("INVALID_ANSWER", problem)
+        return key
 
     def get_tls_key(
         self,
@@ -112,7 +138,7 @@ class DstackClient:
         :raises DstackError: ``INVALID_CHALLENGE`` is the caller's mistake (status 400). After any other code the
             caller should try again (status 503)
         """
-        return answer_challenge(challenge, self.attest)
+        return answer_challenge(challenge, self._agent, "/Attest")
 
     def get_quote(self, report_data: Union[str, bytes]) -> QuoteResponse:
         """A quote of Intel TDX over at most 64 bytes, padded with zeros.
@@ -120,7 +146,7 @@ class DstackClient:
         **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
         ``answer_challenge``.
         """
-        answer = self._agent.call("/GetQuote", {"report_data": to_hex(report_data)})
+        answer = self._agent.call("/GetQuote", {"report_data": to_hex("report_data", report_data)})
         return QuoteResponse(
             quote=answer.hex("quote"),
             event_log=answer.text("event_log"),
@@ -134,7 +160,8 @@ class DstackClient:
         **Never pass a caller's bytes**: evidence over them can get the caller the application's keys. Use
         ``answer_challenge``.
         """
-        return AttestResponse(self._agent.call("/Attest", {"report_data": to_hex(report_data)}).hex("attestation"))
+        answer = self._agent.call("/Attest", {"report_data": to_hex("report_data", report_data)})
+        return AttestResponse(answer.hex("attestation"))
 
     def info(self) -> InfoResponse:
         answer = self._agent.call("/Info", {})
@@ -159,24 +186,23 @@ class DstackClient:
 
     def emit_event(self, event: str, payload: Union[str, bytes]) -> None:
         """Measures an event into RTMR3, for the life of the instance. Agents of dstack 0.6 refuse this."""
-        self._agent.call("/EmitEvent", {"event": event, "payload": to_hex(payload)})
+        self._agent.call("/EmitEvent", {"event": event, "payload": to_hex("payload", payload)})
 
     def sign(self, algorithm: str, data: Union[str, bytes]) -> SignResponse:
         """Signs with a key of the application that stays in the agent.
 
         :param algorithm: ``ed25519``, ``secp256k1``, or ``secp256k1_prehashed`` for a digest of 32 bytes
         """
-        answer = self._agent.call("/Sign", {"algorithm": algorithm, "data": to_hex(data)})
+        answer = self._agent.call("/Sign", {"algorithm": algorithm, "data": to_hex("data", data)})
         return SignResponse(answer.hex("signature"), answer.hexes("signature_chain"), answer.hex("public_key"))
 
     def verify(
         self, algorithm: str, data: Union[str, bytes], signature: Union[str, bytes], public_key: Union[str, bytes]
     ) -> VerifyResponse:
         """Whether a signature holds under a public key, both as bytes or in hex. Says nothing about whose key it is."""
-        signature, public_key = (
-            value if isinstance(value, str) else bytes(value).hex() for value in (signature, public_key)
-        )
-        message = {"algorithm": algorithm, "data": to_hex(data), "signature": signature, "public_key": public_key}
+        message = {"algorithm": algorithm, "data": to_hex("data", data)}
+        for name, value in (("signature", signature), ("public_key", public_key)):
+            message[name] = value if isinstance(value, str) else to_hex(name, value)
         return VerifyResponse(self._agent.call("/Verify", message).flag("valid"))
 
     def version(self) -> VersionResponse:
@@ -192,9 +218,15 @@ class DstackClient:
         return True
 
 
-def to_hex(data: Union[str, bytes]) -> str:
+def to_hex(name: str, data: Union[str, bytes]) -> str:
     """Text is taken as UTF-8."""
-    return (data.encode() if isinstance(data, str) else bytes(data)).hex()
+    if isinstance(data, str):
+        return data.encode().hex()
+    # bytes(5) would be five zeros.
+    if not isinstance(data, Number):
+        with suppress(TypeError):
+            return bytes(data).hex()
+    raise TypeError(f"{name} must be str or bytes, not {type(data).__name__}")
 
 
 def _tcb_info(answer: Answer) -> TcbInfo:

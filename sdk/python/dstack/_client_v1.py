@@ -67,7 +67,7 @@ class DstackClientV1:
 
     def answer_challenge(self, challenge: Union[str, bytes, None]) -> Dict[str, str]:
         """The answer to ``GET /attestation?challenge=…``, as that of ``DstackClient.answer_challenge``."""
-        return answer_challenge(challenge, self.attest)
+        return answer_challenge(challenge, self._agent, "/v1/Attest")
 
     def attest(
         self, report_data: Union[str, bytes], *, include_boottime_gpu_evidence: bool = False
@@ -78,7 +78,7 @@ class DstackClientV1:
         ``answer_challenge``.
         """
         message = {
-            "report_data": to_hex(report_data),
+            "report_data": to_hex("report_data", report_data),
             "include_boottime_gpu_evidence": include_boottime_gpu_evidence,
         }
         answer = self._agent.call("/v1/Attest", message)
@@ -87,7 +87,7 @@ class DstackClientV1:
 
     def attest_gpu(self, nonce: bytes) -> List[GpuEvidence]:
         """Fresh evidence of the GPUs over a nonce of 32 bytes."""
-        answer = self._agent.call("/v1/AttestGpu", {"nonce": to_hex(nonce)})
+        answer = self._agent.call("/v1/AttestGpu", {"nonce": to_hex("nonce", nonce)})
         return [_gpu_evidence(bundle) for bundle in answer.answers("bundles")]
 
     def info(self) -> InfoResponseV1:

@@ -9,6 +9,10 @@ class DerivedKey(bytes):
     #: Two signatures of 65 bytes, in hex: the application's key over purpose and public key, then the KMS root over the
     #: application's key. The second one is empty where no KMS gave the keys.
     signature_chain: List[str]
+    #: With ``app_epoch``, it gives this key again after a rotation. If the agent did not tell them, the key lacks both
+    #: attributes: None would ask for the current key.
+    root_epoch: int
+    app_epoch: int
 
     def __new__(cls, key: bytes, signature_chain: Sequence[str] = ()) -> "DerivedKey":
         self = super().__new__(cls, key)

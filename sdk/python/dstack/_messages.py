@@ -136,7 +136,12 @@ class SignResponse:
 
 @dataclass(frozen=True)
 class VerifyResponse:
+    """True only for a valid signature."""
+
     valid: bool
+
+    def __bool__(self) -> bool:
+        return self.valid
 
 
 @dataclass(frozen=True)

@@ -13,6 +13,10 @@ impl Answer {
         Self { call, value }
     }
 
+    pub(crate) fn has(&self, name: &str) -> bool {
+        self.field(name).is_some_and(|value| !value.is_null())
+    }
+
     pub(crate) fn text(&self, name: &str) -> Result<String, Error> {
         match self.field(name) {
             Some(Value::String(text)) => Ok(text.clone()),

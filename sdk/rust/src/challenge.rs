@@ -1,6 +1,7 @@
 //! Evidence for a stranger's challenge.
 
-use crate::{Attestation, Error};
+use crate::connection::Connection;
+use crate::Error;
 use sha2::{Digest, Sha512};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -50,11 +51,15 @@ impl<'a, const N: usize> From<&'a [u8; N]> for Challenge<'a> {
 
 impl Challenge<'_> {
     /// Shared by both generations of the API.
-    pub(crate) fn answer(self, attest: impl FnOnce(&[u8]) -> Result<Attestation, Error>) -> Result<String, Error> {
+    pub(crate) fn answer(self, agent: &Connection, path: &'static str) -> Result<String, Error> {
+        let bytes = self.bytes()?;
         // Under this tag, no challenge gives the report data that vouch for a key.
-        let report_data = Sha512::new().chain_update(b"app-data:").chain_update(self.bytes()?).finalize();
+        let report_data = Sha512::new().chain_update(b"app-data:").chain_update(&bytes).finalize();
         let _place = Place::take()?;
-        Ok(serde_json::json!({ "attestation": hex::encode(attest(&report_data)?.attestation) }).to_string())
+        // A socket with fewer rights needs the challenge, and older agents read only its hash.
+        let fields = [("challenge", hex::encode(bytes).into()), ("report_data", hex::encode(report_data).into())];
+        let attestation = agent.call(path, &fields)?.bytes("attestation")?;
+        Ok(serde_json::json!({ "attestation": hex::encode(attestation) }).to_string())
     }
 
     fn bytes(self) -> Result<Vec<u8>, Error> {

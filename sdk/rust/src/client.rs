@@ -38,8 +38,26 @@ impl DstackClient {
     /// The key of [`get_key`](Self::get_key) with another signature chain: one that names the purpose, and vouches for
     /// the public key under that algorithm.
     pub fn get_key_for(&self, path: &str, purpose: &str, algorithm: KeyAlgorithm) -> Result<DerivedKey, Error> {
-        let fields = [("path", path.into()), ("purpose", purpose.into()), ("algorithm", algorithm.name().into())];
+        let mut fields =
+            vec![("path", path.into()), ("purpose", purpose.into()), ("algorithm", algorithm.name().into())];
+        // Beside an empty path, older agents refuse a field that they do not know.
+        if !path.is_empty() {
+            fields.push(("with_epochs", true.into()));
+        }
         DerivedKey::read(&self.agent.call("/GetKey", &fields)?)
+    }
+
+    /// The key of [`get_key`](Self::get_key) from the [epochs](DerivedKey::epochs) of an earlier key, also after a
+    /// rotation.
+    pub fn get_key_of_epochs(&self, path: &str, root_epoch: u32, app_epoch: u32) -> Result<DerivedKey, Error> {
+        let fields = [("path", path.into()), ("root_epoch", root_epoch.into()), ("app_epoch", app_epoch.into())];
+        let key = DerivedKey::read(&self.agent.call("/GetKey", &fields)?)?;
+        // Older agents ignore the epochs, and answer with the key of their boot.
+        if key.epochs() != Some((root_epoch, app_epoch)) {
+            let problem = "the guest agent ignored the epochs: they need the agent of dstack-node 0.3 or later";
+            return Err(Error::new("INVALID_ANSWER", problem));
+        }
+        Ok(key)
     }
 
     /// A new random P-256 key and a certificate for it, signed by the application's CA.
@@ -66,7 +84,7 @@ impl DstackClient {
     /// The code `INVALID_CHALLENGE` is the caller's mistake (status 400). After any other error the caller should try
     /// again (status 503).
     pub fn answer_challenge<'a>(&self, challenge: impl Into<Challenge<'a>>) -> Result<String, Error> {
-        challenge.into().answer(|report_data| self.attest(report_data))
+        challenge.into().answer(&self.agent, "/Attest")
     }
 
     /// A quote of Intel TDX over at most 64 bytes, padded with zeros.
@@ -120,6 +138,8 @@ impl DstackClient {
     }
 
     /// Whether a signature holds under a public key. Says nothing about whose key that is.
+    ///
+    /// **A wrong signature gives `Ok(false)`**, so neither `?` alone nor `is_ok` checks it.
     pub fn verify(
         &self,
         algorithm: SignatureAlgorithm,

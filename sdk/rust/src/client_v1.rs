@@ -73,7 +73,7 @@ impl DstackClientV1 {
     /// The answer to `GET /attestation?challenge=…`, as that of
     /// [`DstackClient::answer_challenge`](crate::DstackClient::answer_challenge).
     pub fn answer_challenge<'a>(&self, challenge: impl Into<Challenge<'a>>) -> Result<String, Error> {
-        challenge.into().answer(|report_data| self.attest(report_data, false))
+        challenge.into().answer(&self.agent, "/v1/Attest")
     }
 
     /// Evidence over at most 64 bytes, padded with zeros, on any platform.

@@ -26,6 +26,7 @@ impl KeyAlgorithm {
 #[derive(Clone, PartialEq, Eq)]
 pub struct DerivedKey {
     key: [u8; 32],
+    epochs: ToldEpochs,
     /// Two signatures of 65 bytes: the application's key over purpose and public key, then the KMS root over the
     /// application's key. The second one is empty where no KMS gave the keys.
     pub signature_chain: Vec<Vec<u8>>,
@@ -33,7 +34,31 @@ pub struct DerivedKey {
 
 impl DerivedKey {
     pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
-        Ok(Self { key: answer.key("key")?, signature_chain: answer.byte_strings("signature_chain")? })
+        let epochs = if answer.has("root_epoch") {
+            Some((answer.count("root_epoch")?, answer.count("app_epoch")?))
+        } else {
+            None
+        };
+        Ok(Self {
+            key: answer.key("key")?,
+            epochs: ToldEpochs(epochs),
+            signature_chain: answer.byte_strings("signature_chain")?,
+        })
+    }
+
+    /// The root epoch and the app epoch, which give this key again after a rotation. `None` if the agent did not tell.
+    pub fn epochs(&self) -> Option<(u32, u32)> {
+        self.epochs.0
+    }
+}
+
+/// A key is the same whether or not the agent told its epochs.
+#[derive(Clone, Eq)]
+struct ToldEpochs(Option<(u32, u32)>);
+
+impl PartialEq for ToldEpochs {
+    fn eq(&self, _: &Self) -> bool {
+        true
     }
 }
 

@@ -3,6 +3,7 @@ import { request as httpsRequest } from 'node:https';
 import { type AgentAddress, agentAddress, explainFailure } from './agent-address.js';
 import { Answer } from './answer.js';
 import { DstackError } from './dstack-error.js';
+import { readOptions } from './options.js';
 
 export interface ClientOptions {
   /** Milliseconds a call may take. Default: 30000; evidence takes the hardware up to a few seconds. */
@@ -20,9 +21,12 @@ export class AgentConnection {
 
   /** @param endpoint path of a unix socket or http(s) URL; see `agentAddress` for the default */
   constructor(endpoint: string | undefined, options: ClientOptions) {
+    if (endpoint && typeof endpoint !== 'string')
+      throw new TypeError('endpoint must be a string, the path of a socket or a URL; options come second');
     agentAddress(endpoint);
     this.#endpoint = endpoint;
-    this.#timeoutMs = options.timeoutMs ?? TIMEOUT_MS;
+    this.#timeoutMs =
+      readOptions('the dstack client', options, { known: { timeoutMs: 'plain' } }).timeoutMs ?? TIMEOUT_MS;
   }
 
   /**

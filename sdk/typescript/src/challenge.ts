@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import type { AgentConnection } from './agent-connection.js';
 import { DstackError } from './dstack-error.js';
 import type { AttestResponse } from './messages.js';
 
@@ -13,10 +14,12 @@ let inFlight = 0;
 /** Shared by both generations of the API. */
 export async function answerChallenge(
   challenge: Challenge,
-  attest: (reportData: Uint8Array) => Promise<AttestResponse>,
+  agent: AgentConnection,
+  path: string,
 ): Promise<AttestResponse> {
+  const bytes = Buffer.from(readChallenge(challenge));
   // Under this tag, no challenge gives the report data that vouch for a key.
-  const reportData = createHash('sha512').update('app-data:').update(readChallenge(challenge)).digest();
+  const reportData = createHash('sha512').update('app-data:').update(bytes).digest('hex');
   if (inFlight >= MAX_IN_FLIGHT)
     throw new DstackError(
       'RESOURCE_EXHAUSTED',
@@ -24,7 +27,9 @@ export async function answerChallenge(
     );
   inFlight++;
   try {
-    return { attestation: (await attest(reportData)).attestation };
+    // A socket with fewer rights needs the challenge, and older agents read only its hash.
+    const answer = await agent.call(path, { challenge: bytes.toString('hex'), report_data: reportData });
+    return { attestation: answer.text('attestation') };
   } finally {
     inFlight--;
   }

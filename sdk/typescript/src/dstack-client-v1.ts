@@ -6,6 +6,7 @@ import { DstackError } from './dstack-error.js';
 import { DerivedKeyV1, TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
+import { readEpochs, readOptions } from './options.js';
 
 /**
  * The v1 API of guest agents since dstack 0.6. **Its keys are other keys** than those of `DstackClient`, also for the
@@ -21,7 +22,7 @@ export class DstackClientV1 {
 
   /** A key of this application. Domain and algorithm both change the key. */
   async getKey(domain: string, algorithm: 'secp256k1' | 'ed25519', epochs: KeyEpochs = {}): Promise<DerivedKeyV1> {
-    const { rootEpoch, appEpoch } = epochs;
+    const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
     const message = { domain, algorithm, root_epoch: rootEpoch, app_epoch: appEpoch };
     const answer = await this.#agent.call('/v1/GetKey', message);
     const [root_epoch, app_epoch] = [answer.count('root_epoch'), answer.count('app_epoch')];
@@ -34,13 +35,13 @@ export class DstackClientV1 {
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */
   async issueCert(options: TlsKeyOptions = {}): Promise<TlsKey> {
-    const answer = await this.#agent.call('/v1/IssueCert', certificateRequest(options));
+    const answer = await this.#agent.call('/v1/IssueCert', certificateRequest('issueCert', options));
     return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
   }
 
   /** The answer to `GET /attestation?challenge=…`, as that of `DstackClient.answerChallenge`. */
   async answerChallenge(challenge: Challenge): Promise<AttestResponse> {
-    return answerChallenge(challenge, (reportData) => this.attest(reportData));
+    return answerChallenge(challenge, this.#agent, '/v1/Attest');
   }
 
   /**
@@ -52,9 +53,13 @@ export class DstackClientV1 {
     reportData: string | Uint8Array,
     options: { readonly includeBoottimeGpuEvidence?: boolean } = {},
   ): Promise<AttestResponseV1> {
+    const { includeBoottimeGpuEvidence } = readOptions('attest', options, {
+      known: { includeBoottimeGpuEvidence: 'vital' },
+      refused: /gpu|challenge|nonce|sessionkey/,
+    });
     const answer = await this.#agent.call('/v1/Attest', {
-      report_data: hex(reportData),
-      include_boottime_gpu_evidence: options.includeBoottimeGpuEvidence ?? false,
+      report_data: hex('reportData', reportData),
+      include_boottime_gpu_evidence: includeBoottimeGpuEvidence ?? false,
     });
     return {
       attestation: answer.text('attestation'),
@@ -64,7 +69,7 @@ export class DstackClientV1 {
 
   /** Fresh evidence of the GPUs. @param nonce 32 bytes */
   async attestGpu(nonce: Uint8Array): Promise<readonly GpuEvidence[]> {
-    const answer = await this.#agent.call('/v1/AttestGpu', { nonce: hex(nonce) });
+    const answer = await this.#agent.call('/v1/AttestGpu', { nonce: hex('nonce', nonce) });
     return answer.answers('bundles').map(gpuEvidence);
   }
 

@@ -15,6 +15,8 @@ import type {
   VerifyResponse,
   VersionResponse,
 } from './messages.js';
+import type { KeyEpochs } from './messages-v1.js';
+import { readCertificateOptions, readEpochs } from './options.js';
 
 const PROBE_MS = 500;
 
@@ -38,21 +40,47 @@ export class DstackClient {
    * application.
    * @param purpose goes into the signature chain and does not change the key
    * @param algorithm what the signature chain vouches for; does not change the key
+   * @param epochs those of an earlier key, to get it again after a rotation
    */
-  async getKey(path = '', purpose = '', algorithm?: 'secp256k1' | 'ed25519'): Promise<DerivedKey> {
+  async getKey(
+    path = '',
+    purpose = '',
+    algorithm?: 'secp256k1' | 'ed25519',
+    epochs: KeyEpochs = {},
+  ): Promise<DerivedKey> {
+    for (const [name, value] of Object.entries({ path, purpose, algorithm }))
+      if (typeof (value ?? '') !== 'string')
+        throw new TypeError(`getKey(path, purpose, algorithm, epochs): ${name} must be a string`);
     if (algorithm === undefined && /^(?:secp256k1|ed25519)$/.test(purpose)) {
       throw new TypeError(
         `getKey(path, purpose, algorithm): ${purpose} is an algorithm. For getKey(domain, algorithm), which gives ` +
           'other keys, use DstackClientV1',
       );
     }
-    const answer = await this.#agent.call('/GetKey', { path, purpose, algorithm: algorithm ?? 'secp256k1' });
-    return new DerivedKey(answer.bytes('key'), answer.byteStrings('signature_chain'));
+    const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
+    const answer = await this.#agent.call('/GetKey', {
+      path,
+      purpose,
+      algorithm: algorithm ?? 'secp256k1',
+      root_epoch: rootEpoch,
+      app_epoch: appEpoch,
+      // Beside an empty path, older agents refuse a field that they do not know.
+      with_epochs: path ? true : undefined,
+    });
+    const told = (name: string): number | null => (answer.has(name) ? answer.count(name) : null);
+    const [root_epoch, app_epoch] = [told('root_epoch'), told('app_epoch')];
+    // Older agents ignore the epochs, and answer with the key of their boot.
+    if (root_epoch !== (rootEpoch ?? root_epoch) || app_epoch !== (appEpoch ?? app_epoch))
+      throw new DstackError(
+        'INVALID_ANSWER',
+        'the guest agent ignored the epochs: they need the agent of dstack-node 0.3 or later',
+      );
+    return new DerivedKey(answer.bytes('key'), answer.byteStrings('signature_chain'), { root_epoch, app_epoch });
   }
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */
   async getTlsKey(options: TlsKeyOptions = {}): Promise<TlsKey> {
-    const answer = await this.#agent.call('/GetTlsKey', certificateRequest(options));
+    const answer = await this.#agent.call('/GetTlsKey', certificateRequest('getTlsKey', options));
     return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
   }
 
@@ -80,7 +108,7 @@ export class DstackClient {
    *   try again (status 503)
    */
   async answerChallenge(challenge: Challenge): Promise<AttestResponse> {
-    return answerChallenge(challenge, (reportData) => this.attest(reportData));
+    return answerChallenge(challenge, this.#agent, '/Attest');
   }
 
   /**
@@ -89,7 +117,7 @@ export class DstackClient {
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */
   async getQuote(reportData: string | Uint8Array): Promise<QuoteResponse> {
-    const answer = await this.#agent.call('/GetQuote', { report_data: hex(reportData) });
+    const answer = await this.#agent.call('/GetQuote', { report_data: hex('reportData', reportData) });
     const eventLog = answer.text('event_log');
     return {
       quote: answer.text('quote'),
@@ -106,7 +134,7 @@ export class DstackClient {
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */
   async attest(reportData: string | Uint8Array): Promise<AttestResponse> {
-    const answer = await this.#agent.call('/Attest', { report_data: hex(reportData) });
+    const answer = await this.#agent.call('/Attest', { report_data: hex('reportData', reportData) });
     return { attestation: answer.text('attestation') };
   }
 
@@ -135,12 +163,12 @@ export class DstackClient {
 
   /** Measures an event into RTMR3, for the life of the instance. Agents of dstack 0.6 refuse this. */
   async emitEvent(event: string, payload: string | Uint8Array): Promise<void> {
-    await this.#agent.call('/EmitEvent', { event, payload: hex(payload) });
+    await this.#agent.call('/EmitEvent', { event, payload: hex('payload', payload) });
   }
 
   /** Signs with a key of the application that stays in the agent. */
   async sign(algorithm: SignatureAlgorithm, data: string | Uint8Array): Promise<SignResponse> {
-    const answer = await this.#agent.call('/Sign', { algorithm, data: hex(data) });
+    const answer = await this.#agent.call('/Sign', { algorithm, data: hex('data', data) });
     return {
       signature: answer.bytes('signature'),
       signature_chain: answer.byteStrings('signature_chain'),
@@ -148,14 +176,22 @@ export class DstackClient {
     };
   }
 
-  /** Checks a signature with `publicKey`. The answer does not say whose key that is. */
+  /**
+   * Checks a signature with `publicKey`. The answer does not say whose key that is. **Test its field `valid`**: the
+   * answer is an object, which JavaScript always takes for true.
+   */
   async verify(
     algorithm: SignatureAlgorithm,
     data: string | Uint8Array,
     signature: Uint8Array,
     publicKey: Uint8Array,
   ): Promise<VerifyResponse> {
-    const message = { algorithm, data: hex(data), signature: hex(signature), public_key: hex(publicKey) };
+    const message = {
+      algorithm,
+      data: hex('data', data),
+      signature: hex('signature', signature),
+      public_key: hex('publicKey', publicKey),
+    };
     return { valid: (await this.#agent.call('/Verify', message)).flag('valid') };
   }
 
@@ -180,7 +216,8 @@ function readTcbInfo(info: TcbInfo): TcbInfo {
 }
 
 /** Shared by both generations of the API. */
-export function certificateRequest(options: TlsKeyOptions): Readonly<Record<string, unknown>> {
+export function certificateRequest(call: string, given: TlsKeyOptions): Readonly<Record<string, unknown>> {
+  const options = readCertificateOptions(call, given);
   return {
     subject: options.subject ?? '',
     alt_names: options.altNames ?? [],
@@ -194,6 +231,15 @@ export function certificateRequest(options: TlsKeyOptions): Readonly<Record<stri
 }
 
 /** Text is taken as UTF-8. */
-export function hex(data: string | Uint8Array): string {
+export function hex(name: string, data: string | Uint8Array): string {
+  if (!isTextOrBytes(data)) throw new TypeError(`${name} must be a string or bytes`);
   return (typeof data === 'string' ? Buffer.from(data, 'utf8') : Buffer.from(data)).toString('hex');
+}
+
+/** `Buffer.from` cuts each element of a list to a byte, and finds nothing in a `DataView`. */
+function isTextOrBytes(data: unknown): boolean {
+  if (typeof data === 'string' || data instanceof Uint8Array) return true;
+  if (typeof data !== 'object' || data === null) return false;
+  if (!('length' in data)) return !ArrayBuffer.isView(data) && ('byteLength' in data || 'data' in data);
+  return Array.from(data as ArrayLike<number>).every((byte) => Number.isInteger(byte) && byte >= -128 && byte <= 255);
 }

@@ -13,10 +13,19 @@ export class DerivedKey extends Uint8Array {
    * application's key. The second one is empty where no KMS gave the keys.
    */
   readonly signature_chain: readonly Uint8Array<ArrayBuffer>[];
+  /** With `app_epoch`, it gives this key again after a rotation. null if the agent did not tell. */
+  readonly root_epoch: number | null;
+  readonly app_epoch: number | null;
 
-  constructor(key: ArrayLike<number>, signatureChain: readonly Uint8Array<ArrayBuffer>[]) {
+  constructor(
+    key: ArrayLike<number>,
+    signatureChain: readonly Uint8Array<ArrayBuffer>[],
+    epochs?: Pick<DerivedKey, 'root_epoch' | 'app_epoch'>,
+  ) {
     super(key);
     this.signature_chain = signatureChain;
+    this.root_epoch = epochs?.root_epoch ?? null;
+    this.app_epoch = epochs?.app_epoch ?? null;
   }
 
   /** The same bytes. */
@@ -34,18 +43,16 @@ export class DerivedKey extends Uint8Array {
 export class DerivedKeyV1 extends DerivedKey {
   /** 33 bytes (compressed point) for secp256k1, 32 bytes for Ed25519. */
   readonly public_key: Uint8Array<ArrayBuffer>;
-  readonly root_epoch: number;
-  readonly app_epoch: number;
+  declare readonly root_epoch: number;
+  declare readonly app_epoch: number;
 
   constructor(
     key: ArrayLike<number>,
     signatureChain: readonly Uint8Array<ArrayBuffer>[],
     details: Pick<DerivedKeyV1, 'public_key' | 'root_epoch' | 'app_epoch'>,
   ) {
-    super(key, signatureChain);
+    super(key, signatureChain, details);
     this.public_key = details.public_key;
-    this.root_epoch = details.root_epoch;
-    this.app_epoch = details.app_epoch;
   }
 }
 

@@ -1,8 +1,12 @@
+/** A generation of keys. A key that `getKey` returned stands for its own. */
 export interface KeyEpochs {
   /** Epoch of the KMS root key. Default: the one this instance started with. */
   readonly rootEpoch?: number;
   /** Epoch of the application's key. Default: the one this instance started with. */
   readonly appEpoch?: number;
+  /** The same under the names that a key has. null is an unknown epoch, and is refused. */
+  readonly root_epoch?: number | null;
+  readonly app_epoch?: number | null;
 }
 
 /** Evidence of GPUs, in the format that `format` names. */

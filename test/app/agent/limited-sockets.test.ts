@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { createConnection } from 'node:net';
 import { join } from 'node:path';
@@ -13,7 +14,9 @@ import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
 import { SpiffeWorkloadAPI } from '../../../gen/spiffe/workload/workload_pb.js';
 import { GUEST_METHODS } from '../../../src/guest-agent/handlers/socket-groups.js';
 import { P256Key } from '../../../src/lib/crypto/p256.js';
-import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
+import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.js';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { bootstrapReportData, certificateReportData } from '../../../src/lib/crypto/report-data.js';
 import { hex } from '../../support/agent-fixture.js';
 import { cleanups } from '../../support/cleanups.js';
 import { agentDirectory, call } from '../../support/running-agent.js';
@@ -114,6 +117,43 @@ describe('a socket without GetKey', () => {
     expect(await ask('/GetAttestation', { user_data })).toMatchObject(keyless);
     expect(await ask(`/GetAttestation?user_data=${user_data}`)).toMatchObject(keyless);
     expect((await ask('/GetAttestation?user_data=0x12')).json).toHaveProperty('document');
+  });
+});
+
+describe('a challenge', () => {
+  const challenge = hex(bootstrapReportData(Uint8Array.of(1), Uint8Array.of(2)));
+  const tagged = createHash('sha512').update('app-data:').update(challenge, 'hex').digest('hex');
+  const attested = ({ attestation }: { attestation?: unknown }): string =>
+    hex(decodeAttestation(Buffer.from(String(attestation), 'hex')).stack.reportData);
+
+  it.each(['challenge', 'evidence'])('is tagged by the agent on a socket for %s', async (group) => {
+    const { ask, path } = await start([group]);
+    for (const Client of [DstackClient, DstackClientV1])
+      expect(attested(await new Client(path).answerChallenge(challenge))).toBe(tagged);
+    for (const method of ['/Attest', '/v0/Attest', '/v1/Attest']) {
+      expect(attested((await ask(method, { challenge })).json)).toBe(tagged);
+      expect((await ask(method, { challenge, report_data: challenge })).json['error']).toContain('must be empty or');
+      expect((await ask(method, { challenge: `${challenge}00` })).json['error']).toContain('at most 64');
+    }
+    expect((await ask('/v1/Attest', { challenge, gpu_challenge: '01'.repeat(32) })).json['error']).toContain(
+      'not both',
+    );
+  });
+
+  it('is all that its own group attests, so no root can be passed off there', async () => {
+    const { ask } = await start(['challenge']);
+    for (const method of ['/Attest', '/v0/Attest', '/v1/Attest'])
+      for (const body of [{ report_data: challenge }, {}])
+        expect((await ask(method, body)).json['error']).toContain('attests nothing else');
+    for (const method of ['/GetQuote', '/GetAttestation', '/v1/AttestGpu', '/GetKey'])
+      expect(await ask(method, {})).toMatchObject(REFUSED);
+  });
+
+  it('takes no right from another group, and works in GetQuote', async () => {
+    const { ask } = await start(['challenge', 'evidence']);
+    expect((await ask('/Attest', { report_data: '12' })).status).toBe(200);
+    for (const { json } of [await ask('/GetQuote', { challenge }), await ask(`/GetQuote?challenge=${challenge}`)])
+      expect(json['report_data']).toBe(tagged);
   });
 });
 

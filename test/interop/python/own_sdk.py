@@ -35,6 +35,7 @@ def checks(system: dict, snippet: str) -> None:
     _certificates(client, system)
     _tokens(client, system)
     _signs(client)
+    _arguments(client)
     _v1(DstackClientV1(system["agentSocket"]), system)
     _failures(system)
 
@@ -126,6 +127,28 @@ def _signs(client: DstackClient) -> None:
         signed = client.sign("secp256k1", "message")
         equal(client.verify("secp256k1", "message", signed.signature, signed.public_key).valid, True)
         equal(client.verify("secp256k1", "other", signed.decode_signature(), signed.decode_public_key()).valid, False)
+
+
+def _arguments(client: DstackClient) -> None:
+    with check("dstack-node verify: a wrong signature is false"):
+        signed = client.sign("ed25519", "a")
+        equal([bool(client.verify("ed25519", data, signed.signature, signed.public_key)) for data in "ab"], [True, False])
+    with check("dstack-node: a number is not taken for that many zeros"):
+        for method in (client.get_quote, client.attest):
+            true("report_data must be" in str(raises(TypeError, lambda: method(5))), "no name")
+    with check("dstack-node get_key: takes the epochs that it returns"):
+        key = client.get_key("db")
+        equal(client.get_key("db", root_epoch=key.root_epoch, app_epoch=key.app_epoch), key)
+        equal(raises(DstackError, lambda: client.get_key("db", root_epoch=1)).code, "INVALID_ARGUMENT")
+    with check("dstack-node get_key: no key from an agent that ignores epochs"), tempfile.TemporaryDirectory() as directory:
+        with socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:
+            older.bind(f"{directory}/agent.sock")
+            older.listen()
+            call = pool.submit(DstackClient(older.getsockname()).get_key, "db", root_epoch=0)
+            with older.accept()[0] as connection:
+                connection.sendall(b'HTTP/1.0 200 OK\r\n\r\n{"key": "11", "signature_chain": []}')
+                connection.shutdown(socket.SHUT_WR)
+                true("ignored the epochs" in str(raises(DstackError, call.result)), "another error")
 
 
 def _v1(client: DstackClientV1, system: dict) -> None:

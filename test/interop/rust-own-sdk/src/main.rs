@@ -38,6 +38,7 @@ fn main() -> Outcome {
         equal(chain[chain.len() - 1].trim(), std::fs::read_to_string(text("kmsCa"))?.trim())
     })?;
     check("dstack-node get_token: a JWT that is not in the debug output", || tokens(&client, text("appId")))?;
+    check("dstack-node get_key_of_epochs: the key again, and none from an agent that ignores epochs", || epochs(&client))?;
     check("dstack-node sign and verify", || {
         let signed = client.sign(SignatureAlgorithm::Secp256k1, b"message")?;
         let holds = |data| client.verify(SignatureAlgorithm::Secp256k1, data, &signed.signature, &signed.public_key);
@@ -90,6 +91,20 @@ fn tokens(client: &DstackClient, app_id: &str) -> Outcome {
     connection.shutdown(Shutdown::Write)?;
     let refusal = call.join().map_err(|_| "the call panicked")?.expect_err("a token of an older agent");
     equal((refusal.code(), refusal.to_string().contains("0.3 or later")), ("REFUSED", true))
+}
+
+fn epochs(client: &DstackClient) -> Outcome {
+    let key = client.get_key("db")?;
+    equal((key.epochs(), client.get_key_of_epochs("db", 0, 0)?), (Some((0, 0)), key))?;
+    let path = std::env::temp_dir().join(format!("own-sdk-epochs-{}.sock", std::process::id()));
+    let (listener, older) = (UnixListener::bind(&path)?, DstackClient::at(&path.to_string_lossy())?);
+    let call = std::thread::spawn(move || older.get_key_of_epochs("db", 0, 0));
+    let (mut connection, _) = listener.accept()?;
+    std::fs::remove_file(&path)?;
+    write!(connection, "HTTP/1.0 200 OK\r\n\r\n{{\"key\": \"{}\", \"signature_chain\": []}}", "11".repeat(32))?;
+    connection.shutdown(Shutdown::Write)?;
+    let refusal = call.join().map_err(|_| "the call panicked")?.expect_err("a key of unknown epochs");
+    equal(refusal.to_string().contains("ignored the epochs"), true)
 }
 
 fn challenges(client: &DstackClient, v1: &DstackClientV1) -> Outcome {

@@ -1,0 +1,136 @@
+// Types protect neither JavaScript nor parsed JSON. The KMS client reads its options here too.
+import type { TlsKeyOptions } from './messages.js';
+
+/**
+ * How an option is read. Other spellings, such as `root_epoch` for `rootEpoch`, are honoured unless it is `literal`.
+ * The result is wrong without a `vital` one, so a name that resembles it is refused.
+ */
+export type OptionKind = 'vital' | 'plain' | 'literal';
+
+export interface OptionRules<Options> {
+  readonly known: { readonly [Name in keyof Options]-?: OptionKind };
+  /** Other names, in lower case and without `_`, whose loss gives a wrong result. */
+  readonly refused?: RegExp;
+  /** Fields of a result that is passed back. */
+  readonly returned?: readonly string[];
+}
+
+export type Refuse = (message: string) => Error;
+const typeError: Refuse = (message) => new TypeError(message);
+
+const MAX_WARNINGS = 64;
+const warned = new Set<string>();
+
+export function warnOnce(message: string): void {
+  if (warned.has(message) || warned.size >= MAX_WARNINGS) return;
+  warned.add(message);
+  process.emitWarning(message, { code: 'DSTACK_IGNORED_OPTION' });
+}
+
+const folded = (name: string): string => name.replace(/[_-]/g, '').toLowerCase();
+
+/** The options under their right names. Messages name an option, never its value. */
+export function readOptions<Options extends object>(
+  call: string,
+  given: Options,
+  rules: OptionRules<Options>,
+  refuse = typeError,
+): Options {
+  const kinds = new Map<string, OptionKind>(Object.entries(rules.known));
+  const known = [...kinds.keys()];
+  const takes = `{ ${known.join(', ')} }`;
+  const fields = Object(given) as Record<string, unknown>;
+  const isRecord = fields === given && !(Symbol.iterator in fields);
+  if (!isRecord && given) {
+    // A number may be the index that `map` passes.
+    if (typeof given !== 'number' && [...kinds.values()].includes('vital'))
+      throw refuse(`${call} takes its options as ${takes}`);
+    warnOnce(`${call} ignores options that are not given as ${takes}`);
+  }
+  const read = new Map(known.filter((name) => fields[name] !== undefined).map((name) => [name, fields[name]]));
+  const others = Object.entries(isRecord ? fields : {}).filter(
+    ([name, value]) => value !== undefined && !kinds.has(name) && !rules.returned?.includes(name),
+  );
+  const ignored = others.filter(([name, value]) => {
+    const meant = known.find((each) => folded(each) === folded(name) && kinds.get(each) !== 'literal');
+    if (meant !== undefined && !read.has(meant)) read.set(meant, value);
+    return meant === undefined || read.get(meant) !== value;
+  });
+  const missing = known.filter((name) => kinds.get(name) === 'vital' && !read.has(name)).map(folded);
+  for (const [name] of ignored) {
+    const problem = `the option ${JSON.stringify(name.slice(0, 64))}: it takes ${takes}`;
+    const word = folded(name);
+    const isLost = rules.refused?.test(word) || missing.some((each) => resembles(word, each, each.length < 8 ? 1 : 2));
+    if (isLost && !known.map(folded).includes(word)) throw refuse(`${call} does not know ${problem}`);
+    warnOnce(`${call} ignores ${problem}`);
+  }
+  return Object.fromEntries(read) as Options;
+}
+
+/** True if that many added, dropped or changed letters make one word of the other. */
+function resembles(a: string, b: string, edits: number): boolean {
+  if (a === '' || b === '') return a.length + b.length <= edits;
+  const [restA, restB] = [a.slice(1), b.slice(1)];
+  if (a[0] === b[0]) return resembles(restA, restB, edits);
+  return (
+    edits > 0 &&
+    (resembles(restA, b, edits - 1) || resembles(a, restB, edits - 1) || resembles(restA, restB, edits - 1))
+  );
+}
+
+const CERTIFICATE: OptionRules<TlsKeyOptions> = {
+  known: {
+    subject: 'vital',
+    altNames: 'vital',
+    usageRaTls: 'vital',
+    usageServerAuth: 'vital',
+    usageClientAuth: 'vital',
+    notBefore: 'vital',
+    notAfter: 'vital',
+    withAppInfo: 'vital',
+  },
+  refused: /epoch|altname|^(?:sans?|dnsnames|ratls|clientauth|serverauth|ttl|lifetime|expires(?:at|in)?)$/,
+};
+
+export function readCertificateOptions(call: string, given: TlsKeyOptions, refuse = typeError): TlsKeyOptions {
+  const options = readOptions(call, given, CERTIFICATE, refuse);
+  // JSON would turn NaN into null, which asks for the longest validity.
+  for (const name of ['notBefore', 'notAfter'] as const)
+    if (!/^\d+$/.test(String(options[name] ?? 0))) throw refuse(`${call}: ${name} must be whole Unix seconds`);
+  if (typeof options.altNames === 'string') throw refuse(`${call}: altNames must be an array`);
+  return options;
+}
+
+interface Epochs {
+  readonly rootEpoch?: number | undefined;
+  readonly appEpoch?: number | undefined;
+}
+
+const EPOCHS: OptionRules<Epochs> = {
+  known: { rootEpoch: 'vital', appEpoch: 'vital' },
+  returned: ['key', 'public_key', 'signature_chain'],
+};
+const LIKE_EPOCHS = /epoch|^(?:root|app|keyprovider)$/;
+
+/** @param given epochs, a key that names its own, or a copy of such a key */
+export function readEpochs(call: string, given: object, refuse = typeError): Epochs {
+  if (typeof given === 'number') throw refuse(`${call} takes epochs as { rootEpoch, appEpoch }`);
+  const fields = Object(given) as Record<string, unknown>;
+  const isKey = ArrayBuffer.isView(given) || 'signature_chain' in fields;
+  // The bytes of a key are fields too.
+  const named = isKey ? Object.fromEntries(Object.entries(fields).filter(([name]) => !/^\d+$/.test(name))) : given;
+  // Beside both epochs, the other fields of a stored record are harmless.
+  const isComplete = ['root', 'app'].every((of) => (fields[`${of}Epoch`] ?? fields[`${of}_epoch`]) !== undefined);
+  const epochs = readOptions<Epochs>(call, named, isComplete ? EPOCHS : { ...EPOCHS, refused: LIKE_EPOCHS }, refuse);
+  for (const [name, returned] of [
+    ['rootEpoch', 'root_epoch'],
+    ['appEpoch', 'app_epoch'],
+  ] as const) {
+    const epoch = epochs[name] ?? null;
+    if (epoch === null && (isKey || fields[returned] === null))
+      throw refuse(`${call}: the ${returned} of that key is unknown, so name it as ${name}`);
+    if (epoch !== null && !(Number.isInteger(epoch) && epoch >= 0 && epoch <= 0xffff_ffff))
+      throw refuse(`${call}: ${name} must be a whole number of 32 bits`);
+  }
+  return { rootEpoch: epochs.rootEpoch ?? undefined, appEpoch: epochs.appEpoch ?? undefined };
+}
