@@ -1,12 +1,16 @@
-// `npm run test:compat`: everything that a recorded release offered is still there, and what it stored still opens.
+// `npm run test:compat`: everything that a recorded release offered is still there, what it stored still opens, and
+// its commands and clients work against today's services.
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { buildRelease } from './build-release.ts';
 import { Checkout } from './checkout.ts';
 import { DECLARED } from './declared-surface.ts';
 import { lostFacts, readFacts, RECORDINGS, REPOSITORY } from './facts.ts';
-import { OBSERVED, type Observed, readStored } from './read-stored.ts';
+import { inCopyOf, OBSERVED, type Observed, readStored } from './read-stored.ts';
+import { tryReleasedClients } from './released-clients.ts';
+import { tryReleasedCommands } from './released-commands.ts';
 import { holdingSettings } from './settings.ts';
 
 const checkout = new Checkout(REPOSITORY);
@@ -24,7 +28,15 @@ for (const version of readdirSync(RECORDINGS)) {
   };
   for (const [part, factsOf] of Object.entries(DECLARED)) keeps(part, () => factsOf(checkout));
   keeps('settings', (recorded) => holdingSettings(checkout, recorded));
+  const archive = join(folder, 'stored.tar.gz');
   let observed: Promise<Observed> | undefined;
-  for (const part of OBSERVED)
-    keeps(part, async () => (await (observed ??= readStored(checkout, join(folder, 'stored.tar.gz'))))[part]);
+  for (const part of OBSERVED) keeps(part, async () => (await (observed ??= readStored(checkout, archive)))[part]);
+
+  const [commit = ''] = readFacts(join(folder, 'commit.txt'));
+  const commands = readFacts(join(folder, 'commands.txt'));
+  const has = (words: string): boolean => commands.some((fact) => fact.startsWith(`dstack ${words} `));
+  void test(`${version}, its commands against today's services`, (t) =>
+    inCopyOf(archive, () => tryReleasedCommands(t, { release: buildRelease(commit), today: checkout, has })));
+  void test(`${version}, its clients against today's services`, (t) =>
+    tryReleasedClients(t, buildRelease(commit), checkout));
 }

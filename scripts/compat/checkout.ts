@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 
 const TIMEOUT_MS = 120_000;
@@ -29,13 +30,17 @@ export class Checkout {
     return readFileSync(join(this.root, path), 'utf8');
   }
 
+  import(path: string): Promise<Untyped> {
+    return import(pathToFileURL(join(this.root, path)).href);
+  }
+
   /** An internal function or class, wherever this version keeps it. */
   async load(name: string): Promise<Untyped> {
     const declaration = new RegExp(`^export (async )?(function|class|const) ${name}\\b`, 'm');
     const [found, ...others] = this.#sources.filter(([, text]) => declaration.test(text));
     if (found === undefined || others.length > 0)
       throw new Error(`${name} must be exported by exactly one source file`);
-    return (await import(join(this.root, 'dist', found[0].replace(/ts$/, 'js'))))[name];
+    return (await this.import(join('dist', found[0].replace(/ts$/, 'js'))))[name];
   }
 
   async call(name: string, ...args: unknown[]): Promise<Untyped> {

@@ -20,12 +20,12 @@ export async function writeFleet(release: Checkout): Promise<void> {
   mkdirSync('project');
   writeFileSync('project/compose.yaml', 'services:\n  web:\n    image: web\n    environment: [TOKEN]\n');
   writeFileSync('project/.env', `TOKEN='größe $1 "two"'\n`);
-  await withDev(release, FLEET, async ({ kmsUrl, kmsRoot, osImage, policyFile }) => {
+  await withDev(release, FLEET, async ({ kmsUrl, kmsRoot, osImage }) => {
     await release.dstack(`init project/compose.yaml --root-ca ${kmsRoot} --os-image ${osImage}`);
     const seal = `env seal project/.env --compose project/app-compose.json --kms-url ${kmsUrl}`;
     await release.dstack(`${seal} -o project/.sealed-env`);
     await release.dstack(`${seal} -o project/.encrypted-env --legacy`);
-    await rotate(release, policyFile);
+    await rotate(release, FLEET.folder);
     await getKey(kmsUrl, 'app', {}, FLEET.folder);
   });
   for (const name of HOLDERS) writeFileSync(`${name}.key`, `${await generateIdentity()}\n`);
@@ -89,9 +89,11 @@ async function readEpochs(source: string, url: string, observer: Observer): Prom
   }
 }
 
-async function rotate(release: Checkout, policyFile: string): Promise<void> {
+/** Raises the root epoch and one app epoch of the development system that runs in `folder`. */
+export async function rotate(release: Checkout, folder: string): Promise<void> {
+  const policyFile = `${folder}/policy.json`;
   const policy = { ...readJson(policyFile), rootEpochs: [] };
-  const config = '--config fleet/kms.toml';
+  const config = `--config ${folder}/kms.toml`;
   const save = async (): Promise<void> => {
     writeFileSync(policyFile, JSON.stringify(policy, null, 2));
     await release.dstack(`kms reload ${config}`);
@@ -106,7 +108,7 @@ async function rotate(release: Checkout, policyFile: string): Promise<void> {
   await save();
 }
 
-async function backupSettings(): Promise<object> {
+export async function backupSettings(): Promise<object> {
   const holder = async (name: string): Promise<object> => ({
     name,
     recipient: await identityToRecipient(readFileSync(`${name}.key`, 'utf8').trim()),
@@ -115,7 +117,12 @@ async function backupSettings(): Promise<object> {
 }
 
 /** Restores `backup.json` to a new KMS with a `keyring_dir` in `folder`, and runs `work` with its URL. */
-async function restore(checkout: Checkout, folder: string, work: (url: string) => Promise<unknown>): Promise<void> {
+export async function restore(
+  checkout: Checkout,
+  folder: string,
+  work: (url: string) => Promise<unknown>,
+  commands = checkout,
+): Promise<void> {
   const { kms, rootEpochs } = readJson('fleet/policy.json');
   const own = { keyring_dir: resolve(folder, 'roots'), expected_root: rootEpochs[1].k256Pubkey };
   const core = { ...(await backupSettings()), ...own };
@@ -123,8 +130,8 @@ async function restore(checkout: Checkout, folder: string, work: (url: string) =
     const trust = `--measurement ${kms.mrAggregated[0]} --root fleet/tdx-root.pem --collateral fleet/collateral.json`;
     // The status is 1 while a share is missing.
     for (const [at, name] of HOLDERS.entries())
-      await checkout.dstack(`kms restore ${url} --backup backup.json --identity ${name}.key ${trust}`, 1 - at);
-    await checkout.dstack(`kms finish ${url}`);
+      await commands.dstack(`kms restore ${url} --backup backup.json --identity ${name}.key ${trust}`, 1 - at);
+    await commands.dstack(`kms finish ${url}`);
     await work(url.replace('http', 'https'));
   });
 }

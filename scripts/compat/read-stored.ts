@@ -25,11 +25,17 @@ export async function inTemporaryFolder(work: () => Promise<void>): Promise<void
   }
 }
 
+export function inCopyOf(archive: string, work: () => Promise<void>): Promise<void> {
+  return inTemporaryFolder(() => {
+    execFileSync('tar', ['--no-same-owner', '-xzf', archive]);
+    return work();
+  });
+}
+
 /** Opens a copy of the stored files. Evidence and collateral are judged at the time of the recording, so none expires. */
 export async function readStored(checkout: Checkout, archive: string): Promise<Observed> {
   const reader = new Reader(checkout);
-  await inTemporaryFolder(async () => {
-    execFileSync('tar', ['--no-same-owner', '-xzf', archive]);
+  await inCopyOf(archive, async () => {
     await reader.agentFiles();
     await reader.caches();
     await reader.auditLogs();

@@ -23,20 +23,31 @@ export async function ownPythonSdk(root, work) {
 
 /** Compiles the documented snippet and the checks against the packed crate of `sdk/rust`. */
 export async function ownRustSdk(root, work) {
-  const [source, checks, target] = ['source', 'checks', 'target'].map((name) => join(work, name));
+  const [source, target] = ['source', 'target'].map((name) => join(work, name));
   fresh(work, join(root, 'sdk', 'rust'), source);
   const env = { CARGO_TARGET_DIR: target };
   await run('cargo', ['test', '--quiet'], { cwd: source, env });
   await run('cargo', ['package', '--quiet', '--allow-dirty'], { cwd: source, env });
   const packed = readdirSync(join(target, 'package')).find((name) => !name.endsWith('.crate') && name !== 'tmp-crate');
   cpSync(join(target, 'package', packed), join(work, 'packed'), { recursive: true });
+  return rustChecks(root, work, target);
+}
+
+/** The same against the sources of `sdk/rust`. Checkouts that share `target` compile the dependencies once. */
+export function unpackedRustSdk(root, work, target) {
+  fresh(work, join(root, 'sdk', 'rust'), join(work, 'packed'));
+  return rustChecks(root, work, target);
+}
+
+async function rustChecks(root, work, target) {
+  const checks = join(work, 'checks');
   cpSync(join(root, 'test', 'interop', 'rust-own-sdk'), checks, { recursive: true });
   const { load, client, call } = documentedSnippet('Rust');
   const body = [client, call, 'key.iter().for_each(|byte| print!("{byte:02x}"));', 'Ok(())'];
   const main = `fn main() -> Result<(), Box<dyn std::error::Error>> {\n${body.join('\n')}\n}\n`;
   mkdirSync(join(checks, 'src', 'bin'));
   writeFileSync(join(checks, 'src', 'bin', 'snippet.rs'), `${load}\n${main}`);
-  await run('cargo', ['build', '--quiet', '--offline'], { cwd: checks, env });
+  await run('cargo', ['build', '--quiet'], { cwd: checks, env: { CARGO_TARGET_DIR: target } });
   return [join(target, 'debug', 'own-sdk-checks'), join(target, 'debug', 'snippet')];
 }
 
