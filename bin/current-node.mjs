@@ -81,7 +81,7 @@ export async function goOnInCurrentNode() {
  */
 function replaceProcess(path, args) {
   const argv = Buffer.from([path, ...args, ''].join('\0'));
-  for (const folder of ['prebuilds', 'build/native']) {
+  for (const folder of ['build/native', 'prebuilds']) {
     try {
       require(join(root, folder, machine, 'dstack_native.node')).execute({ path, argv });
     } catch {

@@ -7,8 +7,8 @@ export const BUILD_HELP = 'run `npm run build:native` in the package directory (
 
 /**
  * Path of this installation's addon, below the nearest folder above this file with a package.json:
- * `prebuilds/<platform>-<arch>` of the npm package if it suits this machine, else `build/native/<platform>-<arch>`,
- * even if that does not exist.
+ * `build/native/<platform>-<arch>`, which was compiled for this machine, else `prebuilds/<platform>-<arch>` of the npm
+ * package. Without either, the path of the first.
  * @throws NativeModuleError NATIVE_MODULE_MISSING when there is no such folder
  */
 export function defaultAddonPath(): string {
@@ -24,13 +24,6 @@ export function defaultAddonPath(): string {
   }
   const target = `${process.platform}-${process.arch}`;
   const prebuilt = join(folder, 'prebuilds', target, 'dstack_native.node');
-  return existsSync(prebuilt) && isGlibc() ? prebuilt : join(folder, 'build', 'native', target, 'dstack_native.node');
-}
-
-/** Prebuilt binaries are linked against glibc. */
-function isGlibc(): boolean {
-  // Otherwise the report makes reverse DNS queries for the machine's addresses.
-  Object.assign(process.report, { excludeNetwork: true });
-  const { header } = process.report.getReport() as { readonly header: { readonly glibcVersionRuntime?: string } };
-  return header.glibcVersionRuntime !== undefined;
+  const built = join(folder, 'build', 'native', target, 'dstack_native.node');
+  return existsSync(built) || !existsSync(prebuilt) ? built : prebuilt;
 }

@@ -1,5 +1,5 @@
 import { execFile, spawnSync } from 'node:child_process';
-import { mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
+import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -75,10 +75,11 @@ test('the installed package loads the prebuilt addon, and installs without build
 });
 
 test(
-  'without a prebuilt addon it builds its own, byte for byte the same, with no network',
+  'if the prebuilt addon needs a later glibc it builds its own, byte for byte the same, with no network',
   async ({ skip }) => {
     const prebuilt = await readFile(addonOf(process.arch));
-    await rm(join(installed, 'prebuilds'), { recursive: true });
+    await writeFile(addonOf(process.arch), prebuilt.toString('latin1').replaceAll('GLIBC_2.', 'GLIBC_9.'), 'latin1');
+    await expect(load()).rejects.toMatchObject({ stderr: expect.stringContaining('npm run build:native') as string });
     // Runs without any network but loopback, where the system allows a user to do that.
     const isolated = spawnSync('unshare', ['-rn', 'true']).status === 0;
     const [command, args] = isolated
@@ -94,6 +95,7 @@ test(
 );
 
 test('without either it says how to get one', async () => {
+  await rm(join(installed, 'prebuilds'), { recursive: true });
   await rm(join(installed, 'build'), { recursive: true, force: true });
   await mkdir(join(installed, 'build'));
   await expect(load()).rejects.toMatchObject({ stderr: expect.stringContaining('NATIVE_MODULE_MISSING') as string });
