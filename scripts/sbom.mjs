@@ -62,7 +62,7 @@ export function writeSbom(file, { name, node = false, binaries = [], debian = []
     ...lockedPackages(contents).map(npmComponent),
     ...debian.map(debianComponent),
   ].map((component) => ({ 'bom-ref': component.purl, ...component }));
-  const components = [...packages, ...binaries.map(binaryComponent)];
+  const components = [...debian.slice(0, 1).map(systemComponent), ...packages, ...binaries.map(binaryComponent)];
   const component = {
     'bom-ref': name,
     type: 'application',
@@ -116,12 +116,21 @@ function npmComponent({ name, version, integrity, license }) {
   };
 }
 
-/** Advisories name Node by its CPE, and not by the npm package that delivers it. */
+/** Advisories name Node by its CPE, and not by the npm package that delivers it. Syft drops the type `platform`. */
 function nodeComponent() {
   const [locked] = lockedPackages({ modules: [], packages: [`node-linux-${process.arch}`] });
   const component = npmComponent(/** @type {LockedPackage} */ (locked));
   const cpe = `cpe:2.3:a:nodejs:node.js:${component.version}:*:*:*:*:*:*:*`;
-  return { ...component, type: 'platform', name: 'node', cpe };
+  return { ...component, type: 'application', name: 'node', cpe };
+}
+
+/**
+ * Scanners choose the advisories for Debian's packages by this component.
+ * @param {DebianPackage} library
+ */
+function systemComponent({ distro }) {
+  const [name, version] = distro.split('-');
+  return { 'bom-ref': distro, type: 'operating-system', name, version };
 }
 
 /** @param {DebianPackage} library */

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeEach, describe, expect, test, type TestContext } from 'vitest';
+import { requireProgram } from '../support/require-program.js';
 import { attestedClient, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
 import { startKms } from '../support/kms-process.js';
 
@@ -66,6 +67,17 @@ describe('the container image of the KMS', () => {
     }));
     expect(first?.digest).not.toBe('');
     expect(second).toEqual(first);
+  });
+
+  test('has a bill of materials in which a scanner finds Node, the system and its libraries', (context) => {
+    requireProgram(context, 'syft');
+    const env = { PATH: process.env['PATH'], HOME: folder, SYFT_CHECK_FOR_APP_UPDATE: 'false' };
+    const args = ['convert', '--quiet', join(folder, 'lean.cdx.json'), '--output', 'json'];
+    const { artifacts, distro } = JSON.parse(execFileSync('syft', args, { env, encoding: 'utf8' }));
+    const found = (name: string) => artifacts.find((one: { name: string }) => one.name === name);
+    expect(distro).toMatchObject({ id: 'debian', versionID: expect.stringMatching(/^\d+$/) });
+    expect(found('node').cpes[0].cpe).toMatch(/^cpe:2\.3:a:nodejs:node\.js:\d/);
+    expect([found('libc6').type, found('zod').type]).toEqual(['deb', 'npm']);
   });
 
   test('has no other program than the KMS and the Node it runs on', () => {

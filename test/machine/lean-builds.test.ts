@@ -140,7 +140,7 @@ describe.each([
 
   it('names Node, and the packages of the committed list', () => {
     const { text } = run(join(BUILD, folder, 'lib/dstack/node'), '--version');
-    expect(named('platform')).toMatchObject([{ name: 'node', version: text.trim().slice(1) }]);
+    expect(named('application')).toMatchObject([{ name: 'node', version: text.trim().slice(1) }]);
     const listed = readFileSync(join(BUILD, `../deploy/packages/${build}.txt`), 'utf8');
     expect(named('library').map(({ name }) => name)).toEqual(listed.trimEnd().split('\n'));
   });
@@ -161,7 +161,7 @@ describe.each([
 
 it.each(['kms-lean', 'kms', 'verifier'])('the bill beside the archive of %s adds the base image', (build) => {
   const beside = componentsOf(`dstack-${build}.cdx.json`);
-  const base = beside.filter(({ purl }) => purl?.startsWith('pkg:deb/'));
-  expect(base.map(({ name }) => name)).toEqual(['libc6', 'libgcc-s1', 'libstdc++6']);
+  const base = beside.filter(({ type, purl }) => type === 'operating-system' || purl?.startsWith('pkg:deb/'));
+  expect(base.map(({ name }) => name)).toEqual(['debian', 'libc6', 'libgcc-s1', 'libstdc++6']);
   expect(beside.filter((one) => !base.includes(one))).toEqual(componentsOf(`${build}/usr/lib/dstack/sbom.cdx.json`));
 });
