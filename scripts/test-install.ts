@@ -110,7 +110,7 @@ void test('npm pack in a fresh clone', () => {
   assert.equal(sh('clone', 'git status --porcelain'), '');
 });
 
-for (const [folder, source] of Object.entries({ tarball, git: `git+file://${home}/clone` })) {
+for (const [folder, source] of Object.entries({ tarball, git: `--allow-git=root git+file://${home}/clone` })) {
   void test(`as a dependency, from ${folder}`, async () => {
     sh(folder, `echo '{"type":"module"}' > package.json; npm install ${source}`);
     assert.equal(existsSync(join(home, folder, 'node_modules/dstack-node/dist/bench')), false);
