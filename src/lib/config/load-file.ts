@@ -10,7 +10,7 @@ import { readToml } from './toml.js';
 const MAX_CONFIG_BYTES = 1024 * 1024;
 
 /**
- * Reads a configuration file: `.toml` is TOML, anything else JSON (spec/kms.md section 2).
+ * Reads a configuration file: TOML or JSON (spec/kms.md section 2).
  * @param onConfigError is told of errors that change no setting
  * @throws ConfigError CONFIG_UNREADABLE (missing, larger than `maxBytes`) or CONFIG_MALFORMED.
  */
@@ -21,11 +21,16 @@ export function loadConfigFile(
 ): unknown {
   const bytes = readConfiguredFile(path, maxBytes);
   const report = (reason: string): void => onConfigError(`${path} ${reason}`);
-  const hint = /\.(toml|json)$/i.test(path) ? '' : ' (the name of a TOML file must end in .toml)';
   return readOrThrow(
-    () => (/\.toml$/i.test(path) ? readToml(bytes, report) : readJson(bytes, reportRepeats(report))),
-    (reason) => new ConfigError('CONFIG_MALFORMED', `${path} ${reason}${hint}`),
+    () => (isToml(path, bytes) ? readToml(bytes, report) : readJson(bytes, reportRepeats(report))),
+    (reason) => new ConfigError('CONFIG_MALFORMED', `${path} ${reason}`),
   );
+}
+
+/** Where the name does not tell, the content does: no TOML file begins with a brace. */
+function isToml(path: string, bytes: Uint8Array): boolean {
+  if (/\.(toml|json)$/i.test(path)) return /\.toml$/i.test(path);
+  return !decodeText(bytes).trimStart().startsWith('{');
 }
 
 /**

@@ -17,6 +17,7 @@ function file(name: string, content: string | Buffer): string {
 describe('loadConfigFile', () => {
   it('reads .toml as TOML and anything else as JSON', () => {
     expect(loadConfigFile(file('a.toml', '[rpc]\nport = 8000\n'))).toEqual({ rpc: { port: 8000 } });
+    expect(loadConfigFile(file('b.conf', '[rpc]\nport = 8000'))).toEqual({ rpc: { port: 8000 } });
     expect(loadConfigFile(file('a.conf', '{"rpc":{"port":8000}}'))).toEqual({ rpc: { port: 8000 } });
   });
 
