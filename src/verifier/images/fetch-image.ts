@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
@@ -8,7 +9,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { FileError } from '../../lib/files/read-file.js';
 import { HttpClient } from '../../http/client/client.js';
 import { UnwantedStatus } from '../../http/client/failures.js';
-import { ImageFolder } from './image-folder.js';
+import { CHECKSUM_FILE, ImageFolder } from './image-folder.js';
 import { unpack } from './unpack.js';
 import { damaged } from './wrong-files.js';
 
@@ -27,11 +28,23 @@ export interface ImageJob {
   readonly url: string | null;
 }
 
-/** The measurements of an image's files, with fields of its `metadata.json`. */
-export interface MeasuredImage extends TdxImage {
+/** Fields of an image's `metadata.json`. */
+export interface ImageMetadata {
   /** "" when the image does not say. */
   readonly version: string;
   readonly isForDevelopment: boolean;
+}
+
+export interface MeasuredImage extends TdxImage, ImageMetadata {}
+
+export async function metadataOf(files: ImageFolder): Promise<ImageMetadata> {
+  return { version: (await files.release()).version, isForDevelopment: await files.isForDevelopment() };
+}
+
+/** Why a folder in the cache is not used, if it lacks the list of checksums. dstack 0.5 deletes that from its cache. */
+export function missingChecksums({ osImageHash, folder }: ImageJob): string | null {
+  if (!existsSync(folder) || existsSync(join(folder, CHECKSUM_FILE))) return null;
+  return `the folder images/${osImageHash} of the image cache has no ${CHECKSUM_FILE}: copy that file from the image's release`;
 }
 
 /**
@@ -44,14 +57,17 @@ export async function measureImage(job: ImageJob): Promise<MeasuredImage> {
   const measure = async (path: string): Promise<MeasuredImage> => {
     const files = await ImageFolder.open(path);
     const image = await files.tdxImage(osImageHash, memorySize);
-    return { ...image, version: (await files.release()).version, isForDevelopment: await files.isForDevelopment() };
+    return { ...image, ...(await metadataOf(files)) };
   };
   try {
     return await measure(folder);
   } catch (error) {
     const isAbsent = error instanceof FileError && error.code === 'FILE_ABSENT';
     if (!isAbsent && !(error instanceof AppraisalError)) throw error;
-    if (url === null) throw isAbsent ? notVerifiable('its files are not at hand, and no URL of them is set') : error;
+    if (url === null)
+      throw isAbsent
+        ? notVerifiable(missingChecksums(job) ?? 'its files are not at hand, and no URL of them is set')
+        : error;
   }
   // Also left by a process that was killed.
   const incoming = `${folder}.new`;

@@ -15,7 +15,7 @@ import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
 import { damaged, WrongFiles } from './wrong-files.js';
 
-const CHECKSUM_FILE = 'sha256sum.txt';
+export const CHECKSUM_FILE = 'sha256sum.txt';
 const METADATA_FILE = 'metadata.json';
 const MAX_TEXT_BYTES = 64 * 1024;
 /** Firmware has a few megabytes, a kernel tens of them. */

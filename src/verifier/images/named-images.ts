@@ -1,12 +1,15 @@
 import { existsSync } from 'node:fs';
 import { readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { messageChain } from '../../lib/errors/base.js';
+import { SPLIT_FROM } from '../../attestation/launch/td-hob.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { ImageUnavailable } from '../../lib/errors/policy-error.js';
 import { type Lookup, LookupShares } from '../collateral/lookup-shares.js';
-import type { MeasuredImage } from './fetch-image.js';
+import { type ImageMetadata, type MeasuredImage, metadataOf } from './fetch-image.js';
 import { ImageCache, type ImageCacheOptions } from './image-cache.js';
+import { ImageFolder } from './image-folder.js';
 import { WrongFiles } from './wrong-files.js';
 
 /** Downloaded images that stay on disk. What an image measures stays in memory after its files are gone. */
@@ -16,6 +19,9 @@ export const MAX_DOWNLOADED_IMAGES = 16;
 const DOWNLOADED = '.downloaded';
 
 const IMAGE_HASH = /^[0-9a-f]{64}$/;
+
+/** Seconds after a failed download for which verdicts that can do without the image do not wait for another. */
+const METADATA_REST = 600;
 
 export interface NamedImagesOptions extends Omit<ImageCacheOptions, 'now'> {
   /** Unix seconds. */
@@ -33,6 +39,12 @@ export class NamedImages {
   readonly #shares: LookupShares;
   readonly #options: NamedImagesOptions;
   readonly #folder: string;
+  /** The hash of an image covers its metadata, so they never change. */
+  readonly #metadata = new BoundedMap<ImageMetadata>({ capacity: 256, maxKeyLength: 64 });
+  readonly #failed = new BoundedMap<{ readonly error: unknown; readonly at: number }>({
+    capacity: 256,
+    maxKeyLength: 64,
+  });
 
   constructor(options: NamedImagesOptions) {
     this.#options = options;
@@ -43,14 +55,46 @@ export class NamedImages {
 
   /** @throws AppraisalError as `ImageSource`; CollateralError COLLATERAL_UNAVAILABLE when the image cannot be had now */
   async get(osImageHash: string, memorySize: number, sender: string): Promise<MeasuredImage> {
-    // It becomes part of a URL and of a path.
-    if (!IMAGE_HASH.test(osImageHash)) throw new TypeError('not the hash of an image');
+    assertHash(osImageHash);
     try {
       if (!this.#cache.needsWork(osImageHash, memorySize)) return await this.#cache.tdxImage(osImageHash, memorySize);
       return await this.#measure(osImageHash, memorySize, this.#begin(osImageHash, sender));
     } catch (error) {
       if (error instanceof WrongFiles) throw unavailable(osImageHash, 'the files are damaged or of another image');
       throw error instanceof ImageUnavailable ? unavailable(osImageHash, error.reason) : error;
+    }
+  }
+
+  /** null unless the image is on disk, or was when this was asked before. */
+  async metadataAtHand(osImageHash: string): Promise<ImageMetadata | null> {
+    assertHash(osImageHash);
+    const known = this.#metadata.get(osImageHash) ?? null;
+    const path = join(this.#folder, osImageHash);
+    if (known !== null || !existsSync(path)) return known;
+    try {
+      const folder = await ImageFolder.open(path);
+      if (folder.hash !== osImageHash) return null;
+      const metadata = await metadataOf(folder);
+      this.#metadata.set(osImageHash, metadata);
+      return metadata;
+    } catch (error) {
+      if (error instanceof DstackError) return null;
+      throw error;
+    }
+  }
+
+  /** null when the image is not on disk and nothing may be fetched. @throws as `get` */
+  async fetchMetadata(osImageHash: string, sender: string): Promise<ImageMetadata | null> {
+    if (!this.mayHave(osImageHash)) return null;
+    const { clock } = this.#options;
+    const failure = this.#failed.get(osImageHash);
+    if (failure !== undefined && Math.abs(clock() - failure.at) < METADATA_REST) throw failure.error;
+    try {
+      return await this.get(osImageHash, SPLIT_FROM, sender);
+    } catch (error) {
+      // A sender that has used up its share has tried nothing, and must not hide the image from others.
+      if (!this.#cache.needsWork(osImageHash, SPLIT_FROM)) this.#failed.set(osImageHash, { error, at: clock() });
+      throw error;
     }
   }
 
@@ -109,6 +153,11 @@ export class NamedImages {
     }
     return found.toSorted((a, b) => b.at - a.at).map(({ path }) => path);
   }
+}
+
+/** It becomes part of a URL and of a path. */
+function assertHash(osImageHash: string): void {
+  if (!IMAGE_HASH.test(osImageHash)) throw new TypeError('not the hash of an image');
 }
 
 function unavailable(osImageHash: string, reason: string): CollateralError {

@@ -1,11 +1,15 @@
-import { type FileHandle, open } from 'node:fs/promises';
-import { join } from 'node:path';
+import { existsSync } from 'node:fs';
+import { type FileHandle, mkdir, open, readdir, rename, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { TarError, TarReader } from '../../lib/encoding/tar.js';
-import { isFileName } from './image-folder.js';
+import { CHECKSUM_FILE, isFileName } from './image-folder.js';
 import { damaged } from './wrong-files.js';
 
 /** Most bytes of an archive when unpacked; enough for an image with its root file system. */
 const MAX_BYTES = 2 ** 31;
+
+/** Holds the archive's folders until it is known which has the image. No member can have this name. */
+const FOLDERS = '.folders';
 
 /** Later members of the same name would replace earlier ones; no image has any. */
 async function create(path: string, name: string): Promise<FileHandle> {
@@ -16,8 +20,8 @@ async function create(path: string, name: string): Promise<FileHandle> {
 }
 
 /**
- * Writes the files at the top of a tar archive into an empty folder. Members in folders are left out: no file of an
- * image is in one. So nothing is ever written outside.
+ * Writes the files of an image from a tar archive into an empty folder. They are at the top of the archive or, as in a
+ * release, in one folder there. Only members with plain names are written, so nothing is ever written outside.
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE; errors of the file system
  */
 export async function unpack(archive: AsyncIterable<Uint8Array>, folder: string, maxBytes = MAX_BYTES): Promise<void> {
@@ -32,15 +36,36 @@ export async function unpack(archive: AsyncIterable<Uint8Array>, folder: string,
         else {
           await file?.close();
           file = null;
-          const name = piece.name.replace(/^(\.\/)+/, '');
-          if (isFileName(name)) file = await create(join(folder, name), name);
+          file = await createMember(folder, piece.name.replace(/^(\.\/)+/, ''));
         }
       }
     }
     reader.end();
+    await file?.close();
+    await liftImage(folder);
   } catch (cause) {
     throw cause instanceof TarError ? damaged(cause.message, cause) : cause;
   } finally {
     await file?.close();
+    await rm(join(folder, FOLDERS), { recursive: true, force: true });
   }
+}
+
+/** null for a member that is no file of an image. */
+async function createMember(folder: string, name: string): Promise<FileHandle | null> {
+  const parts = name.split('/');
+  if (parts.length > 2 || !parts.every(isFileName)) return null;
+  const path = parts.length === 1 ? join(folder, name) : join(folder, FOLDERS, name);
+  await mkdir(dirname(path), { recursive: true, mode: 0o700 });
+  return create(path, name);
+}
+
+/** Moves the image to the top, if it is in one of the archive's folders. */
+async function liftImage(folder: string): Promise<void> {
+  const isImage = (path: string): boolean => existsSync(join(path, CHECKSUM_FILE));
+  const folders = join(folder, FOLDERS);
+  if (isImage(folder) || !existsSync(folders)) return;
+  const [image, other] = (await readdir(folders)).map((name) => join(folders, name)).filter(isImage);
+  if (other !== undefined) throw damaged('the archive has more than one image');
+  if (image !== undefined) for (const name of await readdir(image)) await rename(join(image, name), join(folder, name));
 }

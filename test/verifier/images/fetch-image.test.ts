@@ -26,6 +26,9 @@ const MEASURED = {
 };
 const BOOT_FILES = ['bzImage', 'initramfs.cpio.gz', 'metadata.json', 'ovmf.fd', 'sha256sum.txt'];
 
+const below = (folder: string, files = SMALL_IMAGE): ImageFiles =>
+  Object.fromEntries(Object.entries(files).map(([name, bytes]) => [`${folder}/${name}`, bytes]));
+
 const job = (url: string | null, folder = join(temporaryFolder(), HASH)) => ({
   osImageHash: HASH,
   memorySize: 2 ** 32,
@@ -70,6 +73,16 @@ describe('an image is fetched', () => {
     expect(server.asked).toHaveLength(1);
   });
 
+  it.each([
+    ['in one folder, as a release has them', below('dstack-0.5.12')],
+    ['in a folder beside other members', { 'docs/bzImage': 'x', 'metadata.json': 'x', ...below('./dstack-dev-0.6.0') }],
+    ['at the top, beside a folder', { ...below('older', changedAt('bzImage', 5000)), ...SMALL_IMAGE }],
+  ])('with its files %s', async (_, members) => {
+    const wanted = job((await serveArchive(archiveOf(members))).url);
+    expect(await measureImage(wanted)).toEqual(MEASURED);
+    expect(readdirSync(wanted.folder).sort()).toEqual(BOOT_FILES);
+  });
+
   it('not at all without a URL', async () => {
     await expect(measureImage(job(null))).rejects.toMatchObject({ code: 'IMAGE_NOT_VERIFIABLE' });
     const damaged = job(null, temporaryFolder(changedAt('bzImage', 5000)));
@@ -106,6 +119,8 @@ describe('an archive is refused, and nothing of it stays,', () => {
     ['it is empty', archiveOf({}), /not one of an OS image/],
     ['it has no list of checksums', archiveOf(without('sha256sum.txt')), /not one of an OS image/],
     ['it has no kernel', archiveOf(without('bzImage')), /has no bzImage/],
+    ['it has two images', archiveOf({ ...below('one'), ...below('two') }), /more than one image/],
+    ['its image is above its top', archiveOf(below('..')), /not one of an OS image/],
     ['it has links', archiveOf({ 'ovmf.fd': '' }, '2'), /neither a file nor a directory/],
   ])('if %s', async (_, archive, text) => {
     expect(await refusalOf(archive)).toEqual(['IMAGE_NOT_VERIFIABLE', expect.stringMatching(text), 0]);

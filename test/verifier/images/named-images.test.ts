@@ -90,3 +90,29 @@ it('refuses an image that is the one named and cannot be measured', async () => 
   server.respond = (_request, response) => void response.end(archiveOf(image));
   await expect(images.get(hashOf(image), MEMORY, 'one')).rejects.toMatchObject({ code: 'IMAGE_NOT_VERIFIABLE' });
 });
+
+it("names the list of checksums that upstream's cache lacks, and uses the folder once it is there", async () => {
+  const { server, images, folder } = await setUp();
+  server.respond = (_request, response) => void response.writeHead(404).end();
+  const offline = await setUp({ directory: join(folder, '..'), downloadUrl: null });
+  const { 'sha256sum.txt': list = '', ...files } = SMALL_IMAGE;
+  mkdirSync(join(folder, HASH), { recursive: true });
+  for (const [name, bytes] of Object.entries(files)) writeFileSync(join(folder, HASH, name), bytes);
+  const missing = `the folder images/${HASH} of the image cache has no sha256sum.txt`;
+  await expect(images.get(HASH, MEMORY, 'one')).rejects.toThrow(`answered 404, and ${missing}`);
+  await expect(offline.images.get(HASH, MEMORY, 'one')).rejects.toThrow(missing);
+  expect(await images.metadataAtHand(HASH)).toBeNull();
+  writeFileSync(join(folder, HASH, 'sha256sum.txt'), published(changedAt('bzImage', 5000))['sha256sum.txt'] ?? '');
+  expect(await images.metadataAtHand(HASH)).toBeNull();
+  writeFileSync(join(folder, HASH, 'sha256sum.txt'), list);
+  expect(await images.metadataAtHand(HASH)).toEqual({ version: '0.6.0', isForDevelopment: false });
+  expect(await images.get(HASH, 2 * MEMORY, 'one')).toMatchObject({ version: '0.6.0' });
+});
+
+it("lets no sender without a share hide an image's metadata from the others", async () => {
+  const { images } = await setUp({ peerShare: 2 / 256 });
+  for (const number of [1, 2])
+    await expect(images.fetchMetadata(hashNumbered(number), 'one')).rejects.toThrow('of another image');
+  await expect(images.fetchMetadata(HASH, 'one')).rejects.toThrow('too many images');
+  expect(await images.fetchMetadata(HASH, 'other')).toMatchObject({ isForDevelopment: false });
+});
