@@ -73,10 +73,14 @@ async function compare(machine: Findings, certificate: Uint8Array, request: Requ
   return ['affirming', 'same-machine', 'the same machine attests its TLS key'];
 }
 
-/** Events that the application emits after the boot do not matter. */
-function identityOf({ claims: { teeVariant, appInfoBootTime, launch } }: Findings): string {
+/**
+ * Events that the application emits after the boot do not matter. The source of keys does, though it is measured later: a
+ * twin with keys from the host's own KMS has TLS keys that the host can derive.
+ */
+function identityOf({ claims: { teeVariant, appInfoBootTime, launch }, confirmed }: Findings): string {
+  const keyProvider = hex(confirmed?.appInfo?.keyProviderInfo ?? new Uint8Array());
   // Enclaves of one image have equal measurements: the module id tells them apart.
-  return JSON.stringify([teeVariant, appInfoBootTime, isJsonObject(launch) ? launch['moduleId'] : null]);
+  return JSON.stringify([teeVariant, appInfoBootTime, keyProvider, isJsonObject(launch) ? launch['moduleId'] : null]);
 }
 
 /** null for a certificate without evidence, and for one that a TLS library reads but our parser does not. */
