@@ -8,6 +8,7 @@ import { metricsUrl } from '../../http/rest/metrics-url.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { together, urls } from '../../http/rpcs.js';
 import { senderTurns } from '../../lib/async/sender-turns.js';
+import { ListenError } from '../../lib/errors/listen-error.js';
 import { appVersionHeader, buildVersion } from '../../lib/files/build-version.js';
 import { SILENT } from '../../lib/log/log.js';
 import { metricsText } from '../../lib/metrics/metric.js';
@@ -52,6 +53,8 @@ export async function startVerifier(config: VerifierConfig, overrides: VerifierO
     return { address: listener.address, stop: (graceMs) => listener.stop(graceMs).finally(() => services.close()) };
   } catch (error) {
     await services.close();
+    if (error instanceof Error && 'code' in error && error.code === 'EADDRINUSE')
+      throw new ListenError('ADDRESS_IN_USE', `port ${port} of ${host} is in use: choose another with --port`);
     throw error;
   }
 }

@@ -1,9 +1,10 @@
-import { Command, Option } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import { limitVerifierHeap } from '../../daemon/heap-limits.js';
 import { logLevelOption } from '../option-values.js';
 
 interface Options {
   readonly config?: string;
+  readonly port?: number;
   readonly dev: boolean;
   readonly logLevel: string;
   readonly verify?: string;
@@ -14,6 +15,7 @@ export function verifierCommand(): Command {
   return new Command('verifier')
     .description('run the Verifier service: the verdicts of `dstack verify` over HTTP and gRPC')
     .option('-c, --config <file>', "TOML, such as upstream's dstack-verifier.toml")
+    .option('--port <number>', 'listen on this port, in place of the configured one or 8080', portArgument)
     .option('--dev', 'trust the simulated hardware of your `dstack dev`', false)
     .addOption(logLevelOption('info'))
     .action(act);
@@ -27,12 +29,17 @@ export function upstreamVerifierCommand(): Command {
     .addOption(new Option('--verify-cert <file>').hideHelp());
 }
 
-async function act({ config, dev, logLevel, verify, verifyCert }: Options, command: Command): Promise<void> {
+function portArgument(text: string): number {
+  if (!/^\d+$/.test(text) || Number(text) > 65_535) throw new InvalidArgumentError('It is no port, such as 8081.');
+  return Number(text);
+}
+
+async function act({ config, port, dev, logLevel, verify, verifyCert }: Options, command: Command): Promise<void> {
   if (verifyCert !== undefined) command.error('error: in place of --verify-cert, run: dstack verify --online <file>');
   const { rustLogLevel } = await import('../../daemon/rust-log.js');
   const isGiven = command.getOptionValueSource('logLevel') !== 'default';
   const level = (isGiven ? null : rustLogLevel(process.env['RUST_LOG'])) ?? logLevel;
-  const options = { file: config ?? null, dev, logLevel: level };
+  const options = { file: config ?? null, port: port ?? null, dev, logLevel: level };
   if (verify === undefined) await limitVerifierHeap();
   const { runVerifier, verifyOnce } = await import('./run.js');
   if (verify === undefined) await runVerifier(options);

@@ -7,7 +7,12 @@ import { startTracing } from '../../daemon/telemetry/tracing.js';
 import type { Listener } from '../../http/listen/listener.js';
 import { mergeDocuments } from '../../lib/config/merge.js';
 import { readWholeFile } from '../../lib/files/read-file.js';
-import { parseVerifierConfig, readVerifierConfig, type VerifierConfig } from '../../verifier/config/verifier-config.js';
+import {
+  addressWarning,
+  parseVerifierConfig,
+  readVerifierConfig,
+  type VerifierConfig,
+} from '../../verifier/config/verifier-config.js';
 import { upstreamVerify } from '../../verifier/handlers/upstream-verify.js';
 import { MAX_REQUEST_BYTES } from '../../verifier/handlers/verifier.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
@@ -15,6 +20,8 @@ import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 export interface VerifierOptions {
   /** Configuration, or null for the default file or none. */
   readonly file: string | null;
+  /** Replaces the configured port, and leaves the address as it is. */
+  readonly port: number | null;
   /** Trusts the simulated hardware of `dstack dev`. */
   readonly dev: boolean;
   readonly logLevel: string;
@@ -23,7 +30,8 @@ export interface VerifierOptions {
 /** Runs the Verifier service until it is stopped. */
 export async function runVerifier(options: VerifierOptions): Promise<void> {
   const service = becomeService(options.logLevel);
-  const { config, overrides } = await prepare(options, service);
+  const { config, overrides, warning } = await prepare(options, service);
+  if (warning !== null) service.log.warn({}, warning);
   const stopTracing = await startTracing('dstack-verifier', service.log);
   let listener: Listener | undefined;
   await serve(service, {
@@ -49,9 +57,13 @@ export async function verifyOnce(path: string, options: VerifierOptions): Promis
 }
 
 async function prepare(
-  { file, dev }: VerifierOptions,
+  { file, port, dev }: VerifierOptions,
   { log, metrics: processMetrics }: ServiceProcess,
-): Promise<{ readonly config: VerifierConfig; readonly overrides: VerifierOverrides }> {
+): Promise<{
+  readonly config: VerifierConfig;
+  readonly overrides: VerifierOverrides;
+  readonly warning: string | null;
+}> {
   useNativeP256();
   const document = readVerifierConfig(file, process.env);
   const { files, errors, variables } = document;
@@ -59,8 +71,10 @@ async function prepare(
   for (const error of errors) log.warn({}, `mistake in the configuration: ${error}`);
   if (variables.unused.length > 0) log.warn({ variables: variables.unused }, 'these variables name no setting');
   const simulated = dev ? (await import('../dev/verifier-settings.js')).developmentVerifier() : null;
+  const settings = { ...simulated?.settings, ...(port === null ? {} : { port }) };
   return {
-    config: parseVerifierConfig({ ...document, value: mergeDocuments(document.value, simulated?.settings ?? {}) }),
+    warning: addressWarning(document),
+    config: parseVerifierConfig({ ...document, value: mergeDocuments(document.value, settings) }),
     overrides: { log, processMetrics, environment: process.env, gpuRoots: simulated?.gpuRoots ?? [] },
   };
 }

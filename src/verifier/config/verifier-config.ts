@@ -75,6 +75,12 @@ export function readVerifierConfig(file: string | null, environment: Environment
   return { ...document, value: mergeDocuments(document.value, settings), variables };
 }
 
+/** Set when the mere presence of a file has opened the service to the network. */
+export function addressWarning({ files, value }: ConfigDocument): string | null {
+  if (files.length === 0 || value['address'] !== undefined) return null;
+  return 'the configuration names no address, so the Verifier listens on 0.0.0.0, open to the network and without authentication: set address = "127.0.0.1", or "0.0.0.0" if you mean that';
+}
+
 /** @throws ConfigError CONFIG_INVALID naming every offending key */
 export function parseVerifierConfig(document: ConfigDocument & Partial<VerifierDocument>) {
   const source = [sourceOf(document), ...(document.variables?.used ?? [])].join(', ');

@@ -21,10 +21,11 @@ it('`dstack verifier --dev` trusts the development system on loopback, and stops
   };
   const unused = { agentSocket: '', kmsUrl: '', kmsRoot: '', policyFile: '', osImage: '', gpus: 2 };
   writeFileSync(at('system.json'), JSON.stringify({ directory, verification, ...unused }));
-  const env = { DSTACK_DEV_DIR: directory, DSTACK_VERIFIER_PORT: '0', DSTACK_VERIFIER_IMAGE_CACHE_DIR: at('cache') };
-  const service = startService(['verifier', '--dev'], { cwd: directory, env });
+  const env = { DSTACK_DEV_DIR: directory, DSTACK_VERIFIER_PORT: '8080', DSTACK_VERIFIER_IMAGE_CACHE_DIR: at('cache') };
+  const service = startService(['verifier', '--dev', '--port', '0'], { cwd: directory, env });
   const { host, port } = (await service.logged('serving the Verifier'))['address'] as { host: string; port: number };
   expect(host).toBe('127.0.0.1');
+  expect(port).not.toBe(8080);
   const verify = async (more: object): Promise<unknown> => {
     const request = {
       evidence_text: readFileSync(at('answer.json'), 'utf8'),

@@ -1,7 +1,11 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { checkConfig } from '../../../src/cli/config/check.js';
-import { parseVerifierConfig, readVerifierConfig } from '../../../src/verifier/config/verifier-config.js';
+import {
+  addressWarning,
+  parseVerifierConfig,
+  readVerifierConfig,
+} from '../../../src/verifier/config/verifier-config.js';
 import { temporaryFolder } from '../../support/images/small-image.js';
 
 const fileWith = (toml: string): string => join(temporaryFolder({ 'v.toml': Buffer.from(toml) }), 'v.toml');
@@ -67,4 +71,11 @@ it('`config check verifier` reads the files that the configuration names', async
     await expect(checkConfig('verifier', fileWith(toml), {})).rejects.toThrow('/absent.json');
   const inFile = await checkConfig('verifier', fileWith('image_cache_dir = "/dev/null"'), {});
   expect(JSON.stringify(inFile)).toContain('nothing can be stored in image_cache_dir: /dev/null is not a folder');
+});
+
+it('warns when a file without an address opens the service to the network', () => {
+  const document = { files: ['x.conf'], errors: [], value: { port: 8081 } };
+  expect(addressWarning(document)).toContain('listens on 0.0.0.0');
+  expect(addressWarning({ ...document, files: [] })).toBeNull();
+  expect(addressWarning({ ...document, value: { address: '0.0.0.0' } })).toBeNull();
 });
