@@ -8,7 +8,7 @@ import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
 import { VerifyInputError } from '../lib/errors/verify-input-error.js';
-import type { MeasuredImage } from './images/fetch-image.js';
+import type { ImageMetadata } from './images/fetch-image.js';
 import { imageRulesFor, type Judge, judgeFor } from './judge.js';
 
 /** A verdict as upstream's `dstack-verifier` reaches it: no expectations, but the image that the evidence names. */
@@ -22,13 +22,13 @@ export interface UpstreamVerdict extends DetailedVerdict {
 interface VerifiedImage {
   /** True when the ACPI tables were computed and are those that the firmware measured. */
   readonly hasVerifiedAcpiTables: boolean;
-  /** null when the files of the image were not read. */
-  readonly files: MeasuredImage | null;
+  /** null when the files of the image are not at hand. */
+  readonly files: ImageMetadata | null;
 }
 
 /** @throws VerifyInputError; ServiceError as the thread pool */
 export async function upstreamVerdict(sender: string, evidence: Uint8Array, judge: Judge): Promise<UpstreamVerdict> {
-  const judged = await judgeFor(sender, evidence, {}, judge);
+  const judged = demandingRevocationList(await judgeFor(sender, evidence, {}, judge));
   const { verdict, confirmed } = judged;
   if (!verdict.accepted || confirmed === null) return { ...judged, refusal: verdict.refusal, image: null };
   const { appInfo, launch, vmConfig } = confirmed;
@@ -44,6 +44,15 @@ export async function upstreamVerdict(sender: string, evidence: Uint8Array, judg
   }
 }
 
+/** Callers of this route decide by one field, and have no `strict`. A simulated vendor publishes no list. */
+export function demandingRevocationList(judged: DetailedVerdict): DetailedVerdict {
+  const { verdict } = judged;
+  if (!verdict.accepted || verdict.simulated || verdict.claims['revocation'] !== 'not checked') return judged;
+  const refusal = new CollateralError('COLLATERAL_UNAVAILABLE', 'no current revocation list of AMD is available');
+  return { ...judged, verdict: { ...verdict, accepted: false, refusal } };
+}
+
+/** By the rules of `Verify`, none of which is relaxed here. */
 async function verifyImage(
   sender: string,
   launch: LaunchEvidence,
@@ -51,21 +60,17 @@ async function verifyImage(
   judge: Judge,
 ): Promise<VerifiedImage> {
   const { hash, vmConfig } = named;
-  const isTdx = launch.kind === 'tdx';
-  const isLite = isTdx && vmConfigFields(vmConfig).optionalString('tdx_attestation_variant') === 'lite';
   // One reading of the list serves the check and the question of how the check was made.
   const listed = judge.references.known.launchMeasurements(hash);
-  const unchecked = await checkImage(launch, named, {
-    ...imageRulesFor(sender, judge),
-    known: { launchMeasurements: () => listed },
-    // Upstream accepts any ACPI tables of such a machine, and says so in a field of its own.
-    insecureAnyAcpiTables: new Set(isLite ? [hash] : []),
-  });
-  const isComputed = isTdx && !listed.some((one) => 'mrtd' in one);
+  await checkImage(launch, named, { ...imageRulesFor(sender, judge), known: { launchMeasurements: () => listed } });
+  const isComputed = launch.kind === 'tdx' && !listed.some((one) => 'mrtd' in one);
   // Callers refuse development images by `os_image_is_dev`, which upstream reports for every machine that is not lite.
-  const readsFiles = isComputed && !isLite && judge.images.mayHave(hash);
+  const needsFiles = isComputed && vmConfigFields(vmConfig).optionalString('tdx_attestation_variant') !== 'lite';
+  const { images } = judge;
   return {
-    hasVerifiedAcpiTables: isComputed && unchecked.length === 0,
-    files: readsFiles ? await judge.images.get(hash, SPLIT_FROM, sender) : null,
+    hasVerifiedAcpiTables: isComputed,
+    files: await (needsFiles && images.mayHave(hash)
+      ? images.get(hash, SPLIT_FROM, sender)
+      : images.metadataAtHand(hash)),
   };
 }

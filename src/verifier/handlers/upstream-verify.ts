@@ -1,5 +1,6 @@
 // `POST /verify` of upstream's `dstack-verifier`: its request, its statuses and its fields.
 import { readAnswerJson } from '../../attestation/forms/answer-json.js';
+import { bytesOfText } from '../../attestation/forms/byte-text.js';
 import { looksLikeAttestation } from '../../attestation/wire/decode.js';
 import { decodeHex } from '../../http/prpc/hex.js';
 import { jsonFieldNames, jsonText } from '../../http/rest/json-request.js';
@@ -64,8 +65,10 @@ function evidenceIn(request: unknown): Uint8Array {
     return value;
   };
   const bytes = (name: string): Uint8Array => {
-    const value = decodeHex(text(name));
-    if (!(value instanceof Uint8Array)) throw new FormatError(`has a field ${name} that is not hex`);
+    const asHex = decodeHex(text(name));
+    // The agent's GET routes answer in base64.
+    const value = asHex instanceof Uint8Array ? asHex : bytesOfText(text(name));
+    if (value === null) throw new FormatError(`has a field ${name} that is neither hex nor base64`);
     return value;
   };
   const attestation = bytes('attestation');
@@ -87,9 +90,9 @@ function responseOf({ verdict, confirmed, refusal, image }: UpstreamVerdict): Js
   const why = refusal === null ? '' : messageChain(refusal);
   if (!verdict.accepted || appInfo === null || reportData === null)
     return { is_valid: false, details: NOTHING_VERIFIED, reason: `Quote verification failed: ${why}` };
-  const { teeVariant, advisoryIds } = verdict.claims;
-  // The word that a KMS tells its policy where the vendor publishes no status, as upstream does.
-  const tcbStatus = verdict.claims['tcbStatus'] || (teeVariant === 'dstack-nitro-enclave' ? '' : 'UpToDate');
+  const { teeVariant, advisoryIds, revocation } = verdict.claims;
+  // Upstream gives a NitroTPM this word, although AWS publishes no status and no verifier can set a minimum.
+  const tcbStatus = teeVariant === 'dstack-aws-nitro-tpm' ? 'UpToDate' : verdict.claims.tcbStatus;
   const ofQuote = {
     ...NOTHING_VERIFIED,
     quote_verified: true,
@@ -97,6 +100,7 @@ function responseOf({ verdict, confirmed, refusal, image }: UpstreamVerdict): Js
     report_data: hex(reportData),
     tcb_status: tcbStatus || null,
     advisory_ids: advisoryIds,
+    ...(revocation === undefined ? {} : { revocation_checked: revocation === 'not revoked' }),
   };
   if (image === null) return { is_valid: false, details: ofQuote, reason: `OS image hash verification failed: ${why}` };
   const identity = IDENTITY.map(([name, key]) => [name, key, hex(appInfo[key])] as const);

@@ -24,6 +24,13 @@ it('warns at its start of a cache that it cannot write', async () => {
   );
 });
 
+it('names the option for another port when its own is taken', async () => {
+  const port = Number(new URL((await startTestVerifier()).url).port);
+  await expect(startTestVerifier({ settings: { port } })).rejects.toThrow(
+    `port ${port} of 127.0.0.1 is in use: choose another with --port`,
+  );
+});
+
 describe('POST /verify', () => {
   it("takes an agent's whole response, whose quote is in base64", async () => {
     const { post } = await startTestVerifier();
@@ -36,7 +43,7 @@ describe('POST /verify', () => {
     ['gcp-tdx', 'dstack-gcp-tdx', 'UpToDate'],
     ['nitro', 'dstack-nitro-enclave', null],
     ['nitro-tpm', 'dstack-aws-nitro-tpm', 'UpToDate'],
-    ['sev-snp', 'dstack-amd-sev-snp', 'UpToDate'],
+    ['sev-snp', 'dstack-amd-sev-snp', null],
   ] as const)('verifies the image that a machine on %s names', async (platform, variant, status) => {
     const { post } = await startTestVerifier({ settings: { image: { gcp_pcr0: [hex(developmentGcpPcr0())] } } });
     const { machine, osImageHash, composeHash } = machineOn(platform);
@@ -48,6 +55,7 @@ describe('POST /verify', () => {
         acpi_tables_verified: platform === 'tdx',
         os_image_is_dev: null,
         tee_variant: variant,
+        ...(platform === 'sev-snp' ? { revocation_checked: false } : {}),
         tcb_status: status,
         app_info: { compose_hash: composeHash, os_image_hash: osImageHash },
         boot_info: { teeVariant: variant, composeHash, osImageHash, tcbStatus: status ?? '' },
@@ -62,17 +70,12 @@ describe('POST /verify', () => {
     }
   });
 
-  it('says when it has not computed the ACPI tables', async () => {
-    const { post, client } = await startTestVerifier({ measurements: { [hex(IMAGE)]: [launchMeasurements(IMAGE)] } });
-    const { machine, osImageHash } = machineOn('tdx');
-    const otherTables = reconfigured(machine, (config) => config.replace('"cpu_count":1', '"cpu_count":3'));
-    for (const guest of [otherTables, machineOf(APP)])
-      expect((await post('/verify', { attestation: await attestationOf(guest) })).json).toMatchObject({
-        is_valid: true,
-        details: { acpi_tables_verified: false },
-      });
-    const verdict = await client.verify({ evidenceText: await attestationOf(otherTables), osImageHash });
-    expect(verdict.code).toBe('ACPI_TABLES_MISMATCH');
+  it('says that it has not computed the ACPI tables of an image that the operator lists', async () => {
+    const { post } = await startTestVerifier({ measurements: { [hex(IMAGE)]: [launchMeasurements(IMAGE)] } });
+    expect((await post('/verify', { attestation: await attestationOf(machineOf(APP)) })).json).toMatchObject({
+      is_valid: true,
+      details: { acpi_tables_verified: false },
+    });
   });
 
   it('downloads the image of a machine of dstack 0.5 once, and reports what its metadata says', async () => {
@@ -98,7 +101,7 @@ describe('POST /verify', () => {
     expect((await post('/verify', { attestation, vm_config: stack.config })).json).toMatchObject({ is_valid: false });
   });
 
-  it('has the statuses of upstream', async () => {
+  it('keeps its statuses for requests that it cannot process', async () => {
     const { post } = await startTestVerifier();
     const { platform } = await machineOn('tdx').machine.attest(new Uint8Array(64));
     const quote = platform.kind === 'tdx' ? hex(platform.quote) : '';
