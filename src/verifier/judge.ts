@@ -50,7 +50,10 @@ export function judgeFor(
     ...demands,
     tcb: ANY_TCB,
     sevSnpTcbRequirements,
-    images: imageRulesFor(sender, judge),
+    images: {
+      ...imageRulesFor(sender, judge),
+      isForDevelopment: (hash: string) => isForDevelopment(hash, sender, demands, judge),
+    },
     sources: {
       ...sources,
       collateral: collateralFor(sender, sources.collateral),
@@ -70,6 +73,23 @@ export function imageRulesFor(sender: string, { references, images }: Judge): Im
     files: { tdxImage: (hash, memorySize) => images.get(hash, memorySize, sender) },
     insecureAnyAcpiTables: NONE,
   };
+}
+
+/**
+ * A strict verdict downloads every image that the operator has not listed. Otherwise a host could hide a development image
+ * by describing it in the evidence.
+ */
+async function isForDevelopment(
+  hash: string,
+  sender: string,
+  demands: Demands,
+  { references, images }: Judge,
+): Promise<boolean | null> {
+  const isStrict = demands.strict === true || demands.expected?.strict === true;
+  const atHand = await images.metadataAtHand(hash);
+  const downloads = atHand === null && isStrict && references.known.launchMeasurements(hash).length === 0;
+  const metadata = downloads ? await images.fetchMetadata(hash, sender) : atHand;
+  return metadata?.isForDevelopment ?? null;
 }
 
 function collateralFor(sender: string, collateral: CollateralGetter): CollateralGetter {

@@ -113,3 +113,28 @@ it.each<[DevelopmentPlatform, 'UpToDate' | 'OutOfDate', number]>([
     expect([...seen].toSorted()).toEqual(['plain accepts', 'plain refuses', ...strictly, 'strict refuses']);
   },
 );
+
+it.each([false, true])(
+  'all four demand a device, a measurement and an edition (in the expect file: %s)',
+  async (inFile) => {
+    const machine = await startMachine('tdx');
+    const ask = await fourVerifiers(machine);
+    const evidence = Buffer.from(JSON.stringify((await call(null, `${machine.url}/attestation`, null)).json));
+    const question = { evidence, osImage: machine.osImage, inFile, strict: false, accept: [] };
+    const { verdict } = await ask(question);
+    const { deviceId, mrAggregated } = (verdict?.claims['appInfo'] ?? {}) as Record<string, string>;
+    const edition = Number(verdict?.checks.find(({ name }) => name === 'tcb-evaluation-number')?.value);
+    const other = '00'.repeat(32);
+    const right = { device: `${other},${deviceId}`, measurement: `${mrAggregated},${other}`, edition };
+    for (const [changed, code] of [
+      [{}, ''],
+      [{ device: other }, 'DEVICE_MISMATCH'],
+      [{ measurement: other }, 'MEASUREMENT_MISMATCH'],
+      [{ edition: edition + 1 }, 'TCB_EVALUATION_TOO_OLD'],
+    ] as const) {
+      const { command, library, page, service } = await ask({ ...question, ...right, ...changed });
+      expect(library?.code).toBe(code);
+      expect({ command, page, service }).toEqual({ command: library, page: library, service: library });
+    }
+  },
+);

@@ -62,8 +62,9 @@ test(
       await choose(page, 'roots', [vector('roots/tdx.pem'), vector('roots/nsm.pem')]);
       expect(await pressVerify(page)).toMatchObject({
         ...SIMULATED,
-        summary: 'SIMULATED, application not checked, operating system not checked, challenge not checked',
-        notes: expect.stringContaining('UTC, not now'),
+        summary: expect.stringMatching(
+          /^SIMULATED, application not checked, operating system not checked, challenge not checked, judged at \S+ and not now$/,
+        ),
       });
       expect(await verifySaved(page, vector('tdx-body-bit-flipped.bin'))).toMatchObject({
         headline: 'Refused: evidence not accepted',

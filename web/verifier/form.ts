@@ -44,6 +44,10 @@ export interface Form {
   readonly compose?: ChosenFile | undefined;
   readonly osImage?: string;
   readonly appId?: string;
+  /** Hex values, with spaces or commas between them. */
+  readonly devices?: string;
+  readonly mrAggregated?: string;
+  readonly minTcbEvaluation?: string;
   readonly measurements?: ChosenFile | undefined;
   readonly snpMinimum?: ChosenFile | undefined;
   readonly gpus?: string;
@@ -67,6 +71,7 @@ export function optionsOf(form: Form, { fetch, now }: Surroundings): AnswerOptio
   const secureFetch: Fetch = (url, options) => fetch(url.replace(/^http:/, 'https:'), options);
   return {
     at: at === '' ? now : new Date(`${at}Z`),
+    isOtherTime: at !== '',
     sources: collateral === undefined ? publicServices(secureFetch) : sourcesIn(collateral),
     roots: roots.map(({ bytes }) => bytes),
     amdCertificates: amdCertificates.map(({ bytes }) => bytes),
@@ -81,13 +86,18 @@ export function optionsOf(form: Form, { fetch, now }: Surroundings): AnswerOptio
   };
 }
 
-function expectedOf({ source, expect, compose, appId, osImage, gpus = '' }: Form): Expected {
+function expectedOf(form: Form): Expected {
+  const { source, expect, compose, appId, osImage, gpus = '', minTcbEvaluation = '' } = form;
   const signed = 'url' in source ? {} : { challenge: source.challenge, reportData: source.reportData };
   const typed = Object.entries({ ...signed, appId, osImageHash: osImage })
     .map(([name, text = '']) => [name, text.replaceAll(/\s/g, '')])
     .filter(([, text]) => text !== '');
   if (!/^\d{0,3}$/.test(gpus.trim())) throw new VerifyInputError('USAGE', 'the number of GPUs is not a number');
-  const given: Expected = Object.fromEntries(typed);
+  const lists = Object.entries({ devices: wordsOf(form.devices), mrAggregated: wordsOf(form.mrAggregated) });
+  const given: Expected = {
+    ...Object.fromEntries([...typed, ...lists.filter(([, values]) => values.length > 0)]),
+    ...(minTcbEvaluation.trim() === '' ? {} : { minimumTcbEvaluationNumber: Number(minTcbEvaluation) }),
+  };
   // Names a malformed value, before it is compared with the expect file.
   readExpected(given);
   return withPublished(

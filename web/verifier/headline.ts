@@ -23,6 +23,8 @@ const REFUSALS: Readonly<Partial<Record<Refusal['code'], string>>> = {
   APP_ID_MISMATCH: 'another application',
   COMPOSE_HASH_MISMATCH: 'another application',
   KMS_ROOT_MISMATCH: 'keys from another KMS',
+  MEASUREMENT_MISMATCH: 'another measurement',
+  DEVICE_MISMATCH: 'another machine',
   EXPECTATION_MISSING: 'too little to compare with',
   SIMULATED_HARDWARE: 'simulated hardware',
 };
@@ -32,7 +34,9 @@ export function headlineOf(verdict: EvidenceVerdict, isOtherTime: boolean): Head
   const { refusal, rows, simulated } = verdict;
   if (isUndecided(verdict)) return { state: 'unproven', headline: "No verdict: the vendor's data is missing" };
   if (refusal !== null) return { state: 'refused', headline: `Refused: ${reasonOf(refusal, rows)}` };
-  const doubt = simulated ? 'Simulated hardware: this proves nothing' : doubtOf(rows);
+  const doubt = simulated
+    ? 'Simulated hardware: this proves nothing'
+    : doubtOf(rows.filter(({ name }) => name !== 'time'));
   if (doubt !== null) return { state: 'unproven', headline: doubt };
   if (isOtherTime) return { state: 'unproven', headline: 'Genuine at the time that you entered' };
   return { state: 'accepted', headline: 'Genuine, and the application you expect' };

@@ -1,4 +1,5 @@
-import { checkOf } from '../../src/attestation/verdict/check.js';
+import { QuoteWithoutTpm } from '../../src/attestation/launch/refusals.js';
+import { checkOf, isEnclave } from '../../src/attestation/verdict/check.js';
 import type { AnswerOptions } from '../../src/attestation/verdict/request.js';
 import type { CheckName, EvidenceVerdict, Refusal } from '../../src/attestation/verdict/verdict.js';
 import { composeHint } from '../../src/cli/verify/compose-hint.js';
@@ -9,6 +10,8 @@ const SOURCES = 'under “Collateral, roots and time”';
 const BY_NAME = `If you accept the risk of one of Intel's statuses or advisories, enter its name ${MORE}.`;
 const MEASUREMENTS = `Choose a file with measurements of OS images that you trust, ${MORE}.`;
 const EXPECT = "Choose the owner's expect.json. To see what can be checked without it, turn off Strict.";
+const IMAGE_TYPE =
+  'This page cannot tell a development image, which lets the host log in. “dstack verify --image-url” can.';
 const CONNECTION = 'A browser cannot check that its connection ends in this machine. “dstack verify --connection” can.';
 
 /** Advice for refusals that a field of the page resolves. */
@@ -20,7 +23,7 @@ const BY_CODE: Readonly<Partial<Record<Refusal['code'], string>>> = {
   COLLATERAL_UNAVAILABLE: `The vendor's service may be down, or closed to browsers. Try again, or choose a file of “dstack collateral fetch” ${SOURCES}.`,
   SNP_ROOT_NOT_CONFIGURED:
     "Your root certificate is of another line of processors. Remove it: AMD's roots are built in.",
-  IMAGE_NOT_VERIFIABLE: `The evidence does not describe its image. ${MEASUREMENTS}`,
+  IMAGE_NOT_VERIFIABLE: `The evidence does not describe its image. ${MEASUREMENTS} On GCP, verify the response of Attest or Info, not that of GetQuote.`,
   ACPI_TABLES_NOT_COMPUTABLE: MEASUREMENTS,
   APPLICATION_NOT_MEASURED:
     'A Nitro Enclave is its image: expect the hash of that, and no compose file. A quote alone lacks the event log.',
@@ -34,15 +37,16 @@ const MISSING: Readonly<Partial<Record<CheckName, string>>> = {
 };
 
 /** Sentences under the summary: what the visitor can do, and what they might overlook. */
-export function notesOf(verdict: EvidenceVerdict, form: Form, { at, expected }: AnswerOptions): readonly string[] {
+export function notesOf(verdict: EvidenceVerdict, form: Form, { expected }: AnswerOptions): readonly string[] {
   const { refusal, simulated } = verdict;
+  const hasImage = checkOf(verdict.checks, 'os-image-hash').tier !== 'none' && !isEnclave(verdict.checks);
   const saysSimulated = refusal === null || refusal.code === 'SIMULATED_HARDWARE';
   return [
     composeHint(verdict, form.compose?.bytes ?? null) ?? adviceOn(verdict),
     refusal === null && !simulated && 'url' in form.source ? CONNECTION : null,
+    refusal === null && !simulated && hasImage ? IMAGE_TYPE : null,
     simulated && !saysSimulated ? 'This evidence is of simulated hardware.' : null,
     !form.strict && expected?.strict === true ? 'The verdict is strict, because the expect file demands that.' : null,
-    form.at ? `This was judged at ${at.toISOString().slice(0, 19).replace('T', ' ')} UTC, not now.` : null,
   ].filter((note) => note !== null);
 }
 
@@ -54,6 +58,7 @@ function adviceOn({ checks, refusal, claims }: EvidenceVerdict): string | null {
       ? `To check the GPUs, enter ${String(value)} as their number ${MORE}.`
       : null;
   }
+  if (refusal instanceof QuoteWithoutTpm) return null;
   if (refusal.code === 'EXPECTATION_MISSING') return MISSING[failed.name] ?? null;
   if (failed.name === 'revocation') return `Choose AMD's revocation list ${SOURCES}.`;
   // Only SEV-SNP has this claim, and its firmware is judged by a minimum in place of a status.

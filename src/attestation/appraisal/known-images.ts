@@ -26,6 +26,11 @@ export interface ImageRules extends TdxLaunchRules {
   readonly known: KnownImages;
   /** Accepted values of PCR 0 for the firmware of GCP machines; 32 bytes each, lower-case hex. */
   readonly gcpFirmware: readonly string[];
+  /**
+   * `is_dev` in the `metadata.json` of an image, for verdicts; null when its files are not at hand.
+   * @param osImageHash 32 bytes, lower-case hex
+   */
+  readonly isForDevelopment?: (osImageHash: string) => Promise<boolean | null>;
 }
 
 /** PCR 0 of Google's OVMF version 2 (spec/attestation.md section 2.5). */

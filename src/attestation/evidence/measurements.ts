@@ -237,7 +237,9 @@ export function snpMeasurements(
  * module id of a NitroTPM, and PCR4 of an enclave, which measures the id of its parent instance (spec/kms.md section
  * 11.2). AWS always reports PCR4; development tools that do not, name no device.
  */
-export function rawDeviceId(platform: PlatformClaims): Uint8Array {
+export function rawDeviceId(
+  platform: PlatformClaims | { readonly kind: NsmDocument['platform']; readonly document: NsmDocument },
+): Uint8Array {
   switch (platform.kind) {
     case 'tdx':
     case 'gcp-tdx':

@@ -12,6 +12,11 @@ export class UnknownDocumentVersion extends AppraisalError {
   override name = 'AppraisalError';
 }
 
+/** Only the TDX quote of a machine on GCP. Neither the files of its image nor known measurements help. */
+export class QuoteWithoutTpm extends AppraisalError {
+  override name = 'AppraisalError';
+}
+
 /** The documents are those of another image. */
 export function otherImage(detail: string): AppraisalError {
   return new AppraisalError('IMAGE_HASH_MISMATCH', detail);

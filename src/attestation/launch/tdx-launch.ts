@@ -10,7 +10,7 @@ import { vmConfigFields } from '../evidence/vm-config.js';
 import type { TdReport } from '../tdx/quote.js';
 import { machineShapeOf } from './acpi/shape.js';
 import { acpiDigests } from './acpi/tables.js';
-import { assertMeasured, notVerifiable, UnknownDocumentVersion } from './refusals.js';
+import { assertMeasured, notVerifiable, QuoteWithoutTpm, UnknownDocumentVersion } from './refusals.js';
 import { type TdxImage, tdxImageOf } from './tdx-document.js';
 import { SPLIT_FROM } from './td-hob.js';
 import {
@@ -22,6 +22,8 @@ import {
   tdxRegisters,
 } from './tdx-registers.js';
 
+const WITHOUT_TPM =
+  'on GCP the vTPM measures the image, and the response of GetQuote lacks its quote: use the response of Attest or Info';
 const TWO_GIB = 0x8000_0000;
 /** Launches that passed by their documents alone, by `launchKey`. Machines of one image and shape all have the same. */
 const passed = new BoundedMap<{ readonly vmConfig: string }>({ capacity: 64, maxKeyLength: 1024 });
@@ -115,6 +117,8 @@ async function compareLaunch(
 /** From the document of the image; from its files if there is none, or one of an unknown version. */
 async function imageOf(vmConfig: JsonFields, hash: string, files: ImageSource | null): Promise<TdxImage> {
   const isDescribed = variantOf(vmConfig) === 'lite' || (vmConfig.value('tdx_measurement') ?? null) !== null;
+  if (!isDescribed && (vmConfig.value('gcp_measurement') ?? null) !== null)
+    throw new QuoteWithoutTpm('IMAGE_NOT_VERIFIABLE', WITHOUT_TPM);
   if (!isDescribed && files !== null) return files.tdxImage(hash, SPLIT_FROM);
   try {
     return tdxImageOf(vmConfig, hash);

@@ -8,6 +8,9 @@ const OPTIONS = {
   others: ['at', 'sources', 'roots', 'amdCertificates', 'images', 'accept', 'serverCertificate'],
 } as const satisfies Record<string, readonly (keyof JudgeOptions)[]>;
 
+/** Callers always name the time. Within this distance of the clock, it counts as the present. */
+const PRESENT_MS = 3_600_000;
+
 const TCB = {
   demanding: ['minimumTcbEvaluationNumber'],
   others: ['acceptedTcbStatuses', 'acceptedAdvisoryIds', 'tcbGraceSeconds'],
@@ -24,7 +27,7 @@ const GPUS = {
  * A caller's options, with nothing in them but what the library documents.
  * @throws VerifyInputError USAGE
  */
-export function checkedOptions(given: JudgeOptions): JudgeOptions {
+export function checkedOptions(given: JudgeOptions): JudgeOptions & { readonly isOtherTime?: boolean } {
   assertRecord(given as unknown, 'the options');
   const known: readonly string[] = [...OPTIONS.demanding, ...OPTIONS.others];
   const misplaced = EXPECTED_KEYS.find((key) => key in given && !known.includes(key));
@@ -40,6 +43,7 @@ export function checkedOptions(given: JudgeOptions): JudgeOptions {
   // null stands for an absent option where that accepts no more evidence.
   return withoutUndefined({
     at,
+    isOtherTime: Math.abs(Number(at) - Date.now()) > PRESENT_MS,
     sources,
     images: images ?? undefined,
     strict,

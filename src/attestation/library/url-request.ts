@@ -4,8 +4,11 @@ import { readExpected } from '../verdict/expected-values.js';
 import { type Get, getWith, judgeUrl } from '../verdict/judge-url.js';
 import type { Expected, Input, UrlOptions } from '../verdict/options.js';
 import type { EvidenceVerdict } from '../verdict/verdict.js';
-import { assertRecord, kindOf, usage } from './arguments.js';
+import { assertRecord, kindOf, usage, warn } from './arguments.js';
 import { checkedExpected, checkedOptions } from './judge-options.js';
+
+const NOT_STRICT =
+  'verifyUrl without strict also returns for old or forwarded evidence, and for code that you did not name: pass { strict: true }, or { strict: false } to judge the rows yourself';
 
 /** `verifyUrl` for any runtime. @param get for the application, unless the caller gives a `fetch`; null for `fetch` */
 export async function verifyUrlWith(
@@ -25,6 +28,7 @@ export async function verifyUrlWith(
   const { fetch = globalThis.fetch, at, ...others } = given;
   if (typeof fetch !== 'function') throw usage(`fetch must be a function, but is ${kindOf(fetch)}`);
   const options = checkedOptions({ ...others, at: at ?? new Date(), expected });
+  if (options.strict === undefined && expected.strict !== true) warn(NOT_STRICT);
   const ask = get === null || given.fetch !== undefined ? getWith(fetch) : get;
   const { verdict } = await judgeUrl(
     String(url),

@@ -10,6 +10,7 @@ export const WAIVERS = [
   'forwarded',
   'root-keys',
   'certificate-key',
+  'development-image',
 ] as const;
 export type Waiver = (typeof WAIVERS)[number];
 

@@ -7,7 +7,12 @@ import type { Check, CheckName, EvidenceVerdict, Refusal, TlsKey } from './verdi
 /** The checks so far, and what a verdict needs beside them. */
 export interface Findings extends Pick<EvidenceVerdict, 'checks' | 'simulated' | 'gpus' | 'claims'> {
   /** Texts for rows that the checks' values do not give. */
-  readonly details: { readonly challenge?: string; readonly connection?: string; readonly gpus?: string };
+  readonly details: {
+    readonly challenge?: string;
+    readonly connection?: string;
+    readonly gpus?: string;
+    readonly imageType?: string;
+  };
   /** null unless the evidence is that of a genuine machine. */
   readonly confirmed: Confirmed | null;
   readonly tlsKey?: TlsKey;

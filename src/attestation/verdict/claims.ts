@@ -107,7 +107,7 @@ export function attestationClaims(
 }
 
 /** ISO 8601 without fractions of a second. */
-function isoTime(unixSeconds: number): string {
+export function isoTime(unixSeconds: number): string {
   return new Date(Math.floor(unixSeconds) * 1000).toISOString().replace('.000', '');
 }
 

@@ -7,7 +7,7 @@ import type { Attestation, PlatformEvidence, RuntimeEvent } from '../evidence/at
 import type { AttestationVerifier } from '../evidence/attestation-verifier.js';
 import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import { measuredEvents } from '../evidence/measured-events.js';
-import { appInfo } from '../evidence/measurements.js';
+import { appInfo, rawDeviceId } from '../evidence/measurements.js';
 import { checkQuoteSignatures, pckChainOf } from '../dcap/quote-signatures.js';
 import { verifyAttestation, type VerifyOptions, verifyQuoteBytes } from '../evidence/verify.js';
 import type { Evidence, QuoteLog } from '../forms/evidence.js';
@@ -42,6 +42,8 @@ export interface Confirmed {
   readonly reportData: Uint8Array | null;
   /** null for evidence that names no application. */
   readonly appInfo: AppInfo | null;
+  /** The device id before hashing; empty or zeros when the evidence names no device. */
+  readonly rawDeviceId: Uint8Array;
   /** null for an SGX enclave, which boots no image. */
   readonly launch: LaunchEvidence | null;
   /** Run-time events that the hardware measured; none on SEV-SNP and Nitro, and for a quote without its log. */
@@ -92,6 +94,7 @@ function examineQuote(quote: Quote): Examination {
         claims: quoteClaims(verdict),
         reportData: report.reportData,
         appInfo: null,
+        rawDeviceId: verdict.ppid,
         launch: report.kind === 'sgx' ? null : { kind: 'tdx', report, eventLog: [] },
         measuredEvents: [],
         vmConfig: '',
@@ -127,6 +130,7 @@ function examineReport(bytes: Uint8Array): Examination {
         claims: reportClaims(report, verdict),
         reportData: report.reportData,
         appInfo: null,
+        rawDeviceId: report.chipId,
         launch: { kind: 'sev-snp', report },
         measuredEvents: [],
         vmConfig: '',
@@ -148,6 +152,7 @@ function examineDocument(bytes: Uint8Array): Examination {
       ),
       reportData: document.userData,
       appInfo: null,
+      rawDeviceId: rawDeviceId({ kind: platform, document }),
       launch: { kind: platform, document },
       measuredEvents: [],
       vmConfig: '',
@@ -173,6 +178,7 @@ function examineAttestation(
         claims: attestationClaims(verified, info),
         reportData: verified.reportData,
         appInfo: info,
+        rawDeviceId: rawDeviceId(verified.platform),
         launch: verified.platform,
         measuredEvents: measuredEvents(verified),
         vmConfig: attestation.stack.config,

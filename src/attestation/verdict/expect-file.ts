@@ -11,13 +11,27 @@ export interface ExpectFile {
   readonly composeHashes?: readonly string[];
   readonly osImages?: readonly string[];
   readonly kmsRoots?: readonly string[];
+  readonly devices?: readonly string[];
+  readonly mrAggregated?: readonly string[];
+  readonly minimumTcbEvaluationNumber?: number;
   readonly gpus?: number;
   readonly strict?: boolean;
   /** TCB statuses and advisories. */
   readonly accept?: readonly string[];
 }
 
-const KEYS = ['appId', 'composeHashes', 'osImages', 'kmsRoots', 'gpus', 'strict', 'accept'];
+const KEYS = [
+  'appId',
+  'composeHashes',
+  'osImages',
+  'kmsRoots',
+  'gpus',
+  'strict',
+  'accept',
+  'devices',
+  'mrAggregated',
+  'minimumTcbEvaluationNumber',
+];
 
 /**
  * Reads an `expect.json`, for `JudgeOptions.expected`. An unknown key is an error: it would be a check that is not made.

@@ -8,10 +8,12 @@ export type OneOf = readonly Uint8Array[] | null;
 
 /** `Expected`, checked and decoded. */
 export type ExpectedBytes = Readonly<
-  Record<'reportData' | 'appId' | 'composeHash' | 'osImageHash' | 'kmsRoot', OneOf>
+  Record<'reportData' | 'appId' | 'composeHash' | 'osImageHash' | 'kmsRoot' | 'device' | 'mrAggregated', OneOf>
 > & {
   readonly challenge: Uint8Array | null;
   readonly gpus: number | null;
+  /** 0 for any. */
+  readonly minimumTcbEvaluationNumber: number;
   readonly connection: boolean;
   readonly strict: boolean;
   readonly accept: readonly string[];
@@ -20,6 +22,7 @@ export type ExpectedBytes = Readonly<
 export const REPORT_DATA_BYTES = 64;
 const MAX_VALUES = 256;
 const MAX_GPUS = 64;
+const MAX_EDITION = 0xffff_ffff;
 /** The least and most bytes of a value. */
 const LENGTHS = {
   challenge: [1, 64],
@@ -31,8 +34,17 @@ const LENGTHS = {
   osImages: [32, 32],
   // SubjectPublicKeyInfo of a P-256 key.
   kmsRoots: [91, 91],
+  devices: [32, 32],
+  mrAggregated: [32, 32],
 } as const;
-export const EXPECTED_KEYS: readonly string[] = [...Object.keys(LENGTHS), 'gpus', 'connection', 'strict', 'accept'];
+export const EXPECTED_KEYS: readonly string[] = [
+  ...Object.keys(LENGTHS),
+  'gpus',
+  'minimumTcbEvaluationNumber',
+  'connection',
+  'strict',
+  'accept',
+];
 type Name = keyof typeof LENGTHS;
 
 /** @throws VerifyInputError USAGE, naming the field. A value that is there but undefined is a mistake. */
@@ -62,11 +74,14 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
     if (has(name) && typeof expected[name] !== 'boolean') throw usage(`${name} is neither true nor false`);
     return expected[name] === true;
   };
+  const number = (name: 'gpus' | 'minimumTcbEvaluationNumber', least: number, most: number): number | null => {
+    if (!has(name)) return null;
+    const value = expected[name] ?? Number.NaN;
+    if (Number.isInteger(value) && value >= least && value <= most) return value;
+    throw usage(`${name} is not a number of ${least} to ${most}`);
+  };
   const unknown = Object.keys(expected).find((name) => !EXPECTED_KEYS.includes(name));
   if (unknown !== undefined) throw usage(`${unknown} is none of ${EXPECTED_KEYS.join(', ')}`);
-  const { gpus = 0 } = expected;
-  if (has('gpus') && !(Number.isInteger(gpus) && gpus >= 1 && gpus <= MAX_GPUS))
-    throw usage(`gpus is not a number of 1 to ${MAX_GPUS}`);
   // Beside GPUs that no machine vouches for, the challenge is theirs and the report data are the machine's.
   if (has('challenge') && has('reportData') && !has('gpus')) throw usage('give challenge or reportData, not both');
   return {
@@ -76,7 +91,10 @@ export function readExpected(expected: Expected, source = 'expected values'): Ex
     composeHash: either('composeHash', 'composeHashes'),
     osImageHash: either('osImageHash', 'osImages'),
     kmsRoot: list('kmsRoots'),
-    gpus: has('gpus') ? gpus : null,
+    device: list('devices'),
+    mrAggregated: list('mrAggregated'),
+    gpus: number('gpus', 1, MAX_GPUS),
+    minimumTcbEvaluationNumber: number('minimumTcbEvaluationNumber', 0, MAX_EDITION) ?? 0,
     connection: flag('connection'),
     strict: flag('strict'),
     accept: has('accept') ? readAccepted(expected.accept, `${source}: accept`) : [],

@@ -2,10 +2,11 @@ import type { Claim } from '../appraisal/claim.js';
 import { checkImage } from '../appraisal/image.js';
 import type { ImageRules } from '../appraisal/known-images.js';
 import type { Binding } from '../forms/evidence.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { equalBytes } from '../../lib/encoding/bytes.js';
+import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
 import { hex, parseHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
@@ -68,7 +69,25 @@ export async function expectedChecks(
     ...before,
     image,
     ...(expected.kmsRoot === null ? [] : [kmsCheck(expected.kmsRoot, application?.keyProviderInfo)]),
+    ...(expected.mrAggregated === null ? [] : [measurementCheck(expected.mrAggregated, confirmed)]),
+    ...(expected.device === null ? [] : [deviceCheck(expected.device, confirmed)]),
   ];
+}
+
+/** The refusal leaves out the value found, because pasting it would make any machine pass. */
+function measurementCheck(expected: OneOf, { appInfo }: Confirmed): Check {
+  return check('mr-aggregated', expected, appInfo?.mrAggregated ?? null, {
+    missing: () => new AppraisalError('MEASUREMENT_MISMATCH', 'a quote, report or document alone has no mr_aggregated'),
+    other: () => new AppraisalError('MEASUREMENT_MISMATCH', 'the machine has another mr_aggregated than expected'),
+  });
+}
+
+/** An AMD host can have the chip id replaced by zeros, and all such machines would share one device id. */
+function deviceCheck(expected: OneOf, { rawDeviceId }: Confirmed): Check {
+  return check('device-id', expected, isAllZero(rawDeviceId) ? null : sha256(rawDeviceId), {
+    missing: () => new AppraisalError('DEVICE_MISMATCH', 'the evidence does not name its device'),
+    other: (found) => new AppraisalError('DEVICE_MISMATCH', `another device: its id is ${found}`),
+  });
 }
 
 /** @param measured the payload of the `key-provider` event */

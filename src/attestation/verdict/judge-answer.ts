@@ -6,9 +6,11 @@ import { evidenceIn } from '../forms/read-evidence.js';
 import { type Unwrapped, unwrap } from '../forms/unwrap.js';
 import { answersTo } from './challenge.js';
 import { checkOf, type Findings, firstRefusal } from './check.js';
+import { isoTime } from './claims.js';
 import { withConnection } from './connection.js';
 import type { Confirmed } from './examine.js';
 import { demandedGpus, withGpuBinding } from './gpu-demands.js';
+import { withImageType } from './image-type.js';
 import { judgeMachine } from './machine.js';
 import type { ExpectedGpus } from './options.js';
 import { type AnswerOptions, readRequest, type Request } from './request.js';
@@ -50,12 +52,14 @@ export async function judgeAnswer(
   const content = unwrap(answer);
   const { found, asked: ofContent } = await judgeContent(content, request, options.gpus, takesUnboundGpus);
   const asked = isReportDataFresh && ofContent === 'report data' ? 'challenge' : ofContent;
-  const connected = await withConnection(found, options.serverCertificate, withoutCertificate, request);
+  const typed = await withImageType(found, request.images);
+  const connected = await withConnection(typed, options.serverCertificate, withoutCertificate, request);
   const others = nestedEvidence(jsonOf(content));
   const all = [
     ...connected.checks.filter(({ name }) => name !== 'gpus'),
     ...(found.simulated ? [{ name: 'vendor-root', tier: 'warning', value: false, refusal: null } as const] : []),
     ...(others.length > 0 ? [{ name: 'other-evidence', tier: 'none', value: others, refusal: null } as const] : []),
+    ...(options.isOtherTime === true ? [timeCheck(request)] : []),
     // Programs find it as the last one.
     checkOf(connected.checks, 'gpus'),
   ];
@@ -66,6 +70,8 @@ export async function judgeAnswer(
     confirmed: found.confirmed,
   };
 }
+
+const timeCheck = ({ now }: Request): Check => ({ name: 'time', tier: 'warning', value: isoTime(now), refusal: null });
 
 const jsonOf = (content: Unwrapped): unknown => (content.form === 'json' ? content.value : null);
 
@@ -129,12 +135,12 @@ function unboundIn(json: unknown, areTaken: boolean): UnboundGpus | null {
 }
 
 function assertOnlyGpusExpected({ expected }: Request): void {
-  const { reportData, appId, composeHash, osImageHash, kmsRoot, challenge, gpus } = expected;
-  const ofMachine = [reportData, appId, composeHash, osImageHash, kmsRoot, gpus === null ? challenge : null];
-  if (ofMachine.every((value) => value === null)) return;
+  const { reportData, appId, composeHash, osImageHash, kmsRoot, device, mrAggregated, challenge, gpus } = expected;
+  const ofMachine = [reportData, appId, composeHash, osImageHash, kmsRoot, device, mrAggregated];
+  if (ofMachine.every((value) => value === null) && (challenge === null || gpus !== null)) return;
   throw new VerifyInputError(
     'USAGE',
-    'this is evidence of GPUs alone: it has no application, image or report data, and a challenge needs the number of GPUs',
+    'this is evidence of GPUs alone: it has no application, image, device id or report data, and a challenge needs the number of GPUs',
   );
 }
 

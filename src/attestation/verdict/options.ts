@@ -94,6 +94,12 @@ export interface Expected {
   readonly osImages?: readonly (Uint8Array | string)[];
   /** The machine's keys are from a KMS with one of these roots (`ca_pubkey`). Adds the check `kms-root`. */
   readonly kmsRoots?: readonly (Uint8Array | string)[];
+  /** The machine is one of these, by the device ids that a KMS's policy lists. Adds the check `device-id`. */
+  readonly devices?: readonly (Uint8Array | string)[];
+  /** The whole measurement of the running machine is one of these. Adds the check `mr-aggregated`. */
+  readonly mrAggregated?: readonly (Uint8Array | string)[];
+  /** The oldest accepted edition of Intel's ratings. If `JudgeOptions.tcb` has one too, the higher one counts. */
+  readonly minimumTcbEvaluationNumber?: number;
   /** Number of GPUs. Their evidence is taken from the answer, unless `JudgeOptions.gpus` has it. */
   readonly gpus?: number;
   /** Demands that the same machine attests the key of `JudgeOptions.serverCertificate`. */

@@ -11,10 +11,12 @@ const SAME_QUESTION = [
   ['osImages', 'osImageHash', 'OS image'],
   ['osImages', 'osImages', 'OS image'],
   ['kmsRoots', 'kmsRoots', 'KMS'],
+  ['devices', 'devices', 'devices'],
+  ['mrAggregated', 'mrAggregated', 'measurement'],
 ] as const;
 
 /**
- * Joins an expect file with what the user named beside it. Neither overrides the other.
+ * Joins an expect file with what the user named beside it. Neither overrides the other. Of two minimums, the higher one counts.
  * @param count the number of GPUs that the user named
  * @throws VerifyInputError USAGE
  */
@@ -28,7 +30,13 @@ export function withPublished({ gpus, ...listed }: ExpectFile, given: Expected, 
   for (const [inFile, option, what] of SAME_QUESTION) if (inFile in published && option in given) throw twice(what);
   if (gpus !== undefined && count !== null && gpus !== count) throw twice('number of GPUs');
   const number = count ?? gpus;
-  return { ...published, ...given, ...(number === undefined ? {} : { gpus: number }) };
+  const minimums = [listed, given].flatMap(({ minimumTcbEvaluationNumber }) => minimumTcbEvaluationNumber ?? []);
+  return {
+    ...published,
+    ...given,
+    ...(minimums.length === 0 ? {} : { minimumTcbEvaluationNumber: Math.max(...minimums) }),
+    ...(number === undefined ? {} : { gpus: number }),
+  };
 }
 
 const plain = (value: Uint8Array | string): string =>

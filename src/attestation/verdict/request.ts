@@ -29,6 +29,8 @@ export interface AnswerOptions extends JudgeOptions {
   readonly gpuTolerate?: readonly string[];
   /** With one, `roots` count only for GPUs. */
   readonly engine?: Engine;
+  /** True when `at` is not the present, which the verdict then says. */
+  readonly isOtherTime?: boolean;
 }
 
 export type GpuTolerance = Pick<ExpectedGpus, 'allowSignersOnHold' | 'allowTrailingZeros' | 'toleratedMeasurements'>;
@@ -70,6 +72,7 @@ export function readRequest(options: AnswerOptions): Request {
       ...STRICT_POLICY,
       ...tcb,
       ...(accepted === null ? {} : strictTcb(tcb, accepted)),
+      minimumTcbEvaluationNumber: Math.max(tcb.minimumTcbEvaluationNumber ?? 0, expected.minimumTcbEvaluationNumber),
       measurements: ANY_MEASUREMENT,
       insecureAllowDebug: false,
     },

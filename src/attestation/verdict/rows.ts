@@ -36,13 +36,14 @@ export function rowsOf(findings: Findings, asked: Asked): readonly Row[] {
   const ifMade = (name: CheckName, row: (check: Check) => Row): readonly Row[] =>
     checks.filter((check) => check.name === name).map(row);
   const hardware = at('hardware');
-  if (hardware.refusal !== null) return notGenuine(messageChain(hardware.refusal));
+  const ofTime = ifMade('time', (check) => plain('time', check, `judged at ${String(check.value)}: ${NOT_NOW}`));
+  if (hardware.refusal !== null) return [...notGenuine(messageChain(hardware.refusal)), ...ofTime];
   const ofConnection = ifMade('connection', (check) => plain('connection', check, details.connection ?? ''));
   const ofOthers = ifMade('other-evidence', ({ value }) =>
     notChecked('other evidence', `at ${[value].flat().join(', ')}`),
   );
   if (hardware.tier === 'none')
-    return [...withoutMachine(at), ...ofConnection, ...gpus(at('gpus'), findings), ...ofOthers];
+    return [...withoutMachine(at), ...ofConnection, ...gpus(at('gpus'), findings), ...ofOthers, ...ofTime];
   const isCertificateRefused = at('binding').refusal !== null && at('binding').refusal === at('certificate').refusal;
   return [
     evidence(hardware, at('vendor-root')),
@@ -56,13 +57,20 @@ export function rowsOf(findings: Findings, asked: Asked): readonly Row[] {
     ...ofConnection,
     failed('application', at('app-id'), at('compose-hash')) ??
       application([at('app-id'), at('compose-hash')], isEnclave(checks) && at('os-image-hash').tier === 'affirming'),
-    failed('operating system', at('os-image-hash'), at('image-measured')) ?? operatingSystem(at('os-image-hash')),
+    failed('operating system', at('os-image-hash'), at('image-measured'), at('image-type')) ??
+      operatingSystem(at('os-image-hash'), at('image-type')),
+    ...(details.imageType === undefined ? [] : [notChecked('image type', `${UNKNOWN_TYPE}: ${details.imageType}`)]),
+    ...ifMade('mr-aggregated', (check) => plain('measurement', check, String(check.value))),
+    ...ifMade('device-id', (check) => plain('device', check, String(check.value))),
     ...kms(at('kms-root')),
     ...gpus(at('gpus'), findings),
     ...ofOthers,
+    ...ofTime,
   ];
 }
 
+const NOT_NOW = 'this says nothing about the present';
+const UNKNOWN_TYPE = 'only its files say whether it lets the host log in';
 const NOT_REVOKED = 'AMD has not revoked its signing key';
 const NO_LIST = 'no current revocation list of AMD was available';
 const FOREIGN_ROOT = "signed under a root that is not the vendor's, so it need not come from hardware";
@@ -160,13 +168,19 @@ function application(asked: readonly Check[], isInImage: boolean): Row {
   return notChecked('application', 'nobody said which one is expected');
 }
 
-function operatingSystem({ tier, value }: Check): Row {
-  if (tier === 'affirming') return passed('operating system', `image ${String(value)}`);
-  if (tier === 'warning') {
-    const detail = `image ${String(value)}, with ACPI tables that were not checked; they contain code that it runs`;
-    return { name: 'operating system', result: 'warning', detail };
-  }
-  return notChecked('operating system', 'nobody said which image is expected; another one can claim any application');
+function operatingSystem({ tier, value }: Check, type: Check): Row {
+  if (tier === 'none')
+    return notChecked('operating system', 'nobody said which image is expected; another one can claim any application');
+  const image = `image ${String(value)}${type.tier === 'affirming' ? ', for production' : ''}`;
+  const doubts = [
+    type.tier === 'warning' && 'a development image, which lets the host log in',
+    tier === 'warning' && 'with ACPI tables that were not checked; they contain code that it runs',
+  ].filter(Boolean);
+  return {
+    name: 'operating system',
+    result: doubts.length > 0 ? 'warning' : 'passed',
+    detail: [image, ...doubts].join(', '),
+  };
 }
 
 /** The last digits: all P-256 public keys begin alike. */

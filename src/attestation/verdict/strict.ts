@@ -34,6 +34,9 @@ function refusalOf(check: Check, checks: readonly Check[], accepted: readonly st
       return tier === 'none'
         ? missing('no OS image is expected, and another image can claim any application')
         : warned('the ACPI tables of the machine were not checked');
+    case 'image-type':
+      if (tier === 'none') return null;
+      return unless('development-image', warned, 'the machine runs a development image, which lets the host log in');
     case 'vendor-root':
       return unless('simulated', simulated, "the evidence is signed under a root that is not the vendor's");
     case 'debug-disabled':
@@ -51,10 +54,11 @@ function refusalOf(check: Check, checks: readonly Check[], accepted: readonly st
       if (tier === 'none') return null;
       return unless('forwarded', notAttestedConnection, "the server's TLS key is not attested as this machine's");
     // Advisories were named to the appraisal, and deviations of GPUs to their check. The issuer of a certificate proves
-    // nothing, since no root is trusted for it.
+    // nothing, since no root is trusted for it. The verifier has named the time itself.
     case 'advisories':
     case 'gpus':
     case 'certificate':
+    case 'time':
       return null;
     default:
       return tier === 'none' ? null : warned(`the check ${name} gave a warning`);

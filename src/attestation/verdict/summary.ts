@@ -8,19 +8,26 @@ export function isUndecided({ refusal }: Pick<EvidenceVerdict, 'refusal'>): bool
   return refusal instanceof CollateralError && refusal.revokedBy === null;
 }
 
-const IDENTITY: readonly RowName[] = ['application', 'operating system', 'KMS', 'GPUs'];
+type Summarized = Pick<EvidenceVerdict, 'refusal' | 'checks' | 'rows' | 'simulated' | 'claims'>;
+
+const IDENTITY: readonly RowName[] = ['application', 'operating system', 'measurement', 'device', 'KMS', 'GPUs'];
 
 /** The verdict in one line. For accepted evidence it names every row that has not passed, warnings first. */
-export function summaryOf(
-  verdict: Pick<EvidenceVerdict, 'refusal' | 'checks' | 'rows' | 'simulated' | 'claims'>,
-): string {
+export function summaryOf(verdict: Summarized): string {
+  const { value: time } = checkOf(verdict.checks, 'time');
+  return findingsOf(verdict) + (time === null ? '' : `, judged at ${String(time)} and not now`);
+}
+
+function findingsOf(verdict: Summarized): string {
   const { refusal, checks, rows, simulated, claims } = verdict;
   if (refusal !== null)
     return `${isUndecided(verdict) ? 'UNDECIDED' : 'REFUSED'} ${refusal.code}: ${messageChain(refusal)}`;
   const origin = simulated ? 'SIMULATED' : 'GENUINE';
   const having = (wanted: Row['result']): readonly RowName[] =>
     rows.filter(({ result }) => result === wanted).map(({ name }) => name);
-  const warnings = having('warning').flatMap((name) => (name === 'evidence' ? [] : warningOf(name, checks)));
+  const warnings = having('warning').flatMap((name) =>
+    name === 'evidence' || name === 'time' ? [] : warningOf(name, checks),
+  );
   if (claims['kind'] === 'gpu-bundle')
     return [`${origin} GPUs`, 'no machine or application checked', ...warnings].join(', ');
   const asExpected = having('passed').filter((name) => IDENTITY.includes(name));
@@ -46,8 +53,13 @@ function warningOf(name: RowName, checks: readonly Check[]): string {
         : 'evidence for the TLS key refused';
     case 'application':
       return 'application id as expected (that alone proves no code)';
-    case 'operating system':
-      return 'operating system as expected but for unchecked ACPI tables';
+    case 'operating system': {
+      const doubts = [
+        checkOf(checks, 'image-type').tier === 'warning' && 'is a development image (the host can log in)',
+        checkOf(checks, 'os-image-hash').tier === 'warning' && 'as expected but for unchecked ACPI tables',
+      ].filter(Boolean);
+      return `operating system ${doubts.join(' and ')}`;
+    }
     case 'GPUs':
       return 'GPUs not fully proven';
     default:

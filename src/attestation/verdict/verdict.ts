@@ -49,8 +49,9 @@ export type Refusal = VerificationError | AppraisalError | CollateralError;
  * Claims of the appraisal; `binding`, whether evidence attests the key it came with, in a certificate or in the answer of
  * Bootstrap; one for each value that the caller may expect; and `gpus`. Its value is the number of GPUs; where nobody asked
  * for them, as the machine counted them at boot. The names after `gpus` are there only where they apply: AMD's revocation
- * list, the certificate around the evidence, the server's TLS key, a root that is not the vendor's, and evidence of further
- * machines in the same answer.
+ * list, the certificate around the evidence, the server's TLS key, a root that is not the vendor's, evidence of further
+ * machines in the same answer, whether the image is for `production` or `development`, an expected device or measurement, and
+ * a time other than the present.
  */
 export type CheckName =
   | ClaimName
@@ -65,7 +66,11 @@ export type CheckName =
   | 'certificate'
   | 'connection'
   | 'vendor-root'
-  | 'other-evidence';
+  | 'other-evidence'
+  | 'image-type'
+  | 'device-id'
+  | 'mr-aggregated'
+  | 'time';
 
 /** One question about the evidence, for people. */
 export interface Row {
@@ -86,6 +91,10 @@ export type RowName =
   | 'other evidence'
   | 'application'
   | 'operating system'
+  | 'image type'
+  | 'measurement'
+  | 'device'
+  | 'time'
   | 'KMS'
   | 'GPUs';
 

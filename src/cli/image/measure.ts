@@ -41,6 +41,7 @@ export interface MeasureOptions extends MachineOptions {
 }
 
 const MAX_FILE_BYTES = 2 ** 26;
+const FOR_DEVELOPMENT = 'WARNING: this is a development image, which lets the host log in. Allow it for no real keys.';
 const CONFIG_ID_ASSUMED = 'a TDX host has not turned MRCONFIGID off (--no-config-id)';
 
 /** `dstack image measure`: what to register for an unpacked OS image, and for an application on it. */
@@ -80,8 +81,10 @@ async function measure(image: ImageFolder, options: MeasureOptions): Promise<Com
     ...launches.flatMap((launch) => Object.entries(launch)),
     ...(unknown.sev_snp === undefined ? [] : [['measurement', `none on SEV-SNP: ${unknown.sev_snp}`]]),
   ];
+  const isForDevelopment = await image.isForDevelopment();
   return {
     text: [
+      ...(isForDevelopment ? [FOR_DEVELOPMENT, ''] : []),
       ...table(rows),
       '',
       ...(values === null ? [] : valueLines(values, tdx !== null)),
@@ -89,6 +92,7 @@ async function measure(image: ImageFolder, options: MeasureOptions): Promise<Com
     ],
     json: {
       os_image_hash: image.hash,
+      is_dev: isForDevelopment,
       known_measurements: { [image.hash]: launches },
       ...values,
       unknown,

@@ -37,6 +37,7 @@ export function expectations(
     // A file from before that key is still up to date.
     strict: before.expected.strict ?? (options.force || Object.keys(before.expected).length === 0 || undefined),
     accept: earlier.accept,
+    ...handWritten(earlier),
   };
 
   const warnings: string[] = [];
@@ -46,6 +47,8 @@ export function expectations(
     warnings.push(`${EXPECT} has accept but is not strict, so only a verifier with --strict can use it`);
   if (keepPrevious && earlier !== before.expected)
     warnings.push('--keep-previous keeps nothing that was made for dstack dev, whose keys protect nothing');
+  if (earlier.mrAggregated !== undefined && earlier.composeHashes?.map(plainHex).includes(composeHash) !== true)
+    warnings.push(`${EXPECT} keeps mrAggregated, which changes with the compose file: add the new measurement`);
   const images = expected.osImages?.map(plainHex);
   const dropped = earlier.osImages?.find((image) => images?.includes(plainHex(image)) === false);
   if (keepPrevious && dropped !== undefined)
@@ -72,6 +75,16 @@ export function expectations(
   return { expected, warnings };
 }
 
+/** Demands that no option of this command writes. */
+function handWritten({
+  devices,
+  mrAggregated,
+  minimumTcbEvaluationNumber,
+}: ExpectFile): Pick<ExpectFile, 'devices' | 'mrAggregated' | 'minimumTcbEvaluationNumber'> {
+  const demands = Object.entries({ devices, mrAggregated, minimumTcbEvaluationNumber });
+  return Object.fromEntries(demands.filter(([, value]) => value !== undefined));
+}
+
 /** The same object if it has nothing of a development system. */
 function withoutDevelopment(expected: ExpectFile, previous: Previous | null): ExpectFile {
   if (previous?.lock.production === true) return expected;
@@ -87,5 +100,6 @@ function withoutDevelopment(expected: ExpectFile, previous: Previous | null): Ex
     ...(images.length > 0 ? { osImages: images } : {}),
     ...(gpus === undefined ? {} : { gpus }),
     ...(accept === undefined ? {} : { accept }),
+    ...handWritten(expected),
   };
 }

@@ -23,7 +23,7 @@ export async function bootstrapKms({ address, domain }: BootstrapOptions): Promi
       ...table(rows),
       '',
       'These values came over plain HTTP. Before applications get keys, check them with',
-      '`dstack verify --strict --accept root-keys`, and compare the measurement with the one you computed',
+      '`dstack verify --strict --accept root-keys`, and give --measurement the one that you computed',
       '(docs/guides/run-a-kms.md). Let the KMS serve with:',
       `  dstack kms finish ${url.origin}`,
     ],

@@ -6,7 +6,7 @@ import { readAccepted } from '../../attestation/verdict/accepted-names.js';
 import { type ExpectFile, parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { type DetailedVerdict, judgeAnswer } from '../../attestation/verdict/judge-answer.js';
 import { ANSWER_MS, type Get, isUrl, judgeUrl } from '../../attestation/verdict/judge-url.js';
-import type { Expected, JudgeOptions } from '../../attestation/verdict/options.js';
+import type { Expected } from '../../attestation/verdict/options.js';
 import type { AnswerOptions } from '../../attestation/verdict/request.js';
 import { isUndecided } from '../../attestation/verdict/summary.js';
 import { MAX_COMPOSE_BYTES } from '../../lib/encoding/compose-limits.js';
@@ -92,7 +92,7 @@ async function readOptions(
   options: VerifyCommandOptions,
   compose: Uint8Array | null,
   io: CommandIo,
-): Promise<JudgeOptions> {
+): Promise<AnswerOptions> {
   const roots = [];
   for (const path of options.roots) roots.push({ path, file: await readInput(path, io) });
   const explicit = assignRoots(roots.map(({ file, path }) => readRoot(file, path)));
@@ -101,12 +101,13 @@ async function readOptions(
   const at = options.at === null ? new Date(io.now() * 1000) : timeOption(options.at);
   return {
     at,
+    isOtherTime: options.at !== null,
     sources: await sourcesOf(options, { explicit, at }, io),
     roots: roots.map(({ file }) => file),
     ...(await snpOptionsOf(options, io)),
     // Unless it is strict, the command shows the state of the firmware and leaves it to the reader.
     tcb: ANY_TCB,
-    images: await imagesOf(options, osImage.files, io),
+    images: { ...(await imagesOf(options, osImage.files, io)), isForDevelopment: osImage.isForDevelopment },
     expected: expectedOf({ ...options, osImage: osImage.hash }, compose),
   };
 }

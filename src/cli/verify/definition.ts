@@ -12,6 +12,9 @@ interface VerifyOptions extends OnlineOptions {
   readonly compose?: string;
   readonly appId?: string;
   readonly osImage?: string;
+  readonly device: readonly string[];
+  readonly measurement: readonly string[];
+  readonly minTcbEvaluation?: string;
   readonly reportData?: string;
   readonly gpus?: string;
   readonly challenge?: string;
@@ -63,6 +66,9 @@ export function verifyCommand(): Command {
       'the OS image it runs on, or the image of a Nitro Enclave; or the folder of an OS image',
       once,
     )
+    .option('--measurement <hex>', 'its whole measurement, mr_aggregated; may be repeated', several, [])
+    .option('--device <id>', 'the device id of a machine that it may run on; may be repeated', several, [])
+    .option('--min-tcb-evaluation <number>', "the oldest accepted edition of Intel's ratings of firmware", once)
     .option(
       '--challenge <hex>',
       'for a saved answer of /attestation: the challenge you sent; with --gpus, 32 bytes',

@@ -15,20 +15,28 @@ export interface ExpectedOptions {
   /** File whose hash the compose hash must be. */
   readonly compose?: string | null;
   readonly osImage?: string | null;
+  readonly device?: readonly string[];
+  readonly measurement?: readonly string[];
+  readonly minTcbEvaluation?: string;
   /** Hex, zero-padded to 64 bytes. */
   readonly reportData: string | null;
 }
 
 /** @throws VerifyInputError naming the option */
 export function expectedOf(
-  { appId = null, osImage = null, reportData }: ExpectedOptions,
+  { appId = null, osImage = null, reportData, device = [], measurement = [], minTcbEvaluation }: ExpectedOptions,
   compose: Uint8Array | null,
 ): Expected {
+  if (minTcbEvaluation !== undefined && !/^\d{1,9}$/.test(minTcbEvaluation))
+    throw new VerifyInputError('USAGE', '--min-tcb-evaluation must be a whole number, such as 20');
   return {
     ...(reportData === null ? {} : { reportData: hexOption('--report-data', reportData, 1, 64) }),
     ...(appId === null ? {} : { appId: hexOption('--app-id', appId, 20) }),
     ...(compose === null ? {} : { composeHash: sha256(compose) }),
     ...(osImage === null ? {} : { osImageHash: hexOption('--os-image', osImage, 32) }),
+    ...(device.length === 0 ? {} : { devices: device.map((id) => hexOption('--device', id, 32)) }),
+    ...(measurement.length === 0 ? {} : { mrAggregated: measurement.map((mr) => hexOption('--measurement', mr, 32)) }),
+    ...(minTcbEvaluation === undefined ? {} : { minimumTcbEvaluationNumber: Number(minTcbEvaluation) }),
   };
 }
 

@@ -1,11 +1,12 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { SPLIT_FROM } from '../../attestation/launch/td-hob.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import { measureImage } from '../../verifier/images/fetch-image.js';
+import { type MeasuredImage, measureImage } from '../../verifier/images/fetch-image.js';
 import { HASH_PLACEHOLDER } from '../../verifier/images/image-cache.js';
 import { ImageFolder } from '../../verifier/images/image-folder.js';
 import { WrongFiles } from '../../verifier/images/wrong-files.js';
@@ -16,7 +17,10 @@ export interface OsImage {
   readonly hash: string | null;
   /** Its files; null when the evidence must come with its measurements. */
   readonly files: ImageSource | null;
+  readonly isForDevelopment: (osImageHash: string) => Promise<boolean | null>;
 }
+
+const NO_FILES = { files: null, isForDevelopment: () => Promise.resolve(null) };
 
 /**
  * @param image hash, or folder of the unpacked image
@@ -27,10 +31,10 @@ export async function osImageOf(image: string | null, url: string | null): Promi
   if (url !== null && !url.includes(HASH_PLACEHOLDER))
     throw new VerifyInputError('USAGE', `--image-url has no ${HASH_PLACEHOLDER} in it`);
   const isHash = image === null || /^(0x)?[0-9a-f]+$/i.test(image);
-  if (isHash) return { hash: image, files: url === null ? null : downloadedImages(url) };
+  if (isHash) return { hash: image, ...(url === null ? NO_FILES : downloadedImages(url)) };
   try {
     const folder = await ImageFolder.open(image);
-    return { hash: folder.hash, files: folder };
+    return { hash: folder.hash, files: folder, isForDevelopment: () => folder.isForDevelopment() };
   } catch (cause) {
     throw new VerifyInputError('INPUT_UNREADABLE', '--os-image is neither a hash nor the folder of an image', {
       cause,
@@ -38,20 +42,29 @@ export async function osImageOf(image: string | null, url: string | null): Promi
   }
 }
 
-/** Nothing is kept: who needs an image more than once unpacks it. */
-function downloadedImages(url: string): ImageSource {
-  return {
-    async tdxImage(osImageHash, memorySize) {
-      const directory = await mkdtemp(join(tmpdir(), 'dstack-image-'));
-      const job = { osImageHash, memorySize, folder: join(directory, osImageHash) };
-      try {
-        return await measureImage({ ...job, url: url.replaceAll(HASH_PLACEHOLDER, osImageHash) });
-      } catch (cause) {
-        if (cause instanceof AppraisalError && !(cause instanceof WrongFiles)) throw cause;
-        throw new CommandError('UNAVAILABLE', `image ${osImageHash} cannot be had`, { cause });
-      } finally {
-        await rm(directory, { recursive: true, force: true });
-      }
-    },
+function downloadedImages(url: string): Omit<OsImage, 'hash'> {
+  const measured = new Map<string, MeasuredImage>();
+  const tdxImage = async (hash: string, memorySize: number): Promise<MeasuredImage> => {
+    const image = await download(url, hash, memorySize);
+    measured.set(hash, image);
+    return image;
   };
+  return {
+    files: { tdxImage },
+    isForDevelopment: async (hash) => (measured.get(hash) ?? (await tdxImage(hash, SPLIT_FROM))).isForDevelopment,
+  };
+}
+
+/** No file is kept: who needs an image more than once unpacks it. */
+async function download(url: string, osImageHash: string, memorySize: number): Promise<MeasuredImage> {
+  const directory = await mkdtemp(join(tmpdir(), 'dstack-image-'));
+  const job = { osImageHash, memorySize, folder: join(directory, osImageHash) };
+  try {
+    return await measureImage({ ...job, url: url.replaceAll(HASH_PLACEHOLDER, osImageHash) });
+  } catch (cause) {
+    if (cause instanceof AppraisalError && !(cause instanceof WrongFiles)) throw cause;
+    throw new CommandError('UNAVAILABLE', `image ${osImageHash} cannot be had`, { cause });
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
 }

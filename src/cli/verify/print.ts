@@ -1,3 +1,4 @@
+import { QuoteWithoutTpm } from '../../attestation/launch/refusals.js';
 import { checkOf } from '../../attestation/verdict/check.js';
 import { gpuFacts } from '../../attestation/verdict/gpu-facts.js';
 import type { DetailedVerdict } from '../../attestation/verdict/judge-answer.js';
@@ -56,6 +57,7 @@ function adviceOn({ checks, refusal }: EvidenceVerdict, isOnline: boolean): stri
     const { tier, value } = checkOf(checks, 'gpus');
     return tier === 'none' && value !== null ? `To check the GPUs, add --gpus ${String(value)}.` : undefined;
   }
+  if (refusal instanceof QuoteWithoutTpm) return undefined;
   if (failed.name === 'revocation')
     return `${isOnline ? "Try again later to get AMD's list" : "Look AMD's list up with --online"}, or name its file with --amd-cert. The simulator of \`dstack dev\` has no list.`;
   if (isOnline && refusal.code === 'COLLATERAL_UNAVAILABLE')
@@ -82,9 +84,11 @@ const MISSING: Readonly<Record<string, string>> = {
 const ADVICE: Readonly<Record<string, string>> = {
   COLLATERAL_UNAVAILABLE:
     'The vendor publishes what is missing. Look it up with --online, or name a file with --collateral (SEV-SNP: or --amd-cert).',
+  TCB_EVALUATION_TOO_OLD:
+    "The collateral has an older edition of Intel's ratings. Name newer collateral with --pccs or --collateral.",
   SNP_ROOT_NOT_CONFIGURED: "--root names another line of processors. Leave it out: AMD's roots are built in.",
   IMAGE_NOT_VERIFIABLE:
-    'The evidence does not describe its image. Give --os-image its unpacked folder, or name a file with its measurements with --known-measurements.',
+    'The evidence does not describe its image. Give --os-image its unpacked folder, or name a file with its measurements with --known-measurements. On GCP, verify the response of Attest or Info, not that of GetQuote.',
   ACPI_TABLES_NOT_COMPUTABLE:
     'Name a file with measurements of such a machine that you trust, with --known-measurements.',
   APPLICATION_NOT_MEASURED:

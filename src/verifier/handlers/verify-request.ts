@@ -39,6 +39,9 @@ function expectedOf(request: VerifyRequest): Expected {
     osImageHash,
     osImages: request.osImages?.anyOf,
     kmsRoots: request.kmsRoots?.anyOf,
+    devices: request.devices?.anyOf,
+    mrAggregated: request.mrAggregated?.anyOf,
+    minimumTcbEvaluationNumber: request.minimumTcbEvaluationNumber,
     gpus,
     connection: connection || undefined,
   } satisfies Record<Exclude<keyof Expected, 'strict' | 'accept'>, unknown>;

@@ -7,6 +7,7 @@ import { readCompose } from '../../../src/cli/image/compose-file.js';
 import { bootVariants } from '../../../src/cli/image/boot-variants.js';
 import { IMAGES_FORMAT } from '../../../src/verifier/images/known-images-file.js';
 import { dstack } from '../../support/bin/run-dstack.js';
+import { imageWith } from '../../support/images/image-variants.js';
 import { changedAt, hashOf, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
 import { root } from '../../support/packed-package.js';
 import { unhex, vector, vectorJson } from '../../support/vectors.js';
@@ -43,6 +44,7 @@ it('prints what to register for an image, and for an application on it', async (
     status: 0,
     result: {
       os_image_hash: HASH,
+      is_dev: false,
       compose_hash: offline.compose_hash,
       app_id: offline.compose_hash.slice(0, 40),
       known_measurements: { [HASH]: [{ mrtd, rtmr1, rtmr2 }, { measurement: offline.snp.measurement }] },
@@ -120,4 +122,9 @@ it('says where the values of other kinds of image come from', async () => {
     status: 2,
     stderr: expect.stringContaining('nitro-cli build-enclave'),
   });
+});
+
+it('names a development image in its first line', async () => {
+  const { stdout } = await dstack(['image', 'measure', temporaryFolder(imageWith({ is_dev: true })), ...SHAPE]);
+  expect(stdout.toString()).toMatch(/^WARNING: this is a development image/);
 });

@@ -218,7 +218,7 @@ describe('the command itself', () => {
     const accepted = await verify({ ...good, json: false });
     expect([accepted.exit, accepted.out[0]]).toEqual([
       0,
-      'SIMULATED, application not checked, operating system not checked, challenge not checked',
+      'SIMULATED, application not checked, operating system not checked, challenge not checked, judged at 2027-01-15T08:00:00Z and not now',
     ]);
     expect(accepted.out).toContain('  passed       firmware          up to date');
     const late = await verify({ ...good, at: String(NOW + 60 * 86_400), json: false });

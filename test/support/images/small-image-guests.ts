@@ -21,12 +21,24 @@ const documentOf = (tee: 'tdx' | 'snp'): object => ({
   checksum_file: base64('sha256sum.txt'),
 });
 
-export function tdxLiteGuest(): EvidenceSource {
+/**
+ * @param image the small image, perhaps with other metadata
+ * @param measured what the machine measured in place of the honest values
+ */
+export function tdxLiteGuest(
+  image = SMALL_IMAGE,
+  measured: { readonly tables?: Uint8Array; readonly kernel?: Uint8Array } = {},
+): EvidenceSource {
   const fields = vmConfigFields(JSON.stringify(shape));
-  const acpi = acpiDigests(machineShapeOf(fields));
+  const acpi = { ...acpiDigests(machineShapeOf(fields)), ...measured };
+  const booted = { ...parseTdxImage(vector('images/image/measurement.tdx.cbor')), ...measured };
+  const document = {
+    ...documentOf('tdx'),
+    checksum_file: Buffer.from(image['sha256sum.txt'] ?? []).toString('base64'),
+  };
   return bootedMachine({
     app: testApp('small image'),
-    registers: tdxRegisters(parseTdxImage(vector('images/image/measurement.tdx.cbor')), tdxMachineOf(fields), acpi),
+    registers: tdxRegisters(booted, tdxMachineOf(fields), acpi),
     eventLog: (['loader', 'rsdp', 'tables'] as const).map((name) => ({
       imr: 0,
       eventType: 10,
@@ -36,7 +48,7 @@ export function tdxLiteGuest(): EvidenceSource {
       version: 1,
       preimage: null,
     })),
-    vmConfig: { ...shape, tdx_attestation_variant: 'lite', tdx_measurement: documentOf('tdx') },
+    vmConfig: { ...shape, os_image_hash: hashOf(image), tdx_attestation_variant: 'lite', tdx_measurement: document },
   });
 }
 

@@ -21,6 +21,9 @@ export interface Question {
   readonly challenge?: string | undefined;
   readonly reportData?: string | undefined;
   readonly gpus?: number | undefined;
+  readonly device?: string | undefined;
+  readonly measurement?: string | undefined;
+  readonly edition?: number | undefined;
   readonly strict: boolean;
   readonly accept: readonly string[];
   /** Puts code, GPUs and strictness into an expect file, if there is code to name. */
@@ -50,6 +53,9 @@ const defined = <T extends object>(object: T) =>
     [K in keyof T]?: Exclude<T[K], undefined>;
   };
 
+const demandsOf = ({ device, measurement, edition }: Partial<Question>) =>
+  defined({ devices: device?.split(','), mrAggregated: measurement?.split(','), minimumTcbEvaluationNumber: edition });
+
 /** All four trust what `machine.trust` names. The page has no field for GCP's firmware, so none gets that. */
 export async function fourVerifiers(machine: VerifiableMachine) {
   const trust = { ...machine.trust, gcpPcr0: [] };
@@ -76,15 +82,20 @@ export async function fourVerifiers(machine: VerifiableMachine) {
       composeHashes: hash && [hash],
       osImages: question.osImage && [question.osImage],
       gpus: question.gpus,
+      ...demandsOf(question),
       strict: question.strict,
     });
     const file = inFile ? JSON.stringify({ version: 1, ...listed }) : undefined;
-    const { compose, osImage, gpus, strict = false } = inFile ? ({} as Partial<Question>) : question;
+    const given: Partial<Question> = inFile ? {} : question;
+    const { compose, osImage, gpus, device, measurement, edition, strict = false } = given;
+    const demands = demandsOf(given);
+    const anyOf = (list?: string[]) => list && { anyOf: list };
     const values = defined({ appId, challenge, reportData, gpus, composeHash: compose && hash, osImageHash: osImage });
 
     const { status, lines } = await verify({ trust }, saved('evidence', evidence), {
       ...defined({ appId, challenge, reportData, osImage, gpus: gpus?.toString() }),
       ...defined({ compose: compose && saved('compose', compose), expect: file && saved('expect', file) }),
+      ...defined({ device: demands.devices, measurement: demands.mrAggregated, minTcbEvaluation: edition?.toString() }),
       strict,
       accept,
       json: true,
@@ -92,11 +103,12 @@ export async function fourVerifiers(machine: VerifiableMachine) {
     const options = { ...libraryOptions({ trust }), tcb: ANY_TCB, strict, accept };
     const library = await judgeEvidence(evidence, {
       ...options,
-      expected: { ...(inFile ? listed : {}), ...values } as object,
+      expected: { ...(inFile ? listed : {}), ...values, ...demands } as object,
     }).catch((error: unknown) => (error instanceof VerifyInputError ? null : Promise.reject(error)));
     const form = {
       source: { evidence, ...defined({ challenge, reportData }) },
       ...defined({ appId, osImage, gpus: gpus?.toString() }),
+      ...defined({ devices: device, mrAggregated: measurement, minTcbEvaluation: edition?.toString() }),
       compose: compose && { name: 'compose', bytes: compose },
       expect: file === undefined ? undefined : { name: 'expect', bytes: Buffer.from(file) },
       strict,
@@ -107,7 +119,18 @@ export async function fourVerifiers(machine: VerifiableMachine) {
     };
     const page = await judgeForm(form, { fetch: () => Promise.reject(new Error('no network')), now: options.at });
     const served = await service.client
-      .verify({ evidence, ...values, ...defined({ expectFile: file }), strict, accept: [...accept] })
+      .verify({
+        evidence,
+        ...values,
+        ...defined({
+          expectFile: file,
+          devices: anyOf(demands.devices),
+          mrAggregated: anyOf(demands.mrAggregated),
+          minimumTcbEvaluationNumber: edition,
+        }),
+        strict,
+        accept: [...accept],
+      })
       .catch((error: unknown) =>
         ConnectError.from(error).code === Code.InvalidArgument ? null : Promise.reject(error),
       );
