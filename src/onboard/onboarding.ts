@@ -2,6 +2,7 @@ import type { AttestationVerifier } from '../attestation/evidence/attestation-ve
 import { encodeAttestation } from '../attestation/wire/decode.js';
 import { randomP256Key } from '../lib/crypto/p256.js';
 import { bootstrapReportData } from '../lib/crypto/report-data.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
 import type { AdmissionRules } from '../kms/admit.js';
 import type { BackedUpKeys } from '../kms/backup/seal.js';
@@ -56,7 +57,7 @@ export interface MadeKeys {
   readonly domain: string;
   /** secp256k1 root public key, 33 bytes. */
   readonly k256PublicKey: Uint8Array;
-  /** null after an automatic bootstrap, and after joining another KMS without a rotation. */
+  /** null for keys that were not made here, or were made outside a TEE. */
   readonly info: BootstrapInfo | null;
 }
 
@@ -113,12 +114,20 @@ export class Onboarding {
   }
 
   /**
-   * Bootstrap from the configuration. It sends no response, so only the TLS certificate is attested.
+   * Bootstrap from the configuration. A KMS that is set to need no evidence may run outside a TEE, so it goes on
+   * when it gets none.
+   * @returns null if the keys have no attestation
    * @throws as `bootstrap`
    */
-  async autoBootstrap(domain: string): Promise<void> {
+  async autoBootstrap(domain: string): Promise<BootstrapInfo | null> {
     checkDomain(domain);
-    await this.#alone(() => this.#create(domain, 'KMS is not allowed to auto-bootstrap', async () => null));
+    const { attestRpcCert, enforceSelfAuthorization } = this.#options;
+    const attest = (keys: RootKeys): Promise<BootstrapInfo | null> =>
+      this.#attestKeys(keys).catch((error: unknown) => {
+        if (attestRpcCert || enforceSelfAuthorization || !(error instanceof EvidenceSourceError)) throw error;
+        return null;
+      });
+    return this.#alone(() => this.#create(domain, 'KMS is not allowed to auto-bootstrap', attest));
   }
 
   /**

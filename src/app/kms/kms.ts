@@ -147,7 +147,8 @@ class KmsProcess implements KmsApp {
     else if (join.length > 0) this.#joining = this.#join(services, await this.#onboard(services));
     else if (autoBootstrapDomain === '' || awaitsRestore) await this.#onboard(services);
     else {
-      await createOnboarding(services).autoBootstrap(autoBootstrapDomain);
+      const info = await createOnboarding(services).autoBootstrap(autoBootstrapDomain);
+      if (info === null) services.log.warn({}, 'the new root keys have no attestation: this KMS got no evidence');
       await this.#serve(services, this.#config.rpc);
     }
   }

@@ -69,7 +69,7 @@ export interface KeySetOptions {
   readonly domain: string;
   /** Evidence for the TLS certificate; null for one without attestation. */
   readonly evidence: OwnEvidence | null;
-  /** null for all but an interactive bootstrap. */
+  /** null for keys that were not made here, or were made outside a TEE. */
   readonly info: BootstrapInfo | null;
   /** Roots from before rotations, from epoch 0 on; missing for none. */
   readonly earlier?: readonly RootEpoch[];

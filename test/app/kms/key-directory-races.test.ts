@@ -16,6 +16,7 @@ const CHILD = fileURLToPath(new URL('../../support/contender.mjs', import.meta.u
 const WHOLE = [
   '.lock',
   'audit',
+  'bootstrap-info.json',
   'root-ca.crt',
   'root-ca.key',
   'root-k256.key',

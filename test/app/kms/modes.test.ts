@@ -2,6 +2,9 @@ import { readdirSync, readFileSync, unlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { X509Certificate } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
+import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { bootstrapReportData } from '../../../src/lib/crypto/report-data.js';
+import { hex, unhex } from '../../support/vectors.js';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import type { KmsOverrides } from '../../../src/app/kms/services.js';
 import {
@@ -193,13 +196,32 @@ describe('the two lives of a KMS', () => {
   it('bootstraps by itself for a configured domain', async () => {
     const workspace = createWorkspace();
     const policy = { type: 'dev' };
-    const { app } = await start(workspace, {
+    const { app, port } = await start(workspace, {
       auth_api: policy,
       onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'auto.example' },
     });
     expect(app.life).toBe('serving');
-    expect(readdirSync(workspace.keys).sort()).not.toContain('bootstrap-info.json');
+    const client = new TlsClient(port);
+    const meta = (await client.call('GetMeta')).json();
+    client.close();
+    const info = meta['bootstrap_info'] as Record<'attestation' | 'ca_pubkey', string>;
+    expect(hex(decodeAttestation(unhex(info.attestation)).stack.reportData)).toBe(
+      hex(bootstrapReportData(unhex(info.ca_pubkey), unhex(String(meta['k256_pubkey'])))),
+    );
     expect(new X509Certificate(readFileSync(join(workspace.keys, 'rpc.crt'))).subjectAltName).toBe('DNS:auto.example');
+  });
+
+  it('bootstraps without evidence only if nothing needs any', async () => {
+    const workspace = createWorkspace();
+    const outside = {
+      auth_api: { type: 'dev' },
+      onboard: { auto_bootstrap_domain: 'auto.example' },
+      evidence: { agent_address: `unix:${join(workspace.directory, 'none.sock')}` },
+      enforce_self_authorization: false,
+    };
+    await expect(start(workspace, outside)).rejects.toMatchObject({ code: 'DEVICE_ABSENT' });
+    expect((await start(workspace, { ...outside, attest_rpc_cert: false })).app.life).toBe('serving');
+    expect(readdirSync(workspace.keys)).not.toContain('bootstrap-info.json');
   });
 
   it('refuses a directory with part of a key set and leaves it alone', async () => {
