@@ -122,9 +122,6 @@ describe('GCP: firmware and kernel image in the vTPM', () => {
 
   it('accepts the kernel image that the document of the image names', async () => {
     await expect(judge(gcpImage())).resolves.toEqual([]);
-    await expect(
-      judge(gcpImage({ list: (hash) => `${hash.toUpperCase()}\tmeasurement.gcp.cbor  \r\n` })),
-    ).resolves.toEqual([]);
   });
 
   it('accepts only firmware that is configured', async () => {

@@ -41,25 +41,29 @@ function base64(value: unknown, name: string, most: number): Uint8Array {
  * @throws AppraisalError IMAGE_NOT_VERIFIABLE
  */
 export function listedHash(checksumFile: Uint8Array, file: string): string {
-  const found = linesOf(checksumFile).filter(([, name]) => name === file);
-  const [[hash = ''] = []] = found;
-  if (found.length !== 1 || !/^[0-9a-f]{64}$/i.test(hash))
-    throw notVerifiable(`the checksum file does not list ${file} once`);
-  return hash.toLowerCase();
+  const hash = hashesIn(checksumFile).get(file);
+  if (hash === undefined) throw notVerifiable(`the checksum file does not list ${file} once`);
+  return hash;
 }
 
 /** @throws AppraisalError IMAGE_NOT_VERIFIABLE for a malformed list */
 export function isListed(checksumFile: Uint8Array, file: string): boolean {
-  return linesOf(checksumFile).some(([, name]) => name === file);
+  return hashesIn(checksumFile).has(file);
 }
 
-function linesOf(checksumFile: Uint8Array): readonly (readonly string[])[] {
-  const lines = textOf(checksumFile)
-    .split('\n')
-    .map((line) => line.trim().split(/\s+/))
-    .filter(([hash]) => hash !== '');
-  if (lines.some(([, name]) => name === undefined)) throw notVerifiable('the checksum file has a line without a name');
-  return lines;
+/** Only the plain output of sha256sum is read, so that no other reader can find other files in the same list. */
+function hashesIn(checksumFile: Uint8Array): ReadonlyMap<string, string> {
+  const hashes = new Map<string, string>();
+  for (const line of textOf(checksumFile).split(/(?<=\n)/)) {
+    const [, hash, name] = /^([0-9a-f]{64}) {2}([A-Za-z0-9][\w.-]*)\n$/.exec(line) ?? [];
+    if (hash === undefined || name === undefined || name === 'sha256sum.txt')
+      throw notVerifiable(
+        `line ${hashes.size + 1} of the checksum file is not a lower-case SHA-256, two spaces, a file name and a line feed`,
+      );
+    if (hashes.has(name)) throw notVerifiable(`the checksum file does not list ${name.slice(0, 80)} once`);
+    hashes.set(name, hash);
+  }
+  return hashes;
 }
 
 function textOf(checksumFile: Uint8Array): string {
