@@ -131,7 +131,8 @@ describe('production', () => {
     });
 
     it('it keeps its key, its secret and its disk on another OS image', async () => {
-      await operator.follow('docs/guides/os-image.md');
+      const builder = await production.terminal('~', { 'dstack-0.6.4': 'dstack-0.6.1' });
+      await builder.follow('docs/guides/os-image.md');
       const guest = vmm.guest('signer');
       await guest.run('echo kept >/dstack/persistent/note');
       guest.deployment.image = 'dstack-0.6.1';
