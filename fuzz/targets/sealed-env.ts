@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import { parseValueRule } from '../../src/lib/crypto/sealed-env/value-rule.js';
 import { decodeEnvelope } from '../../src/lib/crypto/sealed-env/envelope.js';
 import { decodeVariables, encodeVariables } from '../../src/lib/crypto/sealed-env/variables.js';
 import { parseDotenv } from '../../src/lib/encoding/dotenv.js';
@@ -8,15 +9,18 @@ import { check, type Target } from '../engine/target.js';
 
 const refusals = new Set(['FORMAT_INVALID']);
 
-/** Sealed environments, their plaintext and `.env` files. */
+/** Sealed environments, their plaintext, rules for values and `.env` files. */
 export const target: Target = {
   maxLength: 1 << 12,
   refusals,
-  dictionary: ['\ufeff', 'export A=', '\r\n', '\\"', ' #', '\\u0000', '\\ud800'].map((text) => Buffer.from(text)),
+  dictionary: ['\ufeff', 'export A=', '\r\n', '\\"', ' #', '\\u0000', '\\ud800', 'int(1..=9)', '/(a|[^b-d]){2,}/'].map(
+    (text) => Buffer.from(text),
+  ),
   mutators: [mutateJson],
   run: (input) =>
     anyOf(refusals, [
       () => check(decodeEnvelope(input).enc.length === 32, 'the ephemeral key has 32 bytes'),
+      () => void parseValueRule(Buffer.from(input).toString())('a1'),
       ...[decodeVariables, parseDotenv].map((read) => () => {
         const variables = read(input);
         check(isDeepStrictEqual(decodeVariables(encodeVariables(variables)), variables), 'variables survive encoding');

@@ -1,3 +1,5 @@
+import { KEY_PROVIDER_KINDS, KEY_PROVIDERS } from '../attestation/key-providers.js';
+import { shortQuote } from '../lib/encoding/printable.js';
 import { hex } from '../lib/encoding/hex.js';
 import type { JsonFields } from '../lib/encoding/json-fields.js';
 import { parseJsonDocument } from './json-document.js';
@@ -7,7 +9,7 @@ import { parseJsonDocument } from './json-document.js';
  */
 export type KeyProvider =
   /** `key`: PKCS#8 PEM of the application CA. */
-  | { readonly kind: 'none'; readonly key: string }
+  | { readonly kind: 'none' | 'sev-snp'; readonly key: string }
   /** `mr`: measurement of the local key provider's enclave. */
   | { readonly kind: 'local'; readonly key: string; readonly mr: Uint8Array }
   | { readonly kind: 'tpm'; readonly key: string; readonly pubkey: Uint8Array }
@@ -119,6 +121,7 @@ export function keyProviderId(provided: KeyProvider): Uint8Array {
       return provided.pubkey;
     case 'none':
     case 'tpm':
+    case 'sev-snp':
       return new Uint8Array();
   }
 }
@@ -126,17 +129,19 @@ export function keyProviderId(provided: KeyProvider): Uint8Array {
 function provider(file: JsonFields): KeyProvider {
   const tagged = file.object('key_provider');
   const [tag, ...more] = tagged.keys;
-  if (tag === undefined || more.length > 0)
-    throw file.refusal('key_provider', 'must be exactly one of None, Local, Tpm, Kms');
+  const known = KEY_PROVIDER_KINDS.map((one) => KEY_PROVIDERS[one].tags[0]).join(', ');
+  if (tag === undefined || more.length > 0) throw file.refusal('key_provider', `must be exactly one of ${known}`);
   const body = tagged.object(tag);
-  switch (tag) {
-    case 'None':
-      return { kind: 'none', key: body.string('key') };
-    case 'Local':
-      return { kind: 'local', key: body.string('key'), mr: body.hex('mr', null) };
-    case 'Tpm':
-      return { kind: 'tpm', key: body.string('key'), pubkey: body.hex('pubkey', null) };
-    case 'Kms':
+  const kind = KEY_PROVIDER_KINDS.find((one) => KEY_PROVIDERS[one].tags.some((name) => name === tag));
+  switch (kind) {
+    case 'none':
+    case 'sev-snp':
+      return { kind, key: body.string('key') };
+    case 'local':
+      return { kind, key: body.string('key'), mr: body.hex('mr', null) };
+    case 'tpm':
+      return { kind, key: body.string('key'), pubkey: body.hex('pubkey', null) };
+    case 'kms':
       return {
         kind: 'kms',
         url: body.string('url'),
@@ -144,22 +149,24 @@ function provider(file: JsonFields): KeyProvider {
         ...(body.has('tmp_ca_key') ? { tmpCaKey: body.string('tmp_ca_key') } : {}),
         ...(body.has('tmp_ca_cert') ? { tmpCaCert: body.string('tmp_ca_cert') } : {}),
       };
-    default:
-      throw file.refusal('key_provider', 'must be one of None, Local, Tpm, Kms');
+    case undefined:
+      throw file.refusal('key_provider', `must be one of ${known}, not ${shortQuote(tag)}`);
   }
 }
 
 function providerJson({ keyProvider: provided, rootEpoch = 0, appEpoch = 0, epochsUnknown }: AppKeys): unknown {
+  const [tag] = KEY_PROVIDERS[provided.kind].tags;
   switch (provided.kind) {
     case 'none':
-      return { None: { key: provided.key } };
+    case 'sev-snp':
+      return { [tag]: { key: provided.key } };
     case 'local':
-      return { Local: { key: provided.key, mr: hex(provided.mr) } };
+      return { [tag]: { key: provided.key, mr: hex(provided.mr) } };
     case 'tpm':
-      return { Tpm: { key: provided.key, pubkey: hex(provided.pubkey) } };
+      return { [tag]: { key: provided.key, pubkey: hex(provided.pubkey) } };
     case 'kms':
       return {
-        Kms: {
+        [tag]: {
           url: provided.url,
           pubkey: hex(provided.pubkey),
           tmp_ca_key: provided.tmpCaKey,

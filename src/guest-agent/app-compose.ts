@@ -1,9 +1,12 @@
+import { type KeyProviderKind, providerOfCompose } from '../attestation/key-providers.js';
+import { eventLogVersion } from '../attestation/launch/compose-digests.js';
+import { allowedEntries, checkRules } from '../lib/crypto/sealed-env/allowed-envs.js';
 import { sha256 } from '../lib/crypto/sha256.js';
 import { MAX_COMPOSE_BYTES } from '../lib/encoding/compose-limits.js';
 import type { JsonFields } from '../lib/encoding/json-fields.js';
 import { decodeExactText } from '../lib/encoding/text.js';
 import { ConfigError } from '../lib/errors/config-error.js';
-import { readOrThrow } from '../lib/errors/format-error.js';
+import { FormatError, readOrThrow, tryRead } from '../lib/errors/format-error.js';
 import { parseJsonDocument } from '../client/json-document.js';
 
 export { MAX_COMPOSE_BYTES };
@@ -17,13 +20,13 @@ export interface AppCompose {
   readonly publicLogs: boolean;
   /** True shows figures of the machine to the public. */
   readonly publicSysinfo: boolean;
-  readonly keyProvider: 'none' | 'kms' | 'local' | 'tpm';
+  readonly keyProvider: KeyProviderKind;
   /**
    * Pin of the key provider: SubjectPublicKeyInfo of the KMS root, enclave measurement of a local provider; empty for
    * none.
    */
   readonly keyProviderId: Uint8Array;
-  /** Names that a sealed environment may set. */
+  /** Names that a sealed environment may set, each with or without a rule for its value. */
   readonly allowedEnvs: readonly string[];
   readonly eventLogVersion: 1 | 2;
   /** How to tell whether the application is healthy: its containers, or a file it writes. null: not watched. */
@@ -68,9 +71,9 @@ export function parseAppCompose(bytes: Uint8Array, onMistake?: (mistake: string)
     publicTcbinfo: file.boolean('public_tcbinfo', true),
     publicLogs: file.boolean('public_logs', false),
     publicSysinfo: file.boolean('public_sysinfo', false),
-    keyProvider: keyProvider(file),
+    keyProvider: providerOfCompose(file),
     keyProviderId: file.has('key_provider_id') ? file.hex('key_provider_id', null) : new Uint8Array(),
-    allowedEnvs: allowedEnvs(file),
+    allowedEnvs: allowedEnvs(file, onMistake),
     eventLogVersion: eventLogVersion(file),
     healthCheck: manifestVersion >= 3 ? healthCheck(file) : null,
     text,
@@ -88,24 +91,12 @@ function readManifestVersion(file: JsonFields): number {
   return Number(version);
 }
 
-function keyProvider(file: JsonFields): AppCompose['keyProvider'] {
-  const named = file.value('key_provider') ?? null;
-  if (named === 'none' || named === 'kms' || named === 'local' || named === 'tpm') return named;
-  if (named !== null) throw file.refusal('key_provider', 'must be one of none, kms, local, tpm');
-  if (file.boolean('kms_enabled', false)) return 'kms';
-  return file.boolean('local_key_provider_enabled', false) ? 'local' : 'none';
-}
-
-/** A malformed list allows nothing, and does not cost the application its keys. */
-function allowedEnvs(file: JsonFields): readonly string[] {
-  const names = file.value('allowed_envs');
-  return Array.isArray(names) ? names.filter((name) => typeof name === 'string') : [];
-}
-
-function eventLogVersion(file: JsonFields): 1 | 2 {
-  const version = file.value('event_log_version') ?? 1;
-  if (version !== 1 && version !== 2) throw file.refusal('event_log_version', 'must be 1 or 2');
-  return version;
+/** A rule that is not understood refuses sealed environments, and does not cost the application its keys. */
+function allowedEnvs(file: JsonFields, onMistake?: (mistake: string) => void): readonly string[] {
+  const entries = allowedEntries(file.value('allowed_envs'));
+  const problem = onMistake && tryRead(() => checkRules(entries));
+  if (problem instanceof FormatError) onMistake?.(`app compose: allowed_envs ${problem.message}`);
+  return entries;
 }
 
 /** `requirements` have a meaning from version 3 of the manifest on (spec/guest-agent.md section 3.2). */

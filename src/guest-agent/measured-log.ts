@@ -1,3 +1,4 @@
+import { isBootEvent } from '../attestation/event-log/boot-event-names.js';
 import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
 import type { AdmitEvent, EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { bytesInCertificate } from '../attestation/wire/events-in-certificate.js';
@@ -16,25 +17,6 @@ const MAX_BYTES_IN_CERTIFICATE = 32 * 1024;
 const MAX_EVENTS = 512;
 /** Longest payload in bytes; a longer one never fits, as a certificate holds it twice. */
 const MAX_PAYLOAD = MAX_BYTES_IN_CERTIFICATE / 2;
-
-/**
- * Events that state the identity of an instance; only the boot flow may emit them (spec/attestation.md section 2.4).
- */
-const BOOT_EVENTS: ReadonlySet<string> = new Set([
-  'system-preparing',
-  'app-id',
-  'compose-hash',
-  'init-script-hash',
-  'gpu-policy-hash',
-  'gpu-attestation',
-  'instance-id',
-  'boot-mr-done',
-  'os-image-hash',
-  'mr-kms',
-  'key-provider',
-  'storage-fs',
-  'system-ready',
-]);
 
 /** Appends to the measured event log. `generation` tells caches when it grew. */
 export interface MeasuredLog {
@@ -69,7 +51,7 @@ export function createMeasuredLog(evidence: EvidenceSource): MeasuredLog {
       if (length === 0 || length > MAX_EVENT_NAME) throw invalidArgument(`event must be 1 to ${MAX_EVENT_NAME} bytes`);
       if (payload.length > MAX_PAYLOAD)
         throw invalidArgument(`payload is ${payload.length} bytes, at most ${MAX_PAYLOAD}`);
-      if (BOOT_EVENTS.has(event)) throw invalidArgument(`event ${event} is reserved for the boot flow`);
+      if (isBootEvent(event)) throw invalidArgument(`event ${event} is reserved for the boot flow`);
       if (evidence.emitEvent === null)
         throw unsupportedPlatform(evidence.variant, 'A measured event log', 'the report data of POST /Attest');
       await append(event, payload, checkRoom);

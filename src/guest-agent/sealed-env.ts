@@ -1,5 +1,6 @@
+import { checkNames, checkValues } from '../lib/crypto/sealed-env/allowed-envs.js';
 import { decodeEnvelope, type Envelope } from '../lib/crypto/sealed-env/envelope.js';
-import { checkAllowed, decodeVariables, type Variables } from '../lib/crypto/sealed-env/variables.js';
+import { decodeVariables, type Variables } from '../lib/crypto/sealed-env/variables.js';
 import { FormatError } from '../lib/errors/format-error.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
 import type { AppCompose } from './app-compose.js';
@@ -16,13 +17,14 @@ const MAX_LEGACY_ROOTS = 16;
 
 /**
  * Opens an environment that was sealed for this application. Anybody can seal one, so a name outside the measured
- * `allowed_envs` refuses all of it.
+ * `allowed_envs`, or a value against one of its rules, refuses all of it.
  * @throws ServiceError, which never quotes a value
  */
 export async function openSealedEnv(file: Uint8Array, inputs: SealedEnvInputs): Promise<Variables> {
   try {
     const variables = decodeVariables(await decrypt(decodeEnvelope(file), inputs));
-    checkAllowed(variables, inputs.compose.allowedEnvs);
+    checkNames(variables, inputs.compose.allowedEnvs);
+    checkValues(variables, inputs.compose.allowedEnvs);
     return variables;
   } catch (error) {
     throw error instanceof FormatError ? invalidArgument(`the sealed environment ${error.message}`) : error;

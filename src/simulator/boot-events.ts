@@ -1,3 +1,4 @@
+import type { MeasuredProvider } from '../attestation/key-providers.js';
 import type { RuntimeEvent } from '../attestation/evidence/attestation.js';
 
 /** The application facts that boot provisioning measures. */
@@ -9,7 +10,7 @@ export interface DevelopmentApp {
   /** 20 bytes, or empty for an application without instance ids. */
   readonly instanceId: Uint8Array;
   /** Source of the keys; null while provisioning has not reached that step, which emits the later events itself. */
-  readonly keyProvider: { readonly name: 'none' | 'local-sgx' | 'tpm' | 'kms'; readonly id: string } | null;
+  readonly keyProvider: { readonly name: MeasuredProvider; readonly id: string } | null;
   /** e.g. `zfs`; read only when there is a key provider. */
   readonly storageFs: string;
   /** Payload of the event `gpu-attestation`; missing on a machine without GPUs. */

@@ -16,7 +16,7 @@ async function opened(file: Uint8Array | string, secret = SECRET, root = 3): Pro
   const variables = await openSealedEnv(Buffer.from(file), {
     keys: keysOf(5),
     keysOfEpochs: async ({ rootEpoch }) => keysOf(rootEpoch),
-    compose: { allowedEnvs: ['MESSAGE', 'FOO'] },
+    compose: { allowedEnvs: ['MESSAGE', 'FOO', 'PORT: int(1..=1024)?'] },
   });
   return Object.fromEntries(variables);
 }
@@ -108,4 +108,13 @@ describe('after a boot flow that wrote no sealed_env_key', () => {
   it('names --legacy if the KMS has none either', async () => {
     await expect(open(boot)).rejects.toThrow('seal with --legacy');
   });
+});
+
+it('opens a value only if it meets its rule', async () => {
+  const withPort = async (value: string) => {
+    const to = { publicKey: x25519PublicKey(Buffer.from(SECRET, 'hex')), epochs: null };
+    return opened(encodeEnvelope(await seal(Buffer.from(content('PORT', value)), to)));
+  };
+  expect(await withPort('1024')).toEqual({ PORT: '1024' });
+  await expect(withPort('1025')).rejects.toThrow('has a value of PORT that breaks the rule');
 });

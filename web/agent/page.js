@@ -30,6 +30,7 @@ const KEY_PROVIDERS = {
   kms: ['A KMS', 'its CA key'],
   'local-sgx': ["The host's local key provider", 'its measurement'],
   tpm: ["The machine's TPM", 'its id'],
+  'sev-snp': ["The machine's AMD processor", 'its id'],
   none: ['None', 'its id'],
 };
 

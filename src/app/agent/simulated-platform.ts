@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
+import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { osImageHashOf } from '../../attestation/evidence/vm-config.js';
 import { MAX_ATTESTATION_BYTES } from '../../attestation/wire/limits.js';
@@ -84,7 +85,7 @@ function slowed<T extends EvidenceSource>(evidence: T, delayMs: number): T {
 }
 
 function keyProviderOf({ keyProvider, keyProviderId }: AppCompose): NonNullable<DevelopmentApp['keyProvider']> {
-  return { name: keyProvider === 'local' ? 'local-sgx' : keyProvider, id: hex(keyProviderId) };
+  return { name: KEY_PROVIDERS[keyProvider].measured, id: hex(keyProviderId) };
 }
 
 /**

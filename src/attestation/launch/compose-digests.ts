@@ -3,12 +3,19 @@ import type { JsonFields } from '../../lib/encoding/json-fields.js';
 
 // Parts of `app-compose.json` that a machine measures one by one (spec/guest-agent.md section 3.2).
 
-const MAX_SCRIPTS = 5;
+export const MAX_INIT_SCRIPTS = 5;
+
+/** The form of the digests of run-time events. @throws the refusals of `compose` */
+export function eventLogVersion(compose: JsonFields): 1 | 2 {
+  const version = compose.value('event_log_version') ?? 1;
+  if (version !== 1 && version !== 2) throw compose.refusal('event_log_version', 'must be 1 or 2');
+  return version;
+}
 
 /** SHA-256 of each init script. @throws the refusals of `compose` */
 export function initScriptHashes(compose: JsonFields): readonly Uint8Array[] {
   const value = compose.value('init_script') ?? [];
-  const scripts = typeof value === 'string' ? [value] : compose.strings('init_script', MAX_SCRIPTS, 'optional');
+  const scripts = typeof value === 'string' ? [value] : compose.strings('init_script', MAX_INIT_SCRIPTS, 'optional');
   return scripts.map((script) => sha256(script));
 }
 

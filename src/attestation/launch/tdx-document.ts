@@ -10,7 +10,7 @@ const VERSIONS = [3, 4];
 /** COMMAND_LINE_SIZE of Linux on x86. */
 const MAX_COMMAND_LINE_BYTES = 2048;
 /** The one order of boot events that is known. */
-const FIRMWARE_LAYOUT = 'pre202505';
+export const FIRMWARE_LAYOUT = 'pre202505';
 const DIGEST_BYTES = 48;
 
 /** Measurements of an OS image on TDX that do not depend on the machine; digests have 48 bytes. */

@@ -1,17 +1,16 @@
+import { MAX_INIT_SCRIPTS } from '../launch/compose-digests.js';
+import { shortQuote } from '../../lib/encoding/printable.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex, parseHex } from '../../lib/encoding/hex.js';
 import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-
-/** Key providers: name in the document → name in the guest's measurements. */
-const PROVIDERS: Readonly<Record<string, string>> = { none: 'none', kms: 'kms', local: 'local-sgx', tpm: 'tpm' };
+import { KEY_PROVIDERS, type MeasuredProvider, namedProvider, providerMeasuredAs } from '../key-providers.js';
 
 const DOMAIN = Buffer.from('dstack-mr-config-v3:\0', 'latin1');
 /** Of the document, in errors. */
 const NAME = 'malformed mr_config';
 const VERSION = 3;
 const MAX_CHARACTERS = 65_536;
-const MAX_INIT_SCRIPTS = 5;
 const MAX_PROVIDER_ID_BYTES = 4096;
 const KEYS: ReadonlySet<string> = new Set([
   'app_id',
@@ -37,7 +36,7 @@ export interface MrConfig {
   /** 32 bytes each; null when the document does not bind them. */
   readonly initScriptHashes: readonly Uint8Array[] | null;
   /** Name as in the `key-provider` event. */
-  readonly keyProvider: string;
+  readonly keyProvider: MeasuredProvider;
   readonly keyProviderId: Uint8Array;
 }
 
@@ -53,14 +52,13 @@ export function mrConfigHostData(document: string): Uint8Array {
  */
 export function mrConfigText(config: MrConfig, gpuPolicyHash: Uint8Array | null = null): string {
   const { appId, composeHash, instanceId, initScriptHashes: scripts, keyProvider, keyProviderId } = config;
-  const [provider] = Object.entries(PROVIDERS).find(([, name]) => name === keyProvider) ?? [keyProvider];
   return JSON.stringify({
     app_id: hex(appId),
     compose_hash: hex(composeHash),
     ...(gpuPolicyHash === null ? {} : { gpu_policy_hash: hex(gpuPolicyHash) }),
     ...(scripts === null ? {} : { init_script_hashes: scripts.map(hex) }),
     ...(instanceId.length === 0 ? {} : { instance_id: hex(instanceId) }),
-    key_provider: provider,
+    key_provider: providerMeasuredAs(keyProvider),
     ...(keyProviderId.length === 0 ? {} : { key_provider_id: hex(keyProviderId) }),
     version: VERSION,
   });
@@ -77,10 +75,7 @@ export function parseMrConfig(document: string): MrConfig & { readonly gpuPolicy
   if (typeof version !== 'number') throw fields.refusal('version', 'is missing or not a number');
   if (version !== VERSION)
     throw fields.refusal('version', `${version} is unknown to this release, which reads version ${VERSION}`);
-  const provider = fields.value('key_provider');
-  const keyProvider =
-    typeof provider === 'string' && Object.hasOwn(PROVIDERS, provider) ? PROVIDERS[provider] : undefined;
-  if (keyProvider === undefined) throw fields.refusal('key_provider', 'is none of none, kms, local, tpm');
+  const keyProvider = KEY_PROVIDERS[namedProvider(fields)].measured;
   const gpuPolicyHash = optionalHex(fields, 'gpu_policy_hash', 32);
   const composeHash = optionalHex(fields, 'compose_hash', 32);
   if (composeHash.length === 0) throw fields.refusal('compose_hash', 'is missing');
@@ -106,7 +101,8 @@ export function keyProviderInfoOf({ keyProvider, keyProviderId }: MrConfig): Uin
 function checkKeys(document: string): void {
   const keys = keysOf(document);
   if (new Set(keys).size !== keys.length) throw malformed(`${NAME}: a key appears twice`);
-  if (!keys.every((key) => KEYS.has(key))) throw malformed(`${NAME}: a key is unknown`);
+  const unknown = keys.find((key) => !KEYS.has(key));
+  if (unknown !== undefined) throw malformed(`${NAME}: the key ${shortQuote(unknown)} is unknown`);
 }
 
 /**

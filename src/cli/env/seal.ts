@@ -1,8 +1,9 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { allowedNames, checkNames, checkValues } from '../../lib/crypto/sealed-env/allowed-envs.js';
 import { sealEnv } from '../../client/seal-env.js';
 import { decodeEnvelope, MAX_ENVELOPE_BYTES } from '../../lib/crypto/sealed-env/envelope.js';
-import { checkAllowed, type Variables } from '../../lib/crypto/sealed-env/variables.js';
+import type { Variables } from '../../lib/crypto/sealed-env/variables.js';
 import { dotenvEntries } from '../../lib/encoding/dotenv.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
@@ -55,12 +56,16 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   // With `init -o`, the settings stay in the project's folder.
   const project = [dirname(options.compose), '.'].find((folder) => existsSync(join(folder, SETTINGS)));
   readOrThrow(
-    () => checkAllowed(variables, compose.allowedEnvs),
+    () => checkNames(variables, compose.allowedEnvs),
     (reason) =>
       new CommandError(
         'REFUSED',
         `${file} ${reason}. For a container, add the name under environment in the Compose file. For the pre-launch script alone, add it to allowed_envs in ${SETTINGS}. Then run \`dstack init --force\``,
       ),
+  );
+  readOrThrow(
+    () => checkValues(variables, compose.allowedEnvs),
+    (reason) => new CommandError('REFUSED', `${file} ${reason}`),
   );
   checkReplaceable(output);
   const isMisplaced = replacesProduction(output, root);
@@ -80,7 +85,7 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   await replaceUserFile(output, sealed);
 
   const names = [...variables.keys()];
-  const unset = compose.allowedEnvs.filter((name) => !variables.has(name));
+  const unset = allowedNames(compose.allowedEnvs).filter((name) => !variables.has(name));
   const empty = names.filter((name) => variables.get(name) === '');
   warnings.push(...valueWarnings(entries, decodeText(bytes)), ...missingWarnings(compose, variables));
   if (['.sealed-env', '.encrypted-env'].includes(basename(output)) && basename(output) !== hostFile)

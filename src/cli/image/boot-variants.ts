@@ -39,7 +39,7 @@ export function bootVariants(image: ImageRelease, launch: Launch, stated: Stated
 function eventNames(version: number | null, image: ImageRelease, launch: Launch): Choices<BootVariant['names']> {
   if (version === null || version < release(0, 5, 0) || version >= release(0, 7, 0)) return [[null]];
   const is06 = version >= release(0, 6, 0);
-  // Builds of many months call themselves 0.6.0. Normalized kernels came after the last change of the events.
+  // Builds of many months call themselves 0.6.0. Normalized kernels came after every change of the events but the last.
   const isSettled = version > release(0, 6, 0) || (is06 && image.isKernelNormalized);
   const usesKms = launch.compose.keyProvider === 'kms';
   const policies: Choices<boolean> =
@@ -50,25 +50,35 @@ function eventNames(version: number | null, image: ImageRelease, launch: Launch)
         ]
       : [[is06]];
   const kms: Choices<boolean> = usesKms && !isSettled ? kmsChoices(is06, launch) : [[false]];
+  const encryption: Choices<boolean> =
+    isSettled && version === release(0, 6, 0)
+      ? [
+          [true, 'the image measures storage-encrypted, as the last builds of 0.6.0 do'],
+          [false, 'the image does not measure storage-encrypted, like earlier builds of 0.6.0'],
+        ]
+      : [[isSettled]];
   const when = (holds: boolean, ...names: readonly string[]): readonly string[] => (holds ? names : []);
   return policies.flatMap(([measuresPolicy, ...first]) =>
-    kms.map(([measuresKms, ...second]) => {
-      const names = [
-        'system-preparing',
-        'app-id',
-        'compose-hash',
-        ...when(measuresPolicy, 'init-script-hash', 'gpu-policy-hash'),
-        ...when(is06 && launch.hasGpus && launch.compose.attestsGpus, 'gpu-attestation'),
-        'instance-id',
-        'boot-mr-done',
-        ...when(measuresKms, 'mr-kms'),
-        ...when(usesKms, 'os-image-hash'),
-        'key-provider',
-        ...when(version >= release(0, 5, 5), 'storage-fs'),
-        'system-ready',
-      ];
-      return [names, ...first, ...second] as const;
-    }),
+    kms.flatMap(([measuresKms, ...second]) =>
+      encryption.map(([measuresEncryption, ...third]) => {
+        const names = [
+          'system-preparing',
+          'app-id',
+          'compose-hash',
+          ...when(measuresPolicy, 'init-script-hash', 'gpu-policy-hash'),
+          ...when(is06 && launch.hasGpus && launch.compose.attestsGpus, 'gpu-attestation'),
+          'instance-id',
+          'boot-mr-done',
+          ...when(measuresKms, 'mr-kms'),
+          ...when(usesKms, 'os-image-hash'),
+          'key-provider',
+          ...when(version >= release(0, 5, 5), 'storage-fs'),
+          ...when(measuresEncryption, 'storage-encrypted'),
+          'system-ready',
+        ];
+        return [names, ...first, ...second, ...third] as const;
+      }),
+    ),
   );
 }
 

@@ -1,3 +1,5 @@
+import { type BootEventName, isBootEvent } from '../../attestation/event-log/boot-event-names.js';
+import { KEY_PROVIDERS, providerMeasuredAs } from '../../attestation/key-providers.js';
 import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -37,7 +39,7 @@ export function launchEvents(names: readonly string[], launch: Launch): readonly
   // A log names this event once for each script, and here one name stands for all of them.
   const once = names.filter((name, i) => name !== 'init-script-hash' || names[i - 1] !== name);
   return once.flatMap((event): readonly PredictedEvent[] => {
-    const values = Object.hasOwn(payloads, event) ? payloads[event] : undefined;
+    const values = isBootEvent(event) ? payloads[event] : undefined;
     if (values === undefined)
       throw new CommandError('USAGE', `--events: ${event} is none of ${Object.keys(payloads).join(', ')}`);
     if ('unknown' in values) return [{ event, version, payload: new Uint8Array(), unknown: values.unknown }];
@@ -45,8 +47,14 @@ export function launchEvents(names: readonly string[], launch: Launch): readonly
   });
 }
 
-function payloadsOf({ compose, appId, osImageHash, keyProviderId, mrKms }: Launch): Readonly<Record<string, Payloads>> {
-  const hasId = ['kms', 'local-sgx'].includes(compose.keyProvider);
+function payloadsOf({
+  compose,
+  appId,
+  osImageHash,
+  keyProviderId,
+  mrKms,
+}: Launch): Readonly<Record<BootEventName, Payloads>> {
+  const { hasId } = KEY_PROVIDERS[providerMeasuredAs(compose.keyProvider)];
   return {
     'system-preparing': [''],
     'app-id': [appId],
@@ -65,6 +73,8 @@ function payloadsOf({ compose, appId, osImageHash, keyProviderId, mrKms }: Launc
         ? { unknown: 'running machines measure their key provider: give its id with --key-provider-id' }
         : [JSON.stringify({ name: compose.keyProvider, id: hasId ? hex(keyProviderId) : '' })],
     'storage-fs': [compose.storage],
+    // "0" takes a kernel command line that turns encryption off. No value for a policy should allow that.
+    'storage-encrypted': ['1'],
     'system-ready': [''],
   };
 }

@@ -1,5 +1,6 @@
 import { existsSync, mkdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -78,7 +79,7 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   }
 
   mkdirSync(folder, { recursive: true });
-  if (outdated !== null && holdsDiskKey(outdated)) {
+  if (outdated !== null && KEY_PROVIDERS[outdated.keyProvider].sealsDisk) {
     const copy = join(folder, `app-compose.${hex(sha256(outdated.bytes)).slice(0, 8)}.json`);
     await replaceUserFile(copy, outdated.bytes);
     costs.push(`only the previous file opens that disk, so it is saved as ${copy}`);
@@ -144,13 +145,10 @@ function productionFilesIn(folder: string): CommandError {
   );
 }
 
-/** These providers derive or seal the key of the disk under the measurement of the machine. */
-const holdsDiskKey = ({ keyProvider }: Previous): boolean => keyProvider === 'local' || keyProvider === 'tpm';
-
 /** Warns of the losses of a machine that ran the previous file and boots the new one. */
 function* costsOfChange(previous: Previous, members: Members, target: Target, folder: string): Iterable<string> {
   const lost = 'a machine that ran the previous file cannot open its disk with this one';
-  if (holdsDiskKey(previous))
+  if (KEY_PROVIDERS[previous.keyProvider].sealsDisk)
     yield `with key_provider ${previous.keyProvider}, ${lost}. Start a new machine; a new KMS must join the old one before you retire that`;
   else if (previous.keyProvider === 'kms' && target.keyProvider !== 'kms') yield `key_provider changes, so ${lost}`;
   else if (!target.isDevelopment && Boolean(previous.members['no_instance_id']) !== Boolean(members['no_instance_id']))

@@ -2,7 +2,9 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
+import { type KeyProviderKind, providerOfCompose } from '../../attestation/key-providers.js';
+import { allowedEntries, allowedNames, checkRules, hasRule } from '../../lib/crypto/sealed-env/allowed-envs.js';
+import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -30,7 +32,7 @@ export type Lock = z.infer<typeof lockFile>;
 export interface Previous {
   readonly bytes: Uint8Array;
   readonly members: Members;
-  readonly keyProvider: string;
+  readonly keyProvider: KeyProviderKind;
   /** Null if it has no Compose file that can be read. */
   readonly compose: ComposeSource | null;
   readonly lock: Lock;
@@ -54,11 +56,11 @@ export function readPrevious(folder: string): Previous | null {
     new CommandError('USAGE', `${path} ${reason}. Mend it to keep what it sets, or remove it`);
   const members = readOrThrow(() => readJson(bytes), unreadable);
   if (!isJsonObject(members)) throw unreadable('is no JSON object');
-  const implied = members['kms_enabled'] ? 'kms' : members['local_key_provider_enabled'] ? 'local' : 'none';
+  const fields = new JsonFields(members, path, (detail) => new CommandError('USAGE', detail));
   return {
     bytes,
     members,
-    keyProvider: String(members['key_provider'] ?? implied),
+    keyProvider: providerOfCompose(fields),
     compose: composeInside(decodeText(bytes)),
     lock: existsSync(lock) ? readLock(lock) : { members: [], allowed_envs: [] },
   };
@@ -75,7 +77,7 @@ function readLock(path: string): Lock {
 
 /** Where the keys come from. `kmsRoot` is the `ca_pubkey` of a KMS, and null for every other provider. */
 export interface KeySource {
-  readonly keyProvider: string;
+  readonly keyProvider: KeyProviderKind;
   readonly kmsRoot: string | null;
 }
 
@@ -90,7 +92,7 @@ export function makeManifest(
   const edits = previous === null ? [] : editedMembers(previous, keys).filter(([key]) => !(key in decided));
   const named = new Set([...compose.variables, ...extraNames]);
   const keptNames = previous === null ? [] : editedNames(previous).filter((name) => !named.has(name));
-  const allowedEnvs = [...new Set([...named, ...keptNames])].toSorted();
+  const allowedEnvs = mergedEntries(compose.variables, [...extraNames, ...keptNames], previous);
   const members = { ...derivedMembers(compose), ...Object.fromEntries(edits), ...decided, allowed_envs: allowedEnvs };
   const lock = { members: Object.keys(set).toSorted(), allowed_envs: extraNames.toSorted() };
   return {
@@ -127,8 +129,22 @@ function editedMembers(previous: Previous, keys: KeySource): [string, unknown][]
 
 function editedNames({ members, compose, lock }: Previous): string[] {
   const explained = new Set([...(compose?.variables ?? []), ...lock.allowed_envs]);
-  const names = members['allowed_envs'];
-  return Array.isArray(names) ? names.filter((name) => typeof name === 'string' && !explained.has(name)) : [];
+  return allowedEntries(members['allowed_envs']).filter((entry) => !explained.has(entry));
+}
+
+/**
+ * A guest that knows no rules would allow any value for a bare name, so none is added beside a rule. A pair that the
+ * previous file has stays, and with it the compose hash.
+ */
+function mergedEntries(variables: readonly string[], given: readonly string[], previous: Previous | null): string[] {
+  readOrThrow(
+    () => checkRules(given),
+    (reason) => new CommandError('USAGE', `allowed_envs ${reason}`),
+  );
+  const before = allowedEntries(previous?.members['allowed_envs']);
+  const ruled = new Set(allowedNames(given.filter(hasRule)));
+  for (const name of allowedNames(before.filter(hasRule))) if (before.includes(name)) ruled.delete(name);
+  return [...new Set([...variables.filter((name) => !ruled.has(name)), ...given])].toSorted();
 }
 
 /** Compact, with sorted keys and no final newline: the form that `getComposeHash` of upstream's SDKs hashes. */

@@ -1,6 +1,8 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
+import { KEY_PROVIDER_KINDS } from '../../attestation/key-providers.js';
+import { hasRule } from '../../lib/crypto/sealed-env/allowed-envs.js';
 import { loadConfigFile, parseConfig, readConfiguredText } from '../../lib/config/load-file.js';
 import { enumValue, hexText, pathValue, textValue } from '../../lib/config/values.js';
 import { isVariableName } from '../../lib/crypto/sealed-env/variables.js';
@@ -31,9 +33,16 @@ const members = z
     public_tcbinfo: z.boolean(),
     no_instance_id: z.boolean(),
     secure_time: z.boolean(),
-    key_provider: enumValue(['kms', 'local', 'tpm', 'none']),
+    key_provider: enumValue(KEY_PROVIDER_KINDS),
     key_provider_id: textValue((text) => hex(readHex(text, 1, 256))),
-    allowed_envs: z.array(z.string().refine(isVariableName, 'must be a name of letters, digits and underscores')),
+    allowed_envs: z.array(
+      z
+        .string()
+        .refine(
+          (entry) => hasRule(entry) || isVariableName(entry),
+          'must be a name of letters, digits and underscores',
+        ),
+    ),
     pre_launch_script: z
       .string()
       .refine((text) => !text.includes('\n'), 'must be the path of the script, not its text')

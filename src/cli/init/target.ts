@@ -1,5 +1,6 @@
 import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { KEY_PROVIDERS, type KeyProviderKind } from '../../attestation/key-providers.js';
 import type { ExpectFile } from '../../attestation/verdict/expect-file.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -67,9 +68,9 @@ export async function targetOf(
 }
 
 /** A provider that somebody wrote into the previous file by hand, and that holds the key of a disk. */
-function keptProvider(previous: Previous | null): string {
+function keptProvider(previous: Previous | null): KeyProviderKind {
   if (previous === null || previous.lock.members.includes('key_provider')) return 'kms';
-  return ['local', 'tpm'].includes(previous.keyProvider) ? previous.keyProvider : 'kms';
+  return KEY_PROVIDERS[previous.keyProvider].sealsDisk ? previous.keyProvider : 'kms';
 }
 
 function developmentTarget(file: string, { kmsRoot, osImage, gpus, applications }: DevelopmentSystem): Target {
@@ -116,7 +117,7 @@ export const isDevelopmentImage = (image: string): boolean =>
 
 /** What the files in a folder were made for; null if they do not tell. */
 export function siteOf(previous: Previous | null, expected: ExpectFile): 'development' | 'production' | null {
-  if (previous !== null && ['local', 'tpm'].includes(previous.keyProvider)) return 'production';
+  if (previous !== null && KEY_PROVIDERS[previous.keyProvider].sealsDisk) return 'production';
   const root = pinOf(previous) ?? expected.kmsRoots?.map(plainHex).at(-1);
   if (root === undefined) return null;
   const { osImages = [], kmsRoots = [] } = expected;

@@ -20,6 +20,7 @@ import type { OpenTransport } from '../../http/client/transport.js';
 import { checkMeasured, checkProvider, keySource, type KeySourceInputs, pinOf } from './key-source.js';
 import { readKeysFile, writeKeysFile } from './keys-file.js';
 import { checkLaunchBinding } from './launch-binding.js';
+import { checkRequirements } from './requirements.js';
 import type { Log } from '../../lib/log/log.js';
 
 const MAX_FIXTURE_BYTES = 1024 * 1024;
@@ -47,7 +48,9 @@ export interface KeyInputs extends KeySourceInputs {
  * The keys of this instance if they come from a file; null if they may be asked of a KMS.
  * @throws ConfigError
  */
-export function localKeys(inputs: KeySourceInputs & { readonly log: Log }): AppKeys | null {
+export function localKeys(
+  inputs: KeySourceInputs & { readonly log: Log; readonly evidence?: EvidenceSource },
+): AppKeys | null {
   const { config, log } = inputs;
   const { keysFile, platform, provisioning } = config.core;
   // Recorded keys are public, and their provider may differ from the one in the recorded compose file.
@@ -62,6 +65,7 @@ export function localKeys(inputs: KeySourceInputs & { readonly log: Log }): AppK
   }
   if (pin === null && !provisioning.insecureAllowUnpinnedKms)
     throw new ConfigError('CONFIG_INVALID', `${UNPINNED}. ${HOW_TO_PIN}`);
+  checkRequirements(inputs, inputs.evidence?.variant ?? null);
   return null;
 }
 

@@ -91,7 +91,7 @@ export function checkMeasured({ config, compose, runtimeEventLog }: KeySourceInp
  * (spec/guest-agent.md section 13, step 7). Searched as text, so that a malformed line elsewhere does not cost the
  * application its keys.
  */
-function bootFlowWroteKeys(log: string): boolean {
+export function bootFlowWroteKeys(log: string): boolean {
   return /"event"\s*:\s*"storage-fs"/.test(bootLog(log));
 }
 

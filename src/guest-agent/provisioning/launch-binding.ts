@@ -52,6 +52,7 @@ function checkConfigId(id: Uint8Array, document: string, own: Own): void {
   else if (version === 2) checkEqual('the digest in MRCONFIGID', digest, configDigestV2(own));
   else if (version === 3) checkDocument(document, digest, own);
   else throw mismatch(`MRCONFIGID has the unknown version ${version}`);
+  if (!isAllZero(id.subarray(33))) throw mismatch('MRCONFIGID has unknown bytes after its digest');
 }
 
 function checkDocument(document: string, measured: Uint8Array, own: Own): void {

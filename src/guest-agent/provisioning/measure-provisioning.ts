@@ -1,17 +1,10 @@
+import { KEY_PROVIDERS } from '../../attestation/key-providers.js';
 import type { RuntimeEvent } from '../../attestation/evidence/attestation.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
-import { keyProviderId, type KeyProvider } from '../../client/app-keys.js';
+import { keyProviderId } from '../../client/app-keys.js';
 import type { MeasuredLog } from '../measured-log.js';
 import type { Provisioned } from '../../client/provision.js';
-
-/** Names of the providers in measured events. */
-const MEASURED_NAME: Readonly<Record<KeyProvider['kind'], string>> = {
-  none: 'none',
-  local: 'local-sgx',
-  tpm: 'tpm',
-  kms: 'kms',
-};
 
 /**
  * Measures the events that state the key provider, in the order of the boot flow (spec/guest-agent.md section 13, steps
@@ -27,7 +20,7 @@ export async function measureProvisioning(
 ): Promise<void> {
   const { keyProvider } = keys;
   const id = hex(keyProviderId(keyProvider));
-  const provider = Buffer.from(JSON.stringify({ name: MEASURED_NAME[keyProvider.kind], id }));
+  const provider = Buffer.from(JSON.stringify({ name: KEY_PROVIDERS[keyProvider.kind].measured, id }));
   const measured = soFar.find(({ event }) => event === 'key-provider');
   if (measured !== undefined && !provider.equals(measured.payload)) {
     throw new ConfigError('CONFIG_INVALID', 'the keys are of another provider than the one this boot measured');

@@ -9,6 +9,10 @@ export function printableJson(value: unknown): string {
   return printable(JSON.stringify(value));
 }
 
+/** Untrusted text of any length, for a message. */
+export const shortQuote = (text: string): string =>
+  `"${printable(text.length > 80 ? `${text.slice(0, 80).toWellFormed()}…` : text)}"`;
+
 function escaped(unit: string): string {
   return `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`;
 }

@@ -40,6 +40,7 @@ describe('the document HOST_DATA stands for', () => {
     ['kms', 'kms'],
     ['local', 'local-sgx'],
     ['tpm', 'tpm'],
+    ['sev-snp', 'sev-snp'],
   ])('names the key provider %s as events do: %s', (given, name) => {
     expect(parseMrConfig(JSON.stringify({ ...minimal, key_provider: given })).keyProvider).toBe(name);
   });

@@ -14,7 +14,7 @@ const COMPOSE = `services:
 it('seals for the system that the file pins, and says what the host needs', { timeout: 120_000 }, async () => {
   const p = await project({
     'compose.yaml': COMPOSE,
-    'dstack-app.toml': 'public_logs = true\n',
+    'dstack-app.toml': 'public_logs = true\nallowed_envs = ["D: int?"]\n',
     '.env': 'A=hunter$2x$y\nB=\nD=1',
   });
   const dstack = await developmentShell(p.folder);
@@ -29,6 +29,9 @@ it('seals for the system that the file pins, and says what the host needs', { ti
     stderr: '',
   });
   expect(dstack('run --sealed-env .sealed-env --service web printenv A')).toMatchObject({ status: 1, stdout: '' });
+
+  p.write('.env', 'D=one');
+  expect(dstack('env seal')).toMatchObject({ status: 1, stderr: expect.stringContaining('breaks the rule "D: int?"') });
 
   // The longest entry that Linux passes to a program.
   p.write('.env', `A=1\nB=${'b'.repeat(131_070)}`);

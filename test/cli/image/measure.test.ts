@@ -72,7 +72,8 @@ describe('the values of a policy', () => {
     return applicationValues(
       { tdx, snp: null },
       launch,
-      bootVariants({ version: '0.6.1', isKernelNormalized: true }, launch, { names: null, configId: null }),
+      // The vectors are of a build without the event storage-encrypted.
+      bootVariants({ version: '0.6.0', isKernelNormalized: true }, launch, { names: null, configId: null }).slice(1),
     );
   };
 
@@ -109,7 +110,9 @@ it('refuses an image whose files are not those of its list, and shapes that are 
   expect(await outcome([join(IMAGE, 'nowhere'), ...SHAPE])).toMatch(/^2 .*cannot read/);
   const compose = join(temporaryFolder(), 'app-compose.json');
   writeFileSync(compose, '{"key_provider":"nobody"}');
-  expect(await outcome([IMAGE, ...SHAPE, '--compose', compose])).toMatch(/^2 .*key_provider is none of/);
+  expect(await outcome([IMAGE, ...SHAPE, '--compose', compose])).toMatch(
+    /^2 .*key_provider must be one of .* not "nobody"/,
+  );
 });
 
 it('says where the values of other kinds of image come from', async () => {

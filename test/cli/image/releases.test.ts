@@ -18,7 +18,8 @@ const KMS = 'cd'.repeat(32);
 const START = 'system-preparing app-id compose-hash';
 const OF_054 = `${START} instance-id boot-mr-done key-provider system-ready`;
 const OF_055 = `${START} instance-id boot-mr-done key-provider storage-fs system-ready`;
-const OF_06 = `${START} init-script-hash gpu-policy-hash instance-id boot-mr-done key-provider storage-fs system-ready`;
+const OF_060 = `${START} init-script-hash gpu-policy-hash instance-id boot-mr-done key-provider storage-fs system-ready`;
+const OF_06 = OF_060.replace('storage-fs', '$& storage-encrypted');
 
 interface Inputs extends Partial<MeasureOptions> {
   readonly metadata?: object;
@@ -56,6 +57,7 @@ async function measure(version: string, { metadata, app = {}, vm = {}, ...option
     'os-image-hash': unhex(hashOf(image)),
     'key-provider': `{"name":"${app['key_provider'] === 'kms' ? 'kms' : 'local-sgx'}","id":"${PROVIDER}"}`,
     'storage-fs': 'zfs',
+    'storage-encrypted': '1',
   };
   const expected = (events: string, configId: readonly number[] = [1, ...hash]): string => {
     const extend = (register: Buffer, name: string): Buffer =>
@@ -95,13 +97,13 @@ describe('mr_aggregated on TDX', () => {
     expect([running, candidates]).toEqual([expected(events), []]);
   });
 
-  it('has two candidates for 0.6.0, unless a normalized kernel or --events decides', async () => {
+  it('has two candidates for 0.6.0, unless --events decides', async () => {
     const { running, candidates, expected, text } = await measure('0.6.0');
-    expect([running, candidates]).toEqual([null, [expected(OF_06), expected(OF_055)]]);
-    expect(text).toMatch(new RegExp(`If the image measures gpu-policy-hash.*\\n.*\\n.*${expected(OF_06)}`));
+    expect([running, candidates]).toEqual([null, [expected(OF_060), expected(OF_055)]]);
+    expect(text).toMatch(new RegExp(`If the image measures gpu-policy-hash.*\\n.*\\n.*${expected(OF_060)}`));
     expect((await measure('0.6.0', { events: OF_055.replaceAll(' ', ', ') })).running).toBe(expected(OF_055));
     const released = await measure('0.6.0', { metadata: { kernel_header_normalized: true } });
-    expect(released.running).toBe(released.expected(OF_06));
+    expect(released.candidates).toEqual([released.expected(OF_06), released.expected(OF_060)]);
   });
 
   it('takes the event names of a log with two init scripts', async () => {

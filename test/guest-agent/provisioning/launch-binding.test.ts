@@ -45,6 +45,8 @@ it('refuses a document that was not measured, another KMS and an unknown version
   const repinned = { ...compose, keyProviderId: Buffer.of(1) };
   await expect(checkLaunchBinding({ evidence, compose: repinned, sys })).rejects.toThrow('key_provider_id');
   await expect(checkLaunchBinding({ evidence: await tdx(4, compose.hash), compose, sys })).rejects.toThrow('version 4');
+  const longer = await tdx(1, Uint8Array.of(...compose.hash, 1));
+  await expect(checkLaunchBinding({ evidence: longer, compose, sys })).rejects.toThrow('unknown bytes');
 });
 
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('hex');

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { isDeepStrictEqual, stripVTControlCharacters } from 'node:util';
 import { z } from 'zod';
+import { allowedNames } from '../../../lib/crypto/sealed-env/allowed-envs.js';
 import { keptFileWarnings } from '../../env/kept-files.js';
 import { readDockerCompose } from '../../init/docker-compose.js';
 import { warningsOf } from '../../init/warnings/all.js';
@@ -76,7 +77,7 @@ export class ComposeProject {
     const guest = this.#guest;
     await this.#clear(false);
     guest.write(app, text, join(system.directory, 'agent', 'sys-config.json'), secrets);
-    const env = composeEnvironment(asDelivered(variables), app.compose.allowedEnvs);
+    const env = composeEnvironment(asDelivered(variables), allowedNames(app.compose.allowedEnvs));
     const files = ['--project-directory', guest.workFolder, '--file', guest.composeFile];
     const override = (name: string, content: string): void => {
       writeFileSync(join(app.folder, name), content);

@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { allowedNames, checkValues } from '../../../lib/crypto/sealed-env/allowed-envs.js';
 import { AgentConnection } from '../../../../sdk/typescript/src/agent-connection.js';
 import { valueWarnings } from '../../env/value-warnings.js';
 import { sealEnv } from '../../../client/seal-env.js';
@@ -47,18 +48,23 @@ export async function sealSecrets(
 ): Promise<Secrets> {
   const plain = readPlainSecrets(path);
   for (const warning of plain.warnings) warn(warning);
+  const allowed = allowedNames(compose.allowedEnvs);
   const all = [...plain.variables];
-  const variables = new Map(all.filter(([name]) => compose.allowedEnvs.includes(name)));
+  const variables = new Map(all.filter(([name]) => allowed.includes(name)));
   const others = all.map(([name]) => name).filter((name) => !variables.has(name));
   if (others.length > 0) warn(`${others.join(', ')} of ${path} is left out: allowed_envs does not list it`);
+  assertValues(path, variables, compose.allowedEnvs);
   const sealed = await sealEnv(variables, { url: kmsUrl, root: hex(compose.keyProviderId), appId });
   return { name: SEALED_NAMES[0], sealed, variables };
 }
 
 /** Has the agent open the sealed file beside the Compose file. Null if there is none. */
-export async function openSecrets({ file, agentSocket }: ComposeApplication): Promise<Secrets | null> {
+export async function openSecrets({ file, agentSocket, compose }: ComposeApplication): Promise<Secrets | null> {
   const path = secretFiles(file, undefined).find((candidate) => existsSync(candidate));
-  if (path === undefined) return null;
+  if (path === undefined) {
+    assertValues('a start without secrets', new Map(), compose.allowedEnvs);
+    return null;
+  }
   try {
     const sealed = readWholeFileSync(path, MAX_ENVELOPE_BYTES);
     const response = await new AgentConnection(agentSocket, {}).call('/OpenSealedEnv', { sealed_env: hex(sealed) });
@@ -67,4 +73,11 @@ export async function openSecrets({ file, agentSocket }: ComposeApplication): Pr
   } catch (cause) {
     throw new Error(`${path} does not open here (--secrets takes a .env file in its place)`, { cause });
   }
+}
+
+function assertValues(source: string, variables: Variables, entries: readonly string[]): void {
+  readOrThrow(
+    () => checkValues(variables, entries),
+    (reason) => new Error(`${source} ${reason}`),
+  );
 }

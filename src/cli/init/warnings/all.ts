@@ -1,3 +1,4 @@
+import { allowedNames } from '../../../lib/crypto/sealed-env/allowed-envs.js';
 import { listOf, type Table, textsOf } from '../compose/tree.js';
 
 import type { Application } from './application.js';
@@ -19,10 +20,12 @@ export function warningsOf(
   { document, services }: Pick<Application, 'document' | 'services'>,
   members: Table,
 ): string[] {
+  const entries = textsOf(members['allowed_envs']);
   const application: Application = {
     document,
     services,
-    allowed: new Set(textsOf(members['allowed_envs'])),
+    allowed: new Set(allowedNames(entries)),
+    entries,
     script: [...listOf(members['init_script']), ...listOf(members['pre_launch_script'])].join('\n'),
     keyProvider: String(members['key_provider']),
     isPublic: members['public_tcbinfo'] !== false,

@@ -7,6 +7,8 @@ export interface Application {
   readonly services: Services;
   /** `allowed_envs`: what anybody can seal. */
   readonly allowed: ReadonlySet<string>;
+  /** The same as it is written, with rules for values. */
+  readonly entries: readonly string[];
   /** The scripts that run before Compose, as one text. What they mention, they may have made. */
   readonly script: string;
   readonly keyProvider: string;

@@ -1,45 +1,19 @@
 import { posix } from 'node:path';
+import { allowedNames, hasRule } from '../../../lib/crypto/sealed-env/allowed-envs.js';
 import { buildOf } from '../compose/extends.js';
+import { splitArguments } from '../compose/shell.js';
 import { hasVariable, variablesIn } from '../compose/template.js';
-import { assignmentsOf, dotted, eachText, listOf, type Path, type Table, tableOf } from '../compose/tree.js';
+import { assignmentsOf, dotted, eachText, listOf, type Path, type Table, tableOf, textsOf } from '../compose/tree.js';
 import { type Application, Groups, listed } from './application.js';
+import { ShellUses } from './shell-uses.js';
+import { CHOOSES_PEERS, GRANTS_LOGIN, LOADS_CODE, OF_A_SCRIPT, STEERS_START } from './special-variables.js';
 
 // Anybody can seal, so the host chooses the value of every allowed name. That is harmless in two places: as the value of
 // an ordinary variable of a container, and as a secret. Every other place gets a warning.
 
-const anyOf = (names: string): RegExp => new RegExp(`^(${names.trim().split(/\s+/).join('|')})$`);
-
-const OF_ANY_PROGRAM = String.raw`
-  PATH HOME SHELL ENV BASH_ENV BASHOPTS SHELLOPTS PS4 PROMPT_COMMAND ZDOTDIR XDG_(CONFIG|DATA)_(HOME|DIRS)
-  LD_\w+ GCONV_PATH GLIBC_TUNABLES LOCPATH OPENSSL_(CONF|MODULES|ENGINES) GIT_(SSH|CONFIG|EXEC_PATH|ASKPASS|PROXY_COMMAND)\w*`;
-
-/** Variables that are not ordinary: loaders, shells and runtimes read them. */
-const LOADS_CODE = anyOf(String.raw`${OF_ANY_PROGRAM}
-  NODE_(OPTIONS|PATH|REPL_EXTERNAL_MODULE) (NPM_CONFIG|npm_config)_\w+ BUN_OPTIONS
-  PYTHON(PATH|HOME|STARTUP|USERBASE|WARNINGS|BREAKPOINT|INSPECT) (PIP|UV)_\w*(INDEX|LINKS)\w* GUNICORN_CMD_ARGS
-  FLASK_APP DJANGO_SETTINGS_MODULE \w*(JAVA|JVM)_\w*(OPTS|OPTIONS|ARGS) (CATALINA|MAVEN|GRADLE|KAFKA)_OPTS CLASSPATH JAVA_HOME
-  PERL5?(OPT|LIB|DB) RUBY(OPT|LIB) GEM_(HOME|PATH) BUNDLE_GEMFILE PHPRC PHP_INI_SCAN_DIR LUA_(INIT|C?PATH)\w*
-  DOTNET_(STARTUP_HOOKS|ADDITIONAL_DEPS) CORECLR_PROFILER\w* ERL_[AZ]?FLAGS ELIXIR_ERL_OPTIONS GOFLAGS GOPROXY`);
-
-const CHOOSES_PEERS = anyOf(String.raw`
-  SSL_CERT_(FILE|DIR) (CURL|REQUESTS|AWS)_CA_BUNDLE NODE_EXTRA_CA_CERTS NODE_TLS_REJECT_UNAUTHORIZED PYTHONHTTPSVERIFY
-  GIT_SSL_\w+ SSLKEYLOGFILE (HTTPS?|ALL)_PROXY (https?|all)_proxy (DSTACK|TAPPD)_SIMULATOR_ENDPOINT DSTACK_AGENT_ADDRESS DOCKER_HOST`);
-
-/** The guest's start script is bash, and it and `docker compose` get every sealed variable. */
-const STEERS_START = anyOf(String.raw`${OF_ANY_PROGRAM}
-  (DOCKER|COMPOSE|BUILDX|BUILDKIT|EXPERIMENTAL_BUILDKIT|NERDCTL|CONTAINERD)_\w+ APP_COMPOSE_FILE TMPDIR
-  SSL_CERT_(FILE|DIR) (HTTPS?|ALL)_PROXY (https?|all)_proxy`);
-
-/** Names that people give the variables of their own scripts. Docker reads none of them. */
-const OF_A_SCRIPT = /^DOCKER_(\w+_)?(USER|USERNAME|PASS|PASSWORD|TOKEN|REGISTRY|IMAGE|TAG)$/;
-
-const IN_COMMAND_POSITION =
-  /(?:\b(?:eval|exec|source)|\s\.|(?:sh|python[\d.]{0,5}) -\w?\w?c|(?:node|perl|ruby) -e|CMD-SHELL|[;&|])\s{1,8}["']?\$\$\{?(\w+)/g;
-const PIPED_TO_SHELL = /\$\$\{?(\w{1,256})\}?["']?\s{0,8}\|\s{0,8}(?:ba|da)?sh\b/g;
-
 const HOOKS = ['pre_start', 'post_start', 'pre_stop'];
 
-export function* sealableWarnings({ document, services, allowed }: Application): Iterable<string> {
+export function* sealableWarnings({ document, services, allowed, entries, script }: Application): Iterable<string> {
   const places = new Groups();
   const note = (names: readonly string[], place: string): void => names.forEach((name) => places.add(name, place));
   const noteAll = (value: unknown, at: Path): void =>
@@ -47,7 +21,7 @@ export function* sealableWarnings({ document, services, allowed }: Application):
 
   for (const [name, service] of services) {
     const at = ['services', name];
-    const runs = evaluatedIn(service);
+    const runs = shellEffects(service);
     const noteContainer = ({ environment, ...rest }: Table, path: Path): void => {
       for (const [variable, value] of assignmentsOf(environment)) {
         const isPattern = Array.isArray(environment) && hasVariable(variable);
@@ -88,6 +62,17 @@ export function* sealableWarnings({ document, services, allowed }: Application):
       note([environment], `the file of ${dotted(['configs', name])}`);
   }
 
+  for (const [name, effect] of new ShellUses().addScript(script).effects())
+    if (allowed.has(name)) note([name], `${name}, ${effect}, in the script that runs before Compose`);
+
+  const logins = [...allowed].filter((name) => GRANTS_LOGIN.test(name));
+  if (logins.length > 0)
+    yield `anybody can seal ${listed(logins, 32)}, and so log in wherever a script or an image sets a login from it: take it out`;
+  if (script.includes('ssh_authorized_keys') && script.includes('user_config'))
+    yield 'the script that runs before Compose takes ssh_authorized_keys from user_config, so the host can log in to an OS image with an SSH server';
+  const bare = allowedNames(entries.filter(hasRule)).filter((name) => entries.includes(name));
+  if (bare.length > 0)
+    yield `allowed_envs has ${listed(bare, 32)} with and without a rule, so an OS image that knows no rules allows any value: take the bare name out`;
   const steering = [...allowed].filter((name) => STEERS_START.test(name) && !OF_A_SCRIPT.test(name));
   if (steering.length > 0)
     yield `anybody can seal ${listed(steering, 32)}, which the machine's start script or its docker compose reads: use another name`;
@@ -97,26 +82,24 @@ export function* sealableWarnings({ document, services, allowed }: Application):
 }
 
 /** Null for an ordinary variable. */
-function effectOf(variable: string, runs: ReadonlySet<string>): string | null {
+function effectOf(variable: string, runs: ReadonlyMap<string, string>): string | null {
   if (LOADS_CODE.test(variable)) return `${variable}, which loads code, in`;
-  if (runs.has(variable)) return `${variable}, which a shell runs as a command, in`;
+  if (runs.has(variable)) return `${variable}, ${runs.get(variable)}, in`;
+  if (GRANTS_LOGIN.test(variable)) return `${variable}, which decides who logs in, in`;
   return CHOOSES_PEERS.test(variable) ? `${variable}, which decides whom the program trusts or talks to, in` : null;
 }
 
-/** The variables that a shell in the container runs, as in `sh -c "$$START"`. */
-function evaluatedIn(service: Table): Set<string> {
-  const names = new Set<string>();
+/** The variables that steer a shell in the container, as in `sh -c "$$START"`. */
+function shellEffects(service: Table): ReadonlyMap<string, string> {
   const { test } = tableOf(service['healthcheck']);
-  const commands = [service['command'], service['entrypoint'], typeof test === 'string' ? ['CMD-SHELL', test] : test];
   const hooks = HOOKS.flatMap((key) => listOf(service[key]).map((hook) => tableOf(hook)['command']));
-  for (const command of [...commands, ...hooks]) {
-    const line = listOf(command).join(' ');
-    for (const [, name = ''] of [...line.matchAll(IN_COMMAND_POSITION), ...line.matchAll(PIPED_TO_SHELL)])
-      names.add(name);
-    for (const [, special = '', name = ''] of line.matchAll(/\b(\w{1,32})=["']?\$\$\{?(\w+)/g))
-      if (LOADS_CODE.test(special)) names.add(name);
+  const uses = new ShellUses();
+  for (const command of [service['command'], service['entrypoint'], listOf(test), ...hooks]) {
+    const words = typeof command === 'string' ? splitArguments(command) : textsOf(command);
+    // Only a shell would expand a variable, and the image's entry point may be one. So each argument is read as a script.
+    for (const word of words) uses.addScript(word.replaceAll(/\$(\$?)/g, '$1'));
   }
-  return names;
+  return uses.effects();
 }
 
 function placeOf(path: Path): string {

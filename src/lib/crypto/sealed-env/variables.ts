@@ -27,14 +27,6 @@ export function decodeVariables(plaintext: Uint8Array): Variables {
   return variables;
 }
 
-/** @throws FormatError naming the variables that are not allowed */
-export function checkAllowed(variables: Variables, allowed: readonly string[]): void {
-  const others = [...variables.keys()].filter((name) => !allowed.includes(name));
-  if (others.length === 0) return;
-  const names = others.slice(0, 10).join(', ') + (others.length > 10 ? ', …' : '');
-  throw new FormatError(`sets ${names}, which allowed_envs of app-compose.json does not list`);
-}
-
 function parse(plaintext: Uint8Array): unknown {
   try {
     return parseBoundedJson(utf8.decode(plaintext));

@@ -98,6 +98,7 @@ if (compose.key_provider_id && !bytes(compose.key_provider_id).equals(bytes(keys
 await measure('key-provider', JSON.stringify(keys.provider));
 writeFileSync(`${SHARED}/.appkeys.json`, JSON.stringify(keys.file));
 await measure('storage-fs', compose.storage_fs ?? 'zfs');
+if (release !== '0.5') await measure('storage-encrypted', '1');
 openDisk(bytes(keys.file['disk_crypt_key']));
 await measure('system-ready');
 

@@ -1,0 +1,14 @@
+import { expect, it } from 'vitest';
+import type { System } from '../../../src/cli/dev/bring-up.js';
+import type { ComposeApplication } from '../../../src/cli/dev/compose-application.js';
+import { openSecrets, sealSecrets } from '../../../src/cli/dev/containers/secrets.js';
+import { project } from '../../support/cli/project.js';
+
+it('starts no containers with values that a machine would refuse', async () => {
+  const p = await project({ '.env': 'PORT=http' });
+  const app = (entry: string) =>
+    ({ file: p.at('compose.yaml'), compose: { allowedEnvs: [entry] } }) as unknown as ComposeApplication;
+  expect(await openSecrets(app('PORT: int?'))).toBeNull();
+  await expect(openSecrets(app('PORT: int'))).rejects.toThrow('does not set PORT');
+  await expect(sealSecrets(p.at('.env'), app('PORT: int'), {} as System, () => {})).rejects.toThrow('breaks the rule');
+});

@@ -1,0 +1,98 @@
+import { expect, it } from 'vitest';
+import { readDockerCompose } from '../../../src/cli/init/docker-compose.js';
+import { warningsOf } from '../../../src/cli/init/warnings/all.js';
+import { IMAGE, SOCKET } from '../../support/cli/project.js';
+
+function warnings(keys: object, members: object = {}): string[] {
+  const web = { image: IMAGE, volumes: [SOCKET], environment: { X: '${X}' }, ...keys };
+  const compose = readDockerCompose(Buffer.from(JSON.stringify({ services: { web } })));
+  return warningsOf(compose, { allowed_envs: compose.variables, key_provider: 'kms', ...members });
+}
+
+/** The warnings for each place in which a script can stand. */
+function everywhere(script: string): string[][] {
+  const text = script.replaceAll('$', () => '$$');
+  return [
+    warnings({ entrypoint: ['sh', '-c'], command: [text] }),
+    warnings({ command: `sh -c "${text.replaceAll(/["\\]/g, '\\$&')}"` }),
+    warnings({ healthcheck: { test: text } }),
+    warnings({}, { pre_launch_script: script }),
+  ];
+}
+
+it.each([
+  'exec app --port "$X" --name="a ${X:-b}" 2>&1',
+  'gosu app node --no-warnings app.js "$X"',
+  'python -m http.server "$X"',
+  'if [[ -n $X && -n "$X" ]]; then app "$X"; fi',
+  'echo "$X" | docker login --password-stdin',
+  'echo "$X" | python app.py',
+  'Y=$X; PGUSER="$X" psql "$Y"',
+  'app "$(printf %s "$X")" ${#X} $OTHER',
+  "envsubst '$X' \\$X # $X",
+  "cat <<'END'\n$X\nEND",
+])('has nothing to say of %j', (script) => {
+  expect(everywhere(script).flat()).toEqual([]);
+});
+
+it.each<readonly [string, string]>([
+  ...[
+    '$X',
+    'setup\n"$X"',
+    'if true; then "$X"; fi',
+    'case a in a) "$X";; esac',
+    '"/bin/$X"',
+    'A=1 sudo -u app timeout 5 "$X"',
+    'eval "app --port $X"',
+    '. "$X"',
+    'node $X app.js',
+    'node --require a "$X" app.js',
+    'wait-for db -- bash -ec "app $X"',
+    "sh -c '$X'",
+    'echo "$X" | base64 -d | sh',
+    'sh <<< "$X"',
+    'app "$("$X")"',
+    'app `"$X"`',
+    'eval "$(echo "$X")"',
+    'Y="$X"; Z="$Y"; "$Z"',
+    'for y in "$X"; do "$y"; done',
+    'app "$((X + 1))"',
+    "cat <<END\nit's\nEND\n$X",
+  ].map((script) => [script, 'runs as a command'] as const),
+  ['app --port $X', 'expands without quotes'],
+  ['app ${Y:-$X}', 'expands without quotes'],
+  ['env A=$X app', 'expands without quotes'],
+  ['export LD_PRELOAD="$X"', 'puts into LD_PRELOAD'],
+  ['app > "$X"', 'uses as a file'],
+  ['cat >app.conf <<END\nport "$X"\nEND', 'uses as a file'],
+])('warns of %j', (script, effect) => {
+  for (const said of everywhere(script))
+    expect(said).toEqual([expect.stringContaining(`seal X, and so choose X, which a shell ${effect}`)]);
+});
+
+it.each(['$(', '`"$(', '"$((', '<<a\n$', 'a$X|', '${', '<(>', 'sh -c $'])('ends on a script of many %j', (part) => {
+  expect(warnings({}, { pre_launch_script: `$X\n${part.repeat(20_000)}` })).toHaveLength(1);
+});
+
+it.each(['VAULT_ADDR', 'AWS_ENDPOINT_URL', 'SPIFFE_ENDPOINT_SOCKET', 'POSTGRES_INITDB_ARGS', 'SSH_AUTHORIZED_KEYS'])(
+  'knows %s, also when its value has a rule',
+  (name) => {
+    expect(warnings({ environment: { [name]: '$X' } }, { allowed_envs: ['X: /.*/'] })).toEqual([
+      expect.stringContaining(`choose ${name}, which`),
+    ]);
+  },
+);
+
+it.each([
+  { allowed_envs: ['DSTACK_AUTHORIZED_KEYS'] },
+  { allowed_envs: ['DSTACK_ROOT_PASSWORD'] },
+  { allowed_envs: ['DSTACK_ROOT_PUBLIC_KEY'] },
+  { pre_launch_script: 'jq -j .ssh_authorized_keys /dstack/user_config >>keys' },
+])('says that %j lets the host log in', (members) => {
+  expect(warnings({}, members)).toEqual([expect.stringContaining('log in')]);
+});
+
+it('takes ENV for an ordinary name, but not BASH_ENV', () => {
+  expect(warnings({ environment: ['ENV'] })).toEqual([]);
+  expect(warnings({ environment: ['BASH_ENV'] })).toHaveLength(2);
+});
