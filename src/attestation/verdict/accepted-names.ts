@@ -11,6 +11,7 @@ export const WAIVERS = [
   'root-keys',
   'certificate-key',
   'development-image',
+  'unencrypted-disk',
 ] as const;
 export type Waiver = (typeof WAIVERS)[number];
 

@@ -74,13 +74,20 @@ async function compare(machine: Findings, certificate: Uint8Array, request: Requ
 }
 
 /**
- * Events that the application emits after the boot do not matter. The source of keys does, though it is measured later: a
- * twin with keys from the host's own KMS has TLS keys that the host can derive.
+ * Events that the application emits after the boot do not matter. The source of keys and the disk do, though they are
+ * measured later: the host can get the TLS key of a twin that uses the host's own KMS, or a disk without encryption.
  */
-function identityOf({ claims: { teeVariant, appInfoBootTime, launch }, confirmed }: Findings): string {
+function identityOf({ claims: { teeVariant, appInfoBootTime, launch }, confirmed, checks }: Findings): string {
   const keyProvider = hex(confirmed?.appInfo?.keyProviderInfo ?? new Uint8Array());
+  const disk = checkOf(checks, 'storage-encrypted').tier;
   // Enclaves of one image have equal measurements: the module id tells them apart.
-  return JSON.stringify([teeVariant, appInfoBootTime, keyProvider, isJsonObject(launch) ? launch['moduleId'] : null]);
+  return JSON.stringify([
+    teeVariant,
+    appInfoBootTime,
+    keyProvider,
+    disk,
+    isJsonObject(launch) ? launch['moduleId'] : null,
+  ]);
 }
 
 /** null for a certificate without evidence, and for one that a TLS library reads but our parser does not. */

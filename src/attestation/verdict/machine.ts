@@ -1,4 +1,5 @@
 import { DEFAULT_AMD_KDS_URL } from '../certificate-fetcher.js';
+import { claims } from '../event-log/boundary.js';
 import { VerifierCache } from '../evidence/verifier-cache.js';
 import type { Evidence } from '../forms/evidence.js';
 import { areVendorRoots, candidateRoots } from '../roots/given-roots.js';
@@ -77,6 +78,7 @@ async function findingsOn(
       ...ofMachine,
       ofGpus.check,
       ...revocationCheck(confirmed),
+      ...diskCheck(confirmed),
       ...(certificate === null ? [] : [{ name: 'certificate', ...certificate } as const]),
     ],
     details: {},
@@ -85,6 +87,13 @@ async function findingsOn(
     gpus: ofGpus.gpus,
     claims: confirmed.claims,
   };
+}
+
+/** On GCP, the host can switch encryption off without changing the image. Only this event, which older images lack, shows it. */
+function diskCheck({ measuredEvents }: Confirmed): readonly Check[] {
+  const name = 'storage-encrypted';
+  const isOff = claims(measuredEvents, name).some((payload) => new TextDecoder().decode(payload) !== '1');
+  return isOff ? [{ name, tier: 'warning', value: false, refusal: null }] : [];
 }
 
 /** Only SEV-SNP evidence has this claim: it is verified even when AMD's list is unavailable. */

@@ -60,6 +60,7 @@ export function rowsOf(findings: Findings, asked: Asked): readonly Row[] {
     failed('operating system', at('os-image-hash'), at('image-measured'), at('image-type')) ??
       operatingSystem(at('os-image-hash'), at('image-type')),
     ...(details.imageType === undefined ? [] : [notChecked('image type', `${UNKNOWN_TYPE}: ${details.imageType}`)]),
+    ...ifMade('storage-encrypted', (check) => plain('disk', check, 'not encrypted: the host can read and change it')),
     ...ifMade('mr-aggregated', (check) => plain('measurement', check, String(check.value))),
     ...ifMade('device-id', (check) => plain('device', check, String(check.value))),
     ...kms(at('kms-root')),

@@ -37,6 +37,8 @@ function refusalOf(check: Check, checks: readonly Check[], accepted: readonly st
     case 'image-type':
       if (tier === 'none') return null;
       return unless('development-image', warned, 'the machine runs a development image, which lets the host log in');
+    case 'storage-encrypted':
+      return unless('unencrypted-disk', warned, "the machine's disk is not encrypted");
     case 'vendor-root':
       return unless('simulated', simulated, "the evidence is signed under a root that is not the vendor's");
     case 'debug-disabled':

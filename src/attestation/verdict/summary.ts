@@ -60,6 +60,8 @@ function warningOf(name: RowName, checks: readonly Check[]): string {
       ].filter(Boolean);
       return `operating system ${doubts.join(' and ')}`;
     }
+    case 'disk':
+      return 'disk not encrypted';
     case 'GPUs':
       return 'GPUs not fully proven';
     default:

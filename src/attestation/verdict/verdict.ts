@@ -50,8 +50,8 @@ export type Refusal = VerificationError | AppraisalError | CollateralError;
  * Bootstrap; one for each value that the caller may expect; and `gpus`. Its value is the number of GPUs; where nobody asked
  * for them, as the machine counted them at boot. The names after `gpus` are there only where they apply: AMD's revocation
  * list, the certificate around the evidence, the server's TLS key, a root that is not the vendor's, evidence of further
- * machines in the same answer, whether the image is for `production` or `development`, an expected device or measurement, and
- * a time other than the present.
+ * machines in the same answer, whether the image is for `production` or `development`, an expected device or measurement, a
+ * disk that is not encrypted, and a time other than the present.
  */
 export type CheckName =
   | ClaimName
@@ -68,6 +68,7 @@ export type CheckName =
   | 'vendor-root'
   | 'other-evidence'
   | 'image-type'
+  | 'storage-encrypted'
   | 'device-id'
   | 'mr-aggregated'
   | 'time';
@@ -92,6 +93,7 @@ export type RowName =
   | 'application'
   | 'operating system'
   | 'image type'
+  | 'disk'
   | 'measurement'
   | 'device'
   | 'time'

@@ -49,6 +49,16 @@ it.each<[string, () => EvidenceSource, unknown]>([
   expect(await connection(tdx(), server())).toEqual(outcome);
 });
 
+it.each([
+  ['1', SAME],
+  ['0', OTHER],
+])('a TDX server that has measured storage-encrypted = %s', async (payload, outcome) => {
+  const [machine, server] = [machineOf(APP), machineOf(APP)];
+  await machine.emitEvent?.('storage-encrypted', Buffer.from('1'));
+  await server.emitEvent?.('storage-encrypted', Buffer.from(payload));
+  expect(await connection(machine, server)).toEqual(outcome);
+});
+
 it("a key under a given root does not pass for a real machine's", async () => {
   expect(await connection(tdx(), tdx(), { simulated: true })).toEqual(SAME);
   expect(await connection(tdx(), tdx(), { simulated: false })).toEqual(OTHER);
