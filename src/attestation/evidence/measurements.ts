@@ -4,6 +4,7 @@ import type { AppInfo } from '../../lib/x509/app-info-extension.js';
 import { BOOT_MR_DONE, claim, claims } from '../event-log/boundary.js';
 import { malformedLog } from '../event-log/log-error.js';
 import { replayRuntimeEvents } from '../event-log/replay.js';
+import { MAX_INIT_SCRIPTS } from '../launch/compose-digests.js';
 import { type NsmDocument, parseNsmDocument } from '../nitro/document.js';
 import { bootPcrs, EVENT_PCR } from '../nitro/tpm-pcrs.js';
 import { pcr } from '../nitro/verify.js';
@@ -30,7 +31,6 @@ export interface AppInfoOptions {
 const EMPTY = new Uint8Array();
 const HASH_BYTES = 32;
 const ZERO_HASH = new Uint8Array(HASH_BYTES);
-const MAX_INIT_SCRIPTS = 5;
 const NOT_VERIFIED_DEVICE = sha256();
 
 /**

@@ -7,7 +7,7 @@ import { isListed, listedHash } from '../../attestation/launch/published-documen
 import { notVerifiable, otherImage } from '../../attestation/launch/refusals.js';
 import { parseSnpImage, SNP_DOCUMENT, type SnpImage } from '../../attestation/launch/snp-document.js';
 import type { ImageSource } from '../../attestation/launch/tdx-launch.js';
-import type { TdxImage } from '../../attestation/launch/tdx-document.js';
+import { FIRMWARE_LAYOUT, type TdxImage } from '../../attestation/launch/tdx-document.js';
 import { sha256 } from '../../lib/crypto/sha256.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -20,8 +20,6 @@ const METADATA_FILE = 'metadata.json';
 const MAX_TEXT_BYTES = 64 * 1024;
 /** Firmware has a few megabytes, a kernel tens of them. */
 const MAX_BOOT_FILE_BYTES = 2 ** 28;
-/** The one order of boot events that is known. */
-const FIRMWARE_LAYOUT = 'pre202505';
 
 /** What `metadata.json` says about the age of an image. */
 export interface ImageRelease {

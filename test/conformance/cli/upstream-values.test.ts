@@ -35,5 +35,5 @@ it('seals and opens only values that meet their rules', { timeout: 120_000 }, as
   expect(dstack('env seal')).toMatchObject(refusal);
   p.write('lax.json', JSON.stringify({ ...p.members(), allowed_envs: ['API_KEY', 'PORT'] }));
   expect(dstack(`env seal --compose lax.json --app-id ${p.expected().appId}`).status).toBe(0);
-  expect(run()).toMatchObject(refusal);
+  expect(run()).toMatchObject({ ...refusal, status: 2 });
 });

@@ -68,7 +68,9 @@ async function check(
 
 describe('a recorded machine of variant lite, and changes to it', () => {
   // Upstream accepted this list of two hashes for one file when the cases were recorded, and refuses it now.
-  const today = cases.map((one) => (one.name === 'same values + "*" name' ? { ...one, accept: false } : one));
+  const today = cases.map((one) =>
+    one.name === 'same values + "*" name' ? { ...one, accept: false, reason: 'sha256sum.txt' } : one,
+  );
   const decided = today.filter(({ accept, name }) => accept !== null && name !== 'quote rtmr3 1 byte');
   it.each(decided.filter(({ accept }) => accept === true))('accepts: $name', async (found) => {
     await check(found);
