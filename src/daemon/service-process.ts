@@ -4,6 +4,7 @@ import { messageChain } from '../lib/errors/base.js';
 import type { Metric } from '../lib/metrics/metric.js';
 import { loadNative } from '../native/loader.js';
 import type { Log } from '../lib/log/log.js';
+import { revealingOptions } from './config/node-options.js';
 import { LogDestination, openStandardError } from './log-destination.js';
 import { findServiceManager, type ServiceManager } from './service-manager.js';
 import { UncaughtErrors } from './uncaught-errors.js';
@@ -17,9 +18,6 @@ export interface ServiceProcess {
   readonly metrics: () => readonly Metric[];
 }
 
-/** Node options that expose memory or allow a debugger. */
-const REVEALING = /--(inspect(-brk|-wait)?(?![-\w])|heapsnapshot-|heap-prof|report-|tls-keylog)[^\s"']*/g;
-
 /**
  * Protects this process: no other one can read its memory, and neither a failing log nor an uncaught error ends it.
  * Must be called before the first key is read.
@@ -31,6 +29,11 @@ export function becomeService(logLevel: string): ServiceProcess {
   const log = createLogger(logLevel, destination);
   forbidDumps(log);
   forbidDebugger(log);
+  if (process.env['NODE_TLS_REJECT_UNAUTHORIZED'] === '0') {
+    // Node would warn that certificates are not checked.
+    delete process.env['NODE_TLS_REJECT_UNAUTHORIZED'];
+    log.warn({}, 'NODE_TLS_REJECT_UNAUTHORIZED is ignored: name a private CA in NODE_EXTRA_CA_CERTS');
+  }
   // By default Node writes warnings to standard error, and waits for its reader.
   process.removeAllListeners('warning').on('warning', ({ name, message }) => log.warn({ name }, message));
   const errors = new UncaughtErrors(log);
@@ -52,7 +55,7 @@ function forbidDumps(log: Log): void {
 /** Without a handler, Node opens a debugger on SIGUSR1, which log rotation sends to many services. */
 function forbidDebugger(log: Log): void {
   process.on('SIGUSR1', () => log.info({}, 'SIGUSR1 does nothing'));
-  const revealing = [...process.execArgv, process.env['NODE_OPTIONS'] ?? ''].join(' ').match(REVEALING);
+  const revealing = revealingOptions(process);
   if (revealing !== null)
     log.warn({ options: revealing }, 'Node was started with options that show the keys of this process to others');
   const close = (): void => {

@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { type Connection, nodeResponse, type RequestHandler } from './connection.js';
 
 export interface Gate {
-  readonly isAdministrator: (headers: IncomingHttpHeaders) => Promise<boolean>;
+  readonly isAdministrator: (headers: IncomingHttpHeaders, connection: Connection) => Promise<boolean>;
   /** Requests with exactly this path and query need no credential. */
   readonly openTarget?: string | undefined;
   /** Called for a request without valid credentials. */
@@ -16,7 +16,7 @@ export function administratorsOnly(
 ): RequestHandler {
   const serve = async (...[request, response, connection]: Parameters<RequestHandler>): Promise<void> => {
     const isOpen = openTarget !== undefined && request.url === openTarget;
-    if (isOpen || (await isAdministrator(request.headers).catch(() => false))) {
+    if (isOpen || (await isAdministrator(request.headers, connection).catch(() => false))) {
       handler(request, response, connection);
       return;
     }

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
-import { describe, expect, it, onTestFinished } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import { SHARED_ENCLAVE_DEVICE_ID } from '../../src/attestation/evidence/legacy-device-id.js';
@@ -10,7 +10,7 @@ import { checkKms } from '../../src/cli/kms/check/command.js';
 import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { mergeDocuments } from '../../src/lib/config/merge.js';
-import { AGENT_WEAKNESSES, agentWeaknesses } from '../../src/guest-agent/config/weaknesses.js';
+import { AGENT_WEAKNESSES, agentWeaknesses, assertAgentProfile } from '../../src/guest-agent/config/weaknesses.js';
 import { assertKmsProfile, KMS_WEAKNESSES, kmsWeaknesses } from '../../src/kms/config/weaknesses.js';
 import { weaknessLine } from '../../src/daemon/config/weakness.js';
 import { SILENT } from '../../src/lib/log/log.js';
@@ -21,6 +21,14 @@ import { blocksOf } from '../support/page.js';
 import { portOf } from '../support/recorded-kms.js';
 
 const idsOf = (weaknesses: readonly { id: string }[]): string[] => weaknesses.map(({ id }) => id);
+
+/** These came after the first edition of the profile was released, and must never stop a start under it. */
+const LATER = ['outdated-tcb', 'long-tcb-grace', 'shared-chain-host', 'node-debugging', 'raw-evidence-socket'];
+
+function withDebugger(): void {
+  vi.stubEnv('NODE_OPTIONS', '--inspect');
+  onTestFinished(() => void vi.unstubAllEnvs());
+}
 
 function fileOf(content: unknown): string {
   const path = join(createWorkspace().directory, 'file.json');
@@ -43,6 +51,9 @@ describe('a KMS', () => {
   const snp = { profile: 'strict', sev_snp_key_release: true, attestation: minimum };
   const admin = { enabled: true, auth_token: 'a'.repeat(20) };
   const chain = { rpc_urls: ['https://a.example'], kms_contract: 'ab'.repeat(20), chain_id: 1 };
+  const onChain = (...hosts: string[]) => ({
+    auth_api: { type: 'chain', chain: { ...chain, rpc_urls: hosts.map((host) => `https://${host}`) } },
+  });
   const CAUSES: Record<string, object> = {
     'no-session-binding': { require_session_binding: false },
     'unpinned-root': { expected_root: null },
@@ -74,22 +85,52 @@ describe('a KMS', () => {
     'unsynced-audit-log': { audit: { directory: '' } },
     'no-collateral-cache': { attestation: { collateral_cache_dir: null } },
     'separate-tls-key': { keyring_dir: '/var/lib/roots' },
+    'outdated-tcb': { appraisal: { accepted_tcb_statuses: ['UpToDate', 'OutOfDateConfigurationNeeded'] } },
+    'long-tcb-grace': { appraisal: { tcb_grace_period: 90 * 86_400 + 1 } },
+    'shared-chain-host': onChain('a.example', 'b.example', 'A.example.:8443'),
   };
   const kms = (core: object) => parseKmsConfig({ core: mergeDocuments(SOUND, { ...core }) }, 'test');
 
-  it.each([{}, snp, { admin }, { onboard: { enabled: true, address: '127.0.0.1' } }])('has none with %j', (core) => {
+  it.each([
+    {},
+    snp,
+    { admin },
+    onChain('a.example', 'b.example', 'c.example.:8443'),
+    { appraisal: { tcb_grace_period: 90 * 86_400, accepted_tcb_statuses: ['UpToDate', 'ConfigurationNeeded'] } },
+    { onboard: { enabled: true, address: '127.0.0.1' } },
+  ])('has none with %j', (core) => {
     expect(kmsWeaknesses(kms(core))).toEqual([]);
   });
 
   it.each(Object.keys(KMS_WEAKNESSES))('has %s for its cause alone, and under the profile must accept it', (id) => {
     const cause = CAUSES[id] ?? {};
-    expect(idsOf(kmsWeaknesses(kms(cause)))).toEqual([id]);
+    if (id === 'node-debugging') withDebugger();
+    expect(idsOf(kmsWeaknesses(kms(cause)))).toEqual(id === 'snp-minimum-void' ? [id, 'outdated-tcb'] : [id]);
     assertKmsProfile(kms({ ...cause, profile: 'default' }));
     assertKmsProfile(kms({ ...cause, profile: 'strict', accept: [id] }));
-    const refusal = expect(() => assertKmsProfile(kms({ ...cause, profile: 'strict' })));
-    // The profile itself removes those that the cause has to accept.
-    if ('accept' in cause) refusal.not.toThrow();
-    else refusal.toThrow(`weakness ${id}: `);
+    for (const profile of ['strict', 'strict-2']) {
+      const refusal = expect(() => assertKmsProfile(kms({ ...cause, profile })));
+      // The profile itself removes those that the cause has to accept.
+      if ('accept' in cause || (profile === 'strict' && LATER.includes(id))) refusal.not.toThrow();
+      else refusal.toThrow(`weakness ${id}: `);
+    }
+  });
+
+  it('takes all names of this machine for one host', () => {
+    expect(idsOf(kmsWeaknesses(kms(onChain('localhost', '127.0.0.1'))))).toEqual(['shared-chain-host']);
+  });
+
+  it.each([
+    ['--inspect-brk=0', true],
+    ['--tls_keylog=a', true],
+    ['--in"spect"', true],
+    ['--inspect-port=0', false],
+  ])('with the Node option %s shows its secrets: %s', (option, isWeak) => {
+    for (const launch of [
+      { execArgv: [option], env: {} },
+      { execArgv: [], env: { NODE_OPTIONS: option } },
+    ])
+      expect(idsOf(kmsWeaknesses(kms({}), launch))).toEqual(isWeak ? ['node-debugging'] : []);
   });
 
   it.each([
@@ -163,6 +204,32 @@ describe('an agent', () => {
     return idsOf(agentWeaknesses(parseAgentConfig(mergeDocuments(sound, { ...settings }), 'test'), compose));
   };
   const provisioning = (keys: object) => ({ default: { core: { provisioning: keys } } });
+  const statuses = (status: string) => ({ default: { core: { accepted_tcb_statuses: ['UpToDate', status] } } });
+  const socket = (methods: string[], address = '127.0.0.1') => ({ sockets: [{ address, port: 8092, methods }] });
+
+  it.each([
+    [socket(['keys']), []],
+    [socket(['keys'], '0.0.0.0'), ['open-key-socket']],
+    [{ 'internal-v0': { address: '0.0.0.0', port: 8092 } }, ['open-key-socket']],
+    [socket(['challenge']), []],
+    [socket(['evidence', 'keys']), []],
+    [socket(['challenge', 'Attest']), ['raw-evidence-socket']],
+    [socket(['GetQuote']), ['raw-evidence-socket']],
+    [socket(['GetAttestation']), ['raw-evidence-socket']],
+    [statuses('SWHardeningNeeded'), []],
+  ])('with %j has %j', (settings, expected) => {
+    expect(ids(settings)).toEqual(expected);
+  });
+
+  it('is stopped by the later ones under the second edition only', () => {
+    withDebugger();
+    const under = (profile: string) => () => {
+      const core = { profile, provisioning: { bind_session: true }, accepted_tcb_statuses: ['OutOfDate'] };
+      assertAgentProfile(parseAgentConfig({ ...socket(['evidence']), default: { core } }, 'test'), pinned);
+    };
+    expect(under('strict')).not.toThrow();
+    expect(under('strict-2')).toThrow(/"strict-2".*outdated-tcb.*raw-evidence-socket.*node-debugging/s);
+  });
 
   it('has each for its cause alone', () => {
     const unpinned = { ...pinned, keyProviderId: new Uint8Array() };
@@ -173,7 +240,13 @@ describe('an agent', () => {
       ids({ default: { core: { insecure_allow_external_trust_anchors: true } } }),
       ids({ external: { proxy_protocol: true, trusted_proxies: ['::/0'] } }),
       ids({ internal: { address: '0.0.0.0', port: 8091 } }),
-    ]).toEqual(Object.keys(AGENT_WEAKNESSES).map((id) => [id]));
+      ids(statuses('OutOfDate')),
+      ids(socket(['evidence'])),
+    ]).toEqual(
+      Object.keys(AGENT_WEAKNESSES)
+        .filter((id) => id !== 'node-debugging')
+        .map((id) => [id]),
+    );
     expect(ids(provisioning({ insecure_allow_unpinned_kms: true }), null)).toEqual(['unpinned-kms']);
     expect(ids(provisioning({ key_provider_id: 'ab' }), unpinned)).toEqual([]);
     expect(ids(provisioning({ bind_session: false }), { ...unpinned, keyProvider: 'local' })).toEqual([]);
@@ -209,7 +282,7 @@ it('every KMS of the guides is strict, and accepts only the weaknesses that it h
       .replace(/<SHA-256 of .*?>/, '11'.repeat(32))
       .split(/^\[core\.backup]|^backup\./m);
     const kms = parseKmsConfig(parse(settings as string), mark);
-    expect(kms.profile, text).toEqual({ isStrict: true, accepted: idsOf(kmsWeaknesses(kms)) });
+    expect(kms.profile, text).toEqual({ isStrict: true, edition: 2, accepted: idsOf(kmsWeaknesses(kms)) });
   }
 });
 
@@ -218,7 +291,13 @@ it('the agent of the OS image guide has no weakness if its compose file pins the
   const config = parseAgentConfig(parse(text), 'dstack.toml');
   const found = (pin: number): string[] =>
     idsOf(agentWeaknesses(config, { keyProvider: 'kms', keyProviderId: new Uint8Array(pin) }));
-  expect([config.core.profile.isStrict, found(91), found(0)]).toEqual([true, [], ['unpinned-kms']]);
+  expect([config.core.profile.edition, found(91), found(0)]).toEqual([2, [], ['unpinned-kms']]);
+});
+
+it('the first edition of the profile gains no weakness', () => {
+  const first = (catalogue: Readonly<Record<string, { edition?: number }>>) =>
+    Object.values(catalogue).filter(({ edition }) => edition === undefined).length;
+  expect([first(KMS_WEAKNESSES), first(AGENT_WEAKNESSES)]).toEqual([30, 6]);
 });
 
 it('the reference has every weakness, in its own words', () => {

@@ -1,6 +1,6 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { cpSync, lstatSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
@@ -10,6 +10,7 @@ import { afterAll, beforeAll, expect, it, onTestFinished, vi } from 'vitest';
 import { createKmsApp } from '../../src/app/kms/kms.js';
 import { aggregatedMeasurement } from '../../src/attestation/wire/aggregated-measurement.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
+import { STARTED_BY_DEV } from '../../src/lib/crypto/secp256k1-choice.js';
 import { hex } from '../../src/lib/encoding/hex.js';
 import { createAgentDirectory } from '../support/agent-directory.js';
 import { startDev } from '../support/bin/dev.js';
@@ -35,7 +36,7 @@ beforeAll(() => void execFileSync(process.execPath, [inCheckout('scripts/bundle-
 afterAll(() => [home, bundles].forEach((folder) => rmSync(folder, { recursive: true })));
 
 /** Runs a command in `home`, without native code. */
-async function run(line: string, platform = 'win32') {
+async function run(line: string, platform = 'win32', nodeOption = '') {
   const args = line.split(' ');
   const child = spawn(process.execPath, [join(bundles, args[0] === 'verify' ? 'verify.js' : 'dstack.js'), ...args], {
     cwd: home,
@@ -43,7 +44,7 @@ async function run(line: string, platform = 'win32') {
     env: {
       ...process.env,
       HOME: home,
-      NODE_OPTIONS: NO_NATIVE_CODE,
+      NODE_OPTIONS: `${NO_NATIVE_CODE} ${nodeOption}`,
       SIMULATED_PLATFORM: platform,
       DSTACK_KMS_ADMIN_TOKEN: TOKEN,
     },
@@ -76,7 +77,26 @@ it('dev runs, and the commands of developers and verifiers work with it', async 
   expect(await output(`verify ${system['agentUrl']} --dev`)).toMatch(/^SIMULATED/);
   expect(await output(`kms issuer ${kms} --output public`)).toContain('jwks');
   expect(await output('audit verify .dstack-dev/kms-keys/audit')).toContain('The log is whole');
-  expect(readFileSync(join(home, '.dstack-dev/services.log'), 'utf8')).toContain('the audit log is not locked');
+  // The temporary folder may be too deep for a socket.
+  const isLocked = readdirSync(join(home, '.dstack-dev/kms-keys/audit')).some((name) => name.startsWith('.lock-'));
+  expect(readFileSync(join(home, '.dstack-dev/services.log'), 'utf8').includes('the audit log is not locked')).toBe(
+    !isLocked,
+  );
+
+  // Another development system has other simulated vendors.
+  cpSync(join(home, '.dstack-dev/kms-keys'), join(home, 'copied'), {
+    recursive: true,
+    filter: (path) => !lstatSync(path).isSocket(),
+  });
+  const { directory, core } = createWorkspace();
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  const file = join(directory, 'copied.json');
+  writeFileSync(
+    file,
+    JSON.stringify({ rpc: { address: '127.0.0.1', port: 0 }, core: { ...core, cert_dir: join(home, 'copied') } }),
+  );
+  const asOfDev = `--import=data:text/javascript,globalThis.${STARTED_BY_DEV}=true`;
+  expect((await run(`kms --config ${file}`, 'linux', asOfDev)).stderr).toContain('did not make these root keys');
 });
 
 const machine = machineOf(testApp('kms'));

@@ -1,5 +1,8 @@
 import { isAdministrator } from '../../http/caller/admin-credentials.js';
 import { peerText } from '../../http/caller/caller.js';
+import { rateLimitKey } from '../../http/caller/peer-key.js';
+import { createGuessLimit } from '../../http/caller/guess-limit.js';
+import { MIN_TOKEN, refusesShortTokens } from '../../kms/config/weaknesses.js';
 import { type AdminConfig, type AdminTcpConfig, hasTokenHandover, isOpenToAll } from '../../kms/config/admin-config.js';
 import { readAdminTls } from '../../kms/config/admin-tls.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -36,7 +39,7 @@ export interface AdminListeners extends Pick<Listener, 'stop'> {
 export async function openAdminListeners(
   { socket, tcp }: AdminConfig,
   dependencies: AdminDependencies,
-  { log, releaseMetrics }: KmsServices,
+  { config, log, releaseMetrics }: KmsServices,
 ): Promise<AdminListeners> {
   const served = together(adminService(dependencies), urls(openapiUrl('admin')));
   const handler = createRequestHandler({
@@ -48,7 +51,7 @@ export async function openAdminListeners(
   });
   // Files are read now, so that a mistake in them does not wait for the end of onboarding.
   const options = {
-    handler: tcp === null ? handler : guarded(tcp, handler, log),
+    handler: tcp === null ? handler : guarded(tcp, refusesShortTokens(config.profile), handler, log),
     trustedProxies: tcp?.trustedProxies,
     log,
   };
@@ -84,12 +87,23 @@ async function openSocket(path: string, handler: RequestHandler, log: Log): Prom
   }
 }
 
-function guarded(config: AdminTcpConfig, handler: RequestHandler, log: Log): RequestHandler {
+function guarded(config: AdminTcpConfig, refusesShort: boolean, handler: RequestHandler, log: Log): RequestHandler {
   const { token, tokenHash, htpasswdFile } = config;
   if (isOpenToAll(config)) return handler;
   const credentials = { token, tokenHash, checkPassword: htpasswdFile === null ? null : htpasswdCheck(htpasswdFile) };
+  const tokens = { ...credentials, checkPassword: null };
+  const limited = createGuessLimit();
   return administratorsOnly(handler, {
-    isAdministrator: (headers) => isAdministrator(headers, credentials),
+    async isAdministrator(headers, { peer }) {
+      // A long token never waits, so a guesser behind the same proxy locks out no administrator or replica that has one.
+      if (await isAdministrator(headers, tokens, MIN_TOKEN)) return true;
+      if ((headers.authorization ?? headers['x-admin-token']) === undefined) return false;
+      return limited(rateLimitKey(peer), async () => {
+        if (refusesShort && (await isAdministrator(headers, tokens)))
+          log.warn({}, `the admin token is refused: use ${MIN_TOKEN} characters or more, or accept short-admin-token`);
+        return isAdministrator(headers, credentials, refusesShort ? MIN_TOKEN : 0);
+      });
+    },
     // A replica wants this proof before it parts with the token. The main port gives it to anybody, too.
     openTarget: hasTokenHandover({ socket: null, tcp: config }) ? '/prpc/GetSessionEvidence?json' : undefined,
     refused: ({ peer }) => log.warn({ peer: peerText(peer) }, 'a call to the admin API without valid credentials'),

@@ -25,6 +25,9 @@ import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
 import type { Waiting } from '../../kms/policy/await-root-epoch.js';
 import { weaknessGauge } from '../weaknesses.js';
+import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
+import { signsInJavaScript } from '../../lib/crypto/secp256k1-choice.js';
+import { assertOwnSimulatedKeys } from './own-simulated-keys.js';
 import { logIdentity } from './start-log.js';
 import { auditTo } from '../../http/call-log.js';
 import { KMS_MOUNTS, READ_ONLY_MOUNTS } from '../../kms/handlers/mounts.js';
@@ -60,6 +63,8 @@ export interface ServingMode extends ServingKms {
 export async function prepareServingMode(services: KmsServices, waiting: Waiting): Promise<ServingMode> {
   const { config, clock, log, sources, server } = services;
   const all = await services.store.load();
+  if (signsInJavaScript())
+    assertOwnSimulatedKeys(all.bootstrapInfo, await services.evidence.attest(new Uint8Array(REPORT_DATA_LENGTH)));
   const epochs = await openEpochs(services, all, waiting, { serve, record: (act) => audit.log.appendSigned(act) });
   const { first, live, rotation, follower, audits } = epochs;
   const handler = new LateHandler();

@@ -37,7 +37,7 @@ export function tlsClient(
   pair: { readonly cert: string; readonly key: string } | null,
 ): Client {
   const client = pair === null ? {} : { cert: readFileSync(pair.cert), key: readFileSync(pair.key) };
-  return clientOf(origin, new Agent({ connect: { ca: readFileSync(caFile), ...client } }));
+  return clientOf(origin, new Agent({ connect: { ca: readFileSync(caFile), rejectUnauthorized: true, ...client } }));
 }
 
 /** A client on one TLS connection, with the values that evidence for that connection is bound to. */

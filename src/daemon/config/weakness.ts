@@ -4,6 +4,7 @@ import { readEnum } from '../../lib/encoding/enum.js';
 import type { Subnet } from '../../lib/encoding/subnet.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
+import { type Launch, revealingOptions } from './node-options.js';
 import type { ProxyProtocolConfig } from './proxy-protocol-config.js';
 import { enumValue } from '../../lib/config/values.js';
 
@@ -21,27 +22,52 @@ export interface Weakness {
 export interface Profile {
   /** The service does not start with a weakness that is not accepted. */
   readonly isStrict: boolean;
+  /** Missing for the first. A measured configuration cannot be edited, so a released edition never refuses more. */
+  readonly edition?: 2;
   readonly accepted: readonly string[];
 }
 
+interface Entry<Subject> {
+  readonly applies: (subject: Subject, launch: Launch) => boolean;
+  readonly says: string;
+  readonly remedy: string;
+  /** The first edition of the strict profile under which it stops a start; missing for the first. */
+  readonly edition?: 2;
+}
+
 /** The weaknesses that a service can have, by id. */
-export type Catalogue<Subject> = Readonly<
-  Record<string, { readonly applies: (subject: Subject) => boolean; readonly says: string; readonly remedy: string }>
->;
+export type Catalogue<Subject> = Readonly<Record<string, Entry<Subject>>>;
+
+export const NODE_DEBUGGING: Entry<unknown> = {
+  edition: 2,
+  applies: (_, launch) => revealingOptions(launch) !== null,
+  says: 'Node was started with an option that shows the secrets of this process to others',
+  remedy:
+    "take --inspect, --heapsnapshot-*, --heap-prof, --report-* and --tls-keylog out of NODE_OPTIONS and Node's arguments",
+};
+
+export const acceptsOutdated = (statuses: readonly string[]): boolean =>
+  statuses.some((status) => status.startsWith('OutOfDate'));
 
 /** Keys that the KMS has under `core` and the agent under `default.core`. */
 export const profileKeys = {
-  profile: enumValue(['default', 'strict']).default('default'),
+  profile: enumValue(['default', 'strict', 'strict-2']).default('default'),
   accept: z.array(z.string().max(64)).max(64).default([]),
 };
 
 export function profileOf(raw: { readonly profile: string; readonly accept: readonly string[] }): Profile {
+  if (raw.profile === 'strict-2') return { isStrict: true, edition: 2, accepted: raw.accept };
   return { isStrict: raw.profile === 'strict', accepted: raw.accept };
 }
 
-export function weaknessesOf<Subject>(catalogue: Catalogue<Subject>, subject: Subject, profile: Profile): Weakness[] {
+export function weaknessesOf<Subject>(
+  catalogue: Catalogue<Subject>,
+  subject: Subject,
+  profile: Profile,
+  launch: Launch,
+): Weakness[] {
   return Object.entries(catalogue)
-    .filter(([, { applies }]) => applies(subject))
+    .filter(([, { applies }]) => applies(subject, launch))
     .map(([id, { says, remedy }]) => ({ id, says, remedy, accepted: profile.accepted.includes(id) }));
 }
 
@@ -57,9 +83,9 @@ export function weaknessLine({ id, says, remedy, accepted }: Weakness): string {
  * @throws ConfigError CONFIG_INVALID for a misspelt id, and under the strict profile for a weakness that is not accepted
  */
 export function assertAccepted(
-  catalogue: object,
+  catalogue: Catalogue<never>,
   weaknesses: readonly Weakness[],
-  { isStrict, accepted: ids }: Profile,
+  { isStrict, edition, accepted: ids }: Profile,
   table: string,
 ): void {
   for (const [at, id] of ids.entries())
@@ -67,12 +93,12 @@ export function assertAccepted(
       () => readEnum(id, Object.keys(catalogue)),
       (reason) => new ConfigError('CONFIG_INVALID', `${table}.accept.${at}: ${reason}`),
     );
-  const open = weaknesses.filter(({ accepted }) => !accepted);
+  const open = weaknesses.filter(({ id, accepted }) => !accepted && (catalogue[id]?.edition ?? 1) <= (edition ?? 1));
   if (!isStrict || open.length === 0) return;
   const lines = open.map((weakness) => `\n  ${weaknessLine(weakness)}`).join('');
   throw new ConfigError(
     'CONFIG_INVALID',
-    `${table}.profile is "strict": remove each weakness, or list its id in ${table}.accept${lines}`,
+    `${table}.profile is "strict${edition ? `-${edition}` : ''}": remove each weakness, or list its id in ${table}.accept${lines}`,
   );
 }
 

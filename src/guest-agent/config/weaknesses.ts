@@ -1,8 +1,11 @@
 import type { AgentConfig } from './agent-config.js';
 import type { BindAddress } from '../../daemon/config/listener-config.js';
+import type { Launch } from '../../daemon/config/node-options.js';
 import {
+  acceptsOutdated,
   assertAccepted,
   type Catalogue,
+  NODE_DEBUGGING,
   trustsEverybody,
   type Weakness,
   weaknessesOf,
@@ -57,10 +60,28 @@ export const AGENT_WEAKNESSES: Catalogue<Agent> = {
     says: "whoever reaches the agent over the network or from the host gets the application's keys",
     remedy: 'give internal, internal-v0 and sockets a unix or loopback address',
   },
+  'outdated-tcb': {
+    edition: 2,
+    applies: (agent) => mayUseKms(agent) && acceptsOutdated(agent.config.core.acceptedTcbStatuses),
+    says: 'the KMS may run on firmware that lacks security updates',
+    remedy: 'take the OutOfDate statuses out of default.core.accepted_tcb_statuses',
+  },
+  'raw-evidence-socket': {
+    edition: 2,
+    applies: ({ config }) =>
+      config.sockets.some(
+        ({ unrestricted }) =>
+          !unrestricted.has('GetKey') &&
+          ['GetQuote', 'Attest', 'GetAttestation'].some((name) => unrestricted.has(name)),
+      ),
+    says: "a container without keys chooses what this machine vouches for, and beside a KMS can pass its own root off as that KMS's",
+    remedy: 'give that entry of sockets the group challenge in place of evidence and its methods',
+  },
+  'node-debugging': NODE_DEBUGGING,
 };
 
-export function agentWeaknesses(config: AgentConfig, compose: Agent['compose']): Weakness[] {
-  return weaknessesOf(AGENT_WEAKNESSES, { config, compose }, config.core.profile);
+export function agentWeaknesses(config: AgentConfig, compose: Agent['compose'], launch: Launch = process): Weakness[] {
+  return weaknessesOf(AGENT_WEAKNESSES, { config, compose }, config.core.profile, launch);
 }
 
 /** @throws ConfigError CONFIG_INVALID */

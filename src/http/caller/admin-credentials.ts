@@ -20,10 +20,12 @@ export interface AdminCredentials {
 export async function isAdministrator(
   headers: IncomingHttpHeaders,
   { token, tokenHash, checkPassword }: AdminCredentials,
+  minTokenLength = 0,
 ): Promise<boolean> {
   const isToken = (text: string): boolean =>
-    (token !== null && hasDigest(text, digest(token))) ||
-    (tokenHash !== null && hasDigest(text, Buffer.from(tokenHash, 'hex')));
+    text.length >= minTokenLength &&
+    ((token !== null && hasDigest(text, digest(token))) ||
+      (tokenHash !== null && hasDigest(text, Buffer.from(tokenHash, 'hex'))));
   const given = headers['x-admin-token'];
   if (typeof given === 'string' && isToken(given)) return true;
   const authorization = headers.authorization ?? '';

@@ -15,8 +15,8 @@ export type ConnectionPool = Pick<Dispatcher, 'request' | 'destroy'>;
  * @param pin as in `HttpRequest`, for every connection of this pool
  */
 export function connectionPool(openTransport: OpenTransport | undefined, pin: string | null): ConnectionPool {
-  // A resumed session shows no certificate.
-  const pinning = pin === null ? {} : { rejectUnauthorized: false, maxCachedSessions: 0 };
+  // Left out, the check would obey NODE_TLS_REJECT_UNAUTHORIZED. A resumed session shows no certificate.
+  const pinning = pin === null ? { rejectUnauthorized: true } : { rejectUnauthorized: false, maxCachedSessions: 0 };
   const connector = buildConnector({ timeout: CONNECT_MS, ...EACH_ADDRESS, ...pinning });
   const connect = (options: buildConnector.Options): Promise<Socket> =>
     new Promise((resolve, reject) =>

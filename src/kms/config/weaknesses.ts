@@ -3,19 +3,27 @@ import { SHARED_ENCLAVE_DEVICE_ID } from '../../attestation/evidence/legacy-devi
 import { isOpenToAll } from './admin-config.js';
 import { isOpenToOthers } from './chain-config.js';
 import type { KmsConfig } from './kms-config.js';
+import type { Launch } from '../../daemon/config/node-options.js';
 import {
+  acceptsOutdated,
   assertAccepted,
   type Catalogue,
+  NODE_DEBUGGING,
   type Profile,
   protects,
   trustsEverybody,
   type Weakness,
   weaknessesOf,
 } from '../../daemon/config/weakness.js';
-import { isLoopback } from '../../lib/encoding/loopback.js';
+import { isLoopback, isLoopbackUrl } from '../../lib/encoding/loopback.js';
 
-/** Characters. Guesses are not slowed, so a token must be too long to guess. */
-const MIN_TOKEN = 20;
+/** Characters. A random token of this length cannot be guessed, at any speed. */
+export const MIN_TOKEN = 20;
+const MAX_GRACE_DAYS = 90;
+
+/** The length of a hashed token shows only when it is presented. */
+export const refusesShortTokens = (profile: Profile): boolean =>
+  profile.edition !== undefined && protects(profile, 'short-admin-token');
 
 /** AMD's revocation list is needed for a release, and not only used when it is there. */
 export const requiresSnpRevocationList = (profile: Profile): boolean => protects(profile, 'snp-revocation-optional');
@@ -65,8 +73,7 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
     remedy: 'empty core.image.insecure_allow_any_acpi_tables',
   },
   'any-tcb-status': {
-    applies: ({ appraisal }) =>
-      TCB_STATUSES.every((one) => one === 'Revoked' || appraisal.acceptedTcbStatuses.includes(one)),
+    applies: acceptsAnyStatus,
     says: 'firmware of any age is left to the policy',
     remedy: 'list only the statuses that you need in core.appraisal.accepted_tcb_statuses',
   },
@@ -99,12 +106,12 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
     applies: (kms) =>
       kms.sevSnpKeyRelease && kms.attestation.sevSnpTcbRequirements !== null && !hasSnpFloor(kms.profile),
     says: "a lower SEV-SNP minimum in the policy replaces this KMS's own",
-    remedy: 'set core.profile = "strict", under which the higher one holds',
+    remedy: 'set core.profile = "strict-2", under which the higher one holds',
   },
   'snp-revocation-optional': {
     applies: (kms) => kms.sevSnpKeyRelease && !requiresSnpRevocationList(kms.profile),
     says: "whoever withholds AMD's revocation list skips that check",
-    remedy: 'set core.profile = "strict", under which SEV-SNP machines wait for the list',
+    remedy: 'set core.profile = "strict-2", under which SEV-SNP machines wait for the list',
   },
   'nitro-tpm': {
     applies: (kms) => kms.nitroTpmKeyRelease,
@@ -177,9 +184,38 @@ export const KMS_WEAKNESSES: Catalogue<KmsConfig> = {
     says: 'core.cert_dir holds the TLS key of the first root, with which a server passes for this KMS',
     remedy: 'protect that folder like core.keyring_dir, and accept this',
   },
+  'outdated-tcb': {
+    edition: 2,
+    applies: (kms) => acceptsOutdated(kms.appraisal.acceptedTcbStatuses) && !acceptsAnyStatus(kms),
+    says: 'firmware that lacks security updates is left to the policy, without a time limit',
+    remedy: 'take the OutOfDate statuses out of core.appraisal.accepted_tcb_statuses, and set a tcb_grace_period',
+  },
+  'long-tcb-grace': {
+    edition: 2,
+    applies: (kms) => kms.appraisal.tcbGraceSeconds > MAX_GRACE_DAYS * 86_400,
+    says: `firmware that lacks security updates is left to the policy for more than ${MAX_GRACE_DAYS} days`,
+    remedy: `set core.appraisal.tcb_grace_period to ${MAX_GRACE_DAYS * 86_400} or less`,
+  },
+  'shared-chain-host': {
+    edition: 2,
+    applies: ({ authApi: api }) => api.type === 'chain' && new Set(api.rpcUrls.map(hostOf)).size < api.rpcUrls.length,
+    says: 'one host has several votes on who gets keys',
+    remedy: 'list each host once in core.auth_api.chain.rpc_urls',
+  },
+  'node-debugging': NODE_DEBUGGING,
 };
 
-export const kmsWeaknesses = (kms: KmsConfig): Weakness[] => weaknessesOf(KMS_WEAKNESSES, kms, kms.profile);
+function acceptsAnyStatus({ appraisal }: KmsConfig): boolean {
+  return TCB_STATUSES.every((one) => one === 'Revoked' || appraisal.acceptedTcbStatuses.includes(one));
+}
+
+function hostOf(text: string): string {
+  const url = new URL(text);
+  return isLoopbackUrl(url) ? 'localhost' : url.hostname.replace(/\.$/, '');
+}
+
+export const kmsWeaknesses = (kms: KmsConfig, launch: Launch = process): Weakness[] =>
+  weaknessesOf(KMS_WEAKNESSES, kms, kms.profile, launch);
 
 /** @throws ConfigError CONFIG_INVALID */
 export function assertKmsProfile(kms: KmsConfig): void {

@@ -12,7 +12,7 @@ import { ImageCache } from '../../verifier/images/image-cache.js';
 import { chainMetrics, startChainPolicy } from './chain/start.js';
 import { FilePolicy } from './file/file-policy.js';
 import { IMAGES_FORMAT, KnownImagesFile, NO_KNOWN_IMAGES } from '../../verifier/images/known-images-file.js';
-import { POLICY_FORMAT } from './file/policy-format.js';
+import { policyFormat } from './file/policy-format.js';
 import { type FileNews, type Format, type Parts, WatchedJsonFile } from '../../lib/config/watched-json-file.js';
 import { probeWebhook } from './webhook/probe-webhook.js';
 import type { WebhookGeneration } from './webhook/webhook-generation.js';
@@ -65,7 +65,7 @@ export function createKmsPolicy(
     return file;
   };
   const imageCache = image.verify ? imageCacheOf(image, { log, now }) : null;
-  const deciding = whoDecides(authApi, rpc.peerShare, { version, watch, log });
+  const deciding = whoDecides(authApi, rpc.peerShare, { version, watch, log, profile });
   const policy = {
     ...deciding,
     authorizer: withLocalSnpMinimum(
@@ -106,7 +106,12 @@ export function createKmsPolicy(
 function whoDecides(
   config: AuthApiConfig,
   peerShare: number,
-  { version, watch, log }: { readonly version: string; readonly watch: Watch; readonly log: Log },
+  {
+    version,
+    watch,
+    log,
+    profile,
+  }: Pick<KmsConfig, 'profile'> & { readonly version: string; readonly watch: Watch; readonly log: Log },
 ): Pick<KmsPolicy, 'authorizer' | 'names' | 'assertUsable'> &
   Partial<Pick<KmsPolicy, 'forAnybody' | 'metrics' | 'close'>> {
   switch (config.type) {
@@ -141,7 +146,7 @@ function whoDecides(
         assertUsable: async () => undefined,
       };
     case 'file': {
-      const file = new FilePolicy(watch(config.path, config.gracePeriodSeconds, POLICY_FORMAT));
+      const file = new FilePolicy(watch(config.path, config.gracePeriodSeconds, policyFormat(profile)));
       return { authorizer: file, names: file, assertUsable: async () => void (await file.info()) };
     }
   }

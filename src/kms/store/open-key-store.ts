@@ -8,6 +8,7 @@ import { loadNative } from '../../native/loader.js';
 import { createDiskKeyStore } from './disk-key-store.js';
 import type { LockFile } from './directory-lock.js';
 import { createKeyringStore } from './keyring-store.js';
+import { lockBySocket } from './socket-lock.js';
 import type { Log } from '../../lib/log/log.js';
 
 /** Longer than a stopping KMS takes to finish its calls. */
@@ -50,8 +51,8 @@ export function openKeyStore(
 const lock: LockFile = async (request) => loadNative().lockFile(request);
 
 /**
- * Without the native addon, which is missed loudly at start, nothing is locked. For keys of the development platform,
- * which protect nothing, and for the audit log, without which no key could be released.
+ * Without the native addon, which is missed loudly at start, a socket is the lock, or else nothing is locked. For keys
+ * of the development platform, which protect nothing, and for the audit log, without which no key could be released.
  */
 export const lockIfPossible = async (
   request: Parameters<LockFile>[0],
@@ -61,8 +62,9 @@ export const lockIfPossible = async (
     return await lock(request);
   } catch (error) {
     if (!(error instanceof NativeModuleError)) throw error;
-    onUnlocked?.();
-    return { release: () => undefined };
+    const held = await lockBySocket(request);
+    if (held === null) onUnlocked?.();
+    return held ?? { release: () => undefined };
   }
 };
 

@@ -35,6 +35,9 @@ export const publicSecp256k1 = (): Secp256k1 => forPublicValues ?? requireSecp25
 /** The implementation for private keys. @throws Error without the binding */
 export const privateSecp256k1 = (): Secp256k1 => forPrivateKeys ?? requireSecp256k1Binding();
 
+/** True where the time of a signature could reveal the key. */
+export const signsInJavaScript = (): boolean => forPrivateKeys !== undefined;
+
 /** Lets this process check signatures in JavaScript if it has no binding. Private keys still need the binding. */
 export async function allowChecksWithoutBinding(): Promise<void> {
   if (loadBinding() instanceof Error)

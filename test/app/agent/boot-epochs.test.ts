@@ -104,5 +104,5 @@ it('a KMS that is older than epochs has the first ones, and no other failure say
   const absent = 'Request failed with status=400, error=Service not found: GetSealedEnvPubKey';
   expect(await find(absent)).toEqual({ rootEpoch: 0, appEpoch: 0 });
   await expect(find('the policy is away')).rejects.toThrow('the policy is away');
-  await expect(find(absent, new Uint8Array(20))).rejects.toThrow('fit the signature');
+  await expect(find(absent, Buffer.alloc(20))).rejects.toThrow('fit the signature');
 }, 60_000);

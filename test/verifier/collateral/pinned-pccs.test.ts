@@ -55,6 +55,13 @@ function client() {
   return { http, ask: (url: string) => askPccs(url, WANTED, options).catch(messageChain) };
 }
 
+it('no variable turns the check of certificates off', async () => {
+  const [{ url }, { ask }] = [await installedPccs(), client()];
+  vi.stubEnv('NODE_TLS_REJECT_UNAUTHORIZED', '0');
+  onTestFinished(() => void vi.unstubAllEnvs());
+  expect(await ask(url)).toMatch(/not trusted/);
+});
+
 it('a pinned PCCS delivers, also on later connections, and stays untrusted without the pin', async () => {
   const [{ url, pinned, server }, { ask }] = [await installedPccs(), client()];
   expect(await ask(pinned)).toEqual(signedCollateral());

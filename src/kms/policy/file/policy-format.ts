@@ -2,6 +2,7 @@ import { z } from 'zod';
 import { DRIVER_VERSION, VBIOS_VERSION } from '../../../attestation/gpu/versions.js';
 import { readSnpTcbRequirements } from '../../../attestation/sev-snp/tcb-requirements.js';
 import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
+import type { Profile } from '../../../daemon/config/weakness.js';
 import { hexValue } from '../../../lib/config/values.js';
 import { sha256 } from '../../../lib/crypto/sha256.js';
 import { hex as bytesToHex } from '../../../lib/encoding/hex.js';
@@ -124,37 +125,7 @@ const NOTHING: PolicyParts = { general: null, statuses: null, kms: null, apps: n
 export const POLICY_FORMAT: Format<PolicyParts> = {
   name: 'policy file',
   nothing: NOTHING,
-  understand(json, conflicts = []) {
-    if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
-    const { kms: kmsJson = {}, apps: appsJson = {}, ...generalJson } = json;
-    const [generalRules, kmsRules] = [general.safeParse(generalJson), kms.safeParse(kmsJson)];
-    const ofApps = conflicts.filter(({ path }) => path[0] === 'apps' && path.length > 1);
-    const ofParts = conflicts.filter((key) => !ofApps.includes(key));
-    const ambiguous = new Set(ofParts.map(({ path: [top] }) => (top === 'apps' || top === 'kms' ? top : 'general')));
-    const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
-    for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
-    for (const [name, entry] of Object.entries(isJsonObject(appsJson) ? appsJson : {}))
-      if (apps !== null && typeof apps.get(plainHex(name)) === 'string')
-        noteMalformedEntry(apps, plainHex(name), entry);
-    const shared = ambiguous.has('general') ? null : (generalRules.data ?? null);
-    const parts: PolicyParts = {
-      general: shared,
-      statuses: shared && usableStatuses(shared.allowedTcbStatuses),
-      kms: ambiguous.has('kms') ? null : (kmsRules.data ?? null),
-      apps,
-    };
-    return {
-      parts,
-      problems: [
-        ...ofParts.map(duplicateProblem),
-        ...problemsOf(generalRules.error, ''),
-        ...problemsOf(kmsRules.error, 'kms'),
-        ...(isJsonObject(appsJson) ? [] : ['apps: must be an object']),
-        ...problemsIn(parts),
-      ],
-      warnings: [...warningsAbout(parts)],
-    };
-  },
+  understand: (json, conflicts = []) => understand(json, conflicts, false),
   *lines({ general: generalRules, statuses, kms: kmsRules, apps }) {
     yield* linesOf('', { ...generalRules, allowedTcbStatuses: statuses });
     yield* linesOf('kms.', kmsRules ?? {});
@@ -168,6 +139,64 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
     }
   },
 };
+
+/** The second edition of the strict profile takes `null` for malformed: a generator writes it for a value that it lacks. */
+export function policyFormat({ edition }: Profile): Format<PolicyParts> {
+  if (edition === undefined) return POLICY_FORMAT;
+  return { ...POLICY_FORMAT, understand: (json, conflicts = []) => understand(json, conflicts, true) };
+}
+
+type Conflicts = NonNullable<Parameters<Format<PolicyParts>['understand']>[1]>;
+
+function understand(
+  json: unknown,
+  conflicts: Conflicts,
+  refusesNull: boolean,
+): ReturnType<Format<PolicyParts>['understand']> {
+  if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
+  const { kms: kmsJson = {}, apps: appsJson = {}, ...generalJson } = json;
+  const [generalRules, kmsRules] = [general.safeParse(generalJson), kms.safeParse(kmsJson)];
+  const ofApps = conflicts.filter(({ path }) => path[0] === 'apps' && path.length > 1);
+  const ofParts = conflicts.filter((key) => !ofApps.includes(key));
+  const ambiguous = new Set(ofParts.map(({ path: [top] }) => (top === 'apps' || top === 'kms' ? top : 'general')));
+  const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
+  for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
+  const generalNulls = generalRules.success ? nullsIn('', generalJson) : [];
+  const appNulls: string[] = [];
+  for (const [name, entry] of Object.entries(isJsonObject(appsJson) ? appsJson : {})) {
+    const id = plainHex(name);
+    const nulls = typeof apps?.get(id) === 'object' ? nullsIn(`apps.${name}.`, entry) : [];
+    appNulls.push(...nulls);
+    if (refusesNull && nulls.length > 0) apps?.set(id, nulls.join('; '));
+    if (apps !== null && typeof apps.get(id) === 'string') noteMalformedEntry(apps, id, entry);
+  }
+  const refused = refusesNull ? generalNulls : [];
+  const shared = ambiguous.has('general') || refused.length > 0 ? null : (generalRules.data ?? null);
+  const parts: PolicyParts = {
+    general: shared,
+    statuses: shared && usableStatuses(shared.allowedTcbStatuses),
+    kms: ambiguous.has('kms') ? null : (kmsRules.data ?? null),
+    apps,
+  };
+  return {
+    parts,
+    problems: [
+      ...ofParts.map(duplicateProblem),
+      ...problemsOf(generalRules.error, ''),
+      ...refused,
+      ...problemsOf(kmsRules.error, 'kms'),
+      ...(isJsonObject(appsJson) ? [] : ['apps: must be an object']),
+      ...problemsIn(parts),
+    ],
+    warnings: [...warningsAbout(parts), ...(refusesNull ? [] : [...generalNulls, ...appNulls])],
+  };
+}
+
+function nullsIn(prefix: string, rules: unknown): string[] {
+  return Object.entries(isJsonObject(rules) ? rules : {})
+    .filter(([, value]) => value === null)
+    .map(([field]) => `${prefix}${field}: null restricts nothing, so give a value or leave the field out`);
+}
 
 function appEntries(json: Readonly<Record<string, unknown>>): Map<string, AppRules | string> {
   const entries = new Map<string, AppRules | string>();
