@@ -8,7 +8,7 @@ import { statementOf } from './statement.js';
 /** Wishes of a caller; empty byte arrays stand for none. */
 export interface MachineQuestion {
   readonly reportData: Uint8Array;
-  readonly challenge: Uint8Array;
+  readonly challenge?: Uint8Array | undefined;
   readonly includeBoottimeGpuEvidence: boolean;
   /** 32 bytes of a verifier who wants the GPUs attested too. */
   readonly gpuChallenge: Uint8Array;
@@ -55,7 +55,7 @@ export async function attestMachine(
 function checkQuestion({ reportData, challenge, gpuChallenge, sessionKeySha256 }: MachineQuestion): void {
   if (gpuChallenge.length > 0) {
     check32Bytes('gpu_challenge', gpuChallenge);
-    if (challenge.length > 0) throw invalidArgument('give challenge or gpu_challenge, not both');
+    if (challenge?.length) throw invalidArgument('give challenge or gpu_challenge, not both');
     if (reportData.length > 0)
       throw invalidArgument('report_data must be empty with gpu_challenge, which determines the report data');
   } else if (sessionKeySha256.length > 0) throw invalidArgument('session_key_sha256 needs gpu_challenge');

@@ -96,7 +96,7 @@ export interface EpochPathKeys {
    */
   getKey(
     request: KeyRequest,
-    wanted: { readonly [Name in keyof EpochPair]?: number | undefined } & { readonly withEpochs?: boolean },
+    wanted: { readonly [Name in keyof EpochPair]?: number | undefined } & { readonly withEpochs?: boolean | undefined },
   ): PathKey | Promise<PathKey>;
 }
 

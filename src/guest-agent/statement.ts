@@ -11,8 +11,11 @@ const MAX_CHALLENGE_BYTES = 64;
 export function statementOf({
   reportData,
   challenge,
-}: Readonly<Record<'reportData' | 'challenge', Uint8Array>>): Statement {
-  if (challenge.length === 0) return reportData;
+}: {
+  readonly reportData: Uint8Array;
+  readonly challenge?: Uint8Array | undefined;
+}): Statement {
+  if (!challenge?.length) return reportData;
   if (challenge.length > MAX_CHALLENGE_BYTES)
     throw invalidArgument(`challenge must be at most ${MAX_CHALLENGE_BYTES} bytes`);
   // Clients send both, because older agents read report_data only.

@@ -53,7 +53,7 @@ export function tappdService({ keys, tlsKeys, quoter, getInfo, build, turns }: T
       ),
 
       rawQuote: anonymous(({ reportData, challenge }, call) => {
-        if (challenge.length > 0) throw invalidArgument('RawQuote takes no challenge: use Attest');
+        if (challenge?.length) throw invalidArgument('RawQuote takes no challenge: use Attest');
         return quoter.quote({ content: reportData, hashAlgorithm: 'raw', prefix: '' }, evidenceOptions(call));
       }),
 
