@@ -6,7 +6,7 @@
 x-configuration: &configuration |
   [core]
   cert_dir = "/var/lib/kms/keys"
-  profile = "strict"
+  profile = "strict-2"
   # What this KMS lacks, and why (docs/reference/weaknesses.md). Take out each reason that is not yours.
   accept = [
     "no-session-binding",  # The boot flow of dstack's OS images cannot bind a session.
