@@ -7,6 +7,8 @@ export default defineConfig({
     ...base.test,
     include: ['test/deploy/kms/*.test.ts'],
     exclude: [],
+    // That script has made the environment.
+    globalSetup: [],
     reporters: ['default'],
     testTimeout: 240_000,
   },

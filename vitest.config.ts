@@ -7,6 +7,7 @@ export default defineConfig({
   test: {
     include: ['test/**/*.test.ts'],
     exclude: ['test/conformance/**', 'test/interop/**', 'test/deploy/kms/**', 'test/machine/**', '**/node_modules/**'],
+    globalSetup: ['test/support/neutral-environment.ts'],
     setupFiles: ['test/support/setup.ts'],
     // Tests wait a lot, for processes and sockets, so there is more than one worker for each core.
     maxWorkers: availableParallelism() + 1,

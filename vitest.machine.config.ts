@@ -16,6 +16,8 @@ export default defineConfig({
     ...base.test,
     include: ['test/machine/*.test.ts'],
     exclude: [],
+    // That script has made the environment.
+    globalSetup: [],
     reporters: ['verbose'],
     // The machines of all files share one network, and the names and addresses in it.
     maxWorkers: 1,

@@ -13,6 +13,7 @@ import { EvidenceSourceError } from '../../src/lib/errors/evidence-source-error.
 import { loadNative } from '../../src/native/loader.js';
 import { scratch } from '../support/native/addon.js';
 import { holdLock } from '../support/native/hold-lock.js';
+import { requireProgram } from '../support/require-program.js';
 
 const native = loadNative();
 
@@ -175,7 +176,8 @@ describe('run-time events', () => {
     });
   });
 
-  test('waits for another process that holds the lock, and gives up when that takes too long', async () => {
+  test('waits for another process that holds the lock, and gives up when that takes too long', async (context) => {
+    requireProgram(context, 'flock');
     const { log, paths, digests } = await machine({ lockDeadlineMs: 60 });
     const release = await holdLock(paths.lock);
     await expect(log.emit('app-id', Uint8Array.of(1))).rejects.toMatchObject({ code: 'DEVICE_BUSY' });

@@ -98,7 +98,7 @@ test('a log whose reader has gone ends nothing', async () => {
 });
 
 test('a socket that nobody reads, as a journal has, holds up nothing either', async () => {
-  const script = `import { LogDestination, openStandardError } from '${new URL('../../dist/src/daemon/log-destination.js', import.meta.url)}';
+  const script = `import { LogDestination, openStandardError } from "${new URL('../../dist/src/daemon/log-destination.js', import.meta.url)}";
     const log = new LogDestination(openStandardError());
     for (let i = 0; i < 20_000; i++) log.write('x'.repeat(99) + '\\n');
     console.log(log.dropped);`;

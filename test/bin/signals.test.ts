@@ -70,7 +70,7 @@ test('SIGTERM ends a KMS that waits for its key directory at once', async () => 
 
 test('SIGTERM stops a service also when it arrives at the very end of the start', () => {
   const program = `
-    import { serve } from '${new URL('../../dist/src/daemon/serve.js', import.meta.url).href}';
+    import { serve } from "${new URL('../../dist/src/daemon/serve.js', import.meta.url).href}";
     setTimeout(() => process.exit(1), 10_000);
     await serve(
       { errors: { serving() {} }, manager: { notify() {} } },

@@ -3,7 +3,7 @@ import { chmodSync, chownSync, mkdtempSync, readdirSync, readFileSync, rmSync } 
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { afterAll, beforeEach, describe, expect, test, type TestContext } from 'vitest';
+import { afterAll, beforeEach, describe, expect, inject, test, type TestContext } from 'vitest';
 import { requireProgram } from '../support/require-program.js';
 import { attestedClient, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
 import { startKms } from '../support/kms-process.js';
@@ -30,6 +30,7 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 /** @returns digest of the image */
 function build(archive: string, ...options: string[]): string {
   const output = execFileSync(process.execPath, [join(root, 'scripts/container.mjs'), ...options, archive], {
+    env: { ...process.env, ...inject('proxyVariables') },
     encoding: 'utf8',
   });
   return /^sha256:[0-9a-f]{64}$/m.exec(output)?.[0] ?? '';

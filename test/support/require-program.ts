@@ -1,10 +1,23 @@
 import { spawnSync } from 'node:child_process';
 import type { TestContext } from 'vitest';
 
+/** The argument with which each program only prints something. */
+const PROBES = {
+  age: '--version',
+  flock: '--version',
+  go: 'version',
+  h2load: '--version',
+  jq: '--version',
+  // LibreSSL and OpenSSL 1 lack this option, and others that the tests use.
+  openssl: 'list -providers',
+  syft: '--version',
+  tinyproxy: '-v',
+};
+
 /** Skips a test, with the reason, where a program is not installed. With REQUIRE_DEVICES=1 it fails instead. */
-export function requireProgram({ task, skip }: TestContext, program: 'age' | 'go' | 'h2load' | 'jq' | 'syft'): void {
+export function requireProgram({ task, skip }: TestContext, program: keyof typeof PROBES): void {
   task.meta.exercises = `the ${program} program`;
-  if (spawnSync(program, [program === 'go' ? 'version' : '--version']).status === 0) return;
+  if (spawnSync(program, PROBES[program].split(' ')).status === 0) return;
   if (process.env['REQUIRE_DEVICES'] === '1') throw new Error(`${program} is not installed`);
   skip(`${program} is not installed`);
 }

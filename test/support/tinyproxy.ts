@@ -1,5 +1,5 @@
 // A network whose only way out is a real proxy program, all on loopback.
-import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect } from 'node:net';
@@ -9,6 +9,7 @@ import { createServer } from 'node:tls';
 import { onTestFinished, type TestContext, vi } from 'vitest';
 import { temporaryFolder } from './images/small-image.js';
 import { sparePort } from './spare-port.js';
+import { requireProgram } from './require-program.js';
 
 export const PROXY_PASSWORD = 'hunter2';
 /** The address from which the proxy connects. */
@@ -18,12 +19,8 @@ const PROXY_SOURCE = '127.0.0.2';
  * Starts tinyproxy, and names it and a private CA in the environment of the test's child processes.
  * @returns puts an http:// server behind TLS, for the proxy alone and only with SNI; resolves to its https:// URL
  */
-export async function behindProxy({ task, skip }: TestContext): Promise<(url: string) => Promise<string>> {
-  task.meta.exercises = 'a real HTTP proxy';
-  if (spawnSync('tinyproxy', ['-v']).status !== 0) {
-    if (process.env['REQUIRE_DEVICES'] === '1') throw new Error('tinyproxy is not installed');
-    skip('tinyproxy is not installed');
-  }
+export async function behindProxy(context: TestContext): Promise<(url: string) => Promise<string>> {
+  for (const program of ['openssl', 'tinyproxy'] as const) requireProgram(context, program);
   const [cwd, port] = [temporaryFolder(), await sparePort()];
   writeFileSync(
     join(cwd, 'conf'),

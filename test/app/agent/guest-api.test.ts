@@ -1,3 +1,4 @@
+import { writeFileSync } from 'node:fs';
 import { release } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
@@ -39,11 +40,22 @@ async function startWithHost(
   };
 }
 
+it.each([
+  ['shows an interface', 'echo "interface: wg0 $WG_HIDE_KEYS"', 'interface: wg0 \n'],
+  ['has no interface', '', ''],
+  ['is not installed', null, 'spawn wg ENOENT'],
+])('tells the host what wg says when it %s', async (_, script, said) => {
+  const { path } = agentDirectory();
+  if (script !== null) writeFileSync(join(path, 'wg'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
+  const { ask } = await startWithHost('', { environment: { PATH: path, WG_HIDE_KEYS: 'never' } });
+  expect((await ask('NetworkInfo')).json['wg_info']).toBe(said);
+});
+
 it("answers the host's questions", async () => {
   const engineSocket = join(agentDirectory().path, 'docker.sock');
   const engine = await fake(engineSocket);
   engine.respond = (_request, response) => void response.end(JSON.stringify([CONTAINER]));
-  const { ask } = await startWithHost('', { engineSocket });
+  const { ask } = await startWithHost('', { engineSocket, environment: { PATH: agentDirectory().path } });
 
   expect((await ask('Info')).json).toMatchObject({
     version: expect.stringMatching(/^\d/) as string,
@@ -60,7 +72,6 @@ it("answers the host's questions", async () => {
 
   const { json: network } = await ask('NetworkInfo');
   expect(Object.keys(network)).toEqual(['dns_servers', 'gateways', 'interfaces', 'wg_info']);
-  expect(network['wg_info']).not.toBe('');
 
   expect((await ask('ListContainers')).json).toEqual({
     containers: [

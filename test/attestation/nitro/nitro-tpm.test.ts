@@ -104,6 +104,7 @@ describe('NitroTPM evidence', () => {
       'hardware',
       'application-measured',
       'vendor-root',
+      'time',
     ]);
   });
 
@@ -112,6 +113,7 @@ describe('NitroTPM evidence', () => {
     expect(checks.filter(({ tier }) => tier !== 'none')).toMatchObject([
       { name: 'hardware', value: 'aws-nitro-tpm' },
       { name: 'vendor-root' },
+      { name: 'time' },
     ]);
     const { refusal } = await judge(tpmDocument(), { osImageHash: sha256(...valuesOf(0, 1, 2)) });
     expect(refusal?.code).toBe('IMAGE_NOT_VERIFIABLE');

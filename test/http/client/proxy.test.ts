@@ -58,7 +58,7 @@ it('the thread that measures an image downloads it through the proxy', async (co
     folder: join(temporaryFolder(), 'image'),
     url: `${url}/${osImageHash}.tar.gz`,
   };
-  const script = `const { measureOnThread } = await import('${new URL('../../../dist/src/verifier/images/image-thread.js', import.meta.url)}');
+  const script = `const { measureOnThread } = await import("${new URL('../../../dist/src/verifier/images/image-thread.js', import.meta.url)}");
     console.log((await measureOnThread(${JSON.stringify(job)}, 50_000, new AbortController().signal)).kernel.length);`;
   expect((await promisify(execFile)(process.execPath, ['--input-type=module', '-e', script])).stdout).toContain('48');
 });

@@ -192,8 +192,7 @@ describe('a full disk', () => {
     expect(audit.problem).toContain('ENOSPC');
 
     disk.isFull = false;
-    await delay(1_000);
-    await audit.append(releaseTo('again'));
+    await vi.waitFor(() => audit.append(releaseTo('again')), 30_000);
     expect(audit.problem).toBeNull();
     await audit.close();
     expect(peersIn(directory)).toEqual([...released, 'again']);

@@ -33,7 +33,7 @@ test('a queue for several tasks a turn does that many, in order, also after it w
 });
 
 test('a task that throws all the same takes their turn from no others', () => {
-  const script = `import { TickQueue } from '${new URL('../../../dist/src/lib/async/tick-queue.js', import.meta.url)}';
+  const script = `import { TickQueue } from "${new URL('../../../dist/src/lib/async/tick-queue.js', import.meta.url)}";
     process.on('uncaughtException', () => console.log('thrown'));
     const turns = new TickQueue();
     turns.add(() => { throw new Error('a mistake'); });

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { issueClientCertificate } from '../../../src/client/client-certificate.js';
 import { randomP256Key } from '../../../src/lib/crypto/p256.js';
 import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
@@ -19,8 +19,10 @@ import {
 } from '../../../src/lib/x509/profiles.js';
 import { defaultValidity } from '../../../src/lib/x509/validity.js';
 import { directoryKey, directoryText } from '../../support/x509/recorded-kms.js';
+import { requireProgram } from '../../support/require-program.js';
 
 const cwd = mkdtempSync(join(tmpdir(), 'strict-'));
+beforeEach((context) => requireProgram(context, 'openssl'));
 afterAll(() => rmSync(cwd, { recursive: true }));
 
 function openssl(args: string, files: Readonly<Record<string, string>>): string {
@@ -41,15 +43,16 @@ describe.each([
   ['a root of upstream dstack', () => directoryText('root-ca.crt')],
   ['a root with a SHA-1 key identifier', foreignRoot],
 ])('openssl verify -x509_strict under %s', (_, makeRoot) => {
-  const trusted = makeRoot();
-  const root = loadCertificateAuthority(trusted, key);
-
   it('accepts the certificate of the KMS', () => {
+    const trusted = makeRoot();
+    const root = loadCertificateAuthority(trusted, key);
     const leaf = certificatePem(issueKmsRpc({ ...common, domain: 'kms.example' }, root));
     expect(openssl(`${VERIFY} -purpose sslserver leaf`, { trusted, leaf })).toBe(OK);
   });
 
   it.each(['app', ''])('accepts leaves named %j, and tells two App CAs apart', (commonName) => {
+    const trusted = makeRoot();
+    const root = loadCertificateAuthority(trusted, key);
     const cas = [1, 2].map((id) =>
       issueAppCa(randomP256Key(randomBytes), Buffer.alloc(20, id), validity, root, ['kms.example']),
     );

@@ -17,9 +17,11 @@ export function testBundledVerifier(cases: readonly Case[]): void {
 
   beforeAll(async () => {
     folder = await mkdtemp(join(tmpdir(), 'browser-'));
-    const bundle = `import { bundleVerifier } from '${root}/scripts/bundle-verifier.mjs';
-    await bundleVerifier('${folder}/verify.mjs');`;
-    await promisify(execFile)(process.execPath, ['--input-type=module', '-e', bundle]);
+    const bundle = `import { bundleVerifier } from './scripts/bundle-verifier.mjs';
+    await bundleVerifier(process.argv[1]);`;
+    await promisify(execFile)(process.execPath, ['--input-type=module', '-e', bundle, join(folder, 'verify.mjs')], {
+      cwd: root,
+    });
     expected = await runCases(library, cases);
   }, 180_000);
 

@@ -42,8 +42,8 @@ export function testBundledGpuVerifier(gpu: SampleGpu): void {
     const folder = await mkdtemp(join(tmpdir(), 'browser-gpu-'));
     try {
       const file = join(folder, 'verify.mjs');
-      const bundle = `import { bundleVerifier } from '${root}/scripts/bundle-verifier.mjs'; await bundleVerifier('${file}');`;
-      await promisify(execFile)(process.execPath, ['--input-type=module', '-e', bundle]);
+      const bundle = `import { bundleVerifier } from './scripts/bundle-verifier.mjs'; await bundleVerifier(process.argv[1]);`;
+      await promisify(execFile)(process.execPath, ['--input-type=module', '-e', bundle, file], { cwd: root });
       const expected = await verdicts(library, gpu);
       expect(expected[0]).toMatchObject([{ measurements: { result: 'match' } }]);
       expect(expected.slice(1)).toEqual(Array(4).fill('GPU_REPORT_SIGNATURE_INVALID'));

@@ -51,7 +51,7 @@ const afterCollection = count('fd');
 
 // A thread that listens and is ended with a connection in flight in both directions.
 const script = `const { parentPort } = require('node:worker_threads');
-  Promise.all([import('${new URL('../../../dist/src/native/loader.js', import.meta.url)}'), import('${new URL('../../../dist/src/native/vsock.js', import.meta.url)}')])
+  Promise.all([import("${new URL('../../../dist/src/native/loader.js', import.meta.url)}"), import("${new URL('../../../dist/src/native/vsock.js', import.meta.url)}")])
     .then(([{ loadNative }, { listenOnVsock }]) => {
       listenOnVsock(loadNative(), { cid: 1, port: 7, backlog: 5, maxConnections: 5 }, (socket) => socket.resume().write(Buffer.alloc(1 << 20)));
       parentPort.postMessage('listening');

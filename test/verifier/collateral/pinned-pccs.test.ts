@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { publicServices } from '../../../src/attestation/public-services.js';
 import { siteServices } from '../../../src/guest-agent/provisioning/site-services.js';
 import { HttpClient } from '../../../src/http/client/client.js';
@@ -18,8 +18,10 @@ import { createWorkspace } from '../../support/development-kms.js';
 import { temporaryFolder } from '../../support/images/small-image.js';
 import { NOW, pki, signedCollateral, WANTED } from '../../support/signed-collateral.js';
 import { behindProxy } from '../../support/tinyproxy.js';
+import { requireProgram } from '../../support/require-program.js';
 
 vi.setConfig({ testTimeout: 60_000 });
+beforeEach((context) => requireProgram(context, 'openssl'));
 const host = tdxHost(5);
 
 /** A PCCS as Intel's package installs it, a year later. */
