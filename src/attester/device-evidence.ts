@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { detectPlatform, PLATFORM_PATHS } from './detect-platform.js';
 import { createGcpTdxEvidenceSource, GCP_TPM_DEFAULTS } from './gcp-tdx-device.js';
@@ -17,6 +18,8 @@ export interface DeviceEvidenceOptions {
   readonly appId: Uint8Array | null;
   /** Environment variables that locate the devices (spec/attestation.md section 1). */
   readonly environment: Readonly<Record<string, string | undefined>>;
+  /** Milliseconds that the host has for a quote or report, if not a minute. No process can exit while it waits. */
+  readonly hostDeadlineMs?: number | undefined;
 }
 
 /** Requests that may wait while the device serves another. */
@@ -31,20 +34,22 @@ export async function deviceEvidence({
   mrConfig,
   appId,
   environment,
+  hostDeadlineMs,
 }: DeviceEvidenceOptions): Promise<EvidenceSource> {
   const override = environment['DCAP_TDX_QUOTE_CONFIGFS_PATH'] ?? null;
   const variant = await detectPlatform({ ...PLATFORM_PATHS, tsmOverride: override }, `dstack-probe-${process.pid}`);
   switch (variant) {
     case 'dstack-tdx':
-      return createTdxEvidenceSource(tdxOptions(vmConfig, environment));
+      return createTdxEvidenceSource(tdxOptions(vmConfig, environment, hostDeadlineMs));
     case 'dstack-gcp-tdx':
-      return createGcpTdxEvidenceSource({ ...tdxOptions(vmConfig, environment), ...GCP_TPM_DEFAULTS });
+      return createGcpTdxEvidenceSource({ ...tdxOptions(vmConfig, environment, hostDeadlineMs), ...GCP_TPM_DEFAULTS });
     case 'dstack-amd-sev-snp':
       return createSnpEvidenceSource({
         native: loadNative(),
         paths: SNP_PATHS,
-        times: SNP_TIMES,
-        entryName: `dstack-${process.pid}`,
+        times: { ...SNP_TIMES, reportDeadlineMs: hostDeadlineMs ?? SNP_TIMES.reportDeadlineMs },
+        // Processes of different containers may have the same id.
+        entryName: `dstack-${randomUUID()}`,
         mrConfig,
         config: vmConfig,
         maxWaiting: MAX_WAITING,
@@ -63,12 +68,22 @@ export async function deviceEvidence({
   }
 }
 
-function tdxOptions(vmConfig: string, environment: DeviceEvidenceOptions['environment']): TdxDeviceOptions {
+function tdxOptions(
+  vmConfig: string,
+  environment: DeviceEvidenceOptions['environment'],
+  quoteDeadlineMs = TDX_TIMES.quoteDeadlineMs,
+): TdxDeviceOptions {
   const paths = {
     ...TDX_PATHS,
     tsm: { ...TDX_PATHS.tsm, override: environment['DCAP_TDX_QUOTE_CONFIGFS_PATH'] ?? null },
     rtmrSysfsOverride: environment['DCAP_TDX_RTMR_SYSFS_PATH'] ?? null,
     ccel: environment['DSTACK_CCEL_FILE'] ?? TDX_PATHS.ccel,
   };
-  return { native: loadNative(), paths, times: TDX_TIMES, config: vmConfig, maxWaiting: MAX_WAITING };
+  return {
+    native: loadNative(),
+    paths,
+    times: { ...TDX_TIMES, quoteDeadlineMs },
+    config: vmConfig,
+    maxWaiting: MAX_WAITING,
+  };
 }

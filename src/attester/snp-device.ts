@@ -45,7 +45,7 @@ export interface SnpDeviceOptions {
   readonly native: Pick<NativeBinding, 'snpExtendedReport' | 'lockFile'>;
   readonly paths: SnpPaths;
   readonly times: SnpTimes;
-  /** configfs-tsm entry of this process alone: `dstack-<process id>`. */
+  /** configfs-tsm entry of this source alone, which exists during each request. */
   readonly entryName: string;
   /** The document whose hash is HOST_DATA, exactly as the host gave it. */
   readonly mrConfig: string;

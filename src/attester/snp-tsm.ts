@@ -1,4 +1,4 @@
-import { constants, mkdir, open } from 'node:fs/promises';
+import { constants, mkdir, open, rmdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { exists, isDirectory, readAttribute, readDeviceFile, systemCode } from './device-file.js';
@@ -21,9 +21,8 @@ export interface SnpTsmReport {
 }
 
 /**
- * Gets a report through a configfs-tsm entry of this process alone, which is kept; null where the kernel has no
+ * Gets a report through a configfs-tsm entry of this caller alone; null where the kernel has no
  * configfs-tsm. Does not check the report's length or content.
- * @param entryName `dstack-<process id>`
  * @param reportData 64 bytes
  * @throws EvidenceSourceError
  */
@@ -35,6 +34,11 @@ export async function readSnpTsmReport(
   if (!(await isDirectory(base))) return null;
   const entry = join(base, entryName);
   await make(entry);
+  // Linux refuses to register the driver again while an entry exists.
+  return reportOf(entry, reportData).finally(() => rmdir(entry).catch(() => undefined));
+}
+
+async function reportOf(entry: string, reportData: Buffer): Promise<SnpTsmReport> {
   const provider = await readAttribute(join(entry, 'provider'));
   if (provider !== 'sev_guest' && provider !== 'sev-guest')
     throw new EvidenceSourceError('DEVICE_FAILED', `no SEV-SNP provider at ${entry}`);

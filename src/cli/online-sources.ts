@@ -6,7 +6,7 @@ import { type GpuServices, NVIDIA_SERVICES } from '../attestation/gpu/published.
 import { publicServices } from '../attestation/public-services.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { type AcceptCollateral, acceptanceAtOwnDate, acceptanceOf } from '../verifier/collateral/collateral-source.js';
-import { createPccs } from '../verifier/collateral/pccs.js';
+import { createPccs, RATE_LIMIT_MS } from '../verifier/collateral/pccs.js';
 import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.js';
 import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
 import { asFetch } from '../client/as-fetch.js';
@@ -49,7 +49,7 @@ export function createOnlineSources(
         genuine?.();
         return (await pccs.fetch(wanted)).collateral;
       },
-      getPckChain: createPckSource({ ...service, accept: pckAcceptance(tdxRoots, clock) }),
+      getPckChain: createPckSource({ ...service, accept: pckAcceptance(tdxRoots, clock), waitMs: RATE_LIMIT_MS }),
     },
     certificates: new CertificateCache({ hosts: certificateHosts, clock, ...network }),
     gpus: onlineGpuAnswers(gpus),

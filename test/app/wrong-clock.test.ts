@@ -36,6 +36,8 @@ const [root, ca] = [
 const anchor = certificate({ ...root, extensions: [extension.ca()] }).der;
 const roots = { ...vendorRoots(), tdx: pki.root, gcpTpm: anchor, sevSnp: { ...NO_SNP_ROOTS, Milan: anchor } };
 
+const damaged = (der: Uint8Array): Uint8Array => der.map((byte, i) => (i === der.length - 1 ? byte ^ 1 : byte));
+
 async function started(now: number, places: Partial<SourcePlaces> = {}) {
   const machine = { now };
   const collateralCache = { directory, maxAgeSeconds: null, refreshSeconds: 3_600 };
@@ -155,7 +157,7 @@ describe.each([
     const { imported, run } = await vendor();
     await imported(newer);
     expect(await run(THEN)).toEqual({ list: newer, time: NOW });
-    await imported(newer.with(-1, (newer.at(-1) ?? 0) ^ 1));
+    await imported(damaged(newer));
     expect(await run(THEN)).toEqual({ list: older, time: THEN });
   });
 
@@ -197,7 +199,7 @@ describe("NVIDIA's responses", () => {
 
   it.each([
     ['the root', ofRoot, NOW - 300],
-    ['nobody', { ...ofRoot, body: ofRoot.body.with(-1, (ofRoot.body.at(-1) ?? 0) ^ 1) }, THEN],
+    ['nobody', { ...ofRoot, body: damaged(ofRoot.body) }, THEN],
     ['a key further down', ofDevice, THEN],
   ])('signed by %s decide the time from the start, or do not', async (_, entry, expected) => {
     await saveGpuResponses(directory, [entry]);

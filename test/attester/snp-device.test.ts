@@ -1,4 +1,4 @@
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, expect, test } from 'vitest';
 import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
@@ -45,6 +45,15 @@ describe('an SEV-SNP guest', () => {
     expect(verified).toMatchObject({ variant: 'dstack-amd-sev-snp' });
     expect(Buffer.from(verified.reportData)).toEqual(Buffer.from(reportData));
     expect(bootInfo(verified, { view: 'runtime' })).toMatchObject({ appId: Buffer.from(app.appId).toString('hex') });
+  });
+
+  test('leaves no entry behind, also after a failure', async () => {
+    const source = await onConfigfs();
+    await source.attest(reportData);
+    expect(await readdir(devices.path('snp'))).toEqual([]);
+    await devices.misbehave({ tsm: { readErrnos: [ERRNO.EIO] } });
+    await expect(source.attest(reportData)).rejects.toMatchObject({ code: 'DEVICE_FAILED' });
+    expect(await readdir(devices.path('snp'))).toEqual([]);
   });
 
   test('answers many at once, each about its own report data', async () => {

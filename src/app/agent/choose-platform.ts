@@ -33,10 +33,16 @@ export async function choosePlatform(inputs: PlatformInputs): Promise<AgentPlatf
 
 /** @param wanted null for any */
 async function devicePlatform(
-  { core, compose, vmConfig, mrConfig, environment }: PlatformInputs,
+  { core, compose, vmConfig, mrConfig, environment, hostDeadlineMs }: PlatformInputs,
   wanted: TeeVariant | null,
 ): Promise<AgentPlatform> {
-  const evidence = await deviceEvidence({ vmConfig, mrConfig, appId: appIdOf(core, compose), environment });
+  const evidence = await deviceEvidence({
+    vmConfig,
+    mrConfig,
+    appId: appIdOf(core, compose),
+    environment,
+    hostDeadlineMs,
+  });
   if (wanted !== null && evidence.variant !== wanted) {
     throw new EvidenceSourceError(
       'NOT_THIS_PLATFORM',

@@ -27,6 +27,8 @@ export interface PlatformInputs {
   readonly clock: () => number;
   /** Environment variables that locate the devices. */
   readonly environment: Readonly<Record<string, string | undefined>>;
+  /** As for `deviceEvidence`. */
+  readonly hostDeadlineMs?: number;
 }
 
 /** The configured id, or the first 20 bytes of the compose hash (spec/guest-agent.md section 13, step 4). */

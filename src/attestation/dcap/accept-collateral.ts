@@ -101,8 +101,8 @@ export function statedDate(collateral: QuoteCollateral, root: Uint8Array): numbe
 }
 
 /** The list must be signed by a CA that the root certified, and still be valid. */
-function checkPckCrl(
-  { pckCrl, pckCrlIssuerChain }: QuoteCollateral,
+export function checkPckCrl(
+  { pckCrl, pckCrlIssuerChain }: Pick<QuoteCollateral, 'pckCrl' | 'pckCrlIssuerChain'>,
   { certificate: root }: CheckedAnchor,
   now: number,
 ): RevocationList {

@@ -1,9 +1,12 @@
 import type { CollateralRequest, QuoteCollateral } from '../collateral.js';
 import {
   assembleCollateral,
+  assembleCommonParts,
+  type CommonParts,
   isSuccess,
   type PccsAnswer,
   pccsBase,
+  type PccsTargets,
   pccsTargets,
   rootCrlLocation,
 } from './pccs-answers.js';
@@ -40,6 +43,22 @@ export async function requestCollateral(
   ]);
   const rootCaCrl = await rootCrl(base + targets.rootCaCrl, servedRootCrl, qeIdentity, get);
   return assembleCollateral({ pckCrl, tcbInfo, qeIdentity, rootCaCrl });
+}
+
+/** The requests of every TDX server, apart from that for its TCB info. */
+export const COMMON_TARGETS: Omit<PccsTargets, 'tcbInfo'> = pccsTargets({
+  tee: 'tdx',
+  fmspc: new Uint8Array(6),
+  ca: 'platform',
+});
+
+/** As `requestCollateral`, to try a service without knowing a platform. */
+export async function requestCommonParts(url: string, get: PccsGet): Promise<CommonParts> {
+  const base = pccsBase(url);
+  const qeIdentity = await get(base + COMMON_TARGETS.qeIdentity, { mayBeMissing: false });
+  const pckCrl = await get(base + COMMON_TARGETS.pckCrl, { mayBeMissing: false });
+  const served = await get(base + COMMON_TARGETS.rootCaCrl, { mayBeMissing: true });
+  return assembleCommonParts({ qeIdentity, pckCrl, rootCaCrl: await rootCrl(base, served, qeIdentity, get) });
 }
 
 /** Intel's own service has no such path. There the certificates name the URL of the root CRL. */

@@ -3,6 +3,7 @@ import { earliestEnd } from '../../lib/x509/time-window.js';
 import type { TimeWindow } from '../../lib/x509/time-window.js';
 import type { CertificateMemory } from '../certificate-memory.js';
 import type { QuoteCollateral } from '../collateral.js';
+import type { CommonParts } from './pccs-answers.js';
 import { parseQeIdentity } from './qe-identity.js';
 import type { QeIdentity } from './qe-identity.js';
 import { checkSignedDocument } from './signed-document.js';
@@ -75,6 +76,24 @@ export function checkDocuments(collateral: QuoteCollateral, anchor: CheckedAncho
     now,
     chains,
   );
+  const { qeIdentity, qeWindows } = checkQeIdentity(collateral, anchor, now, chains);
+  const windows = [...tcbWindows, ...qeWindows];
+  return {
+    anchor,
+    tcbInfo,
+    qeIdentity,
+    windows,
+    validUntil: earliestEnd([...anchor.windows, ...windows]),
+  };
+}
+
+/** Step 4. @throws VerificationError */
+export function checkQeIdentity(
+  collateral: CommonParts,
+  anchor: CheckedAnchor,
+  now: number,
+  chains = new Map<string, VerifiedPath>(),
+): { readonly qeIdentity: QeIdentity; readonly qeWindows: readonly TimeWindow[] } {
   const qeIdentity = parseQeIdentity(collateral.qeIdentity);
   const qeWindows = checkSignedDocument(
     {
@@ -90,12 +109,5 @@ export function checkDocuments(collateral: QuoteCollateral, anchor: CheckedAncho
     now,
     chains,
   );
-  const windows = [...tcbWindows, ...qeWindows];
-  return {
-    anchor,
-    tcbInfo,
-    qeIdentity,
-    windows,
-    validUntil: earliestEnd([...anchor.windows, ...windows]),
-  };
+  return { qeIdentity, qeWindows };
 }

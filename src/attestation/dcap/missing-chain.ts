@@ -12,6 +12,10 @@ import { PCK_CHAIN } from '../tdx/quote-auth.js';
 import { verifyRawP256 } from './raw-p256.js';
 import { readChain } from './signed-document.js';
 
+/** Without that library a host signs with a key that Intel has usually not certified, so no lookup helps. */
+export const INSTALL_PROVIDER =
+  "install Intel's quote provider library on the host, and name a PCCS in its /etc/sgx_default_qcnl.conf";
+
 /** Bytes of the encrypted PPID by certification type: RSA-2048 and RSA-3072. */
 const PPID_LENGTHS: Readonly<Record<number, number>> = { 2: 256, 3: 384 };
 /** CPUSVN, PCESVN and PCE ID follow it. */
@@ -93,14 +97,14 @@ export function ownChain(request: PckChainRequest, given: string | null): string
     throw new VerificationError(
       'PCK_CERTIFICATION_UNSUPPORTED',
       'the quote has an encrypted platform id in place of its PCK certificate, and the collateral has no certificate ' +
-        'for it: ask a PCCS that knows the host, or fetch the collateral for this evidence',
+        `for it: ${INSTALL_PROVIDER}`,
     );
   const pem = plainChain(given);
   if (isChainOf(request, pem)) return pem;
   throw new CollateralError(
     'COLLATERAL_REJECTED',
     'the quote carries no PCK certificate, and the one in the collateral is of another machine, or of other firmware ' +
-      'of this one: fetch the collateral for this evidence',
+      `of this one: ${INSTALL_PROVIDER}`,
   );
 }
 

@@ -28,16 +28,13 @@ export type PccsAnswers = Readonly<Record<keyof PccsTargets, PccsAnswer>>;
 export const MAX_BODY_LENGTH = 8 << 20;
 const MAX_CHAIN = 8;
 
-/** The one path that needs no knowledge of a platform. */
-export const ROOT_CRL_PATH = '/sgx/certification/v4/rootcacrl';
-
 /** Paths to request, relative to `pccsBase`. */
 export function pccsTargets({ tee, fmspc, ca, update }: CollateralRequest): PccsTargets {
   return {
     pckCrl: `/sgx/certification/v4/pckcrl?ca=${ca}&encoding=der`,
     tcbInfo: `/${tee}/certification/v4/tcb?fmspc=${hex(fmspc).toUpperCase()}${update === undefined ? '' : `&update=${update}`}`,
     qeIdentity: `/${tee}/certification/v4/qe/identity?update=${update ?? 'standard'}`,
-    rootCaCrl: ROOT_CRL_PATH,
+    rootCaCrl: '/sgx/certification/v4/rootcacrl',
   };
 }
 
@@ -58,21 +55,31 @@ export function pccsBase(url: string): string {
  */
 export function assembleCollateral(answers: PccsAnswers): QuoteCollateral {
   const tcbInfo = signedDocument('TCB info', answers.tcbInfo, 'tcbInfo');
-  const qeIdentity = signedDocument('QE identity', answers.qeIdentity, 'enclaveIdentity');
   return {
-    pckCrlIssuerChain: chainHeader('PCK CRL', answers.pckCrl, ['sgx-pck-crl-issuer-chain']),
-    rootCaCrl: derOrHexText('root CRL', bodyOf('root CRL', answers.rootCaCrl)),
-    pckCrl: bodyOf('PCK CRL', answers.pckCrl),
+    ...assembleCommonParts(answers),
     tcbInfoIssuerChain: chainHeader('TCB info', answers.tcbInfo, [
       'sgx-tcb-info-issuer-chain',
       'tcb-info-issuer-chain',
     ]),
     tcbInfo: tcbInfo.text,
     tcbInfoSignature: tcbInfo.signature,
+    pckCertificateChain: null,
+  };
+}
+
+/** The parts of collateral that do not depend on the kind of platform. */
+export type CommonParts = Omit<QuoteCollateral, `tcbInfo${string}` | 'pckCertificateChain'>;
+
+/** @throws as `assembleCollateral` */
+export function assembleCommonParts(answers: Omit<PccsAnswers, 'tcbInfo'>): CommonParts {
+  const qeIdentity = signedDocument('QE identity', answers.qeIdentity, 'enclaveIdentity');
+  return {
+    pckCrlIssuerChain: chainHeader('PCK CRL', answers.pckCrl, ['sgx-pck-crl-issuer-chain']),
+    rootCaCrl: derOrHexText('root CRL', bodyOf('root CRL', answers.rootCaCrl)),
+    pckCrl: bodyOf('PCK CRL', answers.pckCrl),
     qeIdentityIssuerChain: chainHeader('QE identity', answers.qeIdentity, ['sgx-enclave-identity-issuer-chain']),
     qeIdentity: qeIdentity.text,
     qeIdentitySignature: qeIdentity.signature,
-    pckCertificateChain: null,
   };
 }
 

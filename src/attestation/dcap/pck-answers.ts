@@ -3,7 +3,7 @@ import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { PckChainRequest } from '../collateral.js';
 import type { RecordedAnswer } from '../recording.js';
 import type { PccsGet } from './ask-pccs.js';
-import { isChainOf, MAX_CHAINS_OF_HOST, plainChain } from './missing-chain.js';
+import { INSTALL_PROVIDER, isChainOf, MAX_CHAINS_OF_HOST, plainChain } from './missing-chain.js';
 import { chainHeader, isSuccess, type PccsAnswer, pccsBase } from './pccs-answers.js';
 
 const PATH = '/sgx/certification/v4/pckcert';
@@ -34,20 +34,14 @@ export async function requestPckChain(url: string, wanted: PckChainRequest, get:
   const none = (why: string): CollateralError =>
     new CollateralError(
       'COLLATERAL_UNAVAILABLE',
-      `the quote carries no PCK certificate, and ${new URL(url).host} ${why}`,
+      `the quote carries no PCK certificate, and ${new URL(url).host} ${why}: ${INSTALL_PROVIDER}`,
     );
-  if (UNKNOWN_HOST.has(answer.status))
-    throw none(
-      `has none for its host (status ${answer.status}): register the host with Intel, or ask a PCCS that knows it`,
-    );
+  if (UNKNOWN_HOST.has(answer.status)) throw none(`has none for its host (status ${answer.status})`);
   if (!isSuccess(answer)) throw none(`answered the request for it with ${answer.status}`);
   // A PCCS falls back to the certificate of a lower TCB level, which has another key.
   const level = Object.entries(answer.headers).find(([name]) => name.toLowerCase() === 'sgx-tcbm')?.[1];
   if (level !== undefined && level.toUpperCase() !== wanted.cpuSvn + wanted.pceSvn)
-    throw none(
-      "has one only for another TCB level than the host's firmware: register the host with Intel again, " +
-        'or connect the host itself to a PCCS',
-    );
+    throw none("has one only for another TCB level than the host's firmware");
   return chainOf(answer);
 }
 

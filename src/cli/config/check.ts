@@ -9,6 +9,7 @@ import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import type { CommandResult } from '../command-result.js';
 import { tryKeyDirectory } from '../kms/check/key-directory.js';
+import { shellWord } from '../shell-word.js';
 import type { Rehearsal } from './rehearsal.js';
 
 export type ServiceName = 'kms' | 'agent' | 'verifier';
@@ -27,6 +28,7 @@ export async function checkConfig(
     if (problems.length > 0) throw new ConfigError('CONFIG_INVALID', `${sourceOf(document)}: ${problems.join('; ')}`);
     const traces = otlpSettings(environment);
     if (traces !== null) notes.push(`traces go to ${new URL(traces.url).origin}, which was not contacted`);
+    notes.push(notTried(service, file === null ? '' : ` --config ${shellWord(file)}`));
     const { files } = document;
     const read = files.length === 0 ? 'no file: everything at its default' : files.join(', ');
     return {
@@ -40,6 +42,17 @@ export async function checkConfig(
   }
 }
 
+function notTried(service: ServiceName, option: string): string {
+  switch (service) {
+    case 'kms':
+      return `not checked: policy, collateral and evidence; \`dstack kms check${option}\` tries them`;
+    case 'agent':
+      return `not checked: device, collateral and KMS; \`dstack doctor${option}\` tries them in the guest`;
+    case 'verifier':
+      return 'not checked: whether valid collateral and OS images can be had';
+  }
+}
+
 async function rehearse(
   service: ServiceName,
   file: string | null,
@@ -48,17 +61,19 @@ async function rehearse(
   if (service === 'verifier') return (await import('./rehearse-verifier.js')).checkVerifier(file, environment);
   if (service === 'agent') return (await import('./rehearse-agent.js')).checkAgent(file);
   const document = readKmsConfig(file);
-  return [document, await checkKms(document, environment)];
+  return [document, await checkKms(document, file, environment)];
 }
 
 async function checkKms(
   document: ConfigDocument,
+  file: string | null,
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<Rehearsal> {
   const config = parseKmsConfig(document.value, sourceOf(document), environment);
   const rehearsal = await (await import('./rehearse-kms.js')).rehearseKms(config);
   rehearsal.problems.unshift(...kmsConfigErrors(config, document));
-  const keys = await tryKeyDirectory(config);
+  const keys = await tryKeyDirectory(config, file);
+  if (keys.status === 'warning') rehearsal.notes.push(`warning: the key directory ${keys.tried} ${keys.says}`);
   if (keys.status !== 'failed') return rehearsal;
   // A file may be checked on another machine, or by a user who cannot read the keys.
   const isHere = await access(keys.tried, constants.R_OK).then(

@@ -1,5 +1,6 @@
 import { statSync } from 'node:fs';
 import { agentAddress } from '../../../sdk/typescript/src/agent-address.js';
+import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { DstackClient, type InfoResponse } from '../../../sdk/typescript/src/index.js';
 import { parseHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
@@ -38,10 +39,22 @@ export async function tryAgent(settings: Settings, timeoutMs: number): Promise<A
   } catch (error) {
     if (OUTAGES.includes(codeOf(error)))
       return { finding: outage(error, settings), client: null, version, kmsRoot: null };
+    if (codeOf(error) === 'REFUSED' && (await isOtherListener(settings, timeoutMs))) {
+      const says = "this is the agent's tappd.sock or its public port, which have other calls";
+      const finding = failure('agent', error, "Name the agent's dstack.sock in --endpoint.", says);
+      return { finding, client: null, version, kmsRoot: null };
+    }
     // A socket with fewer rights may still give evidence, and a failing device shows there with its remedy.
     const says = `${versionText(version)} answers, but refuses Info: ${messageChain(error)}`;
     return { finding: { subject: 'agent', status: 'warning', says }, client, version, kmsRoot: null };
   }
+}
+
+function isOtherListener({ endpoint }: Settings, timeoutMs: number): Promise<boolean> {
+  return new AgentConnection(endpoint, { timeoutMs })
+    .call('/prpc/Info', {})
+    .then((info) => info.text('app_id') !== '')
+    .catch(() => false);
 }
 
 function versionText(version: string | null): string {
@@ -54,13 +67,13 @@ function kmsRootOf({ key_provider_info: text }: InfoResponse): Uint8Array | null
   return typeof id === 'string' && id !== '' ? parseHex(id) : null;
 }
 
-function outage(error: unknown, { endpoint, isDevelopment }: Settings): Finding {
-  const start = isDevelopment ? 'Start `dstack dev`' : 'Start the guest agent (`systemctl status dstack-guest-agent`)';
+function outage(error: unknown, { endpoint, developmentCommand }: Settings): Finding {
+  const start = `Start ${developmentCommand ?? 'the guest agent, whose systemd unit is dstack-guest-agent'}`;
   if (codeOf(error) === 'NOT_READY')
     return failure(
       'agent',
       error,
-      'The agent keeps asking for its keys. If the KMS refuses them, `dstack kms refused` there shows what to allow.',
+      'The agent keeps asking for its keys. If the KMS refuses them, `dstack kms refused --config <its configuration>` there shows what to allow.',
     );
   const address = agentAddress(endpoint);
   if (codeOf(error) !== 'UNREACHABLE' || 'url' in address)
@@ -73,9 +86,9 @@ function outage(error: unknown, { endpoint, isDevelopment }: Settings): Finding 
   if (cause === 'ENOENT')
     return mend(
       `there is no socket at ${socketPath}`,
-      isDevelopment
+      developmentCommand !== null
         ? `${start}.`
-        : `${start}. In a container, mount /var/run/dstack.sock. Without a TEE, start \`dstack dev\` and add --dev.`,
+        : `${start}. In a container, mount /var/run/dstack.sock. Without a TEE, start \`dstack dev\`, and run \`dstack doctor --dev\`.`,
     );
   if (cause !== 'ECONNREFUSED') return failure('agent', error, "Check the socket's path, and read the agent's log.");
   if (statSync(socketPath, { throwIfNoEntry: false })?.isDirectory() === true)

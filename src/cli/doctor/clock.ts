@@ -1,4 +1,4 @@
-import { type Finding, notChecked, timeText } from './finding.js';
+import { codeOf, type Finding, notChecked, timeText } from './finding.js';
 
 /** Seconds of difference that are worth a warning. */
 const NOTICEABLE = 60;
@@ -6,6 +6,10 @@ const NOTICEABLE = 60;
 const HARMFUL = 300;
 const REMEDY =
   "Set this machine's clock, and keep it right with chrony or systemd-timesyncd. A container has its machine's clock.";
+
+export function isNotYetValid(error: unknown): boolean {
+  return error instanceof Error && (codeOf(error).endsWith('_NOT_YET_VALID') || isNotYetValid(error.cause));
+}
 
 /** Those who told their time while other things were tried. No time server is asked. */
 export class Witnesses {
@@ -44,6 +48,13 @@ export class Witnesses {
         ? wrong(`${now} is before the collateral or a certificate was issued`)
         : notChecked('clock', `${now}; nobody told the time to compare it with`);
     const off = all.filter(([, ahead]) => Math.abs(ahead) > NOTICEABLE);
+    // Those who agree may run on this very machine.
+    if (off.length === 0 && isBeforeIssue)
+      return {
+        subject: 'clock',
+        status: 'warning',
+        says: `${now} is before the collateral or a certificate was issued`,
+      };
     if (off.length === 0)
       return {
         subject: 'clock',

@@ -1,5 +1,10 @@
+import { existsSync, statSync } from 'node:fs';
+import { INSTALL_PROVIDER } from '../../attestation/dcap/missing-chain.js';
+import { isCertificateRefused, UnwantedStatus } from '../../http/client/failures.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { shellWord } from '../shell-word.js';
+import { isNotYetValid } from './clock.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
 import type { Judged, JudgingContext } from './verifier.js';
 
@@ -13,23 +18,45 @@ export function collateralFinding(judged: readonly Judged[], { settings, verifie
   const place = settings.collateral ?? 'the collateral services';
   const error = judged.find((one) => isOfCollateral(one.error))?.error;
   if (error !== undefined)
-    return failure('collateral', error, remedyOf(error, settings), `${place}: ${messageChain(error)}`);
+    return failure('collateral', error, remedyOf(error, { settings, verifier }), `${place}: ${messageChain(error)}`);
   const claims = judged.flatMap(({ verdict }) => (verdict === null ? [] : [verdict.claims]));
   if (claims.length === 0) return notChecked('collateral', 'no evidence was verified with it');
-  if (verifier.answers.size === 0) return notChecked('collateral', 'this evidence needs none');
   const warning = (says: string): Finding => ({ subject: 'collateral', status: 'warning', says, isPublic: true });
   if (verifier.usedCache) return warning("no service delivers it; the agent's cache serves until it expires");
   if (claims.some(({ revocation }) => revocation === 'not checked'))
     return warning("AMD's certificates are valid, but there is no current revocation list");
+  if (verifier.answers.size === 0) return notChecked('collateral', 'this evidence needs none');
   return { subject: 'collateral', status: 'ok', says: `valid, from ${place}` };
 }
 
-function remedyOf(error: unknown, { collateral, isDevelopment }: JudgingContext['settings']): string {
-  if (collateral !== null)
-    return isDevelopment
-      ? 'Restart `dstack dev`, which renews its collateral, and name no other with --collateral.'
-      : 'Renew it with `dstack collateral fetch`, for evidence of this machine and of the KMS.';
-  return codeOf(error) === 'COLLATERAL_UNAVAILABLE'
-    ? 'Check the network and the proxy, or name another service (pccs_url or amd_kds_url of the agent; here --pccs or --amd-kds).'
-    : 'The service delivers old or wrong data. Have its operator refresh it, or name another one.';
+const OTHER_SERVICE = 'name another service (pccs_url or amd_kds_url of the agent; here --pccs or --amd-kds)';
+
+function remedyOf(error: unknown, { settings, verifier }: Omit<JudgingContext, 'witnesses'>): string {
+  if (verifier.lacksCertificate) return `Have the host's operator ${INSTALL_PROVIDER}.`;
+  if (isNotYetValid(error)) return "It is dated after this machine's time. Check the clock, and try again.";
+  if (settings.collateral !== null) return renewal(settings.collateral, settings);
+  if (codeOf(error) === 'COLLATERAL_ANSWER_INVALID')
+    return `What answers there is no collateral service. Check the address and the proxy, or ${OTHER_SERVICE}.`;
+  if (codeOf(error) !== 'COLLATERAL_UNAVAILABLE')
+    return 'The service delivers old or wrong data. Have its operator refresh it, or name another one.';
+  const cause = error instanceof Error ? error.cause : null;
+  if (isCertificateRefused(cause))
+    return "Pin the service's certificate in its address, or name its CA in NODE_EXTRA_CA_CERTS.";
+  return cause instanceof UnwantedStatus
+    ? `The service answers, but not with this collateral. Check the path in its address, tell its operator, or ${OTHER_SERVICE}.`
+    : `Check the network and the proxy, or ${OTHER_SERVICE}.`;
+}
+
+function renewal(path: string, { developmentCommand, endpoint, rootFiles }: JudgingContext['settings']): string {
+  if (developmentCommand !== null)
+    return `Restart ${developmentCommand}, which renews its collateral, and name no other with --collateral.`;
+  const socket = endpoint === undefined || endpoint.includes('://') ? '' : ` --endpoint ${shellWord(endpoint)}`;
+  const isFolder = existsSync(path) && statSync(path).isDirectory();
+  // Nothing can be added to a file that is damaged, or that holds a single set.
+  const place = isFolder ? `--cache-dir ${shellWord(path)}` : '--recording renewed.json';
+  const roots = rootFiles.map((file) => ` --root ${shellWord(file)}`).join('');
+  return (
+    `Run \`dstack quote${socket} > evidence.bin\`, and with a network \`dstack collateral fetch --evidence evidence.bin ${place}${roots}\`. ` +
+    `Repeat that with evidence of the KMS's machine.${isFolder ? '' : ` Then put renewed.json in the place of ${path}.`}`
+  );
 }

@@ -5,11 +5,11 @@ import { replaceUserFile } from '../replace-file.js';
 import { table } from '../table.js';
 import { CHALLENGE_BYTES } from '../../attestation/verdict/judge-url.js';
 import { tryAgent } from './agent.js';
-import { Witnesses } from './clock.js';
+import { isNotYetValid, Witnesses } from './clock.js';
 import { collateralFinding } from './collateral.js';
 import { makeEvidence } from './evidence-source.js';
 import { tryEvidence } from './evidence.js';
-import { codeOf, type Finding, notChecked, type Subject, withoutCredentials } from './finding.js';
+import { type Finding, notChecked, type Subject, withoutCredentials } from './finding.js';
 import { tryKms } from './kms.js';
 import { reportText } from './report.js';
 import { type DoctorOptions, type Environment, readSettings } from './settings.js';
@@ -46,14 +46,14 @@ export async function runDoctor(options: DoctorOptions, surroundings: Surroundin
   const challenge = randomBytes(CHALLENGE_BYTES);
 
   const agent = await tryAgent(settings, timeoutMs);
-  const { devices, evidence, agentFailure } = await makeEvidence(agent, settings, {
+  const { devices, evidence, reportData, agentFailure } = await makeEvidence(agent, settings, {
     challenge,
     environment,
     timeoutMs,
   });
   const at = io.now();
   const [own, replicas] = await Promise.all([
-    evidence === null ? null : tryEvidence(evidence, challenge, context),
+    evidence === null ? null : tryEvidence(evidence, reportData, context),
     tryKms({ ...context, pin: settings.pin ?? agent.kmsRoot, timeoutMs }),
   ]).finally(() => verifier.close());
   const judged = own === null ? replicas : [own, ...replicas];
@@ -75,15 +75,11 @@ export async function runDoctor(options: DoctorOptions, surroundings: Surroundin
     const answers = [...verifier.answers.values()];
     await replaceUserFile(
       options.report,
-      reportText({ findings, evidence, challenge, answers, agentVersion: agent.version, at }),
+      reportText({ findings, evidence, challenge: reportData, answers, agentVersion: agent.version, at }),
     );
     io.err(`wrote ${options.report}`);
   }
   return resultOf(findings);
-}
-
-function isNotYetValid(error: unknown): boolean {
-  return error instanceof Error && (codeOf(error).endsWith('_NOT_YET_VALID') || isNotYetValid(error.cause));
 }
 
 function resultOf(findings: readonly Finding[]): CommandResult {

@@ -2,11 +2,12 @@ import { choosePlatform } from '../../app/agent/choose-platform.js';
 import type { EvidenceSource } from '../../attestation/evidence/evidence-source.js';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
-import { paddedReportData } from '../../lib/crypto/report-data.js';
+import { paddedReportData, REPORT_DATA_TAG, taggedReportData } from '../../lib/crypto/report-data.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { NO_SYS_CONFIG } from '../../client/sys-config.js';
 import type { AgentState } from './agent.js';
+import { CHECK_TDX_HOST, deviceRemedy } from './device-remedy.js';
 import { codeOf, failure, type Finding, notChecked, within } from './finding.js';
 import type { Environment, Settings } from './settings.js';
 
@@ -14,6 +15,8 @@ export interface MadeEvidence {
   readonly devices: Finding;
   /** A versioned attestation; null when neither the agent nor a device made one. */
   readonly evidence: Uint8Array | null;
+  /** What the evidence must be about. */
+  readonly reportData: Uint8Array;
   /** Why an agent that serves gave none. */
   readonly agentFailure: Finding | null;
 }
@@ -25,13 +28,12 @@ export interface EvidenceRequest {
   readonly timeoutMs: number;
 }
 
-const DEVICE_REMEDIES: Readonly<Record<string, string>> = {
-  NOT_THIS_PLATFORM:
-    'Start this machine as a confidential one, load its driver (tdx_guest, sev-guest or nsm), and check default.core.platform.',
-  DEVICE_ABSENT: 'Run as root, load the driver, and mount configfs at /sys/kernel/config.',
-  DEVICE_BUSY: 'Something floods the device with requests. Try again, and see the dstack_quote_* metrics.',
+const IF_HOST = `Read the agent's log, which names the cause. If that is a TDX host that makes no quote: ${CHECK_TDX_HOST}`;
+const AGENT_REMEDIES: Readonly<Record<string, string>> = {
+  UNAUTHORIZED: 'Add "challenge" to the methods of this socket.',
+  RESOURCE_EXHAUSTED: `Try again, and see in the dstack_quote_* metrics whether something floods the agent. ${IF_HOST}`,
+  REFUSED: `Check that this is the agent's dstack.sock, and upgrade an agent that has no Attest. ${IF_HOST}`,
 };
-const RESTART_QUOTING = "Run as root. If it still fails, have the host's operator restart its quoting service.";
 
 /** Evidence from the agent. The device is asked only if that gives none: the two would disturb each other's quotes. */
 export async function makeEvidence(
@@ -39,17 +41,21 @@ export async function makeEvidence(
   settings: Settings,
   request: EvidenceRequest,
 ): Promise<MadeEvidence> {
+  const { challenge } = request;
   try {
-    const answer = await client?.attest(request.challenge);
+    let reportData = challenge;
+    const answer = await client?.attest(challenge).catch((error: unknown) => {
+      if (codeOf(error) !== 'INVALID_ARGUMENT') throw error;
+      // A socket of the group `challenge` takes no report data.
+      reportData = taggedReportData(REPORT_DATA_TAG.appData, challenge);
+      return client.answerChallenge(Buffer.from(challenge).toString('hex'));
+    });
     const ofAgent = answer === undefined ? null : Buffer.from(answer.attestation, 'hex');
-    return { ...(await tryDevices(ofAgent, settings, request)), agentFailure: null };
+    return { ...(await tryDevices(ofAgent, settings, request)), reportData, agentFailure: null };
   } catch (error) {
-    const remedy =
-      codeOf(error) === 'UNAUTHORIZED'
-        ? 'Add "evidence" to the methods of this socket.'
-        : "Read the agent's log. If it blames the device, have the host's operator restart its quoting service.";
+    const remedy = AGENT_REMEDIES[codeOf(error)] ?? IF_HOST;
     const agentFailure = failure('evidence', error, remedy, `the agent gives none: ${messageChain(error)}`);
-    return { ...(await tryDevices(null, settings, request)), agentFailure };
+    return { ...(await tryDevices(null, settings, request)), reportData: challenge, agentFailure };
   }
 }
 
@@ -57,28 +63,27 @@ async function tryDevices(
   ofAgent: Uint8Array | null,
   settings: Settings,
   { challenge, environment, timeoutMs }: EvidenceRequest,
-): Promise<Omit<MadeEvidence, 'agentFailure'>> {
+): Promise<Pick<MadeEvidence, 'devices' | 'evidence'>> {
   const found = (says: string): Finding => ({ subject: 'devices', status: 'ok', says, isPublic: true });
-  let name = null;
+  let variant = null;
   try {
-    const device = await within(timeoutMs, 'finding the device', openDevice(settings, environment));
-    name = PLATFORM_NAMES[device.variant];
+    const device = await within(timeoutMs, 'finding the device', openDevice(settings, environment, timeoutMs));
+    variant = device.variant;
+    const name = PLATFORM_NAMES[variant];
     if (ofAgent !== null) return { devices: found(`${name} is here, and was left to the agent`), evidence: ofAgent };
     const made = device.attest(paddedReportData(challenge));
     const evidence = encodeAttestation(await within(timeoutMs, 'the device', made));
     return { devices: found(`${name} makes evidence`), evidence };
   } catch (error) {
     const code = codeOf(error);
-    if (name === null && code === 'NOT_THIS_PLATFORM' && (ofAgent !== null || !isGuest(settings)))
+    if (variant === null && code === 'NOT_THIS_PLATFORM' && (ofAgent !== null || !isGuest(settings)))
       return {
         devices: notChecked('devices', 'none is visible here, as on a laptop or in a container'),
         evidence: ofAgent,
       };
-    const says = `${name === null ? '' : `${name}: `}${messageChain(error)}`;
+    const says = `${variant === null ? '' : `${PLATFORM_NAMES[variant]}: `}${messageChain(error)}`;
     if (ofAgent !== null) return { devices: { subject: 'devices', status: 'not checked', says }, evidence: ofAgent };
-    const remedy = code.startsWith('NATIVE')
-      ? 'Install the package where it has its native addon, or a C++ compiler to build it.'
-      : (DEVICE_REMEDIES[code] ?? RESTART_QUOTING);
+    const remedy = deviceRemedy(error, variant);
     return { devices: { ...failure('devices', error, remedy, says), isPublic: isOfDevice(error) }, evidence: null };
   }
 }
@@ -98,10 +103,23 @@ function isGuest(settings: Settings): boolean {
   return !isSimulated(settings) && (settings.config.core.platform !== 'auto' || settings.sys !== NO_SYS_CONFIG);
 }
 
-async function openDevice(settings: Settings, environment: Environment): Promise<EvidenceSource> {
+async function openDevice(
+  settings: Settings,
+  environment: Environment,
+  hostDeadlineMs: number,
+): Promise<EvidenceSource> {
   const { config, compose, sys } = settings;
   const core = isSimulated(settings) ? { ...config.core, platform: 'auto' as const } : config.core;
   const { vmConfig, mrConfig } = sys;
-  return (await choosePlatform({ core, compose, vmConfig, mrConfig, environment, clock: () => Date.now() / 1000 }))
-    .evidence;
+  return (
+    await choosePlatform({
+      core,
+      compose,
+      vmConfig,
+      mrConfig,
+      environment,
+      hostDeadlineMs,
+      clock: () => Date.now() / 1000,
+    })
+  ).evidence;
 }

@@ -17,11 +17,10 @@ import { codeOf, failure, type Finding, notChecked } from './finding.js';
 import type { Judged, JudgingContext } from './verifier.js';
 
 const SIMULATED =
-  'If the hardware is simulated, add --dev, or name its root with --root and its collateral with --collateral.';
+  'If the hardware is simulated, run `dstack doctor --dev`, or name its root with --root and its collateral with --collateral.';
 const REMEDIES: Readonly<Record<string, string>> = {
   ISSUER_UNKNOWN: `${SIMULATED} Otherwise distrust the host.`,
-  REPORT_DATA_MISMATCH:
-    'The agent gives recorded evidence, as `dstack simulator` can. Use `dstack dev` or real hardware.',
+  REPORT_DATA_MISMATCH: 'The agent gives recorded evidence, as the simulator can. Use `dstack dev` or real hardware.',
   RTMR3_MISMATCH: 'Another program has extended a register without logging it. Remove that program, and reboot.',
 };
 

@@ -19,12 +19,14 @@ import { borrow } from '../../client/prpc-call.js';
 import { destinationOf } from '../../http/client/transport.js';
 import { PATIENCE_MS } from '../kms/check/trial.js';
 import { isOfCollateral } from './collateral.js';
-import { failure, type Finding, notChecked } from './finding.js';
+import { codeOf, failure, type Finding, notChecked } from './finding.js';
 import type { Judged, JudgingContext } from './verifier.js';
 
 const MAX_ANSWER = 1024 * 1024;
 /** The host writes the list. */
 const MAX_REPLICAS = 16;
+
+const REACH_IT = 'Check its address, the network and the proxy, and that the KMS runs and has been bootstrapped.';
 
 export interface KmsContext extends JudgingContext {
   /** SubjectPublicKeyInfo that the root must have, or have been rotated from; null for any. */
@@ -54,7 +56,7 @@ async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
   const { acceptedTcbStatuses, acceptedAdvisoryIds, provisioning } = settings.config.core;
   const url = URL.parse(text);
   const name = url?.protocol === 'https:' ? url.origin : 'an address';
-  let remedy = 'Check its address, the network and the proxy, and that the KMS runs and has been bootstrapped.';
+  let remedy = REACH_IT;
   try {
     if (url?.protocol !== 'https:') throw new KmsClientError('KMS_UNREACHABLE', 'it is not an https URL');
     const answer = await askForRoot(url, context);
@@ -93,9 +95,20 @@ async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
           status: 'not checked',
           says: `${name} answers, but its evidence cannot be verified without collateral`,
         }
-      : failure('KMS', error, remedy, `${name}: ${messageChain(error)}`);
+      : failure('KMS', error, remedyAtAnyStep(error) ?? remedy, `${name}: ${messageChain(error)}`);
     return { finding, verdict: null, error };
   }
+}
+
+function remedyAtAnyStep(error: unknown): string | null {
+  const code = codeOf(error);
+  if (code === 'KMS_UNREACHABLE' || code === 'KMS_ANSWER_INVALID') return REACH_IT;
+  const ofTls: unknown = error instanceof Error ? Reflect.get(Object(error.cause), 'code') : null;
+  if (ofTls === 'CERT_HAS_EXPIRED' || ofTls === 'CERT_NOT_YET_VALID')
+    return "Its certificate is not valid at this machine's time. Correct whichever clock is wrong, and restart the KMS.";
+  return code === 'ISSUER_UNKNOWN'
+    ? 'If its hardware is simulated, name that root with --root. Otherwise distrust this KMS.'
+    : null;
 }
 
 function connection(url: URL, { settings, timeoutMs }: KmsContext) {

@@ -21,6 +21,8 @@ import { rootOf } from '../root-option.js';
 import type { OnlineOptions } from '../online-options.js';
 import type { OnlinePlaces } from '../online-sources.js';
 import { readNamed } from '../run-command.js';
+import { shellWord } from '../shell-word.js';
+import { agentConfigErrors } from '../../app/config-errors.js';
 import { failure, type Finding } from './finding.js';
 
 export interface DoctorOptions extends OnlineOptions {
@@ -50,10 +52,12 @@ interface MachineFiles {
 export interface Settings extends MachineFiles {
   /** undefined for the usual socket. */
   readonly endpoint: string | undefined;
-  readonly isDevelopment: boolean;
+  /** Starts the development system that is examined, in backticks; null for any other machine. */
+  readonly developmentCommand: string | null;
   readonly kmsUrls: readonly string[];
   /** Files of trust anchors that replace the vendors'. */
   readonly roots: readonly Uint8Array[];
+  readonly rootFiles: readonly string[];
   /** File or directory that replaces the network; null for the network. */
   readonly collateral: string | null;
   readonly places: OnlinePlaces;
@@ -73,15 +77,17 @@ export async function readSettings(options: DoctorOptions, environment: Environm
   const configuredRoots = system?.roots ?? Object.values(core.rootCa).filter((path) => path !== null);
   const namesService =
     options.pccs.length + options.certificateHost.length > 0 || options.amdKds !== DEFAULT_AMD_KDS_URL;
+  const rootFiles = [...new Set(or(options.root, configuredRoots))];
   const socket = internal?.address.kind === 'unix' ? internal.address.path : undefined;
   return {
     ...files,
-    isDevelopment,
+    developmentCommand: system === null ? null : `\`dstack dev --dir ${shellWord(system.directory)}\``,
+    rootFiles,
     // Without a setting, the SDK also looks where other OS images have the socket.
     endpoint: options.endpoint || system?.agentSocket || (socket === '/var/run/dstack.sock' ? undefined : socket),
     kmsUrls: or(options.kmsUrl, system === null ? usedKmsUrls(files) : [system.kmsUrl]),
     pin: rootCa === null ? files.pin : readNamed('--root-ca', () => readRootPin(rootCa)),
-    roots: await Promise.all([...new Set(or(options.root, configuredRoots))].map((path) => readInput(path, io))),
+    roots: await Promise.all(rootFiles.map((path) => readInput(path, io))),
     collateral: options.collateral ?? (namesService ? null : (system?.verification.collateral ?? core.collateralFile)),
     places: {
       pccsUrls: or(options.pccs, site.pccsUrls),
@@ -131,18 +137,25 @@ function machineFiles(file: string | null): MachineFiles {
     const document = readConfigFiles(file, DEFAULT_CONFIG_FILES);
     const config = parseAgentConfig(document.value, sourceOf(document));
     found = { ...found, config };
+    const mistakes = [...agentConfigErrors(config, document)];
     const { sysConfigFile, composeFile } = config.core;
     if (existsSync(sysConfigFile)) found = { ...found, sys: readSysConfig(config) };
-    if (existsSync(composeFile)) found = { ...found, compose: readCompose(config, () => undefined) };
+    if (existsSync(composeFile))
+      found = { ...found, compose: readCompose(config, (mistake) => mistakes.push(mistake)) };
     const read = [...document.files, ...[sysConfigFile, composeFile].filter((path) => existsSync(path))];
     const finding: Finding =
       read.length === 0
         ? { subject: 'configuration', status: 'not checked', says: "none of the agent's files is here", isPublic: true }
-        : { subject: 'configuration', status: 'ok', says: `read ${read.join(', ')}` };
+        : {
+            subject: 'configuration',
+            status: mistakes.length === 0 ? 'ok' : 'warning',
+            says: [`read ${read.join(', ')}`, ...mistakes].join('; '),
+          };
     return { ...found, pin: found.compose.keyProvider === 'kms' ? pinOf(found) : null, finding };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
-    const remedy = "Correct the file, or run as the agent's user. `dstack config check agent` lists every mistake.";
+    const operand = file === null ? '' : ` ${shellWord(file)}`;
+    const remedy = `Correct the file, or run as the agent's user. \`dstack config check agent${operand}\` lists every mistake.`;
     return { ...found, finding: failure('configuration', error, remedy) };
   }
 }

@@ -1,5 +1,7 @@
 import { type CertificateFetcher, DEFAULT_AMD_KDS_URL, isOfKeyService } from '../../attestation/certificate-fetcher.js';
 import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
+import type { PckChainRequest } from '../../attestation/collateral.js';
+import { isChainOf } from '../../attestation/dcap/missing-chain.js';
 import { assignRoots, readRoot, replacementWarnings, tdxRoots } from '../../attestation/roots/given-roots.js';
 import type { Sources } from '../../attestation/sources.js';
 import { judgeEvidence } from '../../attestation/library/judge-evidence.js';
@@ -42,6 +44,8 @@ export class Verifier {
   readonly hasOwnRoots: boolean;
   /** True once the agent's cache stood in for a service. */
   usedCache = false;
+  /** True once a quote carried no PCK certificate, and none was to be had. */
+  lacksCertificate = false;
   readonly #settings: Settings;
   readonly #io: CommandIo;
   readonly #timeoutMs: number;
@@ -118,10 +122,19 @@ export class Verifier {
       this.answers.set(url, { url, status: 200, headers: {}, body });
       return body;
     };
+    const recording = recordingCollateral(collateral, RECORDED_PCCS, (answer) => this.answers.set(answer.url, answer));
+    const getPckChain = async (wanted: PckChainRequest): Promise<string | null> => {
+      let pem = null;
+      try {
+        return (pem = (await recording.getPckChain?.(wanted)) ?? null);
+      } finally {
+        this.lacksCertificate ||= pem === null || !isChainOf(wanted, pem);
+      }
+    };
     return {
       amdKdsUrl,
       certificates: { allows: (url) => certificates.allows(url), fetch },
-      collateral: recordingCollateral(collateral, RECORDED_PCCS, (answer) => this.answers.set(answer.url, answer)),
+      collateral: { ...recording, getPckChain },
     };
   }
 }

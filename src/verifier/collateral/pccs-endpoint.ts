@@ -43,7 +43,7 @@ export async function askPccs(
     return await requestCollateral(
       url,
       wanted,
-      getter(http, url, { timeoutMs: requestMs, signals: [signal, failed.signal], rateLimit: { waitMs } }),
+      pccsGetter(http, url, { timeoutMs: requestMs, signals: [signal, failed.signal], rateLimit: { waitMs } }),
     );
   } catch (error) {
     failed.abort();
@@ -61,7 +61,7 @@ export function askPckChain(
   { http, waitMs, requestMs, signal }: EndpointOptions,
 ): Promise<string> {
   const request = { timeoutMs: requestMs, signals: [signal], rateLimit: { waitMs }, maxBytes: MAX_CHAIN_LENGTH };
-  return requestPckChain(url, wanted, getter(http, url, request));
+  return requestPckChain(url, wanted, pccsGetter(http, url, request));
 }
 
 /**
@@ -90,7 +90,12 @@ export async function getOfPccs(
   }
 }
 
-function getter(http: HttpClient, service: string, options: HttpRequest & { readonly maxBytes?: number }): PccsGet {
+/** @param service as configured */
+export function pccsGetter(
+  http: HttpClient,
+  service: string,
+  options: HttpRequest & { readonly maxBytes?: number },
+): PccsGet {
   return async (url, { mayBeMissing }) => {
     try {
       const response = await getOfPccs(http, service, url, { maxBytes: MAX_BODY_BYTES, ...options });

@@ -14,7 +14,7 @@ const ROUNDS = 2;
 /** Milliseconds between them. */
 const PAUSE: BackoffRange = { first: 500, most: 5_000 };
 /** Milliseconds that one call may wait out `Retry-After`, for all addresses together. */
-const RATE_LIMIT_MS = 30_000;
+export const RATE_LIMIT_MS = 30_000;
 
 export interface PccsOptions {
   readonly http?: HttpClient;

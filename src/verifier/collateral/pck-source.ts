@@ -1,5 +1,5 @@
 import type { PckChainRequest } from '../../attestation/collateral.js';
-import { isChainOf } from '../../attestation/dcap/missing-chain.js';
+import { INSTALL_PROVIDER, isChainOf } from '../../attestation/dcap/missing-chain.js';
 import { verifyPckPath } from '../../attestation/dcap/quote-signatures.js';
 import type { HttpClient } from '../../http/client/client.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
@@ -39,26 +39,29 @@ export interface PckSourceOptions {
   readonly urls: readonly string[];
   readonly accept: AcceptPckChain;
   readonly http: HttpClient;
+  /** Milliseconds to wait for a service that limits the request rate (default 0). */
+  readonly waitMs?: number;
   /** Aborts requests in flight. */
   readonly signal?: AbortSignal;
 }
 
 /**
- * Asks each PCCS once for the chain of a host. Anybody can cause these requests, so none is repeated, none waits for a
- * rate limit, and their failures open no circuit breaker.
+ * Asks each PCCS once for the chain of a host. In a service anybody can cause these requests, so by default none waits
+ * for a rate limit, and their failures open no circuit breaker.
  */
 export function createPckSource({
   urls,
   accept,
   http,
+  waitMs = 0,
   signal = new AbortController().signal,
 }: PckSourceOptions): PckSource {
   const ask = async (url: string, wanted: PckChainRequest): Promise<string> => {
-    const pem = await askPckChain(url, wanted, { http, signal, waitMs: 0, requestMs: REQUEST_MS });
+    const pem = await askPckChain(url, wanted, { http, signal, waitMs: waitMs / urls.length, requestMs: REQUEST_MS });
     if (!isChainOf(wanted, pem))
       throw new CollateralError(
         'COLLATERAL_REJECTED',
-        `the quote carries no PCK certificate, and ${new URL(url).host} has that of another machine for its platform id`,
+        `the quote carries no PCK certificate, and ${new URL(url).host} has that of another machine for its platform id: ${INSTALL_PROVIDER}`,
       );
     accept(pem);
     return pem;

@@ -42,12 +42,14 @@ describe.each([2, 3] as const)('a quote of certification type %i', (type) => {
 
   it('is refused without a certificate, with what to do', async () => {
     expect(await outcome(quote, fileWith(null))).toMatch(
-      /^PCK_CERTIFICATION_UNSUPPORTED: .*no certificate.*ask a PCCS/,
+      /^PCK_CERTIFICATION_UNSUPPORTED: .*no certificate.*quote provider library/,
     );
     expect(await outcome(quote, await online([]))).toMatch(
-      /^COLLATERAL_UNAVAILABLE: .*has none for its host.*register/,
+      /^COLLATERAL_UNAVAILABLE: .*has none for its host.*quote provider library/,
     );
-    expect(await outcome(quote, await online([host], { level: '00'.repeat(18) }))).toMatch(/another TCB level/);
+    expect(await outcome(quote, await online([host], { level: '00'.repeat(18) }))).toMatch(
+      /another TCB level.*quote provider library/,
+    );
   });
 
   it("is not called forged for another machine's chain", async () => {

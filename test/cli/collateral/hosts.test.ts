@@ -47,6 +47,16 @@ async function pccs(): Promise<string> {
 const importing = (path: string, world = io()) =>
   runCollateralImport({ file: path, cacheDir: join(directory, 'cache'), roots: [root], certificateHosts: [] }, world);
 
+it('waits for a PCCS that limits the requests for certificates', async () => {
+  const fake = await startFakeServer();
+  fakes.push(fake);
+  fake.respond = (_request, response) => {
+    fake.respond = pccsOf([host]);
+    response.writeHead(429, { 'retry-after': '1' }).end();
+  };
+  expect(await verify(withoutChain(host.quote), '--pccs', fake.url)).toBe('accepted');
+});
+
 it('verifies a quote without a chain online', async () => {
   expect(await verify(withoutChain(host.quote), '--pccs', await pccs())).toBe('accepted');
 });

@@ -98,7 +98,7 @@ describe('an agent that does not start fails the check', () => {
 
 it('an agent that passes the check starts, and `key get` gives hex but no key without a name', async () => {
   const made = directory();
-  expect(await check('agent', made.configFile())).toMatch(/^OK[^\n]*$/);
+  expect(await check('agent', made.configFile())).toMatch(/^OK.*\nnot checked: device, collateral and KMS.*$/);
   const app = createGuestAgentApp(made.config());
   onTestFinished(() => app.stop(0));
   await app.start();

@@ -61,20 +61,20 @@ describe('a sound guest', () => {
   });
 
   it('shows its evidence on a socket with fewer rights, if that gives any', async () => {
-    const [evidence, metrics] = ['evidence', 'metrics'].map((name) => join(agentDirectory().path, name)) as [
-      string,
-      string,
-    ];
-    const sockets = [
-      { address: `unix:${evidence}`, methods: ['evidence'] },
-      { address: `unix:${metrics}`, methods: ['metrics'] },
-    ];
+    const { path } = agentDirectory();
+    const sockets = ['evidence', 'challenge', 'metrics'].map((group) => ({
+      address: `unix:${join(path, group)}`,
+      methods: [group],
+    }));
     await startAgent({}, { sockets });
     const { trust } = await startMachine('tdx');
     const given = { collateral: String(trust.collateral), root: trust.roots };
-    expect((await doctor({ ...given, endpoint: evidence })).says('evidence')).toMatch(/^fresh/);
-    expect((await doctor({ ...given, endpoint: metrics })).mend).toMatchObject({ code: 'UNAUTHORIZED' });
-    await expect(new DstackClient(evidence).answerChallenge('ab')).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+    const on = (group: string) => doctor({ ...given, endpoint: join(path, group) });
+    for (const group of ['evidence', 'challenge']) expect((await on(group)).says('evidence')).toMatch(/^fresh/);
+    expect((await on('metrics')).mend).toMatchObject({
+      code: 'UNAUTHORIZED',
+      remedy: expect.stringContaining('"challenge"'),
+    });
   });
 
   it('is not called genuine without its simulated root', async () => {
@@ -107,6 +107,13 @@ describe('the agent', () => {
       remedy: expect.stringMatching(remedy),
     });
     expect([status, statuses['evidence']]).toEqual([3, 'not checked']);
+  });
+
+  it('at its tappd.sock is sent to its dstack.sock', async () => {
+    const { config, directory } = await running();
+    const { status, mend, text } = await doctor({ config, endpoint: directory.tappdSock });
+    expect([status, mend]).toMatchObject([1, { subject: 'agent', remedy: expect.stringContaining('dstack.sock') }]);
+    expect(text).not.toMatch(/too old|quoting service/);
   });
 
   it('without keys comes first only when nothing else explains it', async () => {
@@ -196,6 +203,22 @@ describe('collateral', () => {
     expect([statuses['evidence'], statuses['KMS']]).toEqual(['not checked', 'not checked']);
   });
 
+  it.each([
+    [404, /^The service answers, but not with/],
+    [200, /is no collateral service/],
+  ])('of a server that answers %d is not blamed on the network', async (status, remedy) => {
+    const pccs = [await listening((_, out) => out.writeHead(status).end('<html>'))];
+    expect((await doctor({ config: (await running()).config, pccs })).mend?.remedy).toMatch(remedy);
+  });
+
+  it('from the future leaves the clock in doubt, although the KMS has the same', async () => {
+    const { statuses, mend } = await doctor({
+      config: (await running()).config,
+      pccs: [await vendors(clock() + 60 * DAY)],
+    });
+    expect([statuses['clock'], mend?.remedy]).toEqual(['warning', expect.stringContaining('Check the clock')]);
+  });
+
   it('of a silent service is given up', async () => {
     const { directory, at } = await running();
     const config = (await site({ kmsUrls: [] }, { collateral_file: null, pccs_url: await listening(() => undefined) }))
@@ -267,6 +290,14 @@ it('a broken configuration comes first, and the rest is still tried', async () =
   };
   const { status, mend, statuses } = await doctor(given);
   expect([status, mend, statuses['agent']]).toMatchObject([1, { subject: 'configuration' }, 'ok']);
+});
+
+it('a mistake with which the agent still starts is a warning', async () => {
+  const { config } = await site({}, { accepted_tcb_statuses: ['UpToDate', 'OutOfdate'] });
+  expect((await doctor({ config })).checks[0]).toMatchObject({
+    status: 'warning',
+    says: expect.stringContaining('accepted_tcb_statuses'),
+  });
 });
 
 it('wrong options are named before anything is tried', async () => {

@@ -1,4 +1,5 @@
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
+import { constants } from 'node:os';
 import { join } from 'node:path';
 import { beforeEach, expect, it, onTestFinished } from 'vitest';
 import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
@@ -76,6 +77,30 @@ it('a failing device comes before the agent that suffers from it', async () => {
   const { status, mend } = await doctor({ ...options, report }, { environment });
   expect(await readFile(report, 'utf8')).toContain(JSON.stringify(mend?.says));
   expect([status, mend]).toMatchObject([1, { subject: 'devices', remedy: expect.stringContaining('quoting service') }]);
+});
+
+it.each([
+  ['an empty quote', { blobBytes: 0 }, /quoting service.*PCCS.*registered/],
+  ['EIO', { readErrnos: [ERRNO.EIO] }, /^The host gives no evidence/],
+  ['another writer', { generationStep: 2 }, /^Another program/],
+  ['no permission', { writeErrnos: [constants.errno.EACCES] }, /^Run as root/],
+])('the remedy fits %s', async (_, tsm, remedy) => {
+  const { options, environment } = await guest();
+  await devices.misbehave({ tsm });
+  expect((await doctor(options, { environment })).mend).toMatchObject({
+    subject: 'devices',
+    remedy: expect.stringMatching(remedy),
+  });
+});
+
+it('gives the device up with a silent host, since the process could not exit otherwise', async () => {
+  const { options, environment } = await guest();
+  await devices.misbehave({ tsm: { readDelayMs: 600_000 } });
+  const { status, mend } = await doctor(options, { environment, timeoutMs: 500 });
+  expect([status, mend?.remedy]).toEqual([3, expect.stringMatching(/^The host gives no evidence/)]);
+  // A request that still waited would hold the entry's lock.
+  await devices.misbehave({});
+  expect((await doctor(options, { environment })).statuses['devices']).toBe('ok');
 });
 
 it('a guest without its device, or with another kind, is told so', async () => {

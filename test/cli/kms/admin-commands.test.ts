@@ -107,9 +107,10 @@ describe('dstack kms check', () => {
     expect(found).toMatchObject({
       [`key directory ${keys}`]: 'ok: does not exist: the keys will come from a KMS of core.join',
       [`policy ${policyFile}`]: 'ok: 0 applications, 2 OS images, 1 KMSs',
-      'collateral GET http://127.0.0.1:1/sgx/certification/v4/rootcacrl': expect.stringMatching(/^failed: no answer/),
+      'collateral GET http://127.0.0.1:1/tdx/certification/v4/qe/identity':
+        expect.stringMatching(/^failed: .*no answer/),
       'evidence guest agent at unix:/nowhere.sock': expect.stringMatching(/^failed: .*cannot be reached/),
-      [`core.join ${source.url}`]: `ok: has root ${source.root}`,
+      [`core.join ${source.url}`]: expect.stringContaining(`ok: has root ${source.root}, as it says`),
       'core.join https://127.0.0.1:1': expect.stringMatching(/^failed: .*ECONNREFUSED/),
     });
     expect(() => readdirSync(keys)).toThrow('ENOENT');

@@ -12,7 +12,8 @@ import { proxyOfEnvironment } from '../../../src/http/client/environment.js';
 import { defaultRoute } from '../../../src/http/client/route.js';
 import { startKms } from '../../support/bin/kms.js';
 import { dstack } from '../../support/bin/run-dstack.js';
-import { createWorkspace } from '../../support/development-kms.js';
+import { vendors } from '../../support/cli/doctor.js';
+import { createWorkspace, NOW } from '../../support/development-kms.js';
 import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
 import { PolicyService } from '../../support/policy-service.js';
 import { verifier } from '../../support/running-agent.js';
@@ -35,10 +36,11 @@ it('a KMS reaches its policy service through the proxy, and logs no password', a
 });
 
 it('kms check reaches a PCCS with a private CA through the proxy', async (context) => {
-  const pccs = await (await behindProxy(context))(await policyService());
+  const pccs = await (await behindProxy(context))(await vendors(NOW));
   const { core, directory } = createWorkspace();
   const file = join(directory, 'kms.json');
-  writeFileSync(file, JSON.stringify({ core: { ...core, attestation: { urls: { pccs } } } }));
+  const attestation = { ...(core['attestation'] as object), collateral_file: null, urls: { pccs } };
+  writeFileSync(file, JSON.stringify({ core: { ...core, attestation } }));
   const { stdout } = await dstack(['kms', 'check', '-c', file, '--json']);
   expect(JSON.parse(stdout.toString())).toMatchObject({
     checks: expect.arrayContaining([expect.objectContaining({ subject: 'collateral', status: 'ok' })]),

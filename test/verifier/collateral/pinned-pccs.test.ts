@@ -12,6 +12,7 @@ import { messageChain } from '../../../src/lib/errors/base.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { askPccs, getOfPccs } from '../../../src/verifier/collateral/pccs-endpoint.js';
 import { attestationTable } from '../../../src/verifier/config/attestation-config.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
 import { pccsOf, tdxHost, withoutChain } from '../../support/attestation/tdx-hosts.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { createWorkspace } from '../../support/development-kms.js';
@@ -24,8 +25,8 @@ vi.setConfig({ testTimeout: 60_000 });
 beforeEach((context) => requireProgram(context, 'openssl'));
 const host = tdxHost(5);
 
-/** A PCCS as Intel's package installs it, a year later. */
-async function installedPccs() {
+/** A PCCS as Intel's older packages install it, a year later. */
+async function installedPccs(now = NOW) {
   const cwd = temporaryFolder();
   const openssl = (line: string): string => execFileSync('openssl', line.split(' '), { cwd, stdio: 'pipe' }).toString();
   openssl('req -new -newkey rsa:2048 -nodes -keyout key -subj /O=Example -out request');
@@ -41,7 +42,7 @@ async function installedPccs() {
   const clients: string[] = [];
   const server = createServer(
     { key: readFileSync(join(cwd, 'key')), cert: readFileSync(join(cwd, 'cert')) },
-    pccsOf([host]),
+    pccsOf([host], { collateral: signedCollateral(now) }),
   );
   server.on('request', ({ socket }) => clients.push(socket.remoteAddress ?? ''));
   await once(server.listen(0, '127.0.0.1'), 'listening');
@@ -84,15 +85,22 @@ it('nothing is sent to a server with another certificate, and a pin holds for no
 
 it('commands reach a pinned PCCS through a proxy', async (context) => {
   await behindProxy(context);
-  const [{ pinned, clients }, { core, directory }] = [await installedPccs(), createWorkspace()];
+  const [{ pinned, clients }, { core, directory }] = [await installedPccs(Date.now() / 1000), createWorkspace()];
   const file = (name: string, content: string | Uint8Array): string => {
     writeFileSync(join(directory, name), content);
     return join(directory, name);
   };
-  const evidence = [file('quote', withoutChain(host.quote)), '--root', file('root', pki.root), '--at', `${NOW}`];
+  const evidence = [file('quote', withoutChain(host.quote)), '--root', file('root', pki.root)];
   const verified = await dstack(['verify', ...evidence, '--pccs', pinned, '--json']);
   expect(JSON.parse(verified.stdout.toString())).toMatchObject({ accepted: true });
-  const config = file('kms.json', JSON.stringify({ core: { ...core, attestation: { urls: { pccs: pinned } } } }));
+  const trust = {
+    insecure_allow_external_trust_anchors: true,
+    root_ca: { tdx: file('root.pem', certificatePem(pki.root)) },
+  };
+  const config = file(
+    'kms.json',
+    JSON.stringify({ core: { ...core, attestation: { ...trust, urls: { pccs: pinned } } } }),
+  );
   expect(JSON.parse((await dstack(['kms', 'check', '-c', config, '--json'])).stdout.toString())).toMatchObject({
     checks: expect.arrayContaining([expect.objectContaining({ subject: 'collateral', status: 'ok' })]),
   });

@@ -1,5 +1,9 @@
-import { DEFAULT_PCCS_URL } from '../../../attestation/dcap/ask-pccs.js';
-import { pccsBase, ROOT_CRL_PATH } from '../../../attestation/dcap/pccs-answers.js';
+import { checkPckCrl } from '../../../attestation/dcap/accept-collateral.js';
+import { COMMON_TARGETS, DEFAULT_PCCS_URL, requestCommonParts } from '../../../attestation/dcap/ask-pccs.js';
+import { checkQeIdentity } from '../../../attestation/dcap/checked-collateral.js';
+import { pccsBase } from '../../../attestation/dcap/pccs-answers.js';
+import { parseQeIdentity } from '../../../attestation/dcap/qe-identity.js';
+import { checkAnchor } from '../../../attestation/dcap/trust-anchor.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { readConfiguredText } from '../../../lib/config/load-file.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
@@ -8,15 +12,19 @@ import { COLLATERAL_ENDS_SOON } from '../../../kms/readiness/checks.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { CollateralFile, MAX_FILE_BYTES } from '../../../verifier/collateral/collateral-file.js';
 import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
-import { getOfPccs } from '../../../verifier/collateral/pccs-endpoint.js';
+import { pccsGetter } from '../../../verifier/collateral/pccs-endpoint.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { addressOf } from '../../../http/client/failures.js';
 import { contentsOfText } from '../../collateral/contents.js';
+import { dateText } from '../../collateral/describe.js';
+import { judgePublished } from '../../collateral/published.js';
+import { parseCertificate } from '../../../lib/x509/certificate.js';
+import { CLOCK_TOLERANCE, VerificationClock } from '../../../verifier/collateral/verification-clock.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
 
-const MAX_ANSWER = 8 * 1024 * 1024;
+type Outcome = Pick<Trial, 'status' | 'says'>;
 
-/** Whether the vendors' data about machines can be had: from each service, or from the file that replaces them. */
+/** Whether the vendors' data about machines can be had: from each PCCS, or from the file that replaces them. */
 export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Trial>[] {
   const { collateralFile, pccsUrls } = attestation;
   if (collateralFile !== null)
@@ -27,32 +35,71 @@ export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Tria
       }),
     ];
   const urls = pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls;
-  return urls.map((url) => {
-    const asked = pccsBase(url) + ROOT_CRL_PATH;
-    return trial('collateral', `GET ${addressOf(asked)}`, async () => {
-      const { status } = await getOfPccs(new HttpClient(), url, asked, {
-        maxBytes: MAX_ANSWER,
-        timeoutMs: PATIENCE_MS,
-      });
-      // Intel's own service does not have this path, and says so.
-      return status >= 500 ? { status: 'failed', says: `answers ${status}` } : { says: 'answers' };
-    });
-  });
+  return urls.map((url) =>
+    trial('collateral', `GET ${addressOf(pccsBase(url) + COMMON_TARGETS.qeIdentity)}`, () =>
+      judgeService(url, attestation),
+    ),
+  );
 }
 
-/** A warning at most, as in readiness: machines of other kinds may still be verified. */
+async function judgeService(
+  url: string,
+  { rootCa, collateralCache: { maxAgeSeconds } }: KmsConfig['attestation'],
+): Promise<Outcome> {
+  const http = new HttpClient();
+  const get = pccsGetter(http, url, { timeoutMs: PATIENCE_MS, rateLimit: { waitMs: PATIENCE_MS } });
+  const parts = await requestCommonParts(url, get).finally(() => http.close());
+  const { id, issueDate } = parseQeIdentity(parts.qeIdentity);
+  const now = Math.max(Date.now() / 1000, issueDate);
+  const anchor = checkAnchor(trustRoots(rootCa, SILENT, true).tdx, parts, now);
+  checkQeIdentity(parts, anchor, now);
+  checkPckCrl(parts, anchor, now);
+  if (id !== 'TD_QE') return { status: 'failed', says: 'delivers a QE identity that is not for TDX' };
+  if (now - issueDate > (maxAgeSeconds ?? Infinity))
+    return { status: 'failed', says: `delivers collateral that is older than the configured ${maxAgeSeconds} s` };
+  return (
+    wrongClock(issueDate) ?? {
+      status: 'ok',
+      says: 'delivers a QE identity and revocation lists that verify; TCB info was not asked for',
+    }
+  );
+}
+
+/** What does not verify is a warning, as in readiness: machines of other kinds may still be verified. */
 async function judgeFile(
   path: string,
   { rootCa, collateralCache: { maxAgeSeconds } }: KmsConfig['attestation'],
-): Promise<Pick<Trial, 'status' | 'says'>> {
-  const now = Date.now() / 1000;
+): Promise<Outcome> {
+  const time = new VerificationClock(() => Date.now() / 1000, SILENT);
+  const warning = (says: string): Outcome => ({ status: 'warning', says });
   try {
-    const accept = acceptanceOf({ root: trustRoots(rootCa, SILENT, true).tdx, clock: () => now, maxAgeSeconds });
-    const { sets } = await contentsOfText(readConfiguredText(path, MAX_FILE_BYTES));
-    const end = Math.min(...sets.map(([wanted, collateral]) => accept(collateral, wanted).validUntil));
-    if (end - now >= COLLATERAL_ENDS_SOON) return { status: 'ok', says: 'can be read' };
-    return { status: 'warning', says: `ends at ${new Date(end * 1000).toISOString()}: renew it` };
+    const { tdx, gcpTpm, sevSnp } = trustRoots(rootCa, SILENT, true);
+    const accept = acceptanceOf({ root: tdx, clock: time.now, maxAgeSeconds, signed: time.advance });
+    const { sets, published } = await contentsOfText(readConfiguredText(path, MAX_FILE_BYTES));
+    const ends = sets.map(([wanted, collateral]) => accept(collateral, wanted).validUntil);
+    const amd = Object.values(sevSnp).flatMap((root) => (root === null ? [] : [parseCertificate(root)]));
+    for (const { validity, refusal } of judgePublished(
+      published,
+      { vtpm: [parseCertificate(gcpTpm)], amd },
+      time.now(),
+    )) {
+      if (validity === null) return warning(`a part cannot be used: ${messageChain(refusal)}`);
+      ends.push(validity.endsAt);
+    }
+    if (ends.length === 0) return warning('has no collateral of Intel, AMD or Google');
+    const end = Math.min(...ends);
+    if (end - time.now() < COLLATERAL_ENDS_SOON) return warning(`ends at ${dateText(end)}: renew it`);
+    const scope = sets.length === 0 ? '; it has nothing for TDX machines' : '';
+    return (
+      wrongClock(time.signedAt) ?? { status: 'ok', says: `can be read, and verifies until ${dateText(end)}${scope}` }
+    );
   } catch (error) {
-    return { status: 'warning', says: `TDX machines are refused: ${messageChain(error)}` };
+    return warning(`TDX machines are refused: ${messageChain(error)}`);
   }
+}
+
+/** A KMS with this clock would not be ready. */
+function wrongClock(signedAt: number): Outcome | null {
+  if (Date.now() / 1000 >= signedAt - CLOCK_TOLERANCE) return null;
+  return { status: 'failed', says: `was signed at ${dateText(signedAt)}, so the clock is wrong: set it` };
 }

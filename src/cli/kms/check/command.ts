@@ -53,12 +53,12 @@ export async function checkKms(
       says: problem,
     })),
     ...(await Promise.all([
-      tryKeyDirectory(config),
+      tryKeyDirectory(config, file),
       tryPolicy(config),
       ...[tryKnownImages(config)].filter((known) => known !== null),
       ...trySnpMinimum(config),
       ...tryCollateral(config),
-      tryEvidence(config),
+      tryEvidence(config, environment),
       ...trySources(config),
     ])),
   ];

@@ -1,40 +1,57 @@
-import { existsSync } from 'node:fs';
+import { randomBytes } from 'node:crypto';
+import { createCollateralSources } from '../../../app/collateral-sources.js';
+import { chooseKmsEvidence } from '../../../app/kms/evidence.js';
+import { appraise } from '../../../attestation/appraisal/appraise.js';
+import type { Attestation } from '../../../attestation/evidence/attestation.js';
+import { createAttestationVerifier } from '../../../attestation/evidence/attestation-verifier.js';
+import { defaultAgentAddress } from '../../../kms/agent-http.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
-import { EvidenceSourceError } from '../../../lib/errors/evidence-source-error.js';
-import { createAgentCall, defaultAgentAddress } from '../../../kms/agent-http.js';
-import { PATIENCE_MS, type Trial, trial } from './trial.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { CollateralError } from '../../../lib/errors/collateral-error.js';
+import { SILENT } from '../../../lib/log/log.js';
+import { trustRoots } from '../../../verifier/config/trust.js';
+import { type Trial, trial } from './trial.js';
 
-const DEVICES = ['/dev/tdx_guest', '/dev/sev-guest', '/dev/nsm'];
+/** Milliseconds for an agent's evidence. A busy machine needs several seconds. */
+const EVIDENCE_MS = 15_000;
 
-/** Whether this KMS can prove what it is. No evidence is made. */
-export function tryEvidence({ evidence }: KmsConfig): Promise<Trial> {
-  switch (evidence.source) {
-    case 'agent': {
-      const address = evidence.address ?? defaultAgentAddress();
-      return trial('evidence', `guest agent at ${address}`, () => askAgent(address));
+const clock = (): number => Date.now() / 1000;
+
+/** Whether this KMS can prove what it is: makes evidence as it would, and verifies that. */
+export function tryEvidence(
+  config: KmsConfig,
+  environment: Readonly<Record<string, string | undefined>>,
+): Promise<Trial> {
+  const { evidence, enforceSelfAuthorization } = config;
+  const tried =
+    evidence.source === 'agent'
+      ? `guest agent at ${evidence.address ?? defaultAgentAddress()}`
+      : `core.evidence.source = "${evidence.source}"`;
+  return trial('evidence', tried, async () => {
+    if (evidence.source === 'development')
+      return { status: 'warning', says: 'imitated hardware, which proves nothing' };
+    const source = await chooseKmsEvidence(evidence, { clock, environment, log: SILENT });
+    const attestation = await source.attest(randomBytes(64), { signal: AbortSignal.timeout(EVIDENCE_MS) });
+    try {
+      await verify(attestation, config);
+      return { says: 'makes evidence that verifies; the policy was not asked about it' };
+    } catch (error) {
+      if (error instanceof CollateralError)
+        return { status: 'warning', says: `makes evidence, which was not verified: ${messageChain(error)}` };
+      const status = enforceSelfAuthorization ? 'failed' : 'warning';
+      return { status, says: `makes evidence that this KMS refuses: ${messageChain(error)}` };
     }
-    case 'device':
-      return trial('evidence', DEVICES.join(', '), async () => {
-        const found = DEVICES.find((path) => existsSync(path));
-        return found === undefined ? { status: 'failed', says: 'this machine has none of them' } : { says: found };
-      });
-    case 'development':
-      return trial('evidence', 'core.evidence.source = "development"', async () => ({
-        status: 'warning',
-        says: 'imitated hardware, which proves nothing',
-      }));
-  }
+  });
 }
 
-async function askAgent(address: string): Promise<{ readonly status?: 'warning'; readonly says: string }> {
-  if (address.startsWith('vsock:'))
-    return { status: 'warning', says: 'not tried: only the service connects over vsock' };
-  try {
-    const { version } = await createAgentCall(address)('Version', {}, AbortSignal.timeout(PATIENCE_MS));
-    return { says: `answers, version ${String(version)}` };
-  } catch (error) {
-    // Older agents have no such method, and say so.
-    if (error instanceof EvidenceSourceError && error.code === 'DEVICE_FAILED') return { says: 'answers' };
-    throw error;
-  }
+async function verify(evidence: Attestation, { attestation, appraisal }: KmsConfig): Promise<void> {
+  const roots = trustRoots(attestation.rootCa, SILENT, true);
+  // Without the cache, which this command must not write to.
+  const places = { ...attestation, collateralCache: { ...attestation.collateralCache, directory: null } };
+  const { collateral, certificates, time, close } = createCollateralSources(places, { roots, clock, log: SILENT });
+  const { amdKdsUrl } = attestation;
+  const verifier = createAttestationVerifier({ roots, collateral, certificates, amdKdsUrl, clock: time.now });
+  const verified = await time.guarding(verifier).verify(evidence).finally(close);
+  // The firmware of SEV-SNP has a status only by the policy's minimum.
+  if (verified.platform.kind !== 'sev-snp') appraise(verified, appraisal);
 }

@@ -15,7 +15,10 @@ export function trySources({ join, joinTokenFile, expectedRoots }: KmsConfig): r
       // The token goes only to a KMS whose evidence was verified, which this command does not do.
       if (joinTokenFile !== null)
         return status === 401
-          ? { says: 'is an admin listener; its root and the token were not checked' }
+          ? {
+              status: 'warning',
+              says: 'asks for a token, as an admin listener does; its root and the token were not checked',
+            }
           : { status: 'failed', says: 'asks for no token, but core.join_token_file is set: name its admin port' };
       const meta: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
       const root = isJsonObject(meta) ? meta['k256_pubkey'] : undefined;
@@ -23,7 +26,7 @@ export function trySources({ join, joinTokenFile, expectedRoots }: KmsConfig): r
       const roots = [root, isJsonObject(meta) ? meta['earlier_k256_pubkeys'] : []].flat();
       return expectedRoots?.some((expected) => roots.includes(expected)) === false
         ? { status: 'failed', says: `has root ${root}, which core.expected_root does not name` }
-        : { says: `has root ${root}` };
+        : { says: `has root ${root}, as it says; its evidence and its policy were not checked` };
     });
   });
 }

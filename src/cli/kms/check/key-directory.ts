@@ -4,13 +4,23 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { whyUnwritable } from '../../../lib/files/why-unwritable.js';
 import { inspectKeyDirectory } from '../../../kms/store/disk-key-store.js';
 import { inspectKeyring } from '../../../kms/store/keyring-store.js';
+import { shellWord } from '../../shell-word.js';
 import { compareWithRegistry, type Finding } from './registered-roots.js';
 import { type Trial, trial } from './trial.js';
 
 const READ_ONLY: Finding = { status: 'warning', says: 'is read-only: renewed certificates are kept in memory' };
 
-/** Checks that the KMS has root keys that the policy accepts, or can get them. */
-export function tryKeyDirectory(config: KmsConfig): Promise<Trial> {
+/**
+ * Checks that the KMS has root keys that the policy accepts, or can get them.
+ * @param file of the configuration, by which the commands in a remedy find this KMS
+ */
+export async function tryKeyDirectory(config: KmsConfig, file: string | null = null): Promise<Trial> {
+  const found = await inspect(config);
+  const option = file === null ? '' : ` --config ${shellWord(file)}`;
+  return { ...found, says: found.says.replaceAll(/(?<=`)dstack kms [^`]+/g, (command) => command + option) };
+}
+
+function inspect(config: KmsConfig): Promise<Trial> {
   const { certDir, keyringDir, persist, expectedRoots, join, onboard } = config;
   return trial('key directory', keyringDir ?? certDir, async () => {
     if (!persist) return { says: 'holds no keys: they stay in memory, and will come from a KMS of core.join' };

@@ -7,7 +7,12 @@ import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
 import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
 import type { Format, Parts } from '../../../lib/config/watched-json-file.js';
 import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
-import { type Trial, type TrialStatus, trial } from './trial.js';
+import { NOBODY } from '../../../kms/policy/webhook/webhook-generation.js';
+import { createWebhookPolicy, type WebhookOptions } from '../../../kms/policy/webhook/webhook-policy.js';
+import { isDenial } from '../../../kms/denial.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { buildVersion } from '../../../lib/files/build-version.js';
+import { PATIENCE_MS, type Trial, type TrialStatus, trial } from './trial.js';
 
 /** Whether the release policy can decide, and what it lists. */
 export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Promise<Trial> {
@@ -15,7 +20,7 @@ export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Pro
     case 'webhook':
       return trial('policy', `GET ${webhookAddress(authApi.url).shownUrl('')}`, async () => {
         await probeWebhook(authApi.url);
-        return { says: 'answers' };
+        return askForDecision(authApi);
       });
     case 'chain':
       return trial('policy', describeChain(authApi), async () => {
@@ -36,6 +41,23 @@ export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Pro
           ? { status: 'failed', says: `${counts}: this KMS itself is not allowed to run` }
           : { says: counts };
       });
+  }
+}
+
+/** Any web server responds, so the service must decide about a machine that does not exist. */
+async function askForDecision(options: Omit<WebhookOptions, 'version'>): Promise<Pick<Trial, 'status' | 'says'>> {
+  const policy = createWebhookPolicy({ ...options, version: buildVersion().version, timeoutMs: PATIENCE_MS });
+  try {
+    await policy.authorizeApp(NOBODY, 'app_get_key');
+    return { status: 'warning', says: 'allows a machine whose measurements are all zeros' };
+  } catch (error) {
+    if (isDenial(error)) return { status: 'ok', says: 'answers, and denies an unknown machine' };
+    // A policy service may object to this machine alone.
+    const isPolicyService = await policy.info().then(
+      () => true,
+      () => false,
+    );
+    return { status: isPolicyService ? 'warning' : 'failed', says: `gives no decision: ${messageChain(error)}` };
   }
 }
 

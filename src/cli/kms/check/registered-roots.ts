@@ -1,8 +1,9 @@
-import { X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js';
-import { K256Key } from '../../../lib/crypto/sign-message.js';
+import type { StoredRoot } from '../../../kms/key-store.js';
+import { loadRoot, loadRootKeys } from '../../../kms/load-root-keys.js';
+import { hex } from '../../../lib/encoding/hex.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
 import type { AppAuthorizer, CurrentRoot } from '../../../kms/app-authorizer.js';
@@ -16,7 +17,7 @@ import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
 import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.js';
 import { foldersSetAside } from '../../../kms/store/add-root.js';
 import { EARLIER, readEpochMarker } from '../../../kms/store/earlier-roots.js';
-import { readPublicFile } from '../../../kms/store/key-files.js';
+import { readOptionalText, readPublicFile } from '../../../kms/store/key-files.js';
 import { servedBefore } from '../../../kms/store/served-before.js';
 import { protectMemory } from '../../../daemon/exec.js';
 import { PATIENCE_MS, type TrialStatus } from './trial.js';
@@ -46,6 +47,7 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly F
   try {
     requireSecp256k1Binding();
     roots = await Promise.all(folders.map(publicRoot));
+    if (config.keyringDir === null) await assertUsableSet(directory);
   } catch (error) {
     const isForbidden = error instanceof Error && Reflect.get(Object(error.cause), 'code') === 'EACCES';
     return [
@@ -55,6 +57,14 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly F
       },
     ];
   }
+  const names = roots.map(({ k256 }) => hex(k256.publicKey));
+  if (config.expectedRoots?.some((expected) => names.includes(expected)) === false)
+    return [
+      {
+        status: 'failed',
+        says: `core.expected_root does not name their root ${names.at(-1)}: mount the right volume, or name that root too until this replica has fetched the new one`,
+      },
+    ];
   const findings: Finding[] = [];
   const served = await servedBefore(config, roots, (says) => findings.push({ status: 'warning', says }));
   const registry = await registryOf(config).catch(() => null);
@@ -90,13 +100,32 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly F
   return findings;
 }
 
-/** The secp256k1 root has no certificate, so its public key comes from the private one. */
+/** Loads the root as a start does, so that a damaged key shows. */
 async function publicRoot(folder: string): Promise<PublicRoots> {
-  const { publicKey } = new X509Certificate(await readPublicFile(join(folder, 'root-ca.crt')));
+  return loadRoot(await storedRoot(folder), `${folder}/`);
+}
+
+async function storedRoot(folder: string): Promise<StoredRoot> {
   return {
-    rootCaKey: { spki: publicKey.export({ type: 'spki', format: 'der' }) },
-    k256: { publicKey: new K256Key(await readPublicFile(join(folder, 'root-k256.key'))).publicKey },
+    rootCaCert: await textOf(folder, 'root-ca.crt'),
+    rootK256Key: await readPublicFile(join(folder, 'root-k256.key')),
+    rootCaKey: await textOf(folder, 'root-ca.key'),
   };
+}
+
+async function assertUsableSet(folder: string): Promise<void> {
+  loadRootKeys({
+    ...(await storedRoot(folder)),
+    tmpCaKey: await textOf(folder, 'tmp-ca.key'),
+    tmpCaCert: await textOf(folder, 'tmp-ca.crt'),
+    rpcKey: await textOf(folder, 'rpc.key'),
+    bootstrapInfo: await readOptionalText(folder, 'bootstrap-info.json'),
+  });
+}
+
+/** Also for keys, since `readSecretFile` may change their mode. */
+async function textOf(folder: string, name: string): Promise<string> {
+  return String(await readPublicFile(join(folder, name)));
 }
 
 async function isSetAside(directory: string, earlier: readonly PublicRoots[], hash: string): Promise<boolean> {

@@ -11,7 +11,7 @@ export type WebhookGeneration = 'authorize' | 'bootAuth';
 const LOOK_AGAIN_MS = 10_000;
 
 /** No machine: what a caller sends must not decide which calls are made for it. */
-const NOBODY: BootInfo = {
+export const NOBODY: BootInfo = {
   teeVariant: 'dstack-tdx',
   mrAggregated: '00'.repeat(32),
   osImageHash: '00'.repeat(32),

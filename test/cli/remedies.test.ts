@@ -1,0 +1,214 @@
+// Follows each command that `doctor`, `kms check` and `config check` advise, as it is printed.
+import { execFileSync, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { afterEach, expect, it, onTestFinished } from 'vitest';
+import { parseAst } from 'vitest/node';
+import { checkConfig } from '../../src/cli/config/check.js';
+import { checkKms } from '../../src/cli/kms/check/command.js';
+import { createDevelopmentCollateral } from '../../src/simulator/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
+import { pccsOf } from '../support/attestation/tdx-hosts.js';
+import { DSTACK } from '../support/bin/dev.js';
+import { doctor, site, vendors } from '../support/cli/doctor.js';
+import { createWorkspace, NOW, SEED, testApp, type Workspace } from '../support/development-kms.js';
+import { temporaryFolder } from '../support/images/small-image.js';
+import { Replica } from '../support/kms/replica.js';
+import { stopAll } from '../support/kms/replicas.js';
+import { root } from '../support/packed-package.js';
+import { runShown } from '../support/shown-command.js';
+
+afterEach(stopAll);
+
+/** Where the texts of the three commands are written. */
+const SOURCES = [
+  'src/cli/{doctor,config,kms/check}/!(definition).ts',
+  'src/{kms,guest-agent,verifier,daemon}/config/*.ts',
+  'src/kms/{epochs,store,policy}/**/*.ts',
+  'src/kms/keyring.ts',
+  'src/verifier/collateral/*.ts',
+];
+/** In those files, but no advice of these commands. */
+const NOT_ADVISED = ['dstack simulator'];
+const APP = testApp('remedied');
+const followed = new Set<string>();
+
+/** Takes a command out of a text. */
+type Advised = (text: string | null | undefined, command: string) => string;
+
+/** A test that must take each of these commands from what was printed. */
+function follows(commands: readonly string[], when: string, test: (advised: Advised) => Promise<void>): void {
+  commands.forEach((command) => followed.add(command));
+  it(`${commands.join(', ')}: ${when}`, { timeout: 120_000 }, async () => {
+    const taken = new Set<string>();
+    await test((text, command) => {
+      expect(text).toContain(`\`${command}`);
+      taken.add(command);
+      return text?.split('`').find((part) => part.startsWith(command)) ?? '';
+    });
+    expect(taken).toEqual(new Set(commands));
+  });
+}
+
+function configFile({ directory, core }: Workspace, more: object = {}): string {
+  const path = join(directory, "the operator's kms.json");
+  writeFileSync(path, JSON.stringify({ core: { ...core, ...more } }));
+  return path;
+}
+
+const checked = async (...config: Parameters<typeof configFile>): Promise<string> =>
+  (await checkKms(configFile(...config), {})).text.join('\n');
+
+/** Returns what the command printed. */
+async function succeeds(command: string, cwd = temporaryFolder()): Promise<string> {
+  const output = await runShown(command, cwd);
+  expect(output).toMatch(/^0 /);
+  return output.slice(2).trim();
+}
+
+/** The strings in a syntax tree. */
+function textsIn(node: unknown): string[] {
+  if (typeof node !== 'object' || node === null) return [];
+  return Object.entries(node).flatMap(([key, value]) =>
+    typeof value === 'string' && (key === 'value' || key === 'cooked') ? [value] : textsIn(value),
+  );
+}
+
+it('every command that the checks can print is followed here', () => {
+  const printed = globSync(SOURCES, { cwd: root })
+    .flatMap((path) => textsIn(parseAst(readFileSync(join(root, 'dist', path.replace(/ts$/, 'js')), 'utf8'))))
+    .flatMap((text) => text.match(/(?<=`)[a-z][\w-]*(?: [a-z][a-z_]*)*(?=[ `]|$)/g) ?? []);
+  expect(new Set(printed)).toEqual(new Set([...followed, ...NOT_ADVISED]));
+});
+
+for (const place of ['a damaged file', 'an empty folder'])
+  follows(['dstack quote', 'dstack collateral fetch'], `collateral is ${place}`, async (advised) => {
+    const { config, at, write, startAgent } = await site();
+    await startAgent();
+    const collateral = at(place);
+    if (place.endsWith('file')) write(place, 'nothing');
+    else mkdirSync(collateral);
+    const { mend } = await doctor({ config, collateral });
+    await succeeds(advised(mend?.remedy, 'dstack quote'), at('.'));
+    await succeeds(`${advised(mend?.remedy, 'dstack collateral fetch')} --pccs ${await vendors(NOW)}`, at('.'));
+    if (place.endsWith('file')) renameSync(at('renewed.json'), collateral);
+    expect(await doctor({ config, collateral })).toMatchObject({ status: 0, statuses: { collateral: 'ok' } });
+  });
+
+follows(['dstack config check agent'], "the agent's file has a mistake", async (advised) => {
+  const { directory, at, write } = await site();
+  const config = write('my agent.json', '{"default":{"core":{"platfrom":"tdx"}}}');
+  const { mend } = await doctor({ config, endpoint: directory.dstackSock, collateral: at('collateral.json') });
+  expect(await runShown(advised(mend?.remedy, 'dstack config check agent'), at('.'))).toMatch(/^1 .*platfrom/s);
+});
+
+follows(['dstack doctor', 'dstack kms check'], '`config check` has left things out', async (advised) => {
+  const { config, startAgent } = await site();
+  await startAgent();
+  const ofAgent = (await checkConfig('agent', config, {})).text.join('\n');
+  expect(await succeeds(advised(ofAgent, 'dstack doctor'))).toMatch(/ok +KMS/);
+  const ofKms = (await checkConfig('kms', configFile(createWorkspace()), {})).text.join('\n');
+  expect(await runShown(advised(ofKms, 'dstack kms check'), temporaryFolder())).toMatch(/failed +policy/);
+});
+
+follows(['dstack kms refused'], 'the policy does not know the application', async (advised) => {
+  const kms = await Replica.bootstrap([APP]);
+  const { config, startAgent } = await site(
+    { kmsUrls: [kms.url], compose: { key_provider_id: '' } },
+    { provisioning: { insecure_allow_unpinned_kms: true } },
+  );
+  await startAgent();
+  const command = advised((await doctor({ config })).mend?.remedy, 'dstack kms refused');
+  expect(await succeeds(command.replace(/<.*>/, `"${configFile(kms.workspace)}"`))).toContain('composeHashes');
+});
+
+follows(
+  ['dstack dev', 'dstack doctor'],
+  'no agent runs, and later the development system is killed',
+  async (advised) => {
+    const env = { HOME: temporaryFolder(), DSTACK_DEV_DIR: '', DSTACK_SIMULATOR_ENDPOINT: '' };
+    const start = async (command: string): Promise<() => Promise<void>> => {
+      const script = `dstack() { exec "$NODE" "$DSTACK" "$@"; }; ${command} --kms-port 0 --agent-port 0 2>&1`;
+      const child = spawn('bash', ['-c', script], { env: { ...process.env, ...env, NODE: process.execPath, DSTACK } });
+      const ended = once(child, 'exit');
+      const kill = async (): Promise<void> => void (child.kill('SIGKILL'), await ended);
+      onTestFinished(kill);
+      let output = '';
+      child.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
+      await expect.poll(() => output, { timeout: 60_000 }).toMatch(/^ready$/m);
+      return kill;
+    };
+    const { mend } = await doctor({ endpoint: join(env.HOME, 'none.sock'), collateral: join(env.HOME, 'none') });
+    const examine = (): Promise<string> => runShown(advised(mend?.remedy, 'dstack doctor'), env.HOME, env);
+    const kill = await start(advised(mend?.remedy, 'dstack dev'));
+    expect(await examine()).toMatch(/^0 /);
+    await kill();
+    await start(advised((await examine()).split('Mend first')[1], 'dstack dev'));
+    expect(await examine()).toMatch(/^0 /);
+  },
+);
+
+/** Follows the remedy for the key directory. @param prepare does what the remedy asks besides */
+async function mendKeys(kms: Replica, prepare: (text: string) => string): Promise<void> {
+  await succeeds(prepare(await checked(kms.workspace, kms.core)));
+  expect(await kms.check()).toBe('ok has root keys');
+}
+
+follows(['dstack kms epochs rollback'], 'the policy went back', async (advised) => {
+  const kms = await Replica.bootstrap([APP]);
+  for (const advance of [async () => kms.setAppEpoch(APP, 1), () => kms.rotate()]) {
+    const before = kms.policy;
+    await advance();
+    await kms.key(APP);
+    kms.policy = before;
+    await mendKeys(kms, (text) => advised(text, 'dstack kms epochs rollback'));
+  }
+});
+
+follows(['dstack kms epochs fetch'], 'a replica lacks a root', async (advised) => {
+  const first = await Replica.bootstrap([APP]);
+  const second = await first.join();
+  second.core['join'] = [];
+  await second.start();
+  await first.owner.register(await first.newest('CreateRootEpoch'));
+  second.policy = first.policy;
+  await mendKeys(second, (text) => advised(text, 'dstack kms epochs fetch').replace(/<.*>/, first.url));
+});
+
+follows(['dstack kms epochs discard'], 'a root was never active', async (advised) => {
+  const kms = await Replica.bootstrap([APP]);
+  const registered = kms.policy;
+  await kms.newest('CreateRootEpoch');
+  const withoutRoots = JSON.stringify({ ...JSON.parse(registered), rootEpochs: undefined });
+  kms.policy = withoutRoots;
+  await mendKeys(kms, (text) => ((kms.policy = registered), advised(text, 'dstack kms epochs discard')));
+  kms.policy = withoutRoots;
+  expect(await kms.check()).toBe('ok has root keys');
+});
+
+follows(['openssl rand'], 'the admin token is short', async (advised) => {
+  const workspace = createWorkspace();
+  const withToken = (token: string): Promise<string> =>
+    checked(workspace, { admin: { enabled: true, address: '127.0.0.1', port: 1, auth_token: token } });
+  const token = await succeeds(advised(await withToken('a-short-token'), 'openssl rand'));
+  expect(await withToken(token)).not.toContain('short-admin-token');
+});
+
+follows(['openssl s_client'], 'a PCCS has a self-signed certificate', async (advised) => {
+  const request = 'req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout - -subj /O=Example';
+  const pem = execFileSync('openssl', request.split(' '), { stdio: 'pipe', cwd: temporaryFolder() });
+  const collateral = createDevelopmentCollateral(createDevelopmentTdxPki(SEED), { now: NOW });
+  const server = createServer({ key: pem, cert: pem }, pccsOf([], { collateral }));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  onTestFinished(() => void server.close().closeAllConnections());
+  const [workspace, url] = [createWorkspace(), `https://127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const asking = (pccs: string): Promise<string> =>
+    checked(workspace, {
+      attestation: { ...(workspace.core['attestation'] as object), collateral_file: null, urls: { pccs } },
+    });
+  const fingerprint = /Fingerprint=(\S+)/.exec(await succeeds(advised(await asking(url), 'openssl s_client')))?.[1];
+  expect(await asking(`${url}#sha256=${fingerprint}`)).toMatch(/ok +collateral/);
+});
