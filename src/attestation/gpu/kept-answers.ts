@@ -1,7 +1,6 @@
 import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseOcspResponse } from '../../lib/x509/ocsp.js';
 import type { AnswerValidity, GpuAnswers, GpuQuestion } from './options.js';
 
 /** Answers kept: two files for each kind of firmware, and an answer about the key of each GPU. */
@@ -13,16 +12,6 @@ const RETRY_SECONDS = 60;
 
 interface Kept extends AnswerValidity {
   readonly answer: Uint8Array;
-}
-
-/**
- * The first second at which an OCSP response claims to be valid; null for reference measurements, which have no date.
- * @throws VerificationError for one that cannot be read
- */
-export function ownDateOf({ kind }: GpuQuestion, answer: Uint8Array): number | null {
-  if (kind !== 'status') return null;
-  const { window, signer } = parseOcspResponse(answer);
-  return Math.max(window.from, signer?.notBefore ?? 0);
 }
 
 /**
@@ -80,7 +69,7 @@ export class KeptGpuAnswers implements GpuAnswers {
   async #fromEarlier(question: GpuQuestion): Promise<Renewable<Kept> | undefined> {
     if (this.#earlier === null) return undefined;
     try {
-      const atOwnDate = (answer: Uint8Array): number => ownDateOf(question, answer) ?? this.#clock();
+      const atOwnDate = (answer: Uint8Array): number => question.validFrom?.(answer) ?? this.#clock();
       this.#kept.set(question.key, await this.#ask(this.#earlier, question, atOwnDate), 0);
     } catch (error) {
       if (!(error instanceof CollateralError)) throw error;

@@ -20,6 +20,11 @@ export interface GpuQuestion {
    * @throws VerificationError
    */
   verify(answer: Uint8Array, now: number): AnswerValidity;
+  /**
+   * The first unix second at which an answer claims to be valid. Reference measurements have no such date.
+   * @throws VerificationError for an answer that cannot be read
+   */
+  validFrom?(answer: Uint8Array): number;
 }
 
 /** Unix seconds. */

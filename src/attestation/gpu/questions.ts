@@ -3,7 +3,7 @@ import { perObject } from '../../lib/async/per-object.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { Certificate } from '../../lib/x509/certificate.js';
 import { ocspRequest, type StatusRequest } from '../../lib/x509/ocsp-request.js';
-import { type CertificateStatus, verifyCertificateStatus } from '../../lib/x509/ocsp.js';
+import { type CertificateStatus, parseOcspResponse, verifyCertificateStatus } from '../../lib/x509/ocsp.js';
 import { earliestEnd } from '../../lib/x509/time-window.js';
 import { CertificateMemory } from '../certificate-memory.js';
 import type { AnswerValidity, GpuQuestion } from './options.js';
@@ -81,6 +81,11 @@ export class CertificateQuestion implements GpuQuestion {
   verify(answer: Uint8Array, now: number): AnswerValidity {
     const { issuedAt, windows } = this.read(answer, now);
     return { issuedAt, endsAt: earliestEnd(windows) };
+  }
+
+  validFrom(answer: Uint8Array): number {
+    const { window, signer } = parseOcspResponse(answer);
+    return Math.max(window.from, signer?.notBefore ?? 0);
   }
 }
 

@@ -1,4 +1,3 @@
-import { ownDateOf } from '../../attestation/gpu/kept-answers.js';
 import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import type { RecordedAnswer } from '../../attestation/recording.js';
 import { DstackError, messageChain } from '../../lib/errors/base.js';
@@ -61,7 +60,8 @@ async function stillGood({ cacheDir, extraRoots }: Destination, io: CollateralCo
   });
   return present.flatMap((entry) => {
     try {
-      const at = ownDateOf(recordedGpuQuestion(entry, extraRoots), entry.body) ?? io.now();
+      const question = recordedGpuQuestion(entry, extraRoots);
+      const at = question.kind === 'status' ? question.validFrom(entry.body) : io.now();
       return [verifyGpuAnswer(entry, extraRoots, at)];
     } catch (error) {
       if (error instanceof DstackError) return [];

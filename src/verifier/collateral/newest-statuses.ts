@@ -1,4 +1,3 @@
-import { ownDateOf } from '../../attestation/gpu/kept-answers.js';
 import type { GpuAnswers, GpuQuestion } from '../../attestation/gpu/options.js';
 import { recordedGpuQuestion } from '../../attestation/gpu/recorded-answers.js';
 import { recordedKindOf } from '../../attestation/recorded-kind.js';
@@ -40,8 +39,8 @@ export class NewestStatuses {
     const known = this.#statuses.get(question.key);
     if (known !== undefined && equalBytes(known.answer, answer)) return answer;
     try {
-      const at = ownDateOf(question, answer);
-      const issuedAt = at === null ? null : question.verify(answer, at).issuedAt;
+      const at = question.validFrom?.(answer);
+      const issuedAt = at === undefined ? null : question.verify(answer, at).issuedAt;
       if (issuedAt === null) return answer;
       if (known !== undefined && issuedAt < known.issuedAt) return known.answer;
       this.#statuses.set(question.key, { answer, issuedAt });
