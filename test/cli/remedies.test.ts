@@ -19,6 +19,7 @@ import { temporaryFolder } from '../support/images/small-image.js';
 import { Replica } from '../support/kms/replica.js';
 import { stopAll } from '../support/kms/replicas.js';
 import { root } from '../support/packed-package.js';
+import { requireProgram } from '../support/require-program.js';
 import { runShown } from '../support/shown-command.js';
 
 afterEach(stopAll);
@@ -42,7 +43,8 @@ type Advised = (text: string | null | undefined, command: string) => string;
 /** A test that must take each of these commands from what was printed. */
 function follows(commands: readonly string[], when: string, test: (advised: Advised) => Promise<void>): void {
   commands.forEach((command) => followed.add(command));
-  it(`${commands.join(', ')}: ${when}`, { timeout: 120_000 }, async () => {
+  it(`${commands.join(', ')}: ${when}`, { timeout: 120_000 }, async (context) => {
+    if (commands.some((command) => command.startsWith('openssl'))) requireProgram(context, 'openssl');
     const taken = new Set<string>();
     await test((text, command) => {
       expect(text).toContain(`\`${command}`);
