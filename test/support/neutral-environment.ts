@@ -21,7 +21,7 @@ const REMOVED = [
   /^NODE_(OPTIONS|USE_ENV_PROXY|TLS_REJECT_UNAUTHORIZED|NO_WARNINGS|DEBUG)$/,
 ];
 
-export default function setup(project: TestProject): () => void {
+export function setup(project: TestProject): () => void {
   const variables = Object.entries(process.env);
   project.provide('proxyVariables', Object.fromEntries(variables.filter(([name]) => PROXY.test(name))));
   for (const [name] of variables) if (REMOVED.some((pattern) => pattern.test(name))) delete process.env[name];
