@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
+import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
 import { profileOf } from '../../../src/daemon/config/weakness.js';
 import { kmsWeaknesses } from '../../../src/kms/config/weaknesses.js';
 import { policyFormat } from '../../../src/kms/policy/file/policy-format.js';
@@ -77,4 +78,11 @@ it.each([
   const named = [expect.stringContaining(`${field}: null`)];
   expect(read('strict')).toEqual({ usable: true, problems: [], warnings: named });
   expect(read('strict-2')).toEqual({ usable: false, problems: named, warnings: [] });
+});
+
+it('kms check reads the policy as the edition does', async () => {
+  const workspace = createWorkspace();
+  writeFileSync(workspace.policyFile, JSON.stringify({ apps: { [ID]: { launchTickets: null } } }));
+  const under = (profile: string) => tryPolicy(configOf(workspace, { profile, enforce_self_authorization: false }));
+  expect([await under('strict'), await under('strict-2')]).toMatchObject([{ status: 'warning' }, { status: 'failed' }]);
 });

@@ -3,7 +3,7 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
 import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
 import { readJsonFile } from '../../../lib/config/json-file.js';
-import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
+import { policyFormat } from '../../../kms/policy/file/policy-format.js';
 import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
 import type { Format, Parts } from '../../../lib/config/watched-json-file.js';
 import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
@@ -15,7 +15,7 @@ import { buildVersion } from '../../../lib/files/build-version.js';
 import { PATIENCE_MS, type Trial, type TrialStatus, trial } from './trial.js';
 
 /** Whether the release policy can decide, and what it lists. */
-export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Promise<Trial> {
+export function tryPolicy({ authApi, enforceSelfAuthorization, profile }: KmsConfig): Promise<Trial> {
   switch (authApi.type) {
     case 'webhook':
       return trial('policy', `GET ${webhookAddress(authApi.url).shownUrl('')}`, async () => {
@@ -34,7 +34,7 @@ export function tryPolicy({ authApi, enforceSelfAuthorization }: KmsConfig): Pro
         says: 'every genuine caller gets keys',
       }));
     case 'file':
-      return tryFile('policy', authApi.path, POLICY_FORMAT, ({ general, kms, apps }) => {
+      return tryFile('policy', authApi.path, policyFormat(profile), ({ general, kms, apps }) => {
         const counts = `${apps?.size ?? 0} applications, ${general?.osImages.length ?? 0} OS images, ${kms?.mrAggregated.length ?? 0} KMSs`;
         const deniesDevices = kms?.allowAnyDevice === false && kms.devices.length === 0;
         return (kms?.mrAggregated.length === 0 || deniesDevices) && enforceSelfAuthorization
