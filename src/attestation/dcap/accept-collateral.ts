@@ -1,6 +1,5 @@
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
 import { publicKeyOf } from '../../lib/x509/path.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
@@ -77,16 +76,11 @@ export function partsOf({ rootCaCrl, pckCrl, tcbInfo, qeIdentity }: QuoteCollate
 
 /**
  * The latest date of issue that collateral states, unix seconds; it is proven once the collateral verifies at that date.
- * A document counts only if the root itself certified its signer, because keys further down are those of machines.
- * @param root DER of the trust anchor
  * @throws VerificationError for a part that cannot be read
  */
-export function statedDate(collateral: QuoteCollateral, root: Uint8Array): number {
-  const { subjectRaw } = parseCertificate(root);
-  const dateOf = (issueDate: number, ...chain: Parameters<typeof readChain>): number => {
-    const [signer] = readChain(...chain);
-    return equalBytes(signer.issuerRaw, subjectRaw) ? Math.max(issueDate, signer.notBefore) : 0;
-  };
+export function statedDate(collateral: QuoteCollateral): number {
+  const dateOf = (issueDate: number, ...chain: Parameters<typeof readChain>): number =>
+    Math.max(issueDate, readChain(...chain)[0].notBefore);
   const { tcbInfoIssuerChain, qeIdentityIssuerChain } = collateral;
   const { rootCaCrl, pckCrl, tcbInfo, qeIdentity } = partsOf(collateral);
   return Math.max(

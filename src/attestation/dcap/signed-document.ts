@@ -57,6 +57,9 @@ export function checkSignedDocument(
   const path =
     chains.get(document.issuerChain) ?? verifyChain(document.issuerChain, { code: codes.chain, subject }, anchor, now);
   chains.set(document.issuerChain, path);
+  // The PCK keys of all machines are under this root too, and whoever extracted one must not rate any firmware.
+  if (!path.certificates.every(({ issuerRaw }) => equalBytes(issuerRaw, anchor.certificate.subjectRaw)))
+    throw new VerificationError(codes.signature, `the signer of the ${subject} is not certified by the root itself`);
   if (!verifyRawP256(path.leafKey, Buffer.from(document.text, 'utf8'), document.signature)) {
     throw new VerificationError(codes.signature, `the signature of the ${subject} does not verify`);
   }

@@ -37,7 +37,7 @@ export interface AcceptanceRules {
 export function acceptanceOf(rules: AcceptanceRules): AcceptCollateral {
   const { root, clock, maxAgeSeconds, signed } = rules;
   return (collateral, wanted) => {
-    const date = signed === undefined ? 0 : checked(collateral, () => statedDate(collateral, root));
+    const date = signed === undefined ? 0 : checked(collateral, () => statedDate(collateral));
     const now = Math.max(clock(), date);
     const accepted = checked(collateral, () => acceptCollateral(collateral, wanted, { root, now }));
     signed?.(date);
@@ -55,7 +55,7 @@ export function acceptanceAtOwnDate(rules: Omit<AcceptanceRules, 'clock'>): Acce
   const { root, signed } = rules;
   return (collateral, wanted) =>
     checked(collateral, () => {
-      const date = statedDate(collateral, root);
+      const date = statedDate(collateral);
       const now = Math.max(
         date,
         parseTcbInfo(collateral.tcbInfo).issueDate,

@@ -30,9 +30,13 @@ const signedByOther: Case = {
 const mallory = testKey('mallory');
 const badSignature = new Uint8Array(64).fill(1);
 const genuineTcb = JSON.stringify(tcbInfo());
-const signedByPckCa = {
+const tcbSignedByMachine = {
   tcbInfoIssuerChain: pem(pckLeaf, pckCa),
-  tcbInfoSignature: rawSign(pckCa.key, Buffer.from(genuineTcb)),
+  tcbInfoSignature: rawSign(pckLeaf.key, Buffer.from(genuineTcb)),
+};
+const qeSignedByMachine = {
+  qeIdentityIssuerChain: pem(pckLeaf, pckCa),
+  qeIdentitySignature: rawSign(pckLeaf.key, Buffer.from(JSON.stringify(qeIdentity()))),
 };
 const plainLeaf = certificate({ subject: 'x', key: pckLeaf.key, issuer: pckCa });
 const forgedLeaf = certificate({
@@ -83,7 +87,7 @@ describe('every named refusal has its own code', () => {
       { replaced: { tcbInfo: `${genuineTcb} ` } },
       'TCB_INFO_SIGNATURE_INVALID',
     ],
-    ['TCB info signed by the PCK key', { replaced: signedByPckCa }, 'TCB_INFO_SIGNATURE_INVALID'],
+    ['TCB info signed by the PCK key', { replaced: tcbSignedByMachine }, 'TCB_INFO_SIGNATURE_INVALID'],
     ['ca_used_as_end_entity_tcb', { replaced: { tcbInfoIssuerChain: pem(pckCa, root) } }, 'CA_USED_AS_END_ENTITY'],
     // QE identity
     ['tdx_qe_identity_id_mismatch', { qe: { id: 'QE' } }, 'QE_IDENTITY_NOT_FOR_TEE'],
@@ -100,6 +104,7 @@ describe('every named refusal has its own code', () => {
       { replaced: { qeIdentitySignature: badSignature } },
       'QE_IDENTITY_SIGNATURE_INVALID',
     ],
+    ['QE identity signed by the PCK key', { replaced: qeSignedByMachine }, 'QE_IDENTITY_SIGNATURE_INVALID'],
     ['short_qe_identity_chain', { replaced: { qeIdentityIssuerChain: '' } }, 'QE_IDENTITY_CHAIN_TOO_SHORT'],
     ['ca_used_as_end_entity_qe', { replaced: { qeIdentityIssuerChain: pem(pckCa, root) } }, 'CA_USED_AS_END_ENTITY'],
     // PCK chain
