@@ -9,7 +9,15 @@ import {
   pckExtension,
   pckLeaf,
 } from '../../support/attestation/mini-platform.js';
-import { quote, rawSign, root, sgxTcbInfo, tcbInfo, tcbSigner } from '../../support/attestation/mini-platform.js';
+import {
+  qeIdentity,
+  quote,
+  rawSign,
+  root,
+  sgxTcbInfo,
+  tcbInfo,
+  tcbSigner,
+} from '../../support/attestation/mini-platform.js';
 import {
   attributes,
   carrying,
