@@ -1,16 +1,9 @@
 // Programs in JavaScript have no compiler to stop these mistakes.
 import type { TlsKeyOptions } from '../../sdk/typescript/src/messages.js';
-import {
-  type OptionRules,
-  readCertificateOptions,
-  readEpochs,
-  readOptions,
-  warnOnce,
-} from '../../sdk/typescript/src/options.js';
+import { type OptionRules, readCertificateOptions, readOptions, warnOnce } from '../../sdk/typescript/src/options.js';
 import type { AppraisalPolicy } from '../attestation/appraisal/policy.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { ConfigError } from '../lib/errors/config-error.js';
-import type { EpochOptions } from './key-epochs.js';
 import type { DstackKmsOptions } from './options.js';
 
 /** Released programs may pass any of these, and each counts as what it says. */
@@ -78,14 +71,6 @@ export function checkOptions(given: DstackKmsOptions): DstackKmsOptions {
     ...options,
     tcb: readOptions<Partial<AppraisalPolicy>>('tcb of DstackKms', options.tcb ?? {}, TCB, invalid),
   };
-}
-
-/** @throws ConfigError */
-export function checkEpochOptions(call: string, epochs: EpochOptions): EpochOptions {
-  if (typeof epochs !== 'number') return readEpochs(call, epochs, invalid);
-  // Released programs pass the index of `map` here.
-  warnOnce(`${call} ignores a number in place of { rootEpoch, appEpoch }, and gives the current key`);
-  return {};
 }
 
 /** @throws ConfigError */

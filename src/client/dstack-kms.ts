@@ -16,7 +16,7 @@ import { ConfigError } from '../lib/errors/config-error.js';
 import { tryRead } from '../lib/errors/format-error.js';
 import { formatAppKeys } from './app-keys.js';
 import { asFetch } from './as-fetch.js';
-import { checkCertificateOptions, checkEpochOptions, checkOptions } from './check-arguments.js';
+import { checkCertificateOptions, checkOptions, invalid } from './check-arguments.js';
 import { HttpClient } from '../http/client/client.js';
 import type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 import { attestedCsr } from './kms-cert-signer.js';
@@ -29,6 +29,7 @@ import { issueClientCertificate } from './client-certificate.js';
 import { ownEvidence } from './evidence.js';
 import type { DstackKmsOptions } from './options.js';
 import { provisionFromKms } from './provision.js';
+import { readEpochs, refuseLateEpochs, warnOnce } from '../../sdk/typescript/src/options.js';
 
 const DER_SEQUENCE = 0x30;
 
@@ -77,7 +78,7 @@ export class DstackKms {
    * @throws KmsClientError, with the code of the KMS in `kmsCode`; EvidenceSourceError
    */
   async getKey(name: string, epochs: EpochOptions = {}): Promise<Uint8Array> {
-    return (await this.getKeyWithEpochs(name, epochs)).key;
+    return (await this.#getKey(name, epochs, arguments)).key;
   }
 
   /**
@@ -85,8 +86,20 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getKeyWithEpochs(name: string, epochs: EpochOptions = {}): Promise<KeyWithEpochs> {
-    const wanted = checkEpochOptions('getKey', epochs);
-    return this.#replicas.ask((kms) => kms.getKey(name, wanted));
+    return this.#getKey(name, epochs, arguments);
+  }
+
+  async #getKey(name: string, epochs: EpochOptions, all: ArrayLike<unknown>): Promise<KeyWithEpochs> {
+    refuseLateEpochs('getKey(name, epochs)', all, 2, invalid);
+    const wanted = typeof epochs === 'number' ? {} : readEpochs('getKey', epochs, invalid);
+    const found = await this.#replicas.ask((kms) => kms.getKey(name, wanted));
+    // Released programs pass the index of `map`. Any other number may mean an epoch, which matters once there are two.
+    if (typeof epochs === 'number' && !Array.isArray(all[2])) {
+      const problem = 'getKey takes epochs as { rootEpoch, appEpoch }, and refuses a number once the keys were rotated';
+      if (found.rootEpoch + found.appEpoch > 0) throw invalid(problem);
+      warnOnce(problem);
+    }
+    return found;
   }
 
   /**
@@ -118,7 +131,8 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getAppKeys(epochs: EpochOptions = {}): Promise<string> {
-    const wanted = checkEpochOptions('getAppKeys', epochs);
+    refuseLateEpochs('getAppKeys(epochs)', arguments, 1, invalid);
+    const wanted = readEpochs('getAppKeys', epochs, invalid);
     return this.#replicas.ask((kms, url) => appKeysFile(kms, url, wanted));
   }
 }

@@ -6,7 +6,7 @@ import { DstackError } from './dstack-error.js';
 import { DerivedKeyV1, TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
-import { readEpochs, readOptions } from './options.js';
+import { readEpochs, readOptions, refuseLateEpochs } from './options.js';
 
 /**
  * The v1 API of guest agents since dstack 0.6. **Its keys are other keys** than those of `DstackClient`, also for the
@@ -22,6 +22,7 @@ export class DstackClientV1 {
 
   /** A key of this application. Domain and algorithm both change the key. */
   async getKey(domain: string, algorithm: 'secp256k1' | 'ed25519', epochs: KeyEpochs = {}): Promise<DerivedKeyV1> {
+    refuseLateEpochs('getKey(domain, algorithm, epochs)', arguments, 3);
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
     const message = { domain, algorithm, root_epoch: rootEpoch, app_epoch: appEpoch };
     const answer = await this.#agent.call('/v1/GetKey', message);

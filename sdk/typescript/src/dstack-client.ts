@@ -16,7 +16,7 @@ import type {
   VersionResponse,
 } from './messages.js';
 import type { KeyEpochs } from './messages-v1.js';
-import { readCertificateOptions, readEpochs } from './options.js';
+import { readCertificateOptions, readEpochs, refuseLateEpochs } from './options.js';
 
 const PROBE_MS = 500;
 
@@ -57,6 +57,7 @@ export class DstackClient {
           'other keys, use DstackClientV1',
       );
     }
+    refuseLateEpochs('getKey(path, purpose, algorithm, epochs)', arguments, 4);
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
     const answer = await this.#agent.call('/GetKey', {
       path,

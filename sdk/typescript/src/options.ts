@@ -40,6 +40,7 @@ export function readOptions<Options extends object>(
   const known = [...kinds.keys()];
   const takes = `{ ${known.join(', ')} }`;
   const fields = Object(given) as Record<string, unknown>;
+  if (typeof fields['then'] === 'function') throw refuse(`${call} got a promise for its options: await it`);
   const isRecord = fields === given && !(Symbol.iterator in fields);
   if (!isRecord && given) {
     // A number may be the index that `map` passes.
@@ -133,4 +134,15 @@ export function readEpochs(call: string, given: object, refuse = typeError): Epo
       throw refuse(`${call}: ${name} must be a whole number of 32 bits`);
   }
   return { rootEpoch: epochs.rootEpoch ?? undefined, appEpoch: epochs.appEpoch ?? undefined };
+}
+
+/** The clients take epochs in different places. @param count of the parameters; `map` passes its list behind them */
+export function refuseLateEpochs(
+  signature: string,
+  given: ArrayLike<unknown>,
+  count: number,
+  refuse = typeError,
+): void {
+  const isHarmless = (value: unknown): boolean => typeof (value ?? '') === 'string' || Array.isArray(value);
+  if (!Array.from(given).slice(count).every(isHarmless)) throw refuse(`${signature} got too many arguments`);
 }
