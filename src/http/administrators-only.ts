@@ -2,12 +2,18 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { type Connection, nodeResponse, type RequestHandler } from './connection.js';
 
 export interface Gate {
-  readonly isAdministrator: (headers: IncomingHttpHeaders, connection: Connection) => Promise<boolean>;
+  /** `busy` for credentials that were not checked. */
+  readonly isAdministrator: (headers: IncomingHttpHeaders, connection: Connection) => Promise<boolean | 'busy'>;
   /** Requests with exactly this path and query need no credential. */
   readonly openTarget?: string | undefined;
   /** Called for a request without valid credentials. */
   readonly refused: (connection: Connection) => void;
 }
+
+const BUSY = JSON.stringify({
+  error: 'the credentials were not checked, because too many came from this address: try again in five seconds',
+  code: 'RESOURCE_EXHAUSTED',
+});
 
 /** Serves requests of administrators, and answers all others 401 whatever their path, but for `openTarget` (spec/kms.md section 18). */
 export function administratorsOnly(
@@ -16,13 +22,21 @@ export function administratorsOnly(
 ): RequestHandler {
   const serve = async (...[request, response, connection]: Parameters<RequestHandler>): Promise<void> => {
     const isOpen = openTarget !== undefined && request.url === openTarget;
-    if (isOpen || (await isAdministrator(request.headers, connection).catch(() => false))) {
+    const admitted = isOpen || (await isAdministrator(request.headers, connection).catch(() => false));
+    if (admitted === true) {
       handler(request, response, connection);
       return;
     }
     refused(connection);
     if (response.destroyed) return;
     const answer = nodeResponse(response);
+    if (admitted === 'busy') {
+      answer.statusCode = 429;
+      answer.setHeader('Retry-After', 5);
+      answer.setHeader('Content-Type', 'application/json');
+      answer.end(BUSY);
+      return;
+    }
     answer.statusCode = 401;
     answer.setHeader('WWW-Authenticate', 'Basic realm="dstack-kms admin"');
     answer.setHeader('Content-Length', 0);

@@ -11,7 +11,7 @@ it('checks one guess a second after the first ten, also of guesses in parallel',
   const right = (peer: string) => limited(peer, async () => true);
   for (let i = 0; i < 50; i++) expect(await right('a')).toBe(true);
   await Promise.all(Array.from({ length: 100 }, () => limited('a', async () => (checked++, false))));
-  expect([await right('a'), await right('b')]).toEqual([false, true]);
+  expect([await right('a'), await right('b')]).toEqual(['busy', true]);
   time = 6000;
   expect([await right('a'), checked, pauses]).toEqual([true, 15, [1000, 2000, 3000, 4000, 5000]]);
 });

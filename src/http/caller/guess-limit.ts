@@ -8,18 +8,18 @@ const MAX_WAIT_MS = 5_000;
 
 /**
  * Slows down a peer that presents wrong credentials. The delay comes before the check: otherwise a guesser would ask in
- * parallel, and take silence for a refusal. What would wait too long is refused without a check.
+ * parallel, and take silence for a refusal. What would wait too long is not checked.
  */
 export function createGuessLimit(
   now = (): number => performance.now(),
   pause = (ms: number): Promise<void> => sleep(ms, undefined, { ref: false }),
-): (peer: string, check: () => Promise<boolean>) => Promise<boolean> {
+): (peer: string, check: () => Promise<boolean>) => Promise<boolean | 'busy'> {
   const peers = new BoundedMap<{ paidAt: number }>({ capacity: 4096, maxKeyLength: 64 });
   return async (peer, check) => {
     const debt = peers.getOrCreate(peer, () => ({ paidAt: 0 }));
     const paidAt = Math.max(debt.paidAt, now()) + INTERVAL_MS;
     const waitMs = paidAt - now() - FREE * INTERVAL_MS;
-    if (waitMs > MAX_WAIT_MS) return false;
+    if (waitMs > MAX_WAIT_MS) return 'busy';
     debt.paidAt = paidAt;
     if (waitMs > 0) await pause(waitMs);
     const isRight = await check();

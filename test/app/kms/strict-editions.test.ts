@@ -42,13 +42,13 @@ it.each([
 
 it('a guesser at the same address does not lock out a long token', async () => {
   const ask = await start('default', 'a'.repeat(20));
-  let refused = 0;
-  for (let i = 0; i < 20; i++)
+  const statuses = new Set<number>();
+  for (let i = 0; i < 30; i++)
     void ask('GetStatus', 'guess').then(
-      () => refused++,
+      ({ status }) => statuses.add(status),
       () => undefined,
     );
-  await expect.poll(() => refused, { timeout: 30_000 }).toBeGreaterThanOrEqual(15);
+  await expect.poll(() => statuses, { timeout: 30_000 }).toEqual(new Set([401, 429]));
   expect((await ask('GetStatus')).status).toBe(200);
 });
 
