@@ -100,7 +100,7 @@ describe('with 256 MiB of heap', () => {
   });
 
   it.each<[Name, string, string, number, string]>([
-    ['JSON configuration', '', '[', 1e6, 'nested deeper'],
+    ['JSON configuration', '{"a":', '[', 1e6, 'nested deeper'],
     ['TOML configuration', 'a=', '[', 1e6, 'nested'],
     ['TOML configuration', '', 'a.', 5e5, 'dots'],
     ['compose file', '', '[', 5e7, 'nested deeper'],
