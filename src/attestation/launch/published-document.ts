@@ -51,17 +51,16 @@ export function isListed(checksumFile: Uint8Array, file: string): boolean {
   return hashesIn(checksumFile).has(file);
 }
 
-/** Only the plain output of sha256sum is read, so that no other reader can find other files in the same list. */
+/** Only plain names are read, so that no other reader can find other files in the same list. */
 function hashesIn(checksumFile: Uint8Array): ReadonlyMap<string, string> {
   const hashes = new Map<string, string>();
-  for (const line of textOf(checksumFile).split(/(?<=\n)/)) {
-    const [, hash, name] = /^([0-9a-f]{64}) {2}([A-Za-z0-9][\w.-]*)\n$/.exec(line) ?? [];
+  for (const [at, line] of textOf(checksumFile).split('\n').entries()) {
+    if (line.trim() === '') continue;
+    const [, hash, name] = /^([0-9a-f]{64})[ \t]+(\w[\w.+-]*)$/i.exec(line.trim()) ?? [];
     if (hash === undefined || name === undefined || name === 'sha256sum.txt')
-      throw notVerifiable(
-        `line ${hashes.size + 1} of the checksum file is not a lower-case SHA-256, two spaces, a file name and a line feed`,
-      );
+      throw notVerifiable(`line ${at + 1} of the checksum file is not a SHA-256 and a plain file name`);
     if (hashes.has(name)) throw notVerifiable(`the checksum file does not list ${name.slice(0, 80)} once`);
-    hashes.set(name, hash);
+    hashes.set(name, hash.toLowerCase());
   }
   return hashes;
 }

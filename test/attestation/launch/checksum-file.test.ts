@@ -6,17 +6,22 @@ const LINE = `${HASH}  initrd\n`;
 const kernelBeside = (line: string): string => listedHash(Buffer.from(`${HASH}  kernel\n${line}`), 'kernel');
 
 it.each([
-  ['ab', 'AB'],
   ['  ', ' *'],
   ['initrd', './kernel'],
   ['initrd', 'kernel'],
   ['initrd', 'initrd more'],
   ['initrd', 'sha256sum.txt'],
-  ['\n', '\r\n'],
-  ['\n', ''],
-  ['\n', '\n\n'],
   ['\n', `\n${LINE}`],
 ])('refuses a list in which %j of another line is %j', (from, to) => {
   expect(kernelBeside(LINE)).toBe(HASH);
   expect(() => kernelBeside(LINE.replace(from, to))).toThrow('checksum file');
+});
+
+it.each([
+  ['ab', 'AB'],
+  ['\n', '\r\n'],
+  ['\n', ''],
+  ['\n', '\n\n'],
+])('reads a list in which %j is %j, which no reader takes for other files', (from, to) => {
+  expect(listedHash(Buffer.from(LINE.replace(from, to)), 'initrd')).toBe(HASH);
 });
