@@ -156,6 +156,8 @@ async function valuesOf(
   };
   if (compose.keyProviderId.length > 0 && hex(compose.keyProviderId) !== hex(launch.keyProviderId))
     throw new CommandError('USAGE', '--key-provider-id is not the key_provider_id that the compose file demands');
+  if (compose.keyProvider === 'sev-snp' && (launches.snp === null || options.keyProviderId))
+    throw new CommandError('USAGE', 'the key provider sev-snp needs --platform sev-snp, and has no --key-provider-id');
   const stated = {
     names: options.events?.split(',').map((name) => name.trim()) ?? null,
     configId: statedConfigId(options),

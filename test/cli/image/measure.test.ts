@@ -131,3 +131,14 @@ it('names a development image in its first line', async () => {
   const { stdout } = await dstack(['image', 'measure', temporaryFolder(imageWith({ is_dev: true })), ...SHAPE]);
   expect(stdout.toString()).toMatch(/^WARNING: this is a development image/);
 });
+
+it.each([
+  ['--platform sev-snp', 0],
+  ['--platform tdx', 2],
+  ['--platform sev-snp --key-provider-id ab', 2],
+])('for the key provider sev-snp, %s exits with %i', async (options, status) => {
+  const compose = join(temporaryFolder(), 'app-compose.json');
+  writeFileSync(compose, JSON.stringify({ manifest_version: 2, key_provider: 'sev-snp', no_instance_id: true }));
+  const words = ['image', 'measure', IMAGE, ...SHAPE, '--compose', compose, ...options.split(' ')];
+  expect((await dstack(words)).status).toBe(status);
+});
