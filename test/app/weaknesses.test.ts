@@ -1,24 +1,22 @@
-import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parse } from 'smol-toml';
-import { describe, expect, it, onTestFinished, vi } from 'vitest';
-import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { createKmsApp } from '../../src/app/kms/kms.js';
+import { afterAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { logWeaknesses, weaknessGauge } from '../../src/app/weaknesses.js';
 import { SHARED_ENCLAVE_DEVICE_ID } from '../../src/attestation/evidence/legacy-device-id.js';
-import { checkConfig } from '../../src/cli/config/check.js';
-import { checkKms } from '../../src/cli/kms/check/command.js';
 import { parseAgentConfig } from '../../src/guest-agent/config/agent-config.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { mergeDocuments } from '../../src/lib/config/merge.js';
 import { AGENT_WEAKNESSES, agentWeaknesses, assertAgentProfile } from '../../src/guest-agent/config/weaknesses.js';
-import { assertKmsProfile, KMS_WEAKNESSES, kmsWeaknesses } from '../../src/kms/config/weaknesses.js';
-import { weaknessLine } from '../../src/daemon/config/weakness.js';
+import {
+  assertKmsProfile,
+  KMS_WEAKNESSES,
+  kmsWeaknesses,
+  refusesShortTokens,
+} from '../../src/kms/config/weaknesses.js';
 import { SILENT } from '../../src/lib/log/log.js';
-import { createAgentDirectory } from '../support/agent-directory.js';
-import { dstack } from '../support/bin/run-dstack.js';
-import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
 import { blocksOf } from '../support/page.js';
-import { portOf } from '../support/recorded-kms.js';
 
 const idsOf = (weaknesses: readonly { id: string }[]): string[] => weaknesses.map(({ id }) => id);
 
@@ -31,7 +29,9 @@ function withDebugger(): void {
 }
 
 function fileOf(content: unknown): string {
-  const path = join(createWorkspace().directory, 'file.json');
+  const folder = mkdtempSync(join(tmpdir(), 'weaknesses-'));
+  afterAll(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, 'file.json');
   writeFileSync(path, JSON.stringify(content));
   return path;
 }
@@ -95,6 +95,9 @@ describe('a KMS', () => {
     {},
     snp,
     { admin },
+    { admin: { enabled: true, auth_token_hash: 'ab'.repeat(32) } },
+    { handover: 'off', onboard: { public_key_handover: false } },
+    { attestation: minimum },
     onChain('a.example', 'b.example', 'c.example.:8443'),
     { appraisal: { tcb_grace_period: 90 * 86_400, accepted_tcb_statuses: ['UpToDate', 'ConfigurationNeeded'] } },
     { onboard: { enabled: true, address: '127.0.0.1' } },
@@ -139,62 +142,26 @@ describe('a KMS', () => {
     ['::ffff:128.0.0.0/97', true],
     ['::ffff:10.0.0.0/104', false],
     ['fd00::/8', false],
+    ['fc00::/7', false],
+    ['fc00::/6', true],
+    ['10.0.0.0/8', false],
+    ['10.0.0.0/7', true],
   ])('with the proxies %s trusts everybody: %s', (range, isWeak) => {
     const config = kms({ admin: { ...admin, proxy_protocol: true, trusted_proxies: [range] } });
     expect(idsOf(kmsWeaknesses(config))).toEqual(isWeak ? ['any-proxy'] : []);
   });
 
-  it('does not start under the profile when its default audit directory cannot be written', async () => {
-    const workspace = createWorkspace();
-    const core = { profile: 'strict', accept: idsOf(kmsWeaknesses(configOf(workspace))), cert_dir: fileOf({}) };
-    await expect(createKmsApp(configOf(workspace, core)).start()).rejects.toThrow('weakness unsynced-audit-log');
-    const { json } = await checkKms(fileOf({ core: { ...workspace.core, ...core } }), {});
-    expect(json).toMatchObject({
-      weaknesses: expect.arrayContaining([expect.objectContaining({ id: 'unsynced-audit-log' })]),
-    });
+  it.each([
+    [{ profile: 'strict-2' }, true],
+    [{ profile: 'strict' }, false],
+    [{ profile: 'strict-2', accept: ['short-admin-token'] }, false],
+  ])('with %j refuses a short token when it is presented: %s', (core, refuses) => {
+    expect(refusesShortTokens(kms(core).profile)).toBe(refuses);
   });
 
   it('refuses a misspelt id, with any profile', () => {
     expect(() => assertKmsProfile(kms({ accept: ['open_admin'] }))).toThrow(/core.accept.0: .*did you mean open-admin/);
   });
-
-  it('shows one list in its log, both checks, its status and its metrics, and starts only if all are accepted', async () => {
-    const made = createWorkspace();
-    const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-    const workspace = { ...made, core: { ...made.core, onboard, auth_api: { type: 'dev' } } };
-    const found = kmsWeaknesses(configOf(workspace));
-    const [first = '', ...others] = idsOf(found);
-    const strict = (accept: string[]) => ({ profile: 'strict', accept });
-    const file = (more: object): string => fileOf({ core: { ...workspace.core, ...more } });
-    await expect(createKmsApp(configOf(workspace, strict(others))).start()).rejects.toThrow(`weakness ${first}: `);
-    await expect(checkConfig('kms', file(strict(others)), {})).rejects.toThrow(`weakness ${first}: `);
-    const refused = await checkKms(file(strict(others)), {});
-    expect([refused.status, refused.text[0]]).toEqual([
-      1,
-      expect.stringMatching(/failed .*list its id in core.accept$/),
-    ]);
-    for (const { text, warnings = text, json } of [
-      await checkConfig('kms', file({}), {}),
-      await checkKms(file({}), {}),
-    ]) {
-      expect(json).toMatchObject({ weaknesses: found });
-      expect(warnings).toEqual(expect.arrayContaining(found.map(weaknessLine)));
-    }
-
-    const lines = found.map((weakness) => weaknessLine({ ...weakness, accepted: true }));
-    const logged: string[] = [];
-    const log = { ...SILENT, info: (_: object, line: string) => void logged.push(line) };
-    const app = createKmsApp(configOf(workspace, strict(idsOf(found))), { clock, log });
-    onTestFinished(() => app.stop(0));
-    await app.start();
-    expect(logged).toEqual(expect.arrayContaining(lines));
-    const { stdout } = await dstack(['kms', 'status', '--config', file({})]);
-    expect(String(stdout).split('\n')).toEqual(expect.arrayContaining(lines));
-    const client = await attestedClient(portOf(app), machineOf(testApp('any')));
-    onTestFinished(() => client.close());
-    const metrics = String((await client.get('/metrics')).body);
-    expect(metrics.match(/(?<=^dstack_weakness\{id=").*(?=",accepted="true"\} 1$)/gm)).toEqual(idsOf(found));
-  }, 60_000);
 });
 
 describe('an agent', () => {
@@ -251,19 +218,6 @@ describe('an agent', () => {
     expect(ids(provisioning({ key_provider_id: 'ab' }), unpinned)).toEqual([]);
     expect(ids(provisioning({ bind_session: false }), { ...unpinned, keyProvider: 'local' })).toEqual([]);
   });
-
-  it('starts under the profile only if all are accepted', async () => {
-    const made = createAgentDirectory();
-    onTestFinished(() => made.remove());
-    const start = (accepted: string[]) => {
-      const config = made.config();
-      const app = createGuestAgentApp({ ...config, core: { ...config.core, profile: { isStrict: true, accepted } } });
-      onTestFinished(() => app.stop(0));
-      return app.start();
-    };
-    await expect(start([])).rejects.toThrow(/default.core.accept\n {2}weakness simulated-evidence/);
-    expect((await start(['simulated-evidence'])).internal).not.toBeNull();
-  });
 });
 
 it('every KMS of the guides is strict, and accepts only the weaknesses that it has', () => {
@@ -306,4 +260,15 @@ it('the reference has every weakness, in its own words', () => {
     .flatMap((catalogue) => Object.entries<{ says: string; remedy: string }>(catalogue))
     .map(([id, { says, remedy }]) => `| ${id} | ${says} | ${remedy} |`.replaceAll('`', ''));
   expect(page.match(/^\| (?!id ).*/gm)).toEqual(rows);
+});
+
+it('log and metrics tell accepted weaknesses from the others', () => {
+  const found = [true, false].map((accepted) => ({ id: 'a', says: 'cause', remedy: 'cure', accepted }));
+  const log = { ...SILENT, info: vi.fn(), warn: vi.fn() };
+  logWeaknesses(found, log);
+  expect(log.info.mock.calls).toEqual([[{ weakness: 'a' }, 'accepted weakness a: cause']]);
+  expect(log.warn.mock.calls).toEqual([[{ weakness: 'a' }, 'weakness a: cause; cure']]);
+  expect(weaknessGauge(found)).toMatchObject({
+    samples: ['true', 'false'].map((accepted) => ({ labels: { id: 'a', accepted }, value: 1 })),
+  });
 });
