@@ -119,6 +119,18 @@ describe('a KMS', () => {
     }
   });
 
+  it.each([
+    [{ evidence: { source: 'development', seed_file: '/etc/seed' } }, ['simulated-evidence']],
+    [
+      { auth_api: { type: 'chain', chain: { ...chain, rpc_urls: ['http://a.example'], insecure_allow_http: true } } },
+      ['plain-http-policy', 'single-chain-endpoint'],
+    ],
+    [{ attestation: { collateral_cache_dir: null, collateral_file: '/etc/collateral.json' } }, []],
+    [{ sev_snp_key_release: true }, ['snp-no-minimum', 'snp-revocation-optional']],
+  ])('with %j has %j', (core, expected) => {
+    expect(idsOf(kmsWeaknesses(kms(core)))).toEqual(expected);
+  });
+
   it('takes all names of this machine for one host', () => {
     expect(idsOf(kmsWeaknesses(kms(onChain('localhost', '127.0.0.1'))))).toEqual(['shared-chain-host']);
   });
@@ -178,6 +190,7 @@ describe('an agent', () => {
     [socket(['keys']), []],
     [socket(['keys'], '0.0.0.0'), ['open-key-socket']],
     [{ 'internal-v0': { address: '0.0.0.0', port: 8092 } }, ['open-key-socket']],
+    [{ internal: { address: 'vsock:3', port: 8092 } }, ['open-key-socket']],
     [socket(['challenge']), []],
     [socket(['evidence', 'keys']), []],
     [socket(['challenge', 'Attest']), ['raw-evidence-socket']],
@@ -186,6 +199,13 @@ describe('an agent', () => {
     [statuses('SWHardeningNeeded'), []],
   ])('with %j has %j', (settings, expected) => {
     expect(ids(settings)).toEqual(expected);
+  });
+
+  it.each(['development', 'fixture'] as const)('has simulated evidence on the platform %s', (platform) => {
+    const config = parseAgentConfig(provisioning({ bind_session: true }), 'test');
+    expect(idsOf(agentWeaknesses({ ...config, core: { ...config.core, platform } }, pinned))).toEqual([
+      'simulated-evidence',
+    ]);
   });
 
   it('is stopped by the later ones under the second edition only', () => {

@@ -30,3 +30,15 @@ it.each([
     expect(times).toEqual(expected);
   }
 });
+
+it('has a guarded verifier judge the same evidence again at the later date', async () => {
+  const time = new VerificationClock(() => 1000, { warn() {} });
+  const verify = vi.fn(async () => {
+    const error = new Error(`refused at ${time.now()}`);
+    time.advance(1001);
+    throw error;
+  });
+  const given = [{} as never, Uint8Array.of(1)] as const;
+  await expect(time.guarding({ verify }).verify(...given)).rejects.toThrow('refused at 1001');
+  expect(verify.mock.calls).toEqual([given, given]);
+});

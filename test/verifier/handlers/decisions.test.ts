@@ -217,6 +217,14 @@ describe('Verify', () => {
     expect(() => demandsOf(request({ serverCertificate: '?' }))).toThrow('neither PEM');
   });
 
+  it('verifies a quote alone itself, and gives an attestation to its threads in the name of the sender', async () => {
+    const verify = vi.fn(verifier.verify);
+    const { platform } = await TDX.machine.attest(new Uint8Array(64));
+    for (const evidence of [platform.kind === 'tdx' ? hex(platform.quote) : '', LITE])
+      expect((await verdictOn(evidence, {}, { ...judgeWith(), verifier: { verify } })).accepted).toBe(true);
+    expect(verify.mock.calls.map(([sent]) => sent)).toMatchObject([{ sender: 'sender' }]);
+  });
+
   it('downloads an image for its type only if the verdict is strict, and the image neither listed nor at hand', async () => {
     const type = async (...given: Parameters<typeof verdictOn>) =>
       (await verdictOn(...given)).checks.find(({ name }) => name === 'image-type')?.value;
