@@ -34,7 +34,7 @@ const MENDING_ORDER: readonly Subject[] = [
   'KMS',
 ];
 const NO_ANSWER =
-  /^(UNREACHABLE|TIMEOUT|UNAVAILABLE|INVALID_ANSWER|NOT_READY|RESOURCE_EXHAUSTED|DEADLINE_EXCEEDED|DEVICE_(BUSY|TIMEOUT)|KMS_UNREACHABLE|COLLATERAL_UNAVAILABLE)$/;
+  /^(UNREACHABLE|TIMEOUT|UNAVAILABLE|INVALID_ANSWER|NOT_READY|RESOURCE_EXHAUSTED|DEADLINE_EXCEEDED|DEVICE_(BUSY|TIMEOUT)|KMS_(UNREACHABLE|NOT_READY)|COLLATERAL_UNAVAILABLE)$/;
 
 /** `dstack doctor`. @throws CommandError, VerifyInputError for wrong options */
 export async function runDoctor(options: DoctorOptions, surroundings: Surroundings): Promise<CommandResult> {
@@ -87,10 +87,14 @@ function resultOf(findings: readonly Finding[]): CommandResult {
   const rank = ({ subject, code }: Finding): number =>
     code === 'NOT_READY' ? MENDING_ORDER.length : MENDING_ORDER.indexOf(subject);
   const [first] = findings.filter(({ status }) => status === 'failed').toSorted((a, b) => rank(a) - rank(b));
-  const open = [...new Set(findings.filter(({ status }) => status === 'not checked').map(({ subject }) => subject))];
+  // No key is asked for, so an agent that answers may still refuse one.
+  const open = [
+    ...new Set(findings.filter(({ status }) => status === 'not checked').map(({ subject }) => subject)),
+    'keys',
+  ];
   const summary =
     first === undefined
-      ? `Nothing failed.${open.length === 0 ? '' : ` Not checked: ${open.join(', ')}.`}`
+      ? `No failure in what was tried. Not checked: ${open.join(', ')}.`
       : `Mend first: ${first.subject} (${first.code}). ${first.remedy}`;
   const checks = findings.map(({ subject, status, says, code = null, remedy = null }) => ({
     subject,
@@ -101,7 +105,12 @@ function resultOf(findings: readonly Finding[]): CommandResult {
   }));
   return {
     text: [...table(findings.map(({ status, subject, says }) => [status, subject, says])), '', summary],
-    json: { ok: first === undefined, mend: first === undefined ? null : checks[findings.indexOf(first)], checks },
+    json: {
+      ok: first === undefined,
+      mend: first === undefined ? null : checks[findings.indexOf(first)],
+      checks,
+      not_checked: open,
+    },
     status: statusOf(first),
   };
 }

@@ -6,7 +6,8 @@ const MORE_HELP = `
 What no option names is taken from \`dstack dev\` in its shell, and else from the agent's configuration.
 It changes nothing and fetches no key.
 
-Exit status: 0 nothing failed, 1 something is wrong, 2 used wrongly, 3 the first thing to mend does not answer.`;
+Exit status: 0 no failure in what was tried, 1 something is wrong, 2 used wrongly,
+3 the first thing to mend does not answer or is not ready.`;
 
 const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
 

@@ -1,3 +1,4 @@
+import { INSTALL_PROVIDER } from '../../attestation/dcap/missing-chain.js';
 import { ANY_TCB } from '../../attestation/appraisal/policy.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
 import { parseNsmDocument } from '../../attestation/nitro/document.js';
@@ -20,6 +21,7 @@ const SIMULATED =
   'If the hardware is simulated, run `dstack doctor --dev`, or name its root with --root and its collateral with --collateral.';
 const REMEDIES: Readonly<Record<string, string>> = {
   ISSUER_UNKNOWN: `${SIMULATED} Otherwise distrust the host.`,
+  PCK_CERTIFICATION_UNSUPPORTED: `Have the host's operator ${INSTALL_PROVIDER}.`,
   REPORT_DATA_MISMATCH: 'The agent gives recorded evidence, as the simulator can. Use `dstack dev` or real hardware.',
   RTMR3_MISMATCH: 'Another program has extended a register without logging it. Remove that program, and reboot.',
 };

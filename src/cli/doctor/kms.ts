@@ -40,9 +40,9 @@ export async function tryKms(context: KmsContext): Promise<readonly Judged[]> {
   const skipped = (says: string): Judged => ({ finding: notChecked('KMS', says), verdict: null, error: null });
   if (urls.length === 0) return [skipped('nothing here names one as the source of keys; give --kms-url')];
   const tried = await Promise.all(urls.slice(0, MAX_REPLICAS).map((url) => tryReplica(url, context)));
-  const oneServes = tried.some(({ error }) => error === null);
+  const oneServes = tried.some(({ error, finding }) => error === null && finding.status !== 'failed');
   // The agent goes on to the next replica, so one that is down is no outage.
-  const isSpare = ({ code }: Finding): boolean => oneServes && code === 'KMS_UNREACHABLE';
+  const isSpare = ({ code }: Finding): boolean => oneServes && (code === 'KMS_UNREACHABLE' || code === 'KMS_NOT_READY');
   return [
     ...tried.map((one): Judged =>
       isSpare(one.finding) ? { ...one, finding: { ...one.finding, status: 'warning' } } : one,
@@ -76,11 +76,14 @@ async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
       ? null
       : await verifier.judge(certificate, { tcb: { acceptedTcbStatuses, acceptedAdvisoryIds } });
     if (verdict?.refusal) throw verdict.refusal;
+    const isReady = await askIfReady(rootPem, url, context);
+    if (isReady === false) return { finding: notReady(name), verdict, error: null };
     const says = [
       pin === null
         ? `${name} has a root ending in ${hex(root).slice(-16)}, which nothing here pins,`
         : `${name} has the pinned root`,
       isUnattested ? 'and no evidence;' : 'and valid evidence;',
+      ...(isReady === null ? ['it does not tell whether it is ready, and'] : []),
       'its policy was not asked',
     ].join(' ');
     return {
@@ -98,6 +101,27 @@ async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
       : failure('KMS', error, remedyAtAnyStep(error) ?? remedy, `${name}: ${messageChain(error)}`);
     return { finding, verdict: null, error };
   }
+}
+
+function notReady(name: string): Finding {
+  return {
+    subject: 'KMS',
+    status: 'failed',
+    says: `${name} says that it is not ready`,
+    code: 'KMS_NOT_READY',
+    remedy: `Tell the KMS's operator. ${name}/ready names the check that fails.`,
+  };
+}
+
+/** null for a KMS that does not tell: that of upstream dstack has no `/ready`. */
+async function askIfReady(rootPem: string, url: URL, context: KmsContext): Promise<boolean | null> {
+  const target = connection(url, context);
+  const { socket } = await raTlsConnect({ ...target, trust: { rootPem, check: async () => null } });
+  const request = { body: null, headers: {}, maxBytes: MAX_ANSWER, signal: target.signal };
+  const response = await requestOver(borrow(socket), new URL('/ready', url), request).catch(() => null);
+  socket.destroy();
+  if (response?.status === 200) return true;
+  return response?.status === 503 ? false : null;
 }
 
 function remedyAtAnyStep(error: unknown): string | null {

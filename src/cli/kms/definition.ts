@@ -61,15 +61,10 @@ function finishCommand(): Command {
 
 function checkCommand(): Command {
   return new Command('check')
-    .description(
-      'whether a KMS would find all it needs: keys, policy, collateral, evidence, other KMSs. Changes nothing',
-    )
+    .description('try what a KMS needs to become ready, and name what was not tried. Changes nothing')
     .option('-c, --config <file>', 'as for `dstack kms`')
     .option('--json', 'print the result as JSON', false)
-    .addHelpText(
-      'after',
-      '\nExit status: 0 all is there, 1 something is missing or invalid, 2 unreadable or used wrongly.',
-    )
+    .addHelpText('after', '\nExit status: 0 no failure in what was tried, 1 a failure, 2 unreadable or used wrongly.')
     .action(async ({ config, json }: { config?: string; json: boolean }) => {
       const [{ printResult }, { checkKms }] = await Promise.all([
         import('../command-result.js'),

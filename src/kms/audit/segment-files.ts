@@ -34,6 +34,16 @@ export async function segmentNames(directory: string): Promise<readonly string[]
   return (await readdir(directory)).filter((name) => SEGMENT.test(name)).toSorted();
 }
 
+/** Bytes that a log can take without more of the disk. Changes nothing, and needs no lock. */
+export async function allocatedRoom(directory: string, segmentBytes: number): Promise<number> {
+  const next = await stat(join(directory, NEXT)).catch(() => null);
+  const ahead = next?.size === segmentBytes ? segmentBytes : 0;
+  const name = (await segmentNames(directory)).at(-1);
+  if (name === undefined) return ahead;
+  const bytes = await readWholeFile(join(directory, name), MAX_SEGMENT, { noLink: true });
+  return ahead + bytes.length - readSegment(bytes, () => undefined).length;
+}
+
 /**
  * A log in files of one size, whose blocks are allocated before they are needed: records overwrite zeros. So a full disk
  * stops the log only when this file and the next are full.

@@ -57,27 +57,10 @@ export function watchServingKms(
   services: WatchedServices,
   { self, shown, earlierCert, audit }: ServingConditions,
 ): void {
-  const { readiness, policy, sources, clock, config } = services;
+  const { readiness, sources, clock, config } = services;
 
-  readiness.set('policy', async () => {
-    try {
-      // This replica would refuse all callers; another may serve them.
-      await (config.enforceSelfAuthorization ? self.checkRecent() : policy.assertUsable());
-      // Only to learn of rotations, which the check of the root epochs then reports.
-      if (!config.enforceSelfAuthorization) await self.checkRecent().catch(() => undefined);
-      return null;
-    } catch (error) {
-      return failed('the release policy does not allow this KMS to run, or gives no answer', messageChain(error));
-    }
-  });
-
-  readiness.set('audit log', () => {
-    if (audit.problem !== null) return failed('releases cannot be recorded, so there are none', audit.problem);
-    if (audit.nextProblem !== null) return warning('the audit log will be full soon', audit.nextProblem);
-    if (audit.freeBytes === null || audit.freeBytes >= LITTLE_DISK) return null;
-    return warning('the disk of the audit log is nearly full', `${Math.floor(audit.freeBytes / 2 ** 20)} MiB are free`);
-  });
-
+  readiness.set('policy', () => policyProblem(services, self));
+  readiness.set('audit log', () => auditProblem(audit));
   readiness.set('certificates', () => certificateProblem(shown, clock()));
 
   let latest = Math.max(clock(), madeAt(certificateEnd(earlierCert)));
@@ -112,6 +95,28 @@ export function watchServingKms(
     if (age < (1 + MISSED_REFRESHES) * refreshSeconds) return null;
     return warning('collateral cannot be refreshed', `some of it was confirmed ${Math.floor(age / 3600)} hours ago`);
   });
+}
+
+export async function policyProblem(
+  { config, policy }: Pick<WatchedServices, 'config' | 'policy'>,
+  self: SelfAuthorization,
+): Promise<Problem | null> {
+  try {
+    // This replica would refuse all callers; another may serve them.
+    await (config.enforceSelfAuthorization ? self.checkRecent() : policy.assertUsable());
+    // Only to learn of rotations, which the check of the root epochs then reports.
+    if (!config.enforceSelfAuthorization) await self.checkRecent().catch(() => undefined);
+    return null;
+  } catch (error) {
+    return failed('the release policy does not allow this KMS to run, or gives no answer', messageChain(error));
+  }
+}
+
+export function auditProblem(audit: ServingConditions['audit']): Problem | null {
+  if (audit.problem !== null) return failed('releases cannot be recorded, so there are none', audit.problem);
+  if (audit.nextProblem !== null) return warning('the audit log will be full soon', audit.nextProblem);
+  if (audit.freeBytes === null || audit.freeBytes >= LITTLE_DISK) return null;
+  return warning('the disk of the audit log is nearly full', `${Math.floor(audit.freeBytes / 2 ** 20)} MiB are free`);
 }
 
 function certificateProblem(shown: ReadonlyMap<string, string>, now: number): Problem | null {

@@ -1,5 +1,17 @@
 import { messageChain } from '../../lib/errors/base.js';
 
+/** Every check of a KMS. A new one does not compile until `cli/kms/check/coverage.ts` accounts for it. */
+export type CheckName =
+  | 'root keys'
+  | 'in service'
+  | 'policy'
+  | 'audit log'
+  | 'certificates'
+  | 'clock'
+  | 'collateral'
+  | 'epochs'
+  | 'root epochs';
+
 /** Result of one check of the conditions for service. */
 export interface CheckResult {
   readonly name: string;
@@ -43,11 +55,11 @@ interface PatientCheck {
 }
 
 /** The named checks that decide whether callers should be sent to this KMS. */
-export class Readiness {
+export class Readiness<Name extends string = CheckName> {
   readonly #checks = new Map<string, PatientCheck>();
 
   /** Adds a check, or replaces that of the same name, whose last result counts until the new one has answered. */
-  set(name: string, check: Check): void {
+  set(name: Name, check: Check): void {
     this.#checks.set(name, patiently(check, this.#checks.get(name)?.last()));
   }
 

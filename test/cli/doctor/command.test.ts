@@ -44,7 +44,7 @@ describe('a sound guest', () => {
     });
     expect(says('evidence')).toContain('may be simulated');
     expect(says('KMS')).toBe(`${kmsUrl} has the pinned root and valid evidence; its policy was not asked`);
-    expect([status, text.split('\n').at(-1)]).toEqual([0, 'Nothing failed. Not checked: devices.']);
+    expect([status, text.split('\n').at(-1)]).toEqual([0, 'No failure in what was tried. Not checked: devices, keys.']);
     expect(await state()).toEqual(before);
   });
 
@@ -54,7 +54,7 @@ describe('a sound guest', () => {
     const alone = await doctor(container);
     expect([alone.status, alone.text.split('\n').at(-1)]).toEqual([
       0,
-      'Nothing failed. Not checked: configuration, devices, clock, KMS.',
+      'No failure in what was tried. Not checked: configuration, devices, clock, KMS, keys.',
     ]);
     expect((await doctor({ ...container, kmsUrl: [kmsUrl] })).statuses['KMS']).toBe('ok');
     expect((await doctor({ ...container, kmsUrl: [other.kmsUrl] })).mend).toMatchObject({ code: 'KMS_NOT_TRUSTED' });

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { tryCollateral } from '../../../src/cli/kms/check/collateral.js';
-import { tryEvidence } from '../../../src/cli/kms/check/evidence.js';
+import { attestOwnMachine, tryEvidence } from '../../../src/cli/kms/check/evidence.js';
 import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.js';
 import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
 import type { Trial } from '../../../src/cli/kms/check/trial.js';
@@ -60,8 +60,10 @@ it('a policy service must decide', async () => {
 it('an agent must make evidence that the KMS accepts', async () => {
   const { directory, startAgent } = await site();
   await startAgent();
-  const asking = (address: string, more = {}) =>
-    row(tryEvidence(configOf(workspace, { evidence: { source: 'agent', agent_address: address }, ...more }), {}));
+  const asking = (address: string, more = {}) => {
+    const config = configOf(workspace, { evidence: { source: 'agent', agent_address: address }, ...more });
+    return row(tryEvidence(config, attestOwnMachine(config, {})));
+  };
   const agent = `unix:${directory.dstackSock}`;
   expect(await asking(agent)).toMatch(/^ok/);
   expect(await asking(`unix:${directory.tappdSock}`)).toMatch(/^failed/);

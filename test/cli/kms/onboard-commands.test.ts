@@ -1,6 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished, vi } from 'vitest';
+import { shellWord } from '../../../src/cli/shell-word.js';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { dstack } from '../../support/bin/run-dstack.js';
@@ -62,7 +63,14 @@ it('config check says whether a service would start, and names the mistakes', as
     const { status, stdout, stderr } = await dstack(['config', 'check', 'kms', file]);
     return [status, stdout.toString() + stderr.replaceAll(/^weakness .*\n/gm, '')];
   };
-  expect(await check({ core })).toEqual([0, `OK  ${file}\n`]);
+  expect(await check({ core })).toEqual([
+    0,
+    [
+      `OK  ${file}`,
+      `warning: the key directory ${join(directory, 'keys')} does not exist: the KMS will make new root keys, or wait for an operator`,
+      `not checked: policy, collateral and evidence; \`dstack kms check --config ${shellWord(file)}\` tries them\n`,
+    ].join('\n'),
+  ]);
   expect(await check({ core: { ...core, cert_dri: '/' }, rpc: { port: 'x' } })).toEqual([
     1,
     expect.stringMatching(/cert_dri.*port|port.*cert_dri/),

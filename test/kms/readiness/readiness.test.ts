@@ -4,7 +4,7 @@ import { type Problem, Readiness } from '../../../src/kms/readiness/readiness.js
 const FAILED: Problem = { status: 'failed', reason: 'away', detail: '' };
 
 it('a check that throws is a failure, and is tried again', async () => {
-  const readiness = new Readiness();
+  const readiness = new Readiness<string>();
   let isBroken = true;
   readiness.set('one', () => {
     if (isBroken) throw new Error('broken');
@@ -16,7 +16,7 @@ it('a check that throws is a failure, and is tried again', async () => {
 });
 
 it('while a check is slow its last result counts, and it runs once for all who ask', async () => {
-  const readiness = new Readiness();
+  const readiness = new Readiness<string>();
   const answers: ((problem: Problem | null) => void)[] = [];
   readiness.set('slow', () => new Promise((resolve) => answers.push(resolve)));
   const first = readiness.report();
@@ -33,7 +33,7 @@ it('while a check is slow its last result counts, and it runs once for all who a
 });
 
 it('a slow check starts with the last result of the one it replaces', async () => {
-  const readiness = new Readiness();
+  const readiness = new Readiness<string>();
   readiness.set('passed', () => null);
   readiness.set('failed', () => FAILED);
   await readiness.report();

@@ -20,9 +20,7 @@ import { dateText } from '../../collateral/describe.js';
 import { judgePublished } from '../../collateral/published.js';
 import { parseCertificate } from '../../../lib/x509/certificate.js';
 import { CLOCK_TOLERANCE, VerificationClock } from '../../../verifier/collateral/verification-clock.js';
-import { PATIENCE_MS, type Trial, trial } from './trial.js';
-
-type Outcome = Pick<Trial, 'status' | 'says'>;
+import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
 
 /** Whether the vendors' data about machines can be had: from each PCCS, or from the file that replaces them. */
 export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Trial>[] {

@@ -10,16 +10,20 @@ import type { CommandResult } from '../../command-result.js';
 import { withActualAudit } from '../../../kms/audit/directory.js';
 import { rehearseKms } from '../../config/rehearse-kms.js';
 import { table } from '../../table.js';
+import { tryAudit } from './audit.js';
 import { tryCollateral } from './collateral.js';
-import { tryEvidence } from './evidence.js';
+import { notChecked } from './coverage.js';
+import { attestOwnMachine, tryEvidence } from './evidence.js';
+import { tryImageServer } from './image-server.js';
 import { trySources } from './join.js';
 import { tryKeyDirectory } from './key-directory.js';
 import { tryKnownImages, tryPolicy } from './policy.js';
+import { trySelfAuthorization } from './self-authorization.js';
 import { trySnpMinimum } from './sev-snp.js';
 import type { Trial } from './trial.js';
 
 /**
- * `dstack kms check`: whether a KMS with this configuration would find all it needs. Changes nothing.
+ * `dstack kms check`: tries what a KMS with this configuration needs, and names the rest. Changes nothing.
  * @param file as for `dstack kms --config`, or null
  */
 export async function checkKms(
@@ -27,7 +31,8 @@ export async function checkKms(
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<CommandResult> {
   const { config, document } = read(file, environment);
-  const { weaknesses, ...rehearsal } = await rehearseKms(await withActualAudit(config));
+  const actual = await withActualAudit(config);
+  const { weaknesses, ...rehearsal } = await rehearseKms(actual);
   // The weaknesses that an error lists below its first line follow the table.
   const problems = [
     ...kmsConfigErrors(config, document),
@@ -38,6 +43,7 @@ export async function checkKms(
   } catch (error) {
     problems.push((error as Error).message);
   }
+  const own = attestOwnMachine(config, environment);
   const trials: readonly Trial[] = [
     {
       subject: 'configuration',
@@ -56,21 +62,35 @@ export async function checkKms(
       tryKeyDirectory(config, file),
       tryPolicy(config),
       ...[tryKnownImages(config)].filter((known) => known !== null),
+      ...tryImageServer(config),
       ...trySnpMinimum(config),
       ...tryCollateral(config),
-      tryEvidence(config, environment),
+      tryEvidence(config, own),
+      trySelfAuthorization(config, own),
+      tryAudit(actual),
       ...trySources(config),
     ])),
   ];
   const isFine = trials.every(({ status }) => status !== 'failed');
+  const open = notChecked(trials);
   return {
     text: [
       ...table(trials.map(({ status, subject, tried, says }) => [status, subject, tried, says])),
       ...(weaknesses.length > 0 ? ['', ...weaknesses.map(weaknessLine)] : []),
+      '',
+      closingLine(trials, open),
     ],
-    json: { ok: isFine, checks: trials, weaknesses },
+    json: { ok: isFine, checks: trials, not_checked: open, weaknesses },
     status: isFine ? 0 : 1,
   };
+}
+
+function closingLine(trials: readonly Trial[], open: readonly string[]): string {
+  const listed = (label: string, wanted: Trial['status']): string => {
+    const subjects = new Set(trials.filter(({ status }) => status === wanted).map(({ subject }) => subject));
+    return subjects.size === 0 ? '' : `${label}: ${[...subjects].join(', ')}. `;
+  };
+  return `${listed('Failed', 'failed') || 'No failure in what was tried. '}${listed('Warnings', 'warning')}Not checked: ${open.join(', ')}.`;
 }
 
 function read(

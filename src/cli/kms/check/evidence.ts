@@ -4,6 +4,7 @@ import { chooseKmsEvidence } from '../../../app/kms/evidence.js';
 import { appraise } from '../../../attestation/appraisal/appraise.js';
 import type { Attestation } from '../../../attestation/evidence/attestation.js';
 import { createAttestationVerifier } from '../../../attestation/evidence/attestation-verifier.js';
+import type { VerifiedAttestation } from '../../../attestation/evidence/verified.js';
 import { defaultAgentAddress } from '../../../kms/agent-http.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { messageChain } from '../../../lib/errors/base.js';
@@ -17,24 +18,42 @@ const EVIDENCE_MS = 15_000;
 
 const clock = (): number => Date.now() / 1000;
 
-/** Whether this KMS can prove what it is: makes evidence as it would, and verifies that. */
+type Environment = Readonly<Record<string, string | undefined>>;
+
+/** One piece of this machine's evidence, made and verified once: devices are slow, and AMD limits requests. */
+export interface OwnMachine {
+  readonly made: Promise<Attestation>;
+  readonly verified: Promise<VerifiedAttestation>;
+}
+
+export function attestOwnMachine(config: KmsConfig, environment: Environment): OwnMachine {
+  const made = chooseKmsEvidence(config.evidence, { clock, environment, log: SILENT }).then((source) =>
+    source.attest(randomBytes(64), { signal: AbortSignal.timeout(EVIDENCE_MS) }),
+  );
+  const verified = made.then((attestation) => verify(attestation, config));
+  // Each row that needs it reports the failure.
+  verified.catch(() => undefined);
+  return { made, verified };
+}
+
+/** Whether this KMS can prove what it is. */
 export function tryEvidence(
-  config: KmsConfig,
-  environment: Readonly<Record<string, string | undefined>>,
+  { evidence, enforceSelfAuthorization, appraisal }: KmsConfig,
+  own: OwnMachine,
 ): Promise<Trial> {
-  const { evidence, enforceSelfAuthorization } = config;
   const tried =
     evidence.source === 'agent'
       ? `guest agent at ${evidence.address ?? defaultAgentAddress()}`
       : `core.evidence.source = "${evidence.source}"`;
   return trial('evidence', tried, async () => {
-    if (evidence.source === 'development')
-      return { status: 'warning', says: 'imitated hardware, which proves nothing' };
-    const source = await chooseKmsEvidence(evidence, { clock, environment, log: SILENT });
-    const attestation = await source.attest(randomBytes(64), { signal: AbortSignal.timeout(EVIDENCE_MS) });
+    await own.made;
     try {
-      await verify(attestation, config);
-      return { says: 'makes evidence that verifies; the policy was not asked about it' };
+      const verified = await own.verified;
+      // The firmware of SEV-SNP has a status only by the policy's minimum.
+      if (verified.platform.kind !== 'sev-snp') appraise(verified, appraisal);
+      return evidence.source === 'development'
+        ? { status: 'warning', says: 'imitated hardware, which proves nothing' }
+        : { says: 'makes evidence that verifies' };
     } catch (error) {
       if (error instanceof CollateralError)
         return { status: 'warning', says: `makes evidence, which was not verified: ${messageChain(error)}` };
@@ -44,14 +63,12 @@ export function tryEvidence(
   });
 }
 
-async function verify(evidence: Attestation, { attestation, appraisal }: KmsConfig): Promise<void> {
+async function verify(evidence: Attestation, { attestation }: KmsConfig): Promise<VerifiedAttestation> {
   const roots = trustRoots(attestation.rootCa, SILENT, true);
   // Without the cache, which this command must not write to.
   const places = { ...attestation, collateralCache: { ...attestation.collateralCache, directory: null } };
   const { collateral, certificates, time, close } = createCollateralSources(places, { roots, clock, log: SILENT });
   const { amdKdsUrl } = attestation;
   const verifier = createAttestationVerifier({ roots, collateral, certificates, amdKdsUrl, clock: time.now });
-  const verified = await time.guarding(verifier).verify(evidence).finally(close);
-  // The firmware of SEV-SNP has a status only by the policy's minimum.
-  if (verified.platform.kind !== 'sev-snp') appraise(verified, appraisal);
+  return time.guarding(verifier).verify(evidence).finally(close);
 }

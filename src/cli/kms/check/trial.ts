@@ -1,3 +1,4 @@
+import type { Problem } from '../../../kms/readiness/readiness.js';
 import { messageChain } from '../../../lib/errors/base.js';
 
 export type TrialStatus = 'ok' | 'warning' | 'failed';
@@ -13,6 +14,14 @@ export interface Trial {
 
 /** Milliseconds that a service has to answer. */
 export const PATIENCE_MS = 5_000;
+
+export type Outcome = Pick<Trial, 'status' | 'says'>;
+
+/** The result of a readiness check, in the words of the KMS. */
+export function outcomeOf(problem: Problem | null, ifNone: string): Outcome {
+  if (problem === null) return { status: 'ok', says: ifNone };
+  return { status: problem.status, says: `${problem.reason}: ${problem.detail}` };
+}
 
 /** Tries one thing; an error is a failure with its reason. */
 export async function trial(

@@ -1,0 +1,94 @@
+import { readFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { createServer } from 'node:https';
+import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { createKmsApp } from '../../../src/app/kms/kms.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { withoutChain } from '../../support/attestation/tdx-hosts.js';
+import { doctor, listening, site, vendors } from '../../support/cli/doctor.js';
+import { configOf, createWorkspace, machineOf, NOW, testApp } from '../../support/development-kms.js';
+import { portOf } from '../../support/recorded-kms.js';
+import { TlsClient } from '../../support/tls-client.js';
+
+const row = async (subject: string, ...given: Parameters<typeof doctor>) =>
+  (await doctor(...given)).checks.find((check) => check.subject === subject);
+
+async function startKms(core: object, now = NOW) {
+  const workspace = createWorkspace();
+  const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
+  const settings = { onboard, enforce_self_authorization: false, auth_api: { type: 'dev' }, ...core };
+  const kms = createKmsApp(configOf(workspace, settings), { clock: () => now });
+  onTestFinished(() => kms.stop(0));
+  await kms.start();
+  return { url: `https://localhost:${portOf(kms)}`, rootCa: join(workspace.keys, 'root-ca.crt') };
+}
+
+it('a KMS that is not ready fails, unless a replica serves', async () => {
+  const { config, write, startAgent } = await site();
+  await startAgent();
+  const { url, rootCa } = await startKms({ audit: { directory: write('file', '') } });
+  const { status, mend } = await doctor({ config, kmsUrl: [url], rootCa });
+  expect([status, mend?.code, mend?.remedy]).toEqual([3, 'KMS_NOT_READY', expect.stringContaining(`${url}/ready`)]);
+  const unpinned = await site({ compose: { key_provider_id: '' } });
+  const both = { config: unpinned.config, kmsUrl: [url, unpinned.kmsUrl] };
+  expect(await row('KMS', both)).toMatchObject({ status: 'warning', code: 'KMS_NOT_READY' });
+});
+
+it('a KMS without /ready does not fail', async () => {
+  const { config, kms, at } = await site();
+  const client = new TlsClient(portOf(kms));
+  onTestFinished(() => client.close());
+  const roots = JSON.stringify((await client.call('GetTempCaCert')).json());
+  const identity = { key: readFileSync(at('keys/rpc.key')), cert: readFileSync(at('keys/rpc.crt')) };
+  const server = createServer(identity, ({ url }, out) =>
+    url === '/ready' ? out.writeHead(404).end() : out.end(roots),
+  );
+  onTestFinished(() => void server.close().closeAllConnections());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const kmsUrl = [`https://localhost:${(server.address() as AddressInfo).port}`];
+  expect(await row('KMS', { config, kmsUrl })).toMatchObject({
+    status: 'ok',
+    says: expect.stringContaining('does not tell whether it is ready'),
+  });
+});
+
+it('an expired KMS points to the clocks', async () => {
+  const { config } = await site();
+  const { url, rootCa } = await startKms({}, NOW - 20 * 365 * 86_400);
+  expect((await row('KMS', { config, kmsUrl: [url], rootCa }))?.remedy).toContain('whichever clock is wrong');
+});
+
+it('a simulated KMS needs its root', async () => {
+  const { directory, at, kmsUrl } = await site();
+  const given = {
+    endpoint: directory.dstackSock,
+    collateral: at('collateral.json'),
+    kmsUrl: [kmsUrl],
+    rootCa: at('keys/root-ca.crt'),
+  };
+  expect((await row('KMS', given))?.remedy).toContain('name that root with --root');
+  expect((await row('KMS', { ...given, root: [at('tdx-root.pem')] }))?.status).toBe('ok');
+});
+
+it('a PCCS under an unknown CA needs a pin or that CA', async () => {
+  const { config, kmsUrl: underOwnCa } = await site();
+  expect((await row('collateral', { config, pccs: [underOwnCa] }))?.remedy).toContain("Pin the service's certificate");
+});
+
+it('a quote without a PCK certificate needs the quote provider library', async () => {
+  const { config } = await site();
+  const made = await machineOf(testApp('bare')).attest(new Uint8Array(64));
+  if (made.platform.kind !== 'tdx') throw new Error('not a TDX machine');
+  const platform = { ...made.platform, quote: withoutChain(made.platform.quote) };
+  const attestation = hex(encodeAttestation({ ...made, platform }));
+  const endpoint = await listening(({ url = '' }, out) =>
+    url.includes('Attest')
+      ? out.end(JSON.stringify({ attestation }))
+      : out.writeHead(400).end('{"error":"no such method"}'),
+  );
+  for (const pccs of [[], [await vendors(NOW)]])
+    expect((await doctor({ config, endpoint, pccs })).mend?.remedy).toContain('quote provider library');
+});
