@@ -6,6 +6,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { runChainCommand } from '../../../src/cli/chain/command.js';
 import { chainCommand } from '../../../src/cli/chain/definition.js';
 import type { ChainAction, ChainOptions } from '../../../src/cli/chain/options.js';
+import { checkKms } from '../../../src/cli/kms/check/command.js';
 import { tryPolicy } from '../../../src/cli/kms/check/policy.js';
 import { callFinish, callOnboard } from '../../../src/cli/kms/onboard-client.js';
 import { computeKmsMeasurement } from '../../../src/cli/dev/kms-measurement.js';
@@ -64,8 +65,10 @@ it.each(['old', 'epochs'] as const)(
     const onboard = new URL(`http://127.0.0.1:${port}`);
     const bootstrap = () => callOnboard(onboard, 'Bootstrap', { domain: 'localhost' });
     await expect(bootstrap()).rejects.toThrow('OS image is not allowed');
+    expect((await checkKms(config, {})).text.at(-1)).toMatch(/^Failed: self-authorization\./);
     const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);
     await send((await advised()).replace(/<measurement.*?>/, mrAggregated).replace(/<hash.*?>/, osImageHash));
+    expect(await checkKms(config, {})).toMatchObject({ status: 0 });
     writeFileSync(roots, JSON.stringify(await bootstrap()));
     await send(`register --roots ${roots} --evidence-url https://kms.example/roots.json`);
     await callFinish(onboard);
@@ -84,6 +87,7 @@ it.each(['old', 'epochs'] as const)(
       error: expect.stringContaining('Compose hash'),
     });
 
+    expect(await checkKms(config, {})).toMatchObject({ status: 0 });
     writeFileSync(roots, JSON.stringify(await call(app, 'GetMeta')));
     expect(await runChainCommand('check', { config, roots }, {})).toMatchObject({ status: 0 });
     const client = await attestedClient(portOf(kms), machineOf(deployed));
