@@ -116,6 +116,19 @@ follows(['dstack doctor', 'dstack kms check'], '`config check` has left things o
   expect(await runShown(advised(ofKms, 'dstack kms check'), temporaryFolder())).toMatch(/failed +policy/);
 });
 
+follows(['dstack kms status'], 'the policy refuses the KMS itself', async (advised) => {
+  const kms = await Replica.bootstrap([APP]);
+  kms.policy = JSON.stringify({ ...JSON.parse(kms.policy), osImages: [] });
+  kms.core['enforce_self_authorization'] = true;
+  await kms.start();
+  expect(await checked(kms.workspace, kms.core)).toMatch(/failed +self-authorization/);
+  const { config } = await site({ kmsUrls: [kms.url], compose: { key_provider_id: '' } });
+  const row = (await doctor({ config })).checks.at(-1);
+  expect(row?.says).toContain('KMS is not allowed');
+  const command = advised(row?.remedy, 'dstack kms status').replace(/<.*>/, `"${configFile(kms.workspace)}"`);
+  expect(await runShown(command, temporaryFolder())).toContain('does not allow this KMS');
+});
+
 follows(['dstack kms refused'], 'the policy does not know the application', async (advised) => {
   const kms = await Replica.bootstrap([APP]);
   const { config, startAgent } = await site(

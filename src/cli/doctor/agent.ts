@@ -34,7 +34,7 @@ export async function tryAgent(settings: Settings, timeoutMs: number): Promise<A
     );
     const info = await client.info();
     const keys = keySource(info.key_provider_info);
-    const says = `${versionText(version)} serves application ${info.app_id}${keys === '' ? '' : `, keys from ${keys}`}`;
+    const says = `${versionText(version)} serves application ${info.app_id}${keys === '' ? '' : `, booted with keys from ${keys}`}; no key was asked of this socket`;
     return { finding: { subject: 'agent', status: 'ok', says }, client, version, kmsRoot: kmsRootOf(info) };
   } catch (error) {
     if (OUTAGES.includes(codeOf(error)))

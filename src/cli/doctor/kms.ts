@@ -1,5 +1,5 @@
 import { hex } from '../../lib/encoding/hex.js';
-import { JsonFields } from '../../lib/encoding/json-fields.js';
+import { isJsonObject, JsonFields } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { tryRead } from '../../lib/errors/format-error.js';
@@ -23,10 +23,16 @@ import { codeOf, failure, type Finding, notChecked } from './finding.js';
 import type { Judged, JudgingContext } from './verifier.js';
 
 const MAX_ANSWER = 1024 * 1024;
+const MAX_REASON = 300;
 /** The host writes the list. */
 const MAX_REPLICAS = 16;
 
 const REACH_IT = 'Check its address, the network and the proxy, and that the KMS runs and has been bootstrapped.';
+
+const ASK_STATUS = 'On that KMS, `dstack kms status --config <its configuration>` names the check that fails.';
+
+/** The KMS blames itself, so its address is right. */
+class KmsRefusal extends KmsClientError {}
 
 export interface KmsContext extends JudgingContext {
   /** SubjectPublicKeyInfo that the root must have, or have been rotated from; null for any. */
@@ -109,7 +115,7 @@ function notReady(name: string): Finding {
     status: 'failed',
     says: `${name} says that it is not ready`,
     code: 'KMS_NOT_READY',
-    remedy: `Tell the KMS's operator. ${name}/ready names the check that fails.`,
+    remedy: ASK_STATUS,
   };
 }
 
@@ -125,6 +131,7 @@ async function askIfReady(rootPem: string, url: URL, context: KmsContext): Promi
 }
 
 function remedyAtAnyStep(error: unknown): string | null {
+  if (error instanceof KmsRefusal) return ASK_STATUS;
   const code = codeOf(error);
   if (code === 'KMS_UNREACHABLE' || code === 'KMS_ANSWER_INVALID') return REACH_IT;
   const ofTls: unknown = error instanceof Error ? Reflect.get(Object(error.cause), 'code') : null;
@@ -157,11 +164,7 @@ async function askForRoot(url: URL, context: KmsContext): Promise<JsonFields> {
       throw new KmsClientError('KMS_UNREACHABLE', 'it gives no answer', { cause });
     });
     context.witnesses.addHeader(url.host, { date });
-    if (status !== 200)
-      throw new KmsClientError(
-        status === 429 || status >= 500 ? 'KMS_UNREACHABLE' : 'KMS_ANSWER_INVALID',
-        `it answers with status ${status}`,
-      );
+    if (status !== 200) throw unwanted(status, body);
     const invalid = (detail: string): Error => new KmsClientError('KMS_ANSWER_INVALID', detail);
     return new JsonFields(
       tryRead(() => readJson(body)),
@@ -171,6 +174,17 @@ async function askForRoot(url: URL, context: KmsContext): Promise<JsonFields> {
   } finally {
     socket.destroy();
   }
+}
+
+function unwanted(status: number, body: Uint8Array): KmsClientError {
+  const code = status === 429 || status >= 500 ? 'KMS_UNREACHABLE' : 'KMS_ANSWER_INVALID';
+  const says = `it answers with status ${status}`;
+  const json = tryRead(() => readJson(body));
+  if (!isJsonObject(json) || typeof json['error'] !== 'string') return new KmsClientError(code, says);
+  // Nothing vouches for this text, and it goes to a terminal.
+  const reason = json['error'].slice(0, MAX_REASON).replaceAll(/\p{C}/gu, ' ');
+  const isOwnFault = json['code'] === 'INTERNAL_ERROR';
+  return new (isOwnFault ? KmsRefusal : KmsClientError)(code, `${says}: ${reason}`);
 }
 
 /** The server's certificate, once TLS has shown that it is a KMS's, for this host name and under this root. */

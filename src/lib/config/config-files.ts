@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { loadConfigFile } from './load-file.js';
 import { isTable, mergeDocuments } from './merge.js';
 
@@ -24,7 +25,8 @@ export interface ConfigNews {
  * @throws ConfigError CONFIG_UNREADABLE, CONFIG_MALFORMED
  */
 export function readConfigFiles(file: string | null, defaults: readonly string[]): ConfigDocument {
-  const files = [...defaults.filter((candidate) => existsSync(candidate)), ...(file === null ? [] : [file])];
+  const others = defaults.filter((path) => file === null || resolve(path) !== resolve(file));
+  const files = [...others.filter((candidate) => existsSync(candidate)), ...(file === null ? [] : [file])];
   const errors: string[] = [];
   const documents = files.map((path) => loadConfigFile(path, (error) => errors.push(error)));
   return { files, errors, value: documents.reduce<Record<string, unknown>>(mergeDocuments, {}) };

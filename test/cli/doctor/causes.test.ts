@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { readConfigFiles } from '../../../src/lib/config/config-files.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { withoutChain } from '../../support/attestation/tdx-hosts.js';
 import { doctor, listening, site, vendors } from '../../support/cli/doctor.js';
@@ -31,7 +32,11 @@ it('a KMS that is not ready fails, unless a replica serves', async () => {
   await startAgent();
   const { url, rootCa } = await startKms({ audit: { directory: write('file', '') } });
   const { status, mend } = await doctor({ config, kmsUrl: [url], rootCa });
-  expect([status, mend?.code, mend?.remedy]).toEqual([3, 'KMS_NOT_READY', expect.stringContaining(`${url}/ready`)]);
+  expect([status, mend?.code, mend?.remedy]).toEqual([
+    3,
+    'KMS_NOT_READY',
+    expect.stringContaining('dstack kms status'),
+  ]);
   const unpinned = await site({ compose: { key_provider_id: '' } });
   const both = { config: unpinned.config, kmsUrl: [url, unpinned.kmsUrl] };
   expect(await row('KMS', both)).toMatchObject({ status: 'warning', code: 'KMS_NOT_READY' });
@@ -91,4 +96,9 @@ it('a quote without a PCK certificate needs the quote provider library', async (
   );
   for (const pccs of [[], [await vendors(NOW)]])
     expect((await doctor({ config, endpoint, pccs })).mend?.remedy).toContain('quote provider library');
+});
+
+it('a given file that is also a default one is named once', () => {
+  const file = join(createWorkspace().directory, 'images.json');
+  expect(readConfigFiles(file, [file]).files).toEqual([file]);
 });

@@ -71,6 +71,7 @@ describe('a sound guest', () => {
     const given = { collateral: String(trust.collateral), root: trust.roots };
     const on = (group: string) => doctor({ ...given, endpoint: join(path, group) });
     for (const group of ['evidence', 'challenge']) expect((await on(group)).says('evidence')).toMatch(/^fresh/);
+    expect((await on('challenge')).says('agent')).toContain('no key was asked of this socket');
     expect((await on('metrics')).mend).toMatchObject({
       code: 'UNAUTHORIZED',
       remedy: expect.stringContaining('"challenge"'),
