@@ -103,7 +103,10 @@ function isReset(error: unknown): boolean {
   return 'code' in error.cause && error.cause.code === 'ECONNRESET';
 }
 
-function baseUrl(url: string): URL {
+/** @throws ConfigError */
+export function baseUrl(url: string): URL {
+  if (/^https:/i.test(url) && !URL.canParse(url))
+    throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} has no valid host or port`);
   if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
     throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);
   const parsed = new URL(url);

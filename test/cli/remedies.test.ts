@@ -227,3 +227,32 @@ follows(['openssl s_client'], 'a PCCS has a self-signed certificate', async (adv
   const fingerprint = /Fingerprint=(\S+)/.exec(await succeeds(advised(await asking(url), 'openssl s_client')))?.[1];
   expect(await asking(`${url}#sha256=${fingerprint}`)).toMatch(/ok +collateral/);
 });
+
+it('names bind_session to an agent whose KMS requires it', async () => {
+  const kms = await Replica.bootstrap([APP]);
+  kms.core['require_session_binding'] = true;
+  await kms.start();
+  for (const [bind_session, remedy] of [
+    [false, 'bind_session = true'],
+    [true, 'dstack kms refused'],
+  ] as const) {
+    const { config, startAgent } = await site(
+      { kmsUrls: [kms.url], compose: { key_provider_id: '' } },
+      { provisioning: { insecure_allow_unpinned_kms: true, bind_session } },
+    );
+    await startAgent();
+    expect((await doctor({ config })).mend?.remedy).toContain(remedy);
+  }
+});
+
+it('fails a dead source of core.join only for a KMS without keys', async () => {
+  const { workspace, core } = await Replica.bootstrap([APP]);
+  const dead = {
+    ...core,
+    join: ['https://127.0.0.1:1'],
+    expected_root: `02${'ab'.repeat(32)}`,
+    onboard: { auto_bootstrap_domain: 'localhost' },
+  };
+  expect(await checked(workspace, dead)).toMatch(/warning +core.join/);
+  expect(await checked(workspace, { ...dead, cert_dir: temporaryFolder() })).toMatch(/failed +core.join/);
+});

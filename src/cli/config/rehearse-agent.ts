@@ -17,6 +17,8 @@ import { IDENTITY_NEEDS_KMS } from '../../guest-agent/provisioning/agent-identit
 import { kmsUrlsOf, localKeys } from '../../guest-agent/provisioning/agent-keys.js';
 import { isEnclave, readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
 import { hostsOverlap, Rehearsal } from './rehearsal.js';
+import { baseUrl } from '../../client/kms-call.js';
+import { messageChain } from '../../lib/errors/base.js';
 
 /** The host fills this directory when the guest boots, so it is missing where images are built. */
 const HOST_SHARED = '/dstack/.host-shared/';
@@ -69,16 +71,31 @@ async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
     const isWithoutKms = keys !== null && keys.keyProvider.kind !== 'kms';
     if (directory !== null && isWithoutKms) rehearsal.problems.push(`identity.directory: ${IDENTITY_NEEDS_KMS}`);
     if (tokens.length > 0 && isWithoutKms) rehearsal.problems.push(`identity.tokens: ${IDENTITY_NEEDS_KMS}`);
-    if (keys === null && sys !== null && !kmsUrlsOf({ config, sys }).some((url) => /^https:/i.test(url)))
-      rehearsal.problems.push(
-        'default.core.provisioning.kms_urls: needed, since the system configuration names no https KMS',
-      );
+    if (keys === null && sys !== null) rehearseKmsUrls(kmsUrlsOf({ config, sys }), rehearsal);
   });
   if (sys !== null && (core.platform === 'development' || core.platform === 'fixture'))
     await rehearsal.step('default.core.simulator', () =>
       choosePlatform({ ...sys, core, compose, clock: () => Date.now() / 1000, environment: {} }),
     );
   return rehearsal;
+}
+
+/** The agent passes over an unusable address, as long as there is another. */
+function rehearseKmsUrls(urls: readonly string[], { problems, notes }: Rehearsal): void {
+  const mistakes = urls.flatMap((url) => {
+    try {
+      baseUrl(url);
+      return [];
+    } catch (error) {
+      return [messageChain(error)];
+    }
+  });
+  if (mistakes.length < urls.length) notes.push(...mistakes.map((mistake) => `warning: ${mistake}`));
+  else
+    problems.push(
+      ...mistakes,
+      'default.core.provisioning.kms_urls: needed, since the system configuration names no https KMS',
+    );
 }
 
 function listenerProblems({ internal, internalV0, external, guestApi, sockets }: AgentConfig): string[] {

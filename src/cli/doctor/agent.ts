@@ -69,6 +69,13 @@ function kmsRootOf({ key_provider_info: text }: InfoResponse): Uint8Array | null
 
 function outage(error: unknown, { endpoint, developmentCommand }: Settings): Finding {
   const start = `Start ${developmentCommand ?? 'the guest agent, whose systemd unit is dstack-guest-agent'}`;
+  // The agent passes the KMS's refusal on as text only.
+  if (codeOf(error) === 'NOT_READY' && messageChain(error).includes('session is not bound'))
+    return failure(
+      'agent',
+      error,
+      "Set bind_session = true under [default.core.provisioning] in the agent's configuration, and restart it.",
+    );
   if (codeOf(error) === 'NOT_READY')
     return failure(
       'agent',

@@ -79,6 +79,15 @@ describe('an agent that does not start fails the check', () => {
   it.each<[string, DirectoryOptions, Record<string, unknown>]>([
     ['no KMS is pinned', { withKeys: false, compose: { key_provider: 'kms' } }, {}],
     ['kms_urls: needed', { withKeys: false, compose: { key_provider: 'kms', key_provider_id: 'ab' } }, {}],
+    [
+      'no valid host or port',
+      {
+        withKeys: false,
+        kmsUrls: ['https://localhost:230011'],
+        compose: { key_provider: 'kms', key_provider_id: 'ab' },
+      },
+      {},
+    ],
     ['keys.json does not exist', { withKeys: false }, {}],
     ['internal.port: needed', {}, { internal: { address: '127.0.0.1' } }],
     ['at most 65535', {}, { internal: { address: '127.0.0.1', port: 70_000 } }],

@@ -3,15 +3,25 @@ import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { parseBoundedJson } from '../../../lib/encoding/json-limits.js';
 import { callUrl } from '../../call-url.js';
 import { PATIENCE_MS, type Trial, trial } from './trial.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { hasStoredKeys } from './key-directory.js';
 
 const MAX_ANSWER = 2 * 1024 * 1024;
 
 /** Whether the KMSs that the keys come from answer, and say that they have the expected root. */
-export function trySources({ join, joinTokenFile, expectedRoots }: KmsConfig): readonly Promise<Trial>[] {
+export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
+  const { join, joinTokenFile, expectedRoots } = config;
   return join.map((url) => {
     const asked = new URL('/prpc/KMS.GetMeta?json', url);
     return trial('core.join', url, async () => {
-      const { status, body } = await callUrl(asked, { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER });
+      const answer = await callUrl(asked, { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER }).catch(
+        messageChain,
+      );
+      if (typeof answer === 'string')
+        return (await hasStoredKeys(config))
+          ? { status: 'warning', says: `${answer}; this KMS has its keys, and needs that one only for a later root` }
+          : { status: 'failed', says: answer };
+      const { status, body } = answer;
       // The token goes only to a KMS whose evidence was verified, which this command does not do.
       if (joinTokenFile !== null)
         return status === 401

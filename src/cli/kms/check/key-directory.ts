@@ -20,12 +20,19 @@ export async function tryKeyDirectory(config: KmsConfig, file: string | null = n
   return { ...found, says: found.says.replaceAll(/(?<=`)dstack kms [^`]+/g, (command) => command + option) };
 }
 
+export async function hasStoredKeys(config: KmsConfig): Promise<boolean> {
+  return config.persist && (await stateOf(config).catch(() => null)) === 'complete';
+}
+
+function stateOf({ certDir, keyringDir }: KmsConfig): ReturnType<typeof inspectKeyDirectory> {
+  return keyringDir === null ? inspectKeyDirectory(certDir) : inspectKeyring({ keyringDir, certDir });
+}
+
 function inspect(config: KmsConfig): Promise<Trial> {
   const { certDir, keyringDir, persist, expectedRoots, join, onboard } = config;
   return trial('key directory', keyringDir ?? certDir, async () => {
     if (!persist) return { says: 'holds no keys: they stay in memory, and will come from a KMS of core.join' };
-    const inspection = keyringDir === null ? inspectKeyDirectory(certDir) : inspectKeyring({ keyringDir, certDir });
-    const state = await inspection.catch((error: NodeJS.ErrnoException) => {
+    const state = await stateOf(config).catch((error: NodeJS.ErrnoException) => {
       if (error.code === 'ENOENT') return 'absent' as const;
       throw error;
     });
