@@ -99,7 +99,11 @@ export class DstackKms {
       if (found.rootEpoch + found.appEpoch > 0) throw invalid(problem);
       warnOnce(problem);
     }
-    return found;
+    // JavaScript that copies them under the SDK's names must not get undefined, which asks for the current key.
+    return Object.defineProperties(found, {
+      root_epoch: { value: found.rootEpoch },
+      app_epoch: { value: found.appEpoch },
+    });
   }
 
   /**

@@ -31,7 +31,9 @@ it('honours the names on the wire, takes its own results back, and warns once of
   ]) {
     const key = await getKey();
     for (const back of [key, { ...key }, JSON.parse(JSON.stringify(key))]) expect(await getKey(back)).toEqual(key);
-    await expect(getKey({ ...key, app_epoch: 1 })).rejects.toThrow('app_epoch 1 is not available');
+    expect(['rootEpoch', 'appEpoch'].map((name) => Reflect.get(key, name))).toEqual([0, 0]);
+    for (const later of [{ ...key, app_epoch: 1 }, Object.create({ app_epoch: 1 })])
+      await expect(getKey(later)).rejects.toThrow('app_epoch 1 is not available');
   }
   expect(said()).toEqual(
     ['getTlsKey', 'issueCert'].map((call) => expect.stringContaining(`${call} ignores the option "colour"`)),
@@ -44,6 +46,9 @@ it.each<[string, (client: DstackClient, v1: DstackClientV1) => unknown]>([
   ['"appEpohc"', (_, v1) => v1.getKey('db', 'ed25519', { rootEpoch: 0, appEpohc: 0 } as never)],
   ['{ rootEpoch, appEpoch }', (_, v1) => v1.getKey('db', 'ed25519', 0 as never)],
   ['rootEpoch must be', (client) => client.getKey('db', '', undefined, { rootEpoch: Number.NaN })],
+  ['is unknown', (client) => client.getKey('db', '', undefined, { rootEpoch: null } as never)],
+  ['so name it', (_, v1) => v1.getKey('db', 'ed25519', { key: new Uint8Array(32) } as never)],
+  ['takes epochs as', (_, v1) => v1.getKey('db', 'ed25519', null as never)],
   ['await it', (client) => client.getKey('db', '', undefined, Promise.resolve({}) as never)],
   ['too many arguments', (_, v1) => Reflect.apply(v1.getKey, v1, ['db', 'ed25519', undefined, { rootEpoch: 0 }])],
   ['purpose must be', (client) => client.getKey('db', { rootEpoch: 0 } as never)],

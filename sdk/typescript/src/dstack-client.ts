@@ -58,6 +58,9 @@ export class DstackClient {
       );
     }
     refuseLateEpochs('getKey(path, purpose, algorithm, epochs)', arguments, 4);
+    // The keys of this client have null for an epoch that is unknown.
+    if (epochs?.rootEpoch === null || epochs?.appEpoch === null)
+      throw new TypeError('getKey: an epoch of that key is unknown, so name it as a number');
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
     const answer = await this.#agent.call('/GetKey', {
       path,

@@ -26,6 +26,8 @@ export class DerivedKey extends Uint8Array {
     this.signature_chain = signatureChain;
     this.root_epoch = epochs?.root_epoch ?? null;
     this.app_epoch = epochs?.app_epoch ?? null;
+    // JavaScript that copies them under the names of the options must not get undefined, which asks for the current key.
+    Object.defineProperties(this, { rootEpoch: { value: this.root_epoch }, appEpoch: { value: this.app_epoch } });
   }
 
   /** The same bytes. */

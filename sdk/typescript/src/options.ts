@@ -28,6 +28,7 @@ export function warnOnce(message: string): void {
 }
 
 const folded = (name: string): string => name.replace(/[_-]/g, '').toLowerCase();
+const onTheWire = (name: string): string => name.replace(/[A-Z]/g, '_$&').toLowerCase();
 
 /** The options under their right names. Messages name an option, never its value. */
 export function readOptions<Options extends object>(
@@ -49,7 +50,9 @@ export function readOptions<Options extends object>(
     warnOnce(`${call} ignores options that are not given as ${takes}`);
   }
   const read = new Map(known.filter((name) => fields[name] !== undefined).map((name) => [name, fields[name]]));
-  const others = Object.entries(isRecord ? fields : {}).filter(
+  // A row of a database may have its columns on the prototype.
+  const names = isRecord ? new Set([...Object.keys(fields), ...known.map(onTheWire)]) : [];
+  const others = Array.from(names, (name) => [name, fields[name]] as const).filter(
     ([name, value]) => value !== undefined && !kinds.has(name) && !rules.returned?.includes(name),
   );
   const ignored = others.filter(([name, value]) => {
@@ -115,7 +118,7 @@ const LIKE_EPOCHS = /epoch|^(?:root|app|keyprovider)$/;
 
 /** @param given epochs, a key that names its own, or a copy of such a key */
 export function readEpochs(call: string, given: object, refuse = typeError): Epochs {
-  if (typeof given === 'number') throw refuse(`${call} takes epochs as { rootEpoch, appEpoch }`);
+  if (typeof given === 'number' || given === null) throw refuse(`${call} takes epochs as { rootEpoch, appEpoch }`);
   const fields = Object(given) as Record<string, unknown>;
   const isKey = ArrayBuffer.isView(given) || 'signature_chain' in fields;
   // The bytes of a key are fields too.
@@ -123,13 +126,16 @@ export function readEpochs(call: string, given: object, refuse = typeError): Epo
   // Beside both epochs, the other fields of a stored record are harmless.
   const isComplete = ['root', 'app'].every((of) => (fields[`${of}Epoch`] ?? fields[`${of}_epoch`]) !== undefined);
   const epochs = readOptions<Epochs>(call, named, isComplete ? EPOCHS : { ...EPOCHS, refused: LIKE_EPOCHS }, refuse);
+  const isWrappedKey = typeof fields['key'] === 'object' && (epochs.rootEpoch ?? epochs.appEpoch ?? null) === null;
   for (const [name, returned] of [
     ['rootEpoch', 'root_epoch'],
     ['appEpoch', 'app_epoch'],
   ] as const) {
     const epoch = epochs[name] ?? null;
-    if (epoch === null && (isKey || fields[returned] === null))
+    if (epoch === null && (isKey || isWrappedKey || fields[returned] === null))
       throw refuse(`${call}: the ${returned} of that key is unknown, so name it as ${name}`);
+    // Released programs mean the current epoch by it.
+    if (epochs[name] === null) warnOnce(`${call} takes null in ${name} for the current epoch`);
     if (epoch !== null && !(Number.isInteger(epoch) && epoch >= 0 && epoch <= 0xffff_ffff))
       throw refuse(`${call}: ${name} must be a whole number of 32 bits`);
   }

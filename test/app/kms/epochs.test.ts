@@ -255,6 +255,7 @@ it('a client that pins the current root gets the keys of an earlier one, and kee
   expect(keys).toMatchObject({ k256_key: KEYS['root 0, app 1'].k256_key, app_epoch: 1 });
   expect(rootIn(keys)).toBe(root);
   expect(await client.getKeyWithEpochs('wallet', { appEpoch: 0 })).toMatchObject({ rootEpoch: 1, appEpoch: 0 });
+  expect(await client.getKeyWithEpochs('wallet', Object.create({ root_epoch: 0 }))).toHaveProperty('root_epoch', 0);
   const loosely = (...args: unknown[]) => Reflect.apply(client.getKey, client, args);
   for (const misplaced of [[0], [0, 0], ['', undefined, { rootEpoch: 0 }], [Promise.resolve({ rootEpoch: 0 })]])
     await expect(loosely('wallet', ...misplaced)).rejects.toMatchObject({ code: 'CONFIG_INVALID' });
