@@ -56,6 +56,7 @@ export function readPrevious(folder: string): Previous | null {
     new CommandError('USAGE', `${path} ${reason}. Mend it to keep what it sets, or remove it`);
   const members = readOrThrow(() => readJson(bytes), unreadable);
   if (!isJsonObject(members)) throw unreadable('is no JSON object');
+  if (!Array.isArray(members['allowed_envs'] ?? [])) throw unreadable('has an allowed_envs that is no list');
   const fields = new JsonFields(members, path, (detail) => new CommandError('USAGE', detail));
   return {
     bytes,

@@ -20,6 +20,7 @@ it.each(['local', 'tpm', 'sev-snp'])('keeps the provider %s, or saves the file t
 it.each<[object, string]>([
   [{ key_provider: 'future' }, 'not "future"'],
   [{ key_provider: { mpc: 3 } }, 'key_provider is not a text'],
+  [{ allowed_envs: RULE }, 'allowed_envs that is no list'],
   [{ allowed_envs: ['PORT: port'] }, '"PORT: port"'],
   [{ allowed_envs: [{ PORT: 'int' }] }, '{"PORT":"int"}'],
 ])('does not replace %j', async (members, name) => {

@@ -14,6 +14,8 @@ export interface Command {
   isPiped: boolean;
 }
 
+/** Stands for `$1`, `$@` and their like. */
+export const ARGUMENTS = '@';
 const MAX_DEPTH = 16;
 
 /** One list for the script, and one for each command substitution in it. */
@@ -107,8 +109,7 @@ class ShellReader {
     // Arithmetic evaluates a value, whatever quotes are around it.
     const sum = this.#take(isQuoted ? /\$\(\([^)]*\){0,2}/y : /\$?\(\([^)]*\){0,2}/y)?.[0];
     if (sum !== undefined) {
-      const variables = Array.from(sum.matchAll(/\w+/g), ([name]) => ({ name, isQuoted }));
-      this.lists.push([{ words: [{ text: '\0', variables }], files: [], isPiped: false }]);
+      this.#evaluates(sum);
       return [];
     }
     const opening = this.#take(isQuoted ? /\$\(|`/y : /[$<>]\(|`/y)?.[0];
@@ -118,7 +119,17 @@ class ShellReader {
       return namesIn(inner.flatMap(({ words }) => words)).map((name) => ({ name, isQuoted }));
     }
     const parameter = this.#take(/\$(?:\{[^}]*\}?|\w+|[$@*#?!])/y)?.[0];
-    return parameter === undefined ? null : variablesOf(parameter, isQuoted);
+    if (parameter === undefined) return null;
+    if (/^\$\{?[1-9@*]/.test(parameter)) return [{ name: ARGUMENTS, isQuoted }, ...variablesOf(parameter, isQuoted)];
+    // Indirection, an index and an offset evaluate a value too.
+    const evaluated = /^\$\{(?:!|\w+(?:\[|:(?![-=?+])))(.*)/s.exec(parameter)?.[1];
+    if (evaluated !== undefined) this.#evaluates(evaluated);
+    return variablesOf(parameter, isQuoted);
+  }
+
+  #evaluates(expression: string): void {
+    const variables = Array.from(expression.matchAll(/\w+/g), ([name]) => ({ name, isQuoted: true }));
+    this.lists.push([{ words: [{ text: '\0', variables }], files: [], isPiped: false }]);
   }
 
   #linesUntil(delimiter: string): string {

@@ -1,5 +1,5 @@
 import { posix } from 'node:path';
-import { type Command, namesIn, readShell, type Word } from '../compose/shell.js';
+import { ARGUMENTS, type Command, namesIn, readShell, type Word } from '../compose/shell.js';
 import { Groups } from './application.js';
 import { anyOf, CHOOSES_PEERS, LOADS_CODE } from './special-variables.js';
 
@@ -22,15 +22,18 @@ const INTERPRETER = anyOf(String.raw`(ba|da|a|k|z)?sh python[\d.]* node(js)? npx
 /** More words cannot steer these. */
 const NEEDS_NO_QUOTES = anyOf(String.raw`echo case \[\[`);
 const MAX_DEPTH = 4;
+const MAX_READ = 16;
 
 /** The variables that steer some shell commands, each with a clause that says how. */
 export class ShellUses {
   readonly #effects = new Map<string, string>();
   /** For each variable that is assigned, those that its value comes from. */
   readonly #sources = new Groups();
+  readonly #functions = new Set<string>();
 
   addScript(script: string, depth = 0): this {
     if (!script.includes('$') || depth > MAX_DEPTH) return this;
+    for (const [name] of script.matchAll(/(?<=\bfunction )\w+|\b\w+(?= ?\(\))/g)) this.#functions.add(name);
     for (const list of readShell(script)) {
       let feedsCode = false;
       for (const command of list.toReversed()) {
@@ -57,11 +60,20 @@ export class ShellUses {
     this.#note([...(first === undefined ? [] : [first]), ...(code ?? [])], RUNS);
     if (code !== null) for (const { text } of [...code, ...files]) this.addScript(text, depth + 1);
     this.#note(files, FILE);
-    if (program === 'for') for (const name of namesIn(operands)) this.#sources.add(nameOf(operands[0]), name);
+    if (program === '[[' && operands.some(({ text }) => /^-(eq|ne|[lg][te]|v)$/.test(text))) this.#note(operands, RUNS);
+    for (const assigned of this.#assignedBy(program, operands))
+      for (const name of namesIn(operands)) this.#sources.add(assigned, name);
     if (!NEEDS_NO_QUOTES.test(program))
       for (const { name, isQuoted } of operands.flatMap(({ variables }) => variables))
         if (!isQuoted && !this.#effects.has(name)) this.#effects.set(name, SPLITS);
     return code?.length === operands.length && !/^(sed|.?awk)$/.test(program);
+  }
+
+  /** The variables that get the values of a command's operands. */
+  #assignedBy(program: string, operands: readonly Word[]): readonly string[] {
+    if (program === 'for') return [nameOf(operands[0])];
+    if (program === 'read') return operands.slice(0, MAX_READ).map(nameOf);
+    return this.#functions.has(program) ? [ARGUMENTS] : [];
   }
 
   /** Skips keywords, assignments and wrappers. */
