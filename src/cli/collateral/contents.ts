@@ -68,7 +68,7 @@ export async function contentsOfText(text: string): Promise<Contents> {
 }
 
 /** Reads a cache directory. */
-export async function contentsOfDirectory(path: string, io: CollateralCommandIo): Promise<Contents> {
+export async function contentsOfDirectory(path: string, io: Pick<CollateralCommandIo, 'err'>): Promise<Contents> {
   const directory = createCollateralDirectory(path);
   let unreadable = 0;
   const orNothing = async <T>(name: string, load: () => Promise<readonly T[]>): Promise<readonly T[]> => {

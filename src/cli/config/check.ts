@@ -47,7 +47,7 @@ function notTried(service: ServiceName, option: string): string {
     case 'kms':
       return `not checked: policy, collateral and evidence; \`dstack kms check${option}\` tries them`;
     case 'agent':
-      return `not checked: device, collateral and KMS; \`dstack doctor${option}\` tries them in the guest`;
+      return `not checked: device, collateral and KMS; \`dstack doctor${option}\` tries them in the guest. Only a start shows whether its ports and sockets can be opened`;
     case 'verifier':
       return 'not checked: whether valid collateral and OS images can be had';
   }

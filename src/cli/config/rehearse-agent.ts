@@ -1,5 +1,5 @@
 import { existsSync, statSync } from 'node:fs';
-import { resolve } from 'node:path';
+import { dirname, resolve } from 'node:path';
 import { choosePlatform } from '../../app/agent/choose-platform.js';
 import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
 import { trustRoots } from '../../verifier/config/trust.js';
@@ -112,6 +112,7 @@ function listenerProblems({ internal, internalV0, external, guestApi, sockets }:
     const { name, address, port } = listener;
     const earlier = named.slice(0, at).find((other) => collide(listener, other));
     if (earlier !== undefined) return [`${name}: has the address of ${earlier.name}`];
+    if (address.kind === 'unix' && isBelowFile(address.path)) return [`${name}.address: one of its folders is a file`];
     if (address.kind === 'unix')
       return Buffer.byteLength(address.path) > MAX_SOCKET_PATH
         ? [`${name}.address: the path of a socket has at most ${MAX_SOCKET_PATH} bytes`]
@@ -122,6 +123,11 @@ function listenerProblems({ internal, internalV0, external, guestApi, sockets }:
   if (external?.tls === 'ra-tls' && external.address.kind !== 'tcp')
     problems.push('external.tls: "ra-tls" needs an IP address');
   return problems;
+}
+
+function isBelowFile(path: string): boolean {
+  const folder = dirname(resolve(path));
+  return existsSync(folder) ? !statSync(folder).isDirectory() : isBelowFile(folder);
 }
 
 function collide({ address: one, port }: ListenerConfig, { address: other, port: otherPort }: ListenerConfig): boolean {

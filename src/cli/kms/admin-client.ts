@@ -59,7 +59,7 @@ export function createAdminCall({ config, address, token, rootCa = null }: Admin
     if (answer.status === 401)
       throw new CommandError(
         'REFUSED',
-        `${socket === null ? url.origin : place} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another'}`,
+        `${socket === null ? url.origin : place} wants the token of administrators: ${token === null ? 'set DSTACK_KMS_ADMIN_TOKEN' : 'DSTACK_KMS_ADMIN_TOKEN has another, or one too short for the profile of that KMS'}`,
       );
     const { fields, error } = readPrpcResponse(answer.body);
     // An empty result is sent as `null`.

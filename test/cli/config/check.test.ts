@@ -89,6 +89,7 @@ describe('an agent that does not start fails the check', () => {
       {},
     ],
     ['keys.json does not exist', { withKeys: false }, {}],
+    ['one of its folders is a file', {}, { internal: { address: 'unix:/dev/null/run/a.sock' } }],
     ['internal.port: needed', {}, { internal: { address: '127.0.0.1' } }],
     ['at most 65535', {}, { internal: { address: '127.0.0.1', port: 70_000 } }],
   ])('%s', (reason, options, change) => expectBothRefuse(directory(options), change, reason));

@@ -1,20 +1,21 @@
-import { readdirSync, statSync, writeFileSync } from 'node:fs';
-import { statfs } from 'node:fs/promises';
+import { spawnSync } from 'node:child_process';
+import { mkdirSync, readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { expect, it, onTestFinished, vi } from 'vitest';
+import { expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { checkKms } from '../../../src/cli/kms/check/command.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { requestUnverified } from '../../../src/http/client/unpooled.js';
-import { CLOSED, listening } from '../../support/cli/doctor.js';
-import { configOf, createWorkspace, NOW } from '../../support/development-kms.js';
+import { CLOSED, listening, vendors } from '../../support/cli/doctor.js';
+import { configOf, createWorkspace, NOW, SEED } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
-
-vi.mock(import('node:fs/promises'), async (original) => {
-  const real = await original();
-  return { ...real, statfs: vi.fn(real.statfs) as typeof statfs };
-});
+import { collateralKey } from '../../../src/attestation/collateral.js';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { DSTACK } from '../../support/bin/dev.js';
+import { WANTED } from '../../support/signed-collateral.js';
 
 function operator() {
   const workspace = createWorkspace();
@@ -28,7 +29,9 @@ function operator() {
       statSync(at(name)).mtimeMs,
     ]);
   return {
+    at,
     write,
+    attestation: workspace.core['attestation'] as object,
     async start(more = {}) {
       const kms = createKmsApp(configOf(workspace, more));
       onTestFinished(() => kms.stop(0));
@@ -77,15 +80,44 @@ it.each<[string, (write: (name: string, text: string) => string) => object, RegE
   expect(JSON.parse(await ready())).toMatchObject({ ready: isReady });
 });
 
-it('a full disk fails unless the audit log has allocated its room', async () => {
-  const [fresh, used] = [operator(), operator()];
-  await (await used.start()).stop(0);
-  expect(await fresh.check()).toMatch(/^0/);
-  expect(await fresh.check({ audit: { directory: fresh.write('file', '') } })).toMatch(/^1 Failed: audit log\./);
-  vi.mocked(statfs).mockResolvedValue(Object.assign(await statfs('.'), { blocks: 1, bfree: 0, bavail: 0 }));
-  onTestFinished(() => void vi.mocked(statfs).mockReset());
-  expect(await fresh.check()).toMatch(/^1 Failed: audit log\./);
-  expect(await used.check()).toMatch(/^0.*Warnings: [^.]*audit log/);
+it('fails an audit folder that is a file', async () => {
+  const { check, write } = operator();
+  expect(await check({ audit: { directory: write('file', '') } })).toMatch(/^1 Failed: audit log\./);
+});
+
+it.for([
+  ['has room', 'size=4g', 'true', 'ok'],
+  ['is full', 'size=8m', '! cat /dev/zero >disk/filler', 'failed'],
+  ['has no inode left', 'size=4g,nr_inodes=2', 'touch disk/filler', 'failed'],
+  [
+    'is full, and the log has allocated its room',
+    'size=8m',
+    'cp -r log/. disk && ! cat /dev/zero >disk/filler',
+    'warning',
+  ],
+])('judges an audit disk that %s', async ([, options, fill, status], { skip }) => {
+  const isMissing = spawnSync('unshare', ['-rm', 'true']).status !== 0;
+  skip(isMissing && process.env['REQUIRE_DEVICES'] !== '1', 'needs a mount namespace');
+  const { at, start, check } = operator();
+  await (await start({ audit: { directory: at('log'), segment_mib: 1 } })).stop(0);
+  expect(await check({ audit: { directory: at('disk'), segment_mib: 1 } })).toMatch(/^0/);
+  const script = `mkdir disk && mount -t tmpfs -o ${options} tmpfs disk && ${fill} && "$0" "$1" kms check --config kms.json`;
+  const { stdout } = spawnSync('unshare', ['-rm', 'sh', '-c', script, process.execPath, DSTACK], { cwd: at('.') });
+  expect(String(stdout)).toMatch(new RegExp(`${status} +audit log`));
+});
+
+it.each([
+  [0, false],
+  [864_000, true],
+])('with collateral in the cache from %i s ahead, the clock is wrong: %s', async (ahead, isWrong) => {
+  const { at, write, check, attestation } = operator();
+  const stored = createDevelopmentCollateral(createDevelopmentTdxPki(SEED), { now: NOW + ahead });
+  mkdirSync(at('cache'));
+  write(`cache/${collateralKey(WANTED)}.json`, collateralJson(stored));
+  const online = { collateral_file: null, collateral_cache_dir: at('cache'), urls: { pccs: await vendors(NOW) } };
+  expect(await check({ attestation: { ...attestation, ...online } })).toMatch(
+    isWrong ? /^1 Failed: collateral cache\./ : /^0/,
+  );
 });
 
 it('warns of an image server that is away', async () => {

@@ -45,6 +45,7 @@ async function freeBytesAt(path: string): Promise<number | null> {
   if (!existsSync(path) && dirname(path) !== path) return freeBytesAt(dirname(path));
   const disk = await statfs(path).catch(() => null);
   if (disk === null || disk.blocks === 0) return null;
+  if (disk.files > 0 && disk.ffree === 0) return 0;
   // Root may use the reserved blocks.
   return (process.geteuid?.() === 0 ? disk.bfree : disk.bavail) * disk.bsize;
 }

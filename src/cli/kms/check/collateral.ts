@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs';
 import { checkPckCrl } from '../../../attestation/dcap/accept-collateral.js';
 import { COMMON_TARGETS, DEFAULT_PCCS_URL, requestCommonParts } from '../../../attestation/dcap/ask-pccs.js';
 import { checkQeIdentity } from '../../../attestation/dcap/checked-collateral.js';
@@ -15,7 +16,7 @@ import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js'
 import { pccsGetter } from '../../../verifier/collateral/pccs-endpoint.js';
 import { HttpClient } from '../../../http/client/client.js';
 import { addressOf } from '../../../http/client/failures.js';
-import { contentsOfText } from '../../collateral/contents.js';
+import { contentsOfDirectory, contentsOfText } from '../../collateral/contents.js';
 import { dateText } from '../../collateral/describe.js';
 import { judgePublished } from '../../collateral/published.js';
 import { parseCertificate } from '../../../lib/x509/certificate.js';
@@ -38,6 +39,28 @@ export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Tria
       judgeService(url, attestation),
     ),
   );
+}
+
+/** A KMS is not ready while its clock is behind the collateral that it has stored. */
+export function tryCollateralCache({ attestation }: KmsConfig): readonly Promise<Trial>[] {
+  const { directory } = attestation.collateralCache;
+  if (attestation.collateralFile !== null || directory === null || !existsSync(directory)) return [];
+  const judge = async (): Promise<Outcome> => {
+    const time = new VerificationClock(() => Date.now() / 1000, SILENT);
+    const root = trustRoots(attestation.rootCa, SILENT, true).tdx;
+    const accept = acceptanceOf({ root, clock: time.now, maxAgeSeconds: null, signed: time.advance });
+    const { sets } = await contentsOfDirectory(directory, { err: () => undefined });
+    // The KMS passes over what has expired or is damaged.
+    await Promise.allSettled(sets.map(async ([wanted, collateral]) => accept(collateral, wanted)));
+    return (
+      wrongClock(time.signedAt) ?? {
+        status: 'ok',
+        says: "has nothing of Intel's from after this clock's time; the rest was not checked",
+      }
+    );
+  };
+  const unread = (error: unknown): Outcome => ({ status: 'warning', says: `not checked: ${messageChain(error)}` });
+  return [trial('collateral cache', directory, () => judge().catch(unread))];
 }
 
 async function judgeService(

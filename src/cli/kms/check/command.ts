@@ -11,7 +11,7 @@ import { withActualAudit } from '../../../kms/audit/directory.js';
 import { rehearseKms } from '../../config/rehearse-kms.js';
 import { table } from '../../table.js';
 import { tryAudit } from './audit.js';
-import { tryCollateral } from './collateral.js';
+import { tryCollateral, tryCollateralCache } from './collateral.js';
 import { notChecked } from './coverage.js';
 import { attestOwnMachine, tryEvidence } from './evidence.js';
 import { tryImageServer } from './image-server.js';
@@ -65,6 +65,7 @@ export async function checkKms(
       ...tryImageServer(config),
       ...trySnpMinimum(config),
       ...tryCollateral(config),
+      ...tryCollateralCache(config),
       tryEvidence(config, own),
       trySelfAuthorization(config, own),
       tryAudit(actual),
