@@ -73,7 +73,7 @@ export interface Admission extends Authorization {
  * Runs the checks of every release in order (spec/kms.md section 13): BootInfo → appraisal of the evidence → platform
  * gate → policy → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
  * asked about a caller it stops.
- * @throws AppraisalError, PolicyError; VerificationError APP_ID_INVALID or VM_CONFIG_MALFORMED (of the evidence);
+ * @throws AppraisalError, PolicyError; VerificationError as `bootInfo` (of the evidence);
  *   ServiceError INVALID_ARGUMENT (VM configuration, ticket, boot record or epochs of the request)
  */
 export async function admit(given: AdmissionRequest, rules: AdmissionRules): Promise<Admission> {

@@ -16,8 +16,7 @@ const embedded: Readonly<Record<MeasurementView, (verified: VerifiedAttestation)
  * BootInfo of a caller. A malformed VM configuration is the caller's INVALID_ARGUMENT when sent with the request, and a
  * VerificationError when embedded in the evidence.
  * @param vmConfig "" for the embedded one
- * @throws VerificationError APP_ID_INVALID, VM_CONFIG_MALFORMED (of the evidence); ServiceError INVALID_ARGUMENT
- *   (`vmConfig`)
+ * @throws VerificationError as `bootInfo` (of the evidence); ServiceError INVALID_ARGUMENT (`vmConfig`)
  */
 export function callerBootInfo(verified: VerifiedAttestation, vmConfig: string, view: MeasurementView): BootInfo {
   return vmConfig === '' ? embedded[view](verified) : describe(verified, vmConfig, view);

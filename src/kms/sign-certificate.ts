@@ -156,7 +156,7 @@ export function assertOfMachine(verified: VerifiedAttestation, boundMachine: Ver
 }
 
 /**
- * The identity written into the certificate: run-time view, without the device (spec/attestation.md section 5). Image
+ * The identity written into the certificate: run-time view (spec/attestation.md section 5). Device, image
  * and composition are the admitted ones: the evidence can be read in more ways than were judged, and the request may
  * name others. The evidence's own claim is used only when no image was judged, which needs image verification switched
  * off; the existing KMS does the same.
@@ -165,6 +165,7 @@ function certificateAppInfo(attestation: Attestation, admitted: BootInfo): AppIn
   const stated = unverifiedAppInfo({ ...attestation, wire: 'v1' }, { view: 'runtime' });
   return {
     ...stated,
+    deviceId: Buffer.from(admitted.deviceId, 'hex'),
     composeHash: Buffer.from(admitted.composeHash, 'hex'),
     osImageHash: admitted.osImageHash === '' ? stated.osImageHash : Buffer.from(admitted.osImageHash, 'hex'),
   };

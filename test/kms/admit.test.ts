@@ -140,3 +140,23 @@ describe('an admission', async () => {
     expect(listed).toBe(times);
   });
 });
+
+it.each([
+  ['instance-id', 0, 'accepted'],
+  ['instance-id', 19, 'VerificationError APP_INFO_INVALID'],
+  ['instance-id', 20, 'accepted'],
+  ['instance-id', 21, 'VerificationError APP_INFO_INVALID'],
+  ['compose-hash', 31, 'VerificationError APP_INFO_INVALID'],
+  ['compose-hash', 32, 'accepted'],
+  ['compose-hash', 33, 'VerificationError APP_INFO_INVALID'],
+])('a measured %s of %i bytes: %s', async (name, bytes, outcome) => {
+  const genuine = await verified(tdx());
+  const { stack } = genuine.attestation;
+  const runtimeEvents = stack.runtimeEvents.map((event) =>
+    event.event === name ? { ...event, payload: Buffer.alloc(bytes, 1) } : event,
+  );
+  const attestation = { ...genuine.attestation, stack: { ...stack, runtimeEvents } };
+  expect(await decide(tdx(), {}, { verified: { ...genuine, attestation } })).toBe(
+    `${outcome}, asked: ${outcome === 'accepted' ? 'policy, images' : 'nobody'}`,
+  );
+});

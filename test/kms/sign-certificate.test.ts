@@ -6,6 +6,7 @@ import {
   type AttestationVerifier,
   createAttestationVerifier,
 } from '../../src/attestation/evidence/attestation-verifier.js';
+import { bootInfo } from '../../src/attestation/evidence/boot-info.js';
 import { NO_SNP_ROOTS } from '../../src/attestation/trust-roots.js';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import { P256Key } from '../../src/lib/crypto/p256.js';
@@ -26,7 +27,7 @@ import { certificatePem, parsePemChain } from '../../src/lib/x509/pem.js';
 import { issueRootCa, issueTempCa } from '../../src/lib/x509/profiles.js';
 import { defaultValidity } from '../../src/lib/x509/validity.js';
 import { IMAGE } from '../support/development-kms.js';
-import { tdx, verifierOf } from '../support/kms/callers.js';
+import { tdx, verified, verifierOf } from '../support/kms/callers.js';
 import { DEFAULT_GATES } from '../support/kms/gates.js';
 import { readAppInfo } from '../support/x509/app-extensions.js';
 
@@ -174,7 +175,7 @@ describe('the app info of a signed certificate', () => {
     expect(composeHash).toBe(imageHash);
   });
 
-  it('states the image of the evidence where images are not verified, and the request names none', async () => {
+  it('states the verified device, and the image of the evidence where images are not verified, and the request names none', async () => {
     const machine = tdx();
     const evidence = encodeAttestation(await machine.attest(certificateReportData(appKey.spki)));
     const caller = { apiVersion: 2, vmConfig: '{}', launchTicket: '', boundMachine: null, sender: '', peer: '' };
@@ -184,6 +185,8 @@ describe('the app info of a signed certificate', () => {
     );
     const info = readAppInfo(parseCertificate(parsePemChain(leaf, 1)[0] ?? new Uint8Array()));
     expect(Buffer.from(info?.osImageHash ?? [])).toEqual(IMAGE);
+    const { deviceId } = bootInfo(await verified(machine), { view: 'runtime' });
+    expect(Buffer.from(info?.deviceId ?? []).toString('hex')).toBe(deviceId);
   });
 
   it('is not signed at all for evidence that names another image, whatever the request names', async () => {

@@ -31,14 +31,22 @@ export interface BootInfo {
 }
 
 const APP_ID_DIGITS = 40;
+/** A contract gets short values padded with zeros, and would take them for others. */
+const BYTES_IF_MEASURED = [
+  ['composeHash', 'compose_hash', 32],
+  ['instanceId', 'instance_id', 20],
+] as const;
 
 /**
  * BootInfo of verified evidence; `options` as for `appInfo`.
- * @throws VerificationError APP_ID_INVALID, VM_CONFIG_MALFORMED
+ * @throws VerificationError APP_ID_INVALID, APP_INFO_INVALID, VM_CONFIG_MALFORMED
  */
 export function bootInfo(verified: VerifiedAttestation, options: AppInfoOptions): BootInfo {
   const info = shownBootInfo(verified, options);
   if (info.appId.length !== APP_ID_DIGITS) throw new VerificationError('APP_ID_INVALID', 'app_id must be 20 bytes');
+  for (const [field, name, bytes] of BYTES_IF_MEASURED)
+    if (info[field] !== '' && info[field].length !== bytes * 2)
+      throw new VerificationError('APP_INFO_INVALID', `${name} must be ${bytes} bytes or empty`);
   return { ...info, tcbStatus: tcbStatusForPolicy(verified) };
 }
 

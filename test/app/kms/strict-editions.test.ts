@@ -80,6 +80,19 @@ it.each([
   expect(read('strict-2')).toEqual({ usable: false, problems: named, warnings: [] });
 });
 
+it.each([
+  ['strict', null],
+  ['strict-2', false],
+])('under %s, an absent allowAnyDevice is %s', (profile, allowAnyDevice) => {
+  const json = { kms: {}, apps: { [ID]: {}, ['0'.repeat(40)]: { allowAnyDevice: true } } };
+  const { parts } = policyFormat(profileOf({ profile, accept: [] })).understand(json);
+  expect([parts.kms, ...(parts.apps?.values() ?? [])]).toMatchObject([
+    { allowAnyDevice },
+    { allowAnyDevice },
+    { allowAnyDevice: true },
+  ]);
+});
+
 it('kms check reads the policy as the edition does', async () => {
   const workspace = createWorkspace();
   writeFileSync(workspace.policyFile, JSON.stringify({ apps: { [ID]: { launchTickets: null } } }));

@@ -10,7 +10,7 @@ import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 import { contestedNameProblems, noteMalformedEntry } from './identity-names.js';
 import { duplicateProblem, problemsOf } from '../../../lib/config/json-problems.js';
-import { deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
+import { type DeviceRules, deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
 import type { Format } from '../../../lib/config/watched-json-file.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
@@ -140,7 +140,10 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
   },
 };
 
-/** The second edition of the strict profile takes `null` for malformed: a generator writes it for a value that it lacks. */
+/**
+ * The second edition of the strict profile takes `null` for malformed: a generator writes it for a value that it lacks.
+ * It also takes an absent `allowAnyDevice` for false, as dstack 0.6 does, so removing the last device opens nothing.
+ */
 export function policyFormat({ edition }: Profile): Format<PolicyParts> {
   if (edition === undefined) return POLICY_FORMAT;
   return { ...POLICY_FORMAT, understand: (json, conflicts = []) => understand(json, conflicts, true) };
@@ -151,7 +154,7 @@ type Conflicts = NonNullable<Parameters<Format<PolicyParts>['understand']>[1]>;
 function understand(
   json: unknown,
   conflicts: Conflicts,
-  refusesNull: boolean,
+  isStrict: boolean,
 ): ReturnType<Format<PolicyParts>['understand']> {
   if (!isJsonObject(json)) return { parts: NOTHING, problems: ['must be an object'] };
   const { kms: kmsJson = {}, apps: appsJson = {}, ...generalJson } = json;
@@ -161,21 +164,25 @@ function understand(
   const ambiguous = new Set(ofParts.map(({ path: [top] }) => (top === 'apps' || top === 'kms' ? top : 'general')));
   const apps = isJsonObject(appsJson) && !ambiguous.has('apps') ? appEntries(appsJson) : null;
   for (const key of ofApps) apps?.set(plainHex(String(key.path[1])), duplicateProblem(key));
+  const withDeviceDefault = <Rules extends DeviceRules>(rules: Rules): Rules =>
+    isStrict ? { ...rules, allowAnyDevice: rules.allowAnyDevice ?? false } : rules;
   const generalNulls = generalRules.success ? nullsIn('', generalJson) : [];
   const appNulls: string[] = [];
   for (const [name, entry] of Object.entries(isJsonObject(appsJson) ? appsJson : {})) {
     const id = plainHex(name);
     const nulls = typeof apps?.get(id) === 'object' ? nullsIn(`apps.${name}.`, entry) : [];
     appNulls.push(...nulls);
-    if (refusesNull && nulls.length > 0) apps?.set(id, nulls.join('; '));
+    const rules = apps?.get(id);
+    if (typeof rules === 'object') apps?.set(id, withDeviceDefault(rules));
+    if (isStrict && nulls.length > 0) apps?.set(id, nulls.join('; '));
     if (apps !== null && typeof apps.get(id) === 'string') noteMalformedEntry(apps, id, entry);
   }
-  const refused = refusesNull ? generalNulls : [];
+  const refused = isStrict ? generalNulls : [];
   const shared = ambiguous.has('general') || refused.length > 0 ? null : (generalRules.data ?? null);
   const parts: PolicyParts = {
     general: shared,
     statuses: shared && usableStatuses(shared.allowedTcbStatuses),
-    kms: ambiguous.has('kms') ? null : (kmsRules.data ?? null),
+    kms: ambiguous.has('kms') || !kmsRules.success ? null : withDeviceDefault(kmsRules.data),
     apps,
   };
   return {
@@ -188,7 +195,7 @@ function understand(
       ...(isJsonObject(appsJson) ? [] : ['apps: must be an object']),
       ...problemsIn(parts),
     ],
-    warnings: [...warningsAbout(parts), ...(refusesNull ? [] : [...generalNulls, ...appNulls])],
+    warnings: [...warningsAbout(parts), ...(isStrict ? [] : [...generalNulls, ...appNulls])],
   };
 }
 

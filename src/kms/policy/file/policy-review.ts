@@ -3,11 +3,14 @@ import {
   SHARED_ENCLAVE_DEVICE_ID,
   SHARED_ENCLAVE_DEVICE_WARNING,
 } from '../../../attestation/evidence/legacy-device-id.js';
+import { sha256 } from '../../../lib/crypto/sha256.js';
 import { readEnum } from '../../../lib/encoding/enum.js';
-import { readHex } from '../../../lib/encoding/hex.js';
+import { hex, readHex } from '../../../lib/encoding/hex.js';
 import { FormatError, tryRead } from '../../../lib/errors/format-error.js';
 
 // Problems and surprises in a policy file that leave the rest of their entry in force.
+
+const MASKED_CHIP_DEVICE_ID = hex(sha256(new Uint8Array(64)));
 
 export interface DeviceRules {
   readonly devices: readonly string[];
@@ -33,9 +36,11 @@ export function statusProblems(statuses: readonly string[]): string[] {
 /** dstack 0.5 and 0.6 disagree about an entry without devices, so the operator is told which meaning it has. */
 export function deviceWarnings(path: string, { devices, allowAnyDevice }: DeviceRules): string[] {
   if (devices.includes(SHARED_ENCLAVE_DEVICE_ID)) return [`${path}: ${SHARED_ENCLAVE_DEVICE_WARNING}`];
+  if (devices.includes(MASKED_CHIP_DEVICE_ID))
+    return [`${path}: lists the device id of an AMD host that hides its chip id, which allows every such host`];
   if (allowAnyDevice === true || devices.length > 0) return [];
   return allowAnyDevice === false
-    ? [`${path}: denies every device, since it lists none and allowAnyDevice is false`]
+    ? [`${path}: denies every device, since it lists none and allowAnyDevice is not true`]
     : [`${path}: allows any device, since it lists none and has no allowAnyDevice; set that to true or false`];
 }
 

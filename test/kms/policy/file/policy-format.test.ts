@@ -56,6 +56,13 @@ describe('the service and `kms check`', () => {
       'warning',
       'denies every device',
     ],
+    [
+      'the device id of every AMD host that hides its chip',
+      withApp({ allowAnyDevice: true, devices: ['00'.repeat(64)] }),
+      'allowed',
+      'warning',
+      'hides its chip id',
+    ],
     ['no devices and no flag', withApp({ allowAnyDevice: undefined }), 'allowed', 'warning', 'allows any device'],
     [
       'a short hash',
