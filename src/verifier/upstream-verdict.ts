@@ -1,6 +1,4 @@
 import { checkImage, type LaunchEvidence } from '../attestation/appraisal/image.js';
-import { vmConfigFields } from '../attestation/evidence/vm-config.js';
-import { SPLIT_FROM } from '../attestation/launch/td-hob.js';
 import type { DetailedVerdict } from '../attestation/verdict/judge-answer.js';
 import type { Refusal } from '../attestation/verdict/verdict.js';
 import { hex } from '../lib/encoding/hex.js';
@@ -59,18 +57,27 @@ async function verifyImage(
   named: { readonly hash: string; readonly vmConfig: string },
   judge: Judge,
 ): Promise<VerifiedImage> {
-  const { hash, vmConfig } = named;
+  const { hash } = named;
   // One reading of the list serves the check and the question of how the check was made.
   const listed = judge.references.known.launchMeasurements(hash);
   await checkImage(launch, named, { ...imageRulesFor(sender, judge), known: { launchMeasurements: () => listed } });
   const isComputed = launch.kind === 'tdx' && !listed.some((one) => 'mrtd' in one);
-  // Callers refuse development images by `os_image_is_dev`, which upstream reports for every machine that is not lite.
-  const needsFiles = isComputed && vmConfigFields(vmConfig).optionalString('tdx_attestation_variant') !== 'lite';
-  const { images } = judge;
-  return {
-    hasVerifiedAcpiTables: isComputed,
-    files: await (needsFiles && images.mayHave(hash)
-      ? images.get(hash, SPLIT_FROM, sender)
-      : images.metadataAtHand(hash)),
-  };
+  return { hasVerifiedAcpiTables: isComputed, files: await metadataOf(hash, isComputed, sender, judge) };
+}
+
+/** Callers refuse development images by `os_image_is_dev`. So the image is fetched even if the host has described it. */
+async function metadataOf(
+  hash: string,
+  mayFetch: boolean,
+  sender: string,
+  { images }: Judge,
+): Promise<ImageMetadata | null> {
+  try {
+    return (await images.metadataAtHand(hash)) ?? (mayFetch ? await images.fetchMetadata(hash, sender) : null);
+  } catch (error) {
+    const isUnavailable =
+      error instanceof CollateralError || (error instanceof AppraisalError && error.code !== 'IMAGE_HASH_MISMATCH');
+    if (isUnavailable) return null;
+    throw error;
+  }
 }

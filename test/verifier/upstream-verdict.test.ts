@@ -116,12 +116,12 @@ it(
         const request = await requestOf(machines[name], Object.assign({}, variant, ...fields), log, asQuote);
         const evidenceText = JSON.stringify(request);
         const osImageHash = hashOf(name === 'development' ? DEVELOPMENT : SMALL_IMAGE);
+        const { status, json } = await post('/verify', request);
         const { rows } = await client.verify({ evidenceText, osImageHash, ...STRICT });
         if (rows.some((row) => row.name === 'operating system' && row.result === 'passed')) {
           expect(['sound', 'snp']).toContain(name);
           seen.add(`strict ${name}`);
         }
-        const { status, json } = await post('/verify', request);
         expect(status).toBe(200);
         if (json['is_valid'] !== true) return;
         expect(['otherTables', 'otherKernel']).not.toContain(name);
@@ -151,7 +151,6 @@ it.each(['request', 'expect file'])(
     const [attestation, hash] = [await attestationOf(tdxLiteGuest(DEVELOPMENT)), hashOf(DEVELOPMENT)];
     const lax = { evidenceText: attestation, osImageHash: hash };
     expect((await client.verify(lax)).summary).not.toContain('development');
-    expect((await post('/verify', { attestation })).json).toMatchObject({ details: { os_image_is_dev: null } });
     expect(server.asked).toEqual([]);
     const inFile = { strict: false, expectFile: JSON.stringify({ version: 1, osImages: [hash], strict: true }) };
     expect((await client.verify({ ...lax, ...STRICT, ...(place === 'request' ? {} : inFile) })).code).toBe(
@@ -163,11 +162,22 @@ it.each(['request', 'expect file'])(
   },
 );
 
-it('reads the image of a legacy machine for POST /verify, although its evidence describes it', async () => {
-  const { post } = await startWithImages();
-  const request = await requestOf(tdxLiteGuest(DEVELOPMENT), { tdx_attestation_variant: 'legacy' });
-  expect((await post('/verify', request)).json).toMatchObject({ details: { os_image_is_dev: true } });
-});
+it.each(['lite', 'legacy'])(
+  'POST /verify reads the image of a machine that describes it and says %s',
+  async (variant) => {
+    const request = await requestOf(tdxLiteGuest(DEVELOPMENT), { tdx_attestation_variant: variant });
+    const [up, down] = [await startWithImages(), await startWithImages()];
+    down.server.respond = (_, response) => void response.writeHead(503).end();
+    expect((await up.post('/verify', request)).json).toMatchObject({
+      is_valid: true,
+      details: { os_image_is_dev: true },
+    });
+    expect((await down.post('/verify', request)).json).toMatchObject({
+      is_valid: true,
+      details: { os_image_is_dev: null },
+    });
+  },
+);
 
 it.each([
   [false, ', image type not checked'],

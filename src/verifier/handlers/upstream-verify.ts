@@ -101,6 +101,7 @@ function responseOf({ verdict, confirmed, refusal, image }: UpstreamVerdict): Js
     tcb_status: tcbStatus || null,
     advisory_ids: advisoryIds,
     ...(revocation === undefined ? {} : { revocation_checked: revocation === 'not revoked' }),
+    ...(verdict.checks.some(({ name }) => name === 'storage-encrypted') ? { storage_encrypted: false } : {}),
   };
   if (image === null) return { is_valid: false, details: ofQuote, reason: `OS image hash verification failed: ${why}` };
   const identity = IDENTITY.map(([name, key]) => [name, key, hex(appInfo[key])] as const);

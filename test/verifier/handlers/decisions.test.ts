@@ -7,6 +7,7 @@ import { createAttestationVerifier } from '../../../src/attestation/evidence/att
 import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
 import { parseTdxImage } from '../../../src/attestation/launch/tdx-document.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
+import { AppraisalError } from '../../../src/lib/errors/appraisal-error.js';
 import { CollateralError } from '../../../src/lib/errors/collateral-error.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
@@ -84,7 +85,7 @@ describe('POST /verify', () => {
         details: {
           ...verified(true, true),
           tcb_status: 'UpToDate',
-          os_image_is_dev: null,
+          os_image_is_dev: true,
           key_provider: null,
           app_info: {
             app_id: hex(APP.appId),
@@ -146,6 +147,26 @@ describe('POST /verify', () => {
       reason: expect.stringMatching(/^OS image hash verification failed: \w/),
     });
     expect(line.mock.calls[0]?.[0]).toMatchObject({ code });
+  });
+
+  it.each([
+    [new CollateralError('COLLATERAL_UNAVAILABLE', 'down'), true],
+    [new AppraisalError('IMAGE_NOT_VERIFIABLE', 'damaged'), true],
+    [new AppraisalError('IMAGE_HASH_MISMATCH', 'other files'), false],
+  ])('after %s in the download of a described image, is_valid is %s', async (error, isValid) => {
+    const judge = judgeWith({ fetchMetadata: () => Promise.reject(error) });
+    expect((await post({ attestation: LITE }, judge)).json).toMatchObject({
+      is_valid: isValid,
+      details: { os_image_is_dev: null },
+    });
+  });
+
+  it('tells of a disk that is not encrypted, and of no other', async () => {
+    const { machine } = machineOn('tdx');
+    await machine.emitEvent?.('storage-encrypted', Buffer.from('0'));
+    const { json } = await post({ attestation: await attestationOf(machine) });
+    expect(json).toMatchObject({ is_valid: true, details: { storage_encrypted: false } });
+    expect((await post({ attestation: LITE })).json).not.toHaveProperty('details.storage_encrypted');
   });
 
   it('does not blame the evidence for a fault of the service', async () => {

@@ -75,15 +75,18 @@ it('accepts a machine of dstack 0.5 by the archive of its release', async () => 
   expect(await strictly()).toBe('SIMULATED, application and operating system as expected');
 });
 
-it('gives SEV-SNP firmware no status without a minimum', async () => {
-  const root = rootIn('reports-0.3/snp/root.pem');
-  const roots = { ...vendorRoots(), sevSnp: { Milan: root, Genoa: root, Turin: root } };
-  const { post } = await startTestVerifier({ clock: () => AT, roots });
-  expect((await post('/verify', captureText('reports-0.3/snp/no-minimum.json'))).json).toMatchObject({
-    is_valid: true,
-    details: { tcb_status: null, revocation_checked: false, boot_info: { tcbStatus: '' } },
-  });
-});
+it.each(['no-minimum', 'sealed-by-chip'])(
+  'gives the SEV-SNP firmware of %s no status without a minimum',
+  async (name) => {
+    const root = rootIn('reports-0.3/snp/root.pem');
+    const roots = { ...vendorRoots(), sevSnp: { Milan: root, Genoa: root, Turin: root } };
+    const { post } = await startTestVerifier({ clock: () => AT, roots });
+    expect((await post('/verify', captureText(`reports-0.3/snp/${name}.json`))).json).toMatchObject({
+      is_valid: true,
+      details: { tcb_status: null, revocation_checked: false, boot_info: { tcbStatus: '' } },
+    });
+  },
+);
 
 it("does not call a real SEV-SNP machine valid without AMD's revocation list", async () => {
   const { post, client } = await startTestVerifier({ clock: () => 1_790_000_000, roots: vendorRoots() });
