@@ -153,8 +153,8 @@ describe('POST /verify', () => {
     [new CollateralError('COLLATERAL_UNAVAILABLE', 'down'), true],
     [new AppraisalError('IMAGE_NOT_VERIFIABLE', 'damaged'), true],
     [new AppraisalError('IMAGE_HASH_MISMATCH', 'other files'), false],
-  ])('after %s in the download of a described image, is_valid is %s', async (error, isValid) => {
-    const judge = judgeWith({ fetchMetadata: () => Promise.reject(error) });
+  ])('after %s in the download of a described image, is_valid is %s', async (failure, isValid) => {
+    const judge = judgeWith({ fetchMetadata: () => Promise.reject(failure) });
     expect((await post({ attestation: LITE }, judge)).json).toMatchObject({
       is_valid: isValid,
       details: { os_image_is_dev: null },
