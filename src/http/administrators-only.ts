@@ -11,7 +11,7 @@ export interface Gate {
 }
 
 const BUSY = JSON.stringify({
-  error: 'the credentials were not checked, because too many came from this address: try again in five seconds',
+  error: 'the credentials were not checked, because too many came at once: try again in five seconds',
   code: 'RESOURCE_EXHAUSTED',
 });
 

@@ -15,3 +15,13 @@ it('checks one guess a second after the first ten, also of guesses in parallel',
   time = 6000;
   expect([await right('a'), checked, pauses]).toEqual([true, 15, [1000, 2000, 3000, 4000, 5000]]);
 });
+
+it('charges nothing for credentials that were not checked', async () => {
+  const pauses: number[] = [];
+  const limited = createGuessLimit(
+    () => 0,
+    async (ms) => void pauses.push(ms),
+  );
+  for (let i = 0; i < 50; i++) expect(await limited('a', async () => 'busy')).toBe('busy');
+  expect([await limited('a', async () => true), pauses]).toEqual([true, []]);
+});

@@ -96,10 +96,10 @@ function guarded(config: AdminTcpConfig, refusesShort: boolean, handler: Request
   return administratorsOnly(handler, {
     async isAdministrator(headers, { peer }) {
       // A long token never waits, so a guesser behind the same proxy locks out no administrator or replica that has one.
-      if (await isAdministrator(headers, tokens, MIN_TOKEN)) return true;
+      if ((await isAdministrator(headers, tokens, MIN_TOKEN)) === true) return true;
       if ((headers.authorization ?? headers['x-admin-token']) === undefined) return false;
       return limited(rateLimitKey(peer), async () => {
-        if (refusesShort && (await isAdministrator(headers, tokens)))
+        if (refusesShort && (await isAdministrator(headers, tokens)) === true)
           log.warn({}, `the admin token is refused: use ${MIN_TOKEN} characters or more, or accept short-admin-token`);
         return isAdministrator(headers, credentials, refusesShort ? MIN_TOKEN : 0);
       });

@@ -1,8 +1,8 @@
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 
-/** Says whether a user of the htpasswd file has this password. */
-export type PasswordCheck = (user: string, password: string) => Promise<boolean>;
+/** Says whether a user of the htpasswd file has this password; `busy` when it was not checked. */
+export type PasswordCheck = (user: string, password: string) => Promise<boolean | 'busy'>;
 
 export interface AdminCredentials {
   /** null without a token. */
@@ -21,7 +21,7 @@ export async function isAdministrator(
   headers: IncomingHttpHeaders,
   { token, tokenHash, checkPassword }: AdminCredentials,
   minTokenLength = 0,
-): Promise<boolean> {
+): Promise<boolean | 'busy'> {
   const isToken = (text: string): boolean =>
     text.length >= minTokenLength &&
     ((token !== null && hasDigest(text, digest(token))) ||

@@ -13,7 +13,7 @@ const MAX_WAIT_MS = 5_000;
 export function createGuessLimit(
   now = (): number => performance.now(),
   pause = (ms: number): Promise<void> => sleep(ms, undefined, { ref: false }),
-): (peer: string, check: () => Promise<boolean>) => Promise<boolean | 'busy'> {
+): (peer: string, check: () => Promise<boolean | 'busy'>) => Promise<boolean | 'busy'> {
   const peers = new BoundedMap<{ paidAt: number }>({ capacity: 4096, maxKeyLength: 64 });
   return async (peer, check) => {
     const debt = peers.getOrCreate(peer, () => ({ paidAt: 0 }));
@@ -22,8 +22,8 @@ export function createGuessLimit(
     if (waitMs > MAX_WAIT_MS) return 'busy';
     debt.paidAt = paidAt;
     if (waitMs > 0) await pause(waitMs);
-    const isRight = await check();
-    if (isRight) debt.paidAt -= INTERVAL_MS;
-    return isRight;
+    const result = await check();
+    if (result !== false) debt.paidAt -= INTERVAL_MS;
+    return result;
   };
 }

@@ -34,7 +34,7 @@ export function htpasswdCheck(path: string): PasswordCheck {
   let waiting = 0;
   let last: Promise<unknown> = Promise.resolve();
   return async (user, password) => {
-    if (waiting >= MAX_WAITING) return false;
+    if (waiting >= MAX_WAITING) return 'busy';
     const hash = hashOf(user);
     waiting++;
     const checked = last.then(() => compare(password, hash ?? NOBODY)).finally(() => waiting--);

@@ -2,6 +2,7 @@ import { existsSync, mkdirSync, readdirSync, statSync, writeFileSync } from 'nod
 import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
+import { htpasswdCheck } from '../../../src/kms/handlers/htpasswd.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
 import { sparePort } from '../../support/spare-port.js';
@@ -110,6 +111,19 @@ describe('the TCP port of administrators', () => {
     writeFileSync(file, `bob:${HASH.replace('$2y$', '$2b$')}\n`);
     expect(await status('bob:correct horse')).toBe(200);
     expect(await status('ann:correct horse')).toBe(401);
+  });
+
+  it('answers 429 for right passwords that it is too busy to check', async () => {
+    const port = await sparePort();
+    const file = join(createWorkspace().directory, 'htpasswd');
+    writeFileSync(file, `ann:${HASH}\n`);
+    await startKms({ enabled: true, port, htpasswd_file: file });
+    const calls = Array.from({ length: 10 }, () => callAdmin(port, 'GetStatus', {}, basic('ann:correct horse')));
+    const statuses = (await Promise.all(calls)).map(({ status }) => status);
+    expect(statuses.filter((status) => status !== 429 && status !== 200)).toEqual([]);
+    const check = htpasswdCheck(file);
+    const results = await Promise.all(Array.from({ length: 9 }, () => check('ann', 'correct horse')));
+    expect(results).toEqual([...Array<boolean>(8).fill(true), 'busy']);
   });
 
   it('does nothing for a page of another site, whose requests carry the password that the browser knows', async () => {
