@@ -14,6 +14,7 @@ import type {
   KmsOperation,
   WantedEpochs,
 } from './app-authorizer.js';
+import { productOf } from '../attestation/sev-snp/product.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { callerBootInfo } from './caller-boot-info.js';
 import { denialInContext, isDenial } from './denial.js';
@@ -33,6 +34,8 @@ export interface AdmissionRules extends ReleaseGates {
   readonly images: ImageRules | null;
   /** True to release nothing to an SEV-SNP machine that was verified without AMD's revocation list. */
   readonly requireSnpRevocationList: boolean;
+  /** Told whether that list was there, for each machine that needs it. */
+  readonly amdListSeen?: (product: string, isCurrent: boolean) => void;
   /** Told about each machine that is accepted although a part of its launch was not checked. */
   readonly acceptedUnchecked?: (machine: BootInfo, unchecked: readonly Unchecked[]) => void;
   /** Told about each machine that is accepted. */
@@ -95,8 +98,12 @@ async function check(request: AdmissionRequest, info: BootInfo, rules: Admission
   const { verified, vmConfig } = request;
   assertAcceptable(verified, rules.appraisal, vmConfig);
   assertGateOpen(verified.variant, rules);
-  if (rules.requireSnpRevocationList && verified.platform.kind === 'sev-snp' && !verified.platform.revocationChecked)
-    throw new CollateralError('COLLATERAL_UNAVAILABLE', "there is no current revocation list of AMD's");
+  if (rules.requireSnpRevocationList && verified.platform.kind === 'sev-snp') {
+    const { report, revocationChecked } = verified.platform;
+    rules.amdListSeen?.(report.cpuId === null ? 'an unnamed product line' : productOf(report.cpuId), revocationChecked);
+    if (!revocationChecked)
+      throw new CollateralError('COLLATERAL_UNAVAILABLE', "there is no current revocation list of AMD's");
+  }
   const authorization = await decide(rules.authorizer, request, info);
   assertBound(request, authorization);
   assertAudiences(request, authorization);

@@ -10,6 +10,7 @@ const PROBES = {
   jq: '--version',
   // LibreSSL and OpenSSL 1 lack this option, and others that the tests use.
   openssl: 'list -providers',
+  setpriv: '--version',
   syft: '--version',
   tinyproxy: '-v',
 };

@@ -88,6 +88,8 @@ export interface KmsServices {
   readonly closeToo: (close: () => Promise<void>) => void;
   /** The checks behind `/ready`; every part adds its own. */
   readonly readiness: Readiness;
+  /** Product lines whose last machine was refused for lack of AMD's revocation list. */
+  readonly withoutAmdList: ReadonlySet<string>;
   readonly trustDomain: TrustDomain;
   readonly handover: Handover;
   readonly keySource: KeySource;
@@ -131,12 +133,14 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     clock: sources.time.now,
     log,
   });
+  const withoutAmdList = new Set<string>();
   const rules: AdmissionRules = {
     authorizer: policy.authorizer,
     appraisal: config.appraisal,
     images: policy.images,
     ...releaseGatesOf(config),
     requireSnpRevocationList: requiresSnpRevocationList(config.profile),
+    amdListSeen: (product, isCurrent) => void withoutAmdList[isCurrent ? 'delete' : 'add'](product),
     acceptedUnchecked: ({ appId, osImageHash }, unchecked) =>
       log.warn({ appId, osImageHash, unchecked }, 'accepted without a check, as core.image allows for this image'),
   };
@@ -181,6 +185,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     rules: { ...rules, refused, accepted: forecast.observe },
     refusals,
     readiness: new Readiness(),
+    withoutAmdList,
     trustDomain: new TrustDomain(config.identity),
     handover: new Handover(config.handover, () => performance.now(), config.publicHandover),
     keySource: createKmsKeySource({ ...config, evidence: queued, verifier, clock, random }),

@@ -1,6 +1,7 @@
-import { access, constants } from 'node:fs/promises';
+import { stat } from 'node:fs/promises';
 import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
+import { withActualAudit } from '../../kms/audit/directory.js';
 import { kmsConfigErrors } from '../../app/config-errors.js';
 import { otlpSettings } from '../../daemon/config/otlp-settings.js';
 import { weaknessLine } from '../../daemon/config/weakness.js';
@@ -8,6 +9,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
 import type { CommandResult } from '../command-result.js';
+import { tryAudit } from '../kms/check/audit.js';
 import { tryKeyDirectory } from '../kms/check/key-directory.js';
 import { shellWord } from '../shell-word.js';
 import type { Rehearsal } from './rehearsal.js';
@@ -70,20 +72,25 @@ async function checkKms(
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<Rehearsal> {
   const config = parseKmsConfig(document.value, sourceOf(document), environment);
-  const rehearsal = await (await import('./rehearse-kms.js')).rehearseKms(config);
-  rehearsal.problems.unshift(...kmsConfigErrors(config, document));
   const keys = await tryKeyDirectory(config, file);
-  if (keys.status === 'warning') rehearsal.notes.push(`warning: the key directory ${keys.tried} ${keys.says}`);
-  if (keys.status !== 'failed') return rehearsal;
-  // A file may be checked on another machine, or by a user who cannot read the keys.
-  const isHere = await access(keys.tried, constants.R_OK).then(
+  // A file may be checked on another machine. A folder that is here, but closed to this user, is no sign of that.
+  const isHere = await stat(keys.tried).then(
     () => true,
-    () => false,
+    (error: NodeJS.ErrnoException) => error.code !== 'ENOENT',
   );
-  if (isHere) rehearsal.problems.push(`key directory ${keys.tried}: ${keys.says}`);
-  else
-    rehearsal.notes.push(
-      `not checked: the key directory ${keys.tried}, which cannot be read here and is needed at start`,
-    );
+  const actual = isHere && keys.status !== 'failed' ? await withActualAudit(config) : config;
+  const rehearsal = await (await import('./rehearse-kms.js')).rehearseKms(actual);
+  const { problems, notes } = rehearsal;
+  if (actual !== config) {
+    const says = `the audit log ${(await tryAudit(actual)).says}`;
+    // Notes are not shown beside problems, and the profile's refusal does not name this cause.
+    if (problems.length > 0) problems.unshift(says);
+    else notes.push(`warning: ${says}`);
+  }
+  problems.unshift(...kmsConfigErrors(config, document));
+  if (keys.status === 'warning') notes.push(`warning: the key directory ${keys.tried} ${keys.says}`);
+  if (keys.status !== 'failed') return rehearsal;
+  if (isHere) problems.push(`key directory ${keys.tried}: ${keys.says}`);
+  else notes.push(`not checked: the key directory ${keys.tried}, which is not on this machine and is needed at start`);
   return rehearsal;
 }

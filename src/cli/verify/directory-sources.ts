@@ -16,7 +16,7 @@ export async function isDirectory(path: string): Promise<boolean> {
 }
 
 /** Collateral from a cache directory, which a service or `dstack collateral` has filled. */
-export async function directorySources(path: string, io: CommandIo): Promise<Sources> {
+export async function directorySources(path: string, io: Pick<CommandIo, 'err'>): Promise<Sources> {
   const { sets, chains, published, gpus } = await contentsOfDirectory(path, io);
   const byKey = new Map(sets.map(([wanted, collateral]) => [collateralKey(wanted), collateral]));
   // A revocation list may be there twice, fetched and imported. The first in a recording counts.

@@ -1,4 +1,8 @@
+import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { CollateralError } from '../../lib/errors/collateral-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { SelfAuthorization } from '../self-authorization.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
 import { madeAt } from '../../lib/x509/validity.js';
@@ -17,6 +21,9 @@ const LITTLE_DISK = 64 * 1024 * 1024;
 /** Milliseconds for which a clock that was set back is a warning. It may have been wrong before, by years. */
 const SET_BACK_MS = DAY * 1000;
 
+export const WITHOUT_AMD_LIST =
+  'mend core.attestation.urls.amd_kds or collateral_file, or put snp-revocation-optional into core.accept to go without the list';
+
 /** The parts of a KMS that the checks read. */
 export interface WatchedServices {
   readonly readiness: Readiness;
@@ -28,6 +35,8 @@ export interface WatchedServices {
       readonly firstEndSeconds: number | null;
     } | null;
   };
+  /** Product lines whose last machine was refused for lack of AMD's revocation list. */
+  readonly withoutAmdList: ReadonlySet<string>;
   /** Unix seconds. */
   readonly clock: () => number;
   readonly config: {
@@ -57,7 +66,7 @@ export function watchServingKms(
   services: WatchedServices,
   { self, shown, earlierCert, audit }: ServingConditions,
 ): void {
-  const { readiness, sources, clock, config } = services;
+  const { readiness, sources, withoutAmdList, clock, config } = services;
 
   readiness.set('policy', () => policyProblem(services, self));
   readiness.set('audit log', () => auditProblem(audit));
@@ -90,6 +99,11 @@ export function watchServingKms(
         'collateral has ended, so machines of its kind are refused',
         `it ended at ${time(clock() + left)}: ${advice}`,
       );
+    if (withoutAmdList.size > 0)
+      return warning(
+        "SEV-SNP machines were refused for lack of AMD's revocation list",
+        `none of ${[...withoutAmdList].join(', ')} has passed since: ${WITHOUT_AMD_LIST}`,
+      );
     if (left < Math.min(COLLATERAL_ENDS_SOON, (maxAgeSeconds ?? Infinity) / 4))
       return warning('collateral ends soon', `it ends at ${time(clock() + left)}: ${advice}`);
     if (age < (1 + MISSED_REFRESHES) * refreshSeconds) return null;
@@ -108,8 +122,16 @@ export async function policyProblem(
     if (!config.enforceSelfAuthorization) await self.checkRecent().catch(() => undefined);
     return null;
   } catch (error) {
-    return failed('the release policy does not allow this KMS to run, or gives no answer', messageChain(error));
+    return failed(whyNotAuthorized(error instanceof Error ? error.cause : null), messageChain(error));
   }
+}
+
+/** The policy is asked only once the KMS has verified its own evidence. */
+function whyNotAuthorized(cause: unknown): string {
+  if (cause instanceof CollateralError) return "the collateral for this KMS's own evidence cannot be had";
+  if (cause instanceof EvidenceSourceError) return 'this KMS gets no evidence of its own machine';
+  if (cause instanceof VerificationError || cause instanceof AppraisalError) return 'this KMS refuses its own evidence';
+  return 'the release policy does not allow this KMS to run, or gives no answer';
 }
 
 export function auditProblem(audit: ServingConditions['audit']): Problem | null {

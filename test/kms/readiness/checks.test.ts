@@ -21,6 +21,7 @@ function watched(maxAgeSeconds: number | null = null) {
     {
       readiness,
       config,
+      withoutAmdList: new Set(),
       policy: { assertUsable: async () => undefined },
       sources: { state: () => state, time: { signedAt: 0 } },
       clock: () => state.now,

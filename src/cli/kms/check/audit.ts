@@ -10,20 +10,18 @@ import { type Outcome, outcomeOf, type Trial, trial } from './trial.js';
 
 /** Bytes of a usual record. */
 const RECORD = 1024;
-const OF_ANOTHER_USER: Outcome = { status: 'warning', says: 'not checked: run this as the user of the KMS' };
 
 /**
  * Runs the readiness check of the audit log on what can be seen without writing.
  * @param config as `withActualAudit` gives it
  */
 export function tryAudit({ audit, keyringDir, certDir }: KmsConfig): Promise<Trial> {
-  const directory = audit.directory ?? join(keyringDir ?? certDir, 'audit');
+  const usual = join(keyringDir ?? certDir, 'audit');
+  const directory = audit.directory ?? usual;
   return trial('audit log', directory, async () => {
-    if (directory === '')
-      return { status: 'warning', says: 'has no folder to write to: records go to the log of the process' };
-    return inspect(directory, audit.segmentBytes).catch((error: NodeJS.ErrnoException) =>
-      error.code === 'EACCES' ? OF_ANOTHER_USER : Promise.reject(error),
-    );
+    if (directory !== '') return inspect(directory, audit.segmentBytes);
+    const cause = (await whyUnwritable(usual)) ?? 'core.audit.directory is ""';
+    return { status: 'warning', says: `has no folder, so records go to the log of the process: ${cause}` };
   });
 }
 

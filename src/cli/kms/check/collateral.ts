@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { isOfKeyService } from '../../../attestation/certificate-fetcher.js';
 import { checkPckCrl } from '../../../attestation/dcap/accept-collateral.js';
 import { COMMON_TARGETS, DEFAULT_PCCS_URL, requestCommonParts } from '../../../attestation/dcap/ask-pccs.js';
 import { checkQeIdentity } from '../../../attestation/dcap/checked-collateral.js';
@@ -9,6 +10,7 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { readConfiguredText } from '../../../lib/config/load-file.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
 import { messageChain } from '../../../lib/errors/base.js';
+import { CollateralError } from '../../../lib/errors/collateral-error.js';
 import { COLLATERAL_ENDS_SOON } from '../../../kms/readiness/checks.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { CollateralFile, MAX_FILE_BYTES } from '../../../verifier/collateral/collateral-file.js';
@@ -21,10 +23,14 @@ import { dateText } from '../../collateral/describe.js';
 import { judgePublished } from '../../collateral/published.js';
 import { parseCertificate } from '../../../lib/x509/certificate.js';
 import { CLOCK_TOLERANCE, VerificationClock } from '../../../verifier/collateral/verification-clock.js';
+import type { OwnMachine } from './evidence.js';
 import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
 
-/** Whether the vendors' data about machines can be had: from each PCCS, or from the file that replaces them. */
-export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Trial>[] {
+/** Whether Intel's data about machines can be had: from each PCCS, or from the file that replaces all services. */
+export function tryCollateral(
+  { attestation, sevSnpKeyRelease }: KmsConfig,
+  own?: Pick<OwnMachine, 'made'>,
+): readonly Promise<Trial>[] {
   const { collateralFile, pccsUrls } = attestation;
   if (collateralFile !== null)
     return [
@@ -34,9 +40,16 @@ export function tryCollateral({ attestation }: KmsConfig): readonly Promise<Tria
       }),
     ];
   const urls = pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls;
+  const without = async (error: unknown): Promise<Outcome> => {
+    const says = `Intel's collateral is missing, so TDX machines that need it get no keys: ${messageChain(error)}`;
+    // No setting excludes TDX machines, so the KMS's own platform is the only sign that it works without Intel.
+    const isOnAmd = sevSnpKeyRelease && (await own?.made.catch(() => null))?.platform.kind === 'sev-snp';
+    const isOutage = error instanceof CollateralError && error.code === 'COLLATERAL_UNAVAILABLE';
+    return { status: isOnAmd && isOutage ? 'warning' : 'failed', says };
+  };
   return urls.map((url) =>
     trial('collateral', `GET ${addressOf(pccsBase(url) + COMMON_TARGETS.qeIdentity)}`, () =>
-      judgeService(url, attestation),
+      judgeService(url, attestation).catch(without),
     ),
   );
 }
@@ -81,7 +94,7 @@ async function judgeService(
   return (
     wrongClock(issueDate) ?? {
       status: 'ok',
-      says: 'delivers a QE identity and revocation lists that verify; TCB info was not asked for',
+      says: "delivers Intel's QE identity and revocation lists, which verify; TCB info was not asked for",
     }
   );
 }
@@ -110,7 +123,12 @@ async function judgeFile(
     if (ends.length === 0) return warning('has no collateral of Intel, AMD or Google');
     const end = Math.min(...ends);
     if (end - time.now() < COLLATERAL_ENDS_SOON) return warning(`ends at ${dateText(end)}: renew it`);
-    const scope = sets.length === 0 ? '; it has nothing for TDX machines' : '';
+    const vendors = [
+      sets.length > 0 && 'Intel',
+      published.some(({ kind }) => isOfKeyService(kind)) && 'AMD',
+      published.some(({ kind }) => !isOfKeyService(kind)) && 'Google',
+    ].filter(Boolean);
+    const scope = `; it has collateral of ${vendors.join(', ')}${sets.length === 0 ? ', and nothing for TDX machines' : ''}`;
     return (
       wrongClock(time.signedAt) ?? { status: 'ok', says: `can be read, and verifies until ${dateText(end)}${scope}` }
     );

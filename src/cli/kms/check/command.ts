@@ -10,6 +10,7 @@ import type { CommandResult } from '../../command-result.js';
 import { withActualAudit } from '../../../kms/audit/directory.js';
 import { rehearseKms } from '../../config/rehearse-kms.js';
 import { table } from '../../table.js';
+import { tryAmdLists } from './amd-lists.js';
 import { tryAudit } from './audit.js';
 import { tryCollateral, tryCollateralCache } from './collateral.js';
 import { notChecked } from './coverage.js';
@@ -32,7 +33,9 @@ export async function checkKms(
 ): Promise<CommandResult> {
   const { config, document } = read(file, environment);
   const actual = await withActualAudit(config);
-  const { weaknesses, ...rehearsal } = await rehearseKms(actual);
+  const keys = await tryKeyDirectory(config, file);
+  // An unusable key directory has a row of its own, and is no weakness of the audit log in it.
+  const { weaknesses, ...rehearsal } = await rehearseKms(keys.status === 'failed' ? config : actual);
   // The weaknesses that an error lists below its first line follow the table.
   const problems = [
     ...kmsConfigErrors(config, document),
@@ -58,13 +61,14 @@ export async function checkKms(
       status: 'warning' as const,
       says: problem,
     })),
+    keys,
     ...(await Promise.all([
-      tryKeyDirectory(config, file),
       tryPolicy(config),
       ...[tryKnownImages(config)].filter((known) => known !== null),
       ...tryImageServer(config),
       ...trySnpMinimum(config),
-      ...tryCollateral(config),
+      ...tryCollateral(config, own),
+      ...tryAmdLists(config),
       ...tryCollateralCache(config),
       tryEvidence(config, own),
       trySelfAuthorization(config, own),

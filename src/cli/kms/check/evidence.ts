@@ -2,15 +2,19 @@ import { randomBytes } from 'node:crypto';
 import { createCollateralSources } from '../../../app/collateral-sources.js';
 import { chooseKmsEvidence } from '../../../app/kms/evidence.js';
 import { appraise } from '../../../attestation/appraisal/appraise.js';
+import type { CollateralGetter } from '../../../attestation/collateral.js';
 import type { Attestation } from '../../../attestation/evidence/attestation.js';
 import { createAttestationVerifier } from '../../../attestation/evidence/attestation-verifier.js';
 import type { VerifiedAttestation } from '../../../attestation/evidence/verified.js';
+import type { Sources } from '../../../attestation/sources.js';
 import { defaultAgentAddress } from '../../../kms/agent-http.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CollateralError } from '../../../lib/errors/collateral-error.js';
 import { SILENT } from '../../../lib/log/log.js';
+import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
+import { cachedSources } from './cache.js';
 import { type Trial, trial } from './trial.js';
 
 /** Milliseconds for an agent's evidence. A busy machine needs several seconds. */
@@ -23,17 +27,23 @@ type Environment = Readonly<Record<string, string | undefined>>;
 /** One piece of this machine's evidence, made and verified once: devices are slow, and AMD limits requests. */
 export interface OwnMachine {
   readonly made: Promise<Attestation>;
-  readonly verified: Promise<VerifiedAttestation>;
+  readonly checked: Promise<Checked>;
+}
+
+interface Checked {
+  readonly verified: VerifiedAttestation;
+  /** No service delivered its collateral. */
+  readonly usedCache: boolean;
 }
 
 export function attestOwnMachine(config: KmsConfig, environment: Environment): OwnMachine {
   const made = chooseKmsEvidence(config.evidence, { clock, environment, log: SILENT }).then((source) =>
     source.attest(randomBytes(64), { signal: AbortSignal.timeout(EVIDENCE_MS) }),
   );
-  const verified = made.then((attestation) => verify(attestation, config));
+  const checked = made.then((attestation) => verify(attestation, config));
   // Each row that needs it reports the failure.
-  verified.catch(() => undefined);
-  return { made, verified };
+  checked.catch(() => undefined);
+  return { made, checked };
 }
 
 /** Whether this KMS can prove what it is. */
@@ -48,14 +58,16 @@ export function tryEvidence(
   return trial('evidence', tried, async () => {
     await own.made;
     try {
-      const verified = await own.verified;
+      const { verified, usedCache } = await own.checked;
       // The firmware of SEV-SNP has a status only by the policy's minimum.
       if (verified.platform.kind !== 'sev-snp') appraise(verified, appraisal);
+      if (usedCache)
+        return { status: 'warning', says: 'makes evidence that verifies only with the cache, until that expires' };
       return evidence.source === 'development'
         ? { status: 'warning', says: 'imitated hardware, which proves nothing' }
         : { says: 'makes evidence that verifies' };
     } catch (error) {
-      if (error instanceof CollateralError)
+      if (isCollateralMissing(error))
         return { status: 'warning', says: `makes evidence, which was not verified: ${messageChain(error)}` };
       const status = enforceSelfAuthorization ? 'failed' : 'warning';
       return { status, says: `makes evidence that this KMS refuses: ${messageChain(error)}` };
@@ -63,12 +75,36 @@ export function tryEvidence(
   });
 }
 
-async function verify(evidence: Attestation, { attestation }: KmsConfig): Promise<VerifiedAttestation> {
+async function verify(evidence: Attestation, { attestation }: KmsConfig): Promise<Checked> {
   const roots = trustRoots(attestation.rootCa, SILENT, true);
   // Without the cache, which this command must not write to.
   const places = { ...attestation, collateralCache: { ...attestation.collateralCache, directory: null } };
   const { collateral, certificates, time, close } = createCollateralSources(places, { roots, clock, log: SILENT });
   const { amdKdsUrl } = attestation;
-  const verifier = createAttestationVerifier({ roots, collateral, certificates, amdKdsUrl, clock: time.now });
-  return time.guarding(verifier).verify(evidence).finally(close);
+  const under = (sources: Pick<Sources, 'collateral' | 'certificates'>): Promise<VerifiedAttestation> =>
+    time.guarding(createAttestationVerifier({ ...sources, roots, amdKdsUrl, clock: time.now })).verify(evidence);
+  try {
+    return { verified: await under({ collateral, certificates }), usedCache: false };
+  } catch (error) {
+    const cache = isCollateralMissing(error) ? await cachedSources(attestation) : null;
+    if (cache === null) throw error;
+    const { maxAgeSeconds } = attestation.collateralCache;
+    const accept = acceptanceOf({ root: roots.tdx, clock: time.now, maxAgeSeconds, signed: time.advance });
+    const getCollateral: CollateralGetter['getCollateral'] = async (wanted, genuine) => {
+      const stored = await cache.collateral.getCollateral(wanted, genuine);
+      accept(stored, wanted);
+      return stored;
+    };
+    const verified = await under({
+      collateral: { ...cache.collateral, getCollateral },
+      certificates: cache.certificates,
+    }).catch((ofCache: unknown) => Promise.reject(isCollateralMissing(ofCache) ? error : ofCache));
+    return { verified, usedCache: true };
+  } finally {
+    await close();
+  }
+}
+
+function isCollateralMissing(error: unknown): boolean {
+  return error instanceof CollateralError && error.revokedBy === null;
 }

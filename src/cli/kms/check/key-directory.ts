@@ -1,5 +1,3 @@
-import { constants } from 'node:fs';
-import { access } from 'node:fs/promises';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { whyUnwritable } from '../../../lib/files/why-unwritable.js';
 import { inspectKeyDirectory } from '../../../kms/store/disk-key-store.js';
@@ -7,8 +5,6 @@ import { inspectKeyring } from '../../../kms/store/keyring-store.js';
 import { shellWord } from '../../shell-word.js';
 import { compareWithRegistry, type Finding } from './registered-roots.js';
 import { type Trial, trial } from './trial.js';
-
-const READ_ONLY: Finding = { status: 'warning', says: 'is read-only: renewed certificates are kept in memory' };
 
 /**
  * Checks that the KMS has root keys that the policy accepts, or can get them.
@@ -37,11 +33,9 @@ function inspect(config: KmsConfig): Promise<Trial> {
       throw error;
     });
     if (state === 'complete') {
-      const isWritable = await access(keyringDir ?? certDir, constants.W_OK).then(
-        () => true,
-        () => false,
-      );
-      const findings = [...(isWritable ? [] : [READ_ONLY]), ...(await compareWithRegistry(config))];
+      const cause = await whyUnwritable(keyringDir ?? certDir);
+      const readOnly: Finding = { status: 'warning', says: `${cause}, so renewed certificates are kept in memory` };
+      const findings = [...(cause === null ? [] : [readOnly]), ...(await compareWithRegistry(config))];
       if (findings.length === 0) return { says: 'has root keys' };
       return {
         status: findings.some(({ status }) => status === 'failed') ? 'failed' : 'warning',

@@ -4,7 +4,6 @@ import { requireSecp256k1Binding } from '../../../lib/crypto/secp256k1-choice.js
 import type { StoredRoot } from '../../../kms/key-store.js';
 import { loadRoot, loadRootKeys } from '../../../kms/load-root-keys.js';
 import { hex } from '../../../lib/encoding/hex.js';
-import { messageChain } from '../../../lib/errors/base.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
 import type { AppAuthorizer, CurrentRoot } from '../../../kms/app-authorizer.js';
 import { describeSetback, setbacksIn } from '../../../kms/epochs/epoch-guard.js';
@@ -20,7 +19,7 @@ import { EARLIER, readEpochMarker } from '../../../kms/store/earlier-roots.js';
 import { readOptionalText, readPublicFile } from '../../../kms/store/key-files.js';
 import { servedBefore } from '../../../kms/store/served-before.js';
 import { protectMemory } from '../../../daemon/exec.js';
-import { PATIENCE_MS, type TrialStatus } from './trial.js';
+import { PATIENCE_MS, type TrialStatus, withAccessAdvice } from './trial.js';
 
 export interface Finding {
   readonly status: Exclude<TrialStatus, 'ok'>;
@@ -48,14 +47,9 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly F
     requireSecp256k1Binding();
     roots = await Promise.all(folders.map(publicRoot));
     if (config.keyringDir === null) await assertUsableSet(directory);
+    await Promise.all([...new Set([directory, config.certDir, ...folders])].map(assertReadable));
   } catch (error) {
-    const isForbidden = error instanceof Error && Reflect.get(Object(error.cause), 'code') === 'EACCES';
-    return [
-      {
-        status: isForbidden ? 'warning' : 'failed',
-        says: `they are not compared with the policy: ${messageChain(error)}`,
-      },
-    ];
+    return [{ status: 'failed', says: `the KMS cannot load them: ${withAccessAdvice(error)}` }];
   }
   const names = roots.map(({ k256 }) => hex(k256.publicKey));
   if (config.expectedRoots?.some((expected) => names.includes(expected)) === false)
@@ -120,6 +114,15 @@ async function assertUsableSet(folder: string): Promise<void> {
     tmpCaCert: await textOf(folder, 'tmp-ca.crt'),
     rpcKey: await textOf(folder, 'rpc.key'),
     bootstrapInfo: await readOptionalText(folder, 'bootstrap-info.json'),
+  });
+}
+
+/** A start reads these too, where they exist. */
+async function assertReadable(folder: string): Promise<void> {
+  const names = ['rpc-domain', 'bootstrap-info.json', 'rpc.key', 'rpc.crt', 'tmp-ca.key', 'tmp-ca.crt'];
+  await Promise.all(names.map((name) => readOptionalText(folder, name))).catch((error: NodeJS.ErrnoException) => {
+    // Beside a keyring, the KMS makes `core.cert_dir` anew.
+    if (error.code !== 'ENOENT') throw error;
   });
 }
 

@@ -1,11 +1,9 @@
-import { existsSync } from 'node:fs';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { OwnVerdict } from '../../../kms/own-verdict.js';
 import { createKmsPolicy } from '../../../kms/policy/kms-policy.js';
 import { policyProblem } from '../../../kms/readiness/checks.js';
 import { releaseGatesOf } from '../../../kms/release-gate.js';
 import { createSelfAuthorization, NO_SELF_AUTHORIZATION } from '../../../kms/self-authorization.js';
-import { CollateralError } from '../../../lib/errors/collateral-error.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
 import { SILENT } from '../../../lib/log/log.js';
 import type { OwnMachine } from './evidence.js';
@@ -14,8 +12,6 @@ import { outcomeOf, type Trial, trial } from './trial.js';
 /** Runs the readiness check by which a KMS decides whether it may serve. */
 export function trySelfAuthorization(config: KmsConfig, own: OwnMachine): Promise<Trial> {
   return trial('self-authorization', '', async () => {
-    if (config.enforceSelfAuthorization && (await needsCache(config, own)))
-      return { status: 'warning', says: 'not checked: no service delivers the collateral, and the cache was not read' };
     const policy = createKmsPolicy(config, buildVersion().version, SILENT);
     try {
       if (!config.enforceSelfAuthorization)
@@ -26,7 +22,7 @@ export function trySelfAuthorization(config: KmsConfig, own: OwnMachine): Promis
       const { authorizer } = policy;
       const verdict = new OwnVerdict({
         evidence: { attest: () => own.made },
-        verifier: { verify: () => own.verified },
+        verifier: { verify: async () => (await own.checked).verified },
         appraisal: config.appraisal,
         authorizer,
         clock: () => Date.now() / 1000,
@@ -38,17 +34,4 @@ export function trySelfAuthorization(config: KmsConfig, own: OwnMachine): Promis
       policy.close();
     }
   });
-}
-
-/** A KMS outlasts a vendor's outage on its cache, which cannot be opened without changing it. */
-async function needsCache({ attestation }: KmsConfig, { verified }: OwnMachine): Promise<boolean> {
-  const {
-    collateralFile,
-    collateralCache: { directory },
-  } = attestation;
-  if (collateralFile !== null || directory === null || !existsSync(directory)) return false;
-  return verified.then(
-    () => false,
-    (error: unknown) => error instanceof CollateralError && error.revokedBy === null,
-  );
 }

@@ -32,6 +32,15 @@ export async function trial(
   try {
     return { subject, tried, status: 'ok', ...(await run()) };
   } catch (error) {
-    return { subject, tried, status: 'failed', says: messageChain(error) };
+    return { subject, tried, status: 'failed', says: withAccessAdvice(error) };
   }
+}
+
+/** The text of an error, and what to do if it is a lack of permission. */
+export function withAccessAdvice(error: unknown): string {
+  const isForbidden = [error, Reflect.get(Object(error), 'cause')].some(
+    (one) => Reflect.get(Object(one), 'code') === 'EACCES',
+  );
+  const advice = `; run this as the user of the KMS, or if that is user ${process.geteuid?.()}, give it access`;
+  return messageChain(error) + (isForbidden ? advice : '');
 }

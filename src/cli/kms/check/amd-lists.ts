@@ -1,0 +1,110 @@
+import type { CertificateFetcher } from '../../../attestation/certificate-fetcher.js';
+import { SNP_PRODUCTS, type SnpProduct } from '../../../attestation/sev-snp/product.js';
+import { HttpClient } from '../../../http/client/client.js';
+import { addressOf, UnwantedStatus } from '../../../http/client/failures.js';
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { requiresSnpRevocationList } from '../../../kms/config/weaknesses.js';
+import { WITHOUT_AMD_LIST } from '../../../kms/readiness/checks.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { CollateralError } from '../../../lib/errors/collateral-error.js';
+import { SILENT } from '../../../lib/log/log.js';
+import { parseCertificate } from '../../../lib/x509/certificate.js';
+import { CertificateCache } from '../../../verifier/collateral/certificate-cache.js';
+import { CollateralFile } from '../../../verifier/collateral/collateral-file.js';
+import { trustRoots } from '../../../verifier/config/trust.js';
+import { judgePublished } from '../../collateral/published.js';
+import { cachedSources } from './cache.js';
+import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
+
+/** The revocation list of one product line. */
+interface Lookup {
+  readonly name: string;
+  /** `absent`: the source says that it has none. */
+  readonly result: 'current' | 'cached' | 'absent' | 'unusable';
+  readonly cause?: unknown;
+}
+
+const clock = (): number => Date.now() / 1000;
+
+/** Whether AMD's revocation lists can be had; nothing for a KMS that serves no SEV-SNP machines. */
+export function tryAmdLists({ sevSnpKeyRelease, attestation, profile }: KmsConfig): readonly Promise<Trial>[] {
+  if (!sevSnpKeyRelease) return [];
+  const { collateralFile, amdKdsUrl } = attestation;
+  const tried = collateralFile ?? `GET ${addressOf(amdKdsUrl).replace(/\/+$/, '')}/<product>/crl`;
+  return [
+    trial('collateral', tried, async () => judge(await lookUpAll(attestation), requiresSnpRevocationList(profile))),
+  ];
+}
+
+function judge(lookups: readonly Lookup[], isRequired: boolean): Outcome {
+  const named = (...results: Lookup['result'][]): string =>
+    lookups.flatMap(({ name, result }) => (results.includes(result) ? [name] : [])).join(', ');
+  const [current, cached, absent] = [named('current'), named('cached'), named('absent')];
+  const consequence = isRequired ? 'get no keys' : 'are served without that check';
+  // A site's own service or file has the product lines of that site only, but it must have one.
+  const failure = lookups.find(({ result }) => result === 'unusable' || (result === 'absent' && !current && !cached));
+  if (failure !== undefined) {
+    const says = `AMD's revocation list is missing for ${named('unusable', 'absent')}, so such SEV-SNP machines ${consequence}: ${messageChain(failure.cause)}`;
+    return isRequired ? { status: 'failed', says: `${says}; ${WITHOUT_AMD_LIST}` } : { status: 'warning', says };
+  }
+  const parts = [
+    current && `verifies for ${current}`,
+    cached && `is not delivered for ${cached}, but the cache serves until it expires`,
+    absent && `is missing for ${absent}, so such machines ${consequence}`,
+    'no certificate of a chip was asked for',
+  ];
+  return {
+    status: cached || absent ? 'warning' : 'ok',
+    says: `AMD's revocation list ${parts.filter(Boolean).join('; ')}`,
+  };
+}
+
+async function lookUpAll(attestation: KmsConfig['attestation']): Promise<readonly Lookup[]> {
+  const { collateralFile, amdKdsUrl, amdKdsUrls, rootCa } = attestation;
+  const roots = trustRoots(rootCa, SILENT, true).sevSnp;
+  const cache = await cachedSources(attestation);
+  const vcek = amdKdsUrl.replace(/\/+$/, '');
+  const bases = new Set([vcek, vcek.replace(/\/vcek\/v1$/, '/vlek/v1')]);
+  const saysAbsent = (error: CollateralError): boolean =>
+    collateralFile === null
+      ? error.cause instanceof UnwantedStatus && error.cause.status === 404
+      : error.code === 'COLLATERAL_UNAVAILABLE';
+
+  async function lookUp(source: CertificateFetcher, product: SnpProduct, root: Uint8Array): Promise<Lookup> {
+    let first: Lookup | undefined;
+    for (const base of bases) {
+      const [url, name] = [`${base}/${product}/crl`, base === vcek ? product : `${product} (VLEK)`];
+      const cause = await problemOf(source, url, root);
+      if (cause === null) return { name, result: 'current' };
+      if (cache !== null && (await problemOf(cache.certificates, url, root)) === null)
+        return { name, result: 'cached' };
+      if (!saysAbsent(cause)) return { name, result: 'unusable', cause };
+      first ??= { name, result: 'absent', cause };
+    }
+    return first ?? { name: product, result: 'absent' };
+  }
+
+  const http = new HttpClient();
+  try {
+    const source =
+      collateralFile === null
+        ? new CertificateCache({ hosts: [], amdKdsUrls, clock, http, requestMs: PATIENCE_MS })
+        : new CollateralFile(collateralFile, () => undefined).certificates;
+    return await Promise.all(
+      SNP_PRODUCTS.flatMap((product) => (roots[product] === null ? [] : [lookUp(source, product, roots[product])])),
+    );
+  } finally {
+    await http.close();
+  }
+}
+
+/** null for a current list that the root has signed. */
+async function problemOf(source: CertificateFetcher, url: string, root: Uint8Array): Promise<CollateralError | null> {
+  try {
+    const answer = { url, kind: 'amd-crl', body: await source.fetch(url, 'amd-crl') } as const;
+    return judgePublished([answer], { vtpm: [], amd: [parseCertificate(root)] }, clock())[0]?.refusal ?? null;
+  } catch (error) {
+    if (error instanceof CollateralError) return error;
+    throw error;
+  }
+}

@@ -1,0 +1,135 @@
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { collateralKey } from '../../../src/attestation/collateral.js';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
+import { recordingJson } from '../../../src/attestation/recording.js';
+import { SNP_PRODUCTS } from '../../../src/attestation/sev-snp/product.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { checkKms } from '../../../src/cli/kms/check/command.js';
+import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { developmentCrl } from '../../../src/simulator/development-certificate.js';
+import { seededKey } from '../../../src/simulator/seeded-keys.js';
+import { createDevelopmentCollateral } from '../../../src/simulator/tdx-collateral.js';
+import { createDevelopmentTdxPki } from '../../../src/simulator/tdx-pki.js';
+import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
+import { createCertificateStore, IMPORTED_FILE } from '../../../src/verifier/collateral/certificate-store.js';
+import { machineNamed } from '../../support/any-platform.js';
+import { CLOSED, listening, vendors } from '../../support/cli/doctor.js';
+import { createWorkspace, NOW, SEED, testApp } from '../../support/development-kms.js';
+import { WANTED } from '../../support/signed-collateral.js';
+
+const DAY = 86_400;
+const AWAY = `http://${CLOSED}`;
+const STRICT = {
+  sev_snp_key_release: true,
+  profile: 'strict-2',
+  accept: Object.keys(KMS_WEAKNESSES).filter((id) => id !== 'snp-revocation-optional'),
+};
+
+function operator() {
+  const { directory, core } = createWorkspace();
+  const at = (name: string): string => join(directory, name);
+  mkdirSync(at('cache'));
+  async function check(urls: { pccs?: string; kds?: string }, more = {}, places = {}): Promise<string> {
+    const attestation = {
+      ...(core['attestation'] as object),
+      collateral_file: null,
+      collateral_cache_dir: at('cache'),
+      urls: { pccs: urls.pccs ?? (await vendors(NOW)), amd_kds: `${urls.kds ?? AWAY}/vcek/v1` },
+      ...places,
+    };
+    const settings = { ...core, auth_api: { type: 'dev' }, attestation, ...more };
+    writeFileSync(at('kms.json'), JSON.stringify({ core: settings }));
+    const { status, text } = await checkKms(at('kms.json'), {});
+    return `${status} ${text.join('\n')}`;
+  }
+  return { at, check };
+}
+
+function lists({ seed = SEED, end = NOW + 30 * DAY, products = SNP_PRODUCTS, kind = 'vcek' } = {}) {
+  return products.map((product) => {
+    const root = { commonName: `Development ARK-${product}`, key: seededKey(seed, 'p384', `snp-ark:${product}`) };
+    const body = developmentCrl(root, [], { thisUpdate: end - 40 * DAY, nextUpdate: end });
+    return { url: `${AWAY}/${kind}/v1/${product}/crl`, status: 200, headers: {}, body };
+  });
+}
+
+const keyService = (answers: ReturnType<typeof lists>): Promise<string> =>
+  listening(({ url = '' }, out) => {
+    const found = answers.find((answer) => answer.url.endsWith(url));
+    out.writeHead(found === undefined ? 404 : 200).end(found?.body);
+  });
+
+const REFUSED = /^1 .*failed +collateral [^\n]*AMD[^\n]*get no keys[^\n]*snp-revocation-optional/s;
+
+it.each<[string, () => Promise<string>, RegExp]>([
+  ['delivers', () => keyService(lists()), /^0 .*ok +collateral [^\n]*Intel.*ok +collateral [^\n]*AMD/s],
+  ['has the lists for VLEKs', () => keyService(lists({ kind: 'vlek' })), /^0 .*ok +collateral [^\n]*Genoa \(VLEK\)/s],
+  ['has no list', () => keyService([]), REFUSED],
+  ['is away', async () => AWAY, REFUSED],
+  ['has expired lists', () => keyService(lists({ end: NOW - DAY })), REFUSED],
+  ['has lists of another root', () => keyService(lists({ seed: Buffer.alloc(32) })), REFUSED],
+  ['has one product line', () => keyService(lists({ products: ['Genoa'] })), /^0 .*warning +collateral [^\n]*Milan/s],
+  [
+    'has one list that has expired',
+    () => keyService([...lists({ products: ['Milan'], end: NOW - DAY }), ...lists()]),
+    REFUSED,
+  ],
+])("under strict-2, AMD's service %s", async (_, start, expected) =>
+  expect(await operator().check({ kds: await start() }, STRICT)).toMatch(expected),
+);
+
+it("a missing list of AMD's is a warning once the weakness is accepted, or the cache has the list", async () => {
+  const { at, check } = operator();
+  const accept = [...STRICT.accept, 'snp-revocation-optional'];
+  expect(await check({}, { ...STRICT, accept })).toMatch(/^0 .*warning +collateral [^\n]*AMD/s);
+  const stored = lists().map(({ url, body }) => ({ url, body, kind: 'amd-crl' as const }));
+  await createCertificateStore(at('cache'), IMPORTED_FILE).save(stored);
+  expect(await check({}, STRICT)).toMatch(/^0 .*warning +collateral [^\n]*AMD[^\n]*cache/s);
+});
+
+it("under strict-2, a collateral file needs AMD's list", async () => {
+  const { at, check } = operator();
+  const file = { collateral_file: at('collateral.json') };
+  expect(await check({}, STRICT, file)).toMatch(REFUSED);
+  writeFileSync(at('collateral.json'), recordingJson([...vendorAnswers(SEED, { now: NOW }), ...lists()]));
+  expect(await check({}, STRICT, file)).toMatch(/^0 .*ok +collateral [^\n]*AMD/s);
+});
+
+it("Intel's outage is a warning only for a KMS on SEV-SNP that serves such machines", async () => {
+  const machine = machineNamed('sev-snp', testApp('kms'));
+  const agent = await listening(async (request, out) => {
+    const asked = JSON.parse(String(Buffer.concat(await request.toArray()))) as { report_data: string };
+    const attestation = hex(encodeAttestation(await machine.attest(Buffer.from(asked.report_data, 'hex'))));
+    out.end(JSON.stringify({ attestation }));
+  });
+  const onAmd = { evidence: { source: 'agent', agent_address: agent }, sev_snp_key_release: true };
+  const { check } = operator();
+  const urls = { pccs: AWAY, kds: await vendors(NOW) };
+  expect(await check(urls, onAmd)).toMatch(/^0 .*warning +collateral [^\n]*TDX machines/s);
+  expect(await check(urls, { sev_snp_key_release: true })).toMatch(/^1 .*failed +collateral [^\n]*Intel/s);
+});
+
+it('self-authorization needs collateral, from a service or from the cache', async () => {
+  const answers = vendorAnswers(SEED, { now: NOW }).filter(({ target }) => !target.includes('/tcb'));
+  const pccs = await listening(({ url = '' }, out) => {
+    const answer = answers.find(({ target }) => url.endsWith(target));
+    out.writeHead(answer?.status ?? 404, answer?.headers).end(answer?.body);
+  });
+  const { at, check } = operator();
+  const store = (now: number): void => {
+    const stored = createDevelopmentCollateral(createDevelopmentTdxPki(SEED), { now });
+    writeFileSync(at(`cache/${collateralKey(WANTED)}.json`), collateralJson(stored));
+  };
+  const failed = /^1 .*failed +self-authorization +the collateral for this KMS's own evidence/s;
+  expect(await check({ pccs })).toMatch(failed);
+  store(NOW - 60 * DAY);
+  expect(await check({ pccs })).toMatch(failed);
+  store(NOW);
+  expect(await check({ pccs })).toMatch(/^0 .*evidence [^\n]*cache.*ok +self-authorization/s);
+  writeFileSync(at('policy.json'), JSON.stringify({ kms: { mrAggregated: ['ab'.repeat(32)], allowAnyDevice: true } }));
+  const other = { auth_api: { type: 'file', file: { path: at('policy.json') } } };
+  expect(await check({ pccs }, other)).toMatch(/^1 .*failed +self-authorization +the release policy/s);
+});
