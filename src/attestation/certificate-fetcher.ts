@@ -56,13 +56,12 @@ export const DEFAULT_AMD_KDS_URL = 'https://kdsintf.amd.com/vcek/v1';
 /** Where Google's certificate authority service publishes the certificates and revocation lists of vTPM keys. */
 export const DEFAULT_CERTIFICATE_HOSTS: readonly string[] = ['*.storage.googleapis.com'];
 
+export const NO_LOOKUPS = 'certificates and revocation lists of the evidence cannot be looked up here';
+
 /** Finds nothing: evidence that needs certificates from elsewhere is refused as unavailable. */
 export const NO_CERTIFICATES: CertificateFetcher = {
   allows: () => true,
   fetch: async () => {
-    throw new CollateralError(
-      'COLLATERAL_UNAVAILABLE',
-      'certificates and revocation lists of the evidence cannot be looked up here',
-    );
+    throw new CollateralError('COLLATERAL_UNAVAILABLE', NO_LOOKUPS);
   },
 };

@@ -1,6 +1,7 @@
 import { messageChain } from '../lib/errors/base.js';
 import { CommandError } from '../lib/errors/command-error.js';
 import { requestUnverified, requestVerified, type ServerAuthority, ServerNotTrusted } from '../http/client/unpooled.js';
+import { SPEAKS_NO_TLS, speaksNoTls } from './no-tls.js';
 
 export interface UrlAnswer {
   readonly status: number;
@@ -60,5 +61,6 @@ export async function callUrl(
 /** Node puts the useful part into the code, and for several addresses nothing into the message. */
 function reasonOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
+  if (speaksNoTls(error)) return SPEAKS_NO_TLS;
   return 'code' in error && typeof error.code === 'string' ? error.code : messageChain(error);
 }

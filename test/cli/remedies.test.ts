@@ -7,20 +7,25 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { parseAst } from 'vitest/node';
+import { createKmsApp } from '../../src/app/kms/kms.js';
 import { checkConfig } from '../../src/cli/config/check.js';
 import { checkKms } from '../../src/cli/kms/check/command.js';
+import { KMS_WEAKNESSES } from '../../src/kms/config/weaknesses.js';
 import { createDevelopmentCollateral } from '../../src/simulator/tdx-collateral.js';
 import { createDevelopmentTdxPki } from '../../src/simulator/tdx-pki.js';
+import { everyPlatform, machineNamed } from '../support/any-platform.js';
 import { pccsOf } from '../support/attestation/tdx-hosts.js';
 import { DSTACK } from '../support/bin/dev.js';
-import { doctor, site, vendors } from '../support/cli/doctor.js';
-import { createWorkspace, NOW, SEED, testApp, type Workspace } from '../support/development-kms.js';
+import { CLOSED, doctor, site, vendors } from '../support/cli/doctor.js';
+import { configOf, createWorkspace, NOW, SEED, testApp, type Workspace } from '../support/development-kms.js';
 import { temporaryFolder } from '../support/images/small-image.js';
 import { Replica } from '../support/kms/replica.js';
 import { stopAll } from '../support/kms/replicas.js';
 import { root } from '../support/packed-package.js';
+import { portOf } from '../support/recorded-kms.js';
 import { requireProgram } from '../support/require-program.js';
 import { runShown } from '../support/shown-command.js';
+import { sparePort } from '../support/spare-port.js';
 
 afterEach(stopAll);
 
@@ -140,6 +145,24 @@ follows(['dstack kms refused'], 'the policy does not know the application', asyn
   expect(await succeeds(command.replace(/<.*>/, `"${configFile(kms.workspace)}"`))).toContain('composeHashes');
 });
 
+follows(['dstack kms check'], "a strict KMS lacks AMD's revocation list", async (advised) => {
+  const workspace = createWorkspace();
+  const accept = Object.keys(KMS_WEAKNESSES).filter((id) => id !== 'snp-revocation-optional');
+  const strict = { ...everyPlatform(workspace), auth_api: { type: 'dev' }, profile: 'strict-2', accept };
+  const kms = createKmsApp(configOf(workspace, strict));
+  onTestFinished(() => kms.stop(0));
+  await kms.start();
+  const { config, startAgent } = await site(
+    { kmsUrls: [`https://localhost:${portOf(kms)}`], compose: { key_provider_id: '' } },
+    { provisioning: { insecure_allow_unpinned_kms: true }, simulator: { machine: 'sev-snp' } },
+  );
+  await startAgent();
+  const file = `"${configFile(workspace, strict)}"`;
+  const command = advised((await doctor({ config })).mend?.remedy, 'dstack kms check').replace(/<.*>/, file);
+  expect(await runShown(command, temporaryFolder())).toMatch(/^1 .*failed +collateral .*snp-revocation-optional/s);
+  expect(await succeeds(`dstack kms status --config ${file}`)).toMatch(/warning +collateral .*snp-revocation-optional/);
+});
+
 follows(
   ['dstack dev', 'dstack doctor'],
   'no agent runs, and later the development system is killed',
@@ -160,6 +183,9 @@ follows(
     const examine = (): Promise<string> => runShown(advised(mend?.remedy, 'dstack doctor'), env.HOME, env);
     const kill = await start(advised(mend?.remedy, 'dstack dev'));
     expect(await examine()).toMatch(/^0 /);
+    const astray = await runShown('dstack doctor --dev --endpoint "$HOME/none.sock"', env.HOME, env);
+    expect(astray).not.toContain('Start');
+    expect(await runShown(advised(astray.split('Mend first')[1], 'dstack doctor'), env.HOME, env)).toMatch(/^0 /);
     await kill();
     await start(advised((await examine()).split('Mend first')[1], 'dstack dev'));
     expect(await examine()).toMatch(/^0 /);
@@ -255,4 +281,44 @@ it('fails a dead source of core.join only for a KMS without keys', async () => {
   };
   expect(await checked(workspace, dead)).toMatch(/warning +core.join/);
   expect(await checked(workspace, { ...dead, cert_dir: temporaryFolder() })).toMatch(/failed +core.join/);
+});
+
+it('says that a KMS without keys waits for Bootstrap or Onboard', async () => {
+  const port = await sparePort();
+  const waiting = createKmsApp(configOf(createWorkspace(), { onboard: { address: '127.0.0.1', port } }));
+  onTestFinished(() => waiting.stop(0));
+  await waiting.start();
+  const url = `https://127.0.0.1:${port}`;
+  const row = (await doctor({ config: (await site()).config, kmsUrl: [url] })).checks.at(-1);
+  expect(row).toMatchObject({ says: expect.stringMatching(/Bootstrap or Onboard$/), code: 'KMS_UNREACHABLE' });
+  const joining = { join: [url], expected_root: `02${'ab'.repeat(32)}`, onboard: { auto_bootstrap_domain: 'a.test' } };
+  expect(await checked(createWorkspace(), joining)).toMatch(/failed +core.join .*Bootstrap or Onboard/);
+});
+
+it("names collateral_file to a simulated agent that cannot look up the KMS's certificates", async () => {
+  const workspace = createWorkspace();
+  const evidence = machineNamed('gcp-tdx', testApp('kms'));
+  const kms = createKmsApp(configOf(workspace, { ...everyPlatform(workspace), auth_api: { type: 'dev' } }), {
+    evidence,
+  });
+  onTestFinished(() => kms.stop(0));
+  await kms.start();
+  const examine = async (more: object) => {
+    const { config, startAgent } = await site(
+      { kmsUrls: [`https://localhost:${portOf(kms)}`], compose: { key_provider_id: '' } },
+      {
+        provisioning: { insecure_allow_unpinned_kms: true },
+        root_ca: (workspace.core['attestation'] as { root_ca: object }).root_ca,
+        amd_kds_url: `http://${CLOSED}`,
+        ...more,
+      },
+    );
+    await startAgent();
+    return doctor({ config });
+  };
+  expect((await examine({ collateral_file: null })).mend).toMatchObject({
+    says: expect.stringContaining('cannot be looked up here'),
+    remedy: expect.stringContaining('collateral_file'),
+  });
+  expect((await examine({})).statuses).toMatchObject({ agent: 'ok' });
 });

@@ -1,13 +1,16 @@
 import { statSync } from 'node:fs';
+import { resolve } from 'node:path';
 import { agentAddress } from '../../../sdk/typescript/src/agent-address.js';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { DstackClient, type InfoResponse } from '../../../sdk/typescript/src/index.js';
+import { NO_LOOKUPS } from '../../attestation/certificate-fetcher.js';
 import { parseHex } from '../../lib/encoding/hex.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { tryRead } from '../../lib/errors/format-error.js';
 import { keySource } from '../agent-client/describe.js';
+import { shellWord } from '../shell-word.js';
 import { codeOf, failure, type Finding } from './finding.js';
 import type { Settings } from './settings.js';
 
@@ -67,7 +70,7 @@ function kmsRootOf({ key_provider_info: text }: InfoResponse): Uint8Array | null
   return typeof id === 'string' && id !== '' ? parseHex(id) : null;
 }
 
-function outage(error: unknown, { endpoint, developmentCommand }: Settings): Finding {
+function outage(error: unknown, { endpoint, developmentCommand, developmentSocket }: Settings): Finding {
   const start = `Start ${developmentCommand ?? 'the guest agent, whose systemd unit is dstack-guest-agent'}`;
   // The agent passes the KMS's refusal on as text only.
   if (codeOf(error) === 'NOT_READY' && messageChain(error).includes('session is not bound'))
@@ -76,13 +79,26 @@ function outage(error: unknown, { endpoint, developmentCommand }: Settings): Fin
       error,
       "Set bind_session = true under [default.core.provisioning] in the agent's configuration, and restart it.",
     );
+  if (codeOf(error) === 'NOT_READY' && messageChain(error).includes(NO_LOOKUPS)) {
+    const remedy =
+      "A simulated agent asks no vendor's service. Under [default.core] in its configuration, set collateral_file to a file with the collateral of the KMS's machine, and restart it.";
+    // No other repair helps this agent, so it does not count as waiting.
+    return { ...failure('agent', error, remedy), code: 'COLLATERAL_UNAVAILABLE' };
+  }
   if (codeOf(error) === 'NOT_READY')
     return failure(
       'agent',
       error,
-      'The agent keeps asking for its keys. If the KMS refuses them, `dstack kms refused --config <its configuration>` there shows what to allow.',
+      'The agent keeps asking for its keys. If the KMS refuses them, `dstack kms refused --config <its configuration>` there shows what to allow. If that lists nothing, `dstack kms check --config <its configuration>` shows what the KMS lacks.',
     );
   const address = agentAddress(endpoint);
+  if (developmentSocket !== null && ('url' in address || resolve(address.socketPath) !== resolve(developmentSocket)))
+    return failure(
+      'agent',
+      error,
+      `The development system has another socket. Run \`dstack doctor --dev --endpoint ${shellWord(developmentSocket)}\`.`,
+      `no agent answers at ${endpoint}`,
+    );
   if (codeOf(error) !== 'UNREACHABLE' || 'url' in address)
     return failure('agent', error, "Check that this is the agent's address, read the agent's log, and restart it.");
   const { socketPath } = address;

@@ -18,6 +18,7 @@ import { raTlsConnect } from '../../client/ra-tls-connect.js';
 import { borrow } from '../../client/prpc-call.js';
 import { destinationOf } from '../../http/client/transport.js';
 import { PATIENCE_MS } from '../kms/check/trial.js';
+import { SPEAKS_NO_TLS, speaksNoTls } from '../no-tls.js';
 import { isOfCollateral } from './collateral.js';
 import { codeOf, failure, type Finding, notChecked } from './finding.js';
 import type { Judged, JudgingContext } from './verifier.js';
@@ -104,7 +105,12 @@ async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
           status: 'not checked',
           says: `${name} answers, but its evidence cannot be verified without collateral`,
         }
-      : failure('KMS', error, remedyAtAnyStep(error) ?? remedy, `${name}: ${messageChain(error)}`);
+      : failure(
+          'KMS',
+          error,
+          remedyAtAnyStep(error) ?? remedy,
+          `${name}: ${speaksNoTls(error) ? SPEAKS_NO_TLS : messageChain(error)}`,
+        );
     return { finding, verdict: null, error };
   }
 }
@@ -132,6 +138,8 @@ async function askIfReady(rootPem: string, url: URL, context: KmsContext): Promi
 
 function remedyAtAnyStep(error: unknown): string | null {
   if (error instanceof KmsRefusal) return ASK_STATUS;
+  if (speaksNoTls(error))
+    return "Check the port. If it is right, have the KMS's operator finish its setup: see docs/guides/run-a-kms.md.";
   const code = codeOf(error);
   if (code === 'KMS_UNREACHABLE' || code === 'KMS_ANSWER_INVALID') return REACH_IT;
   const ofTls: unknown = error instanceof Error ? Reflect.get(Object(error.cause), 'code') : null;

@@ -54,6 +54,8 @@ export interface Settings extends MachineFiles {
   readonly endpoint: string | undefined;
   /** Starts the development system that is examined, in backticks; null for any other machine. */
   readonly developmentCommand: string | null;
+  /** The socket of that system's agent. */
+  readonly developmentSocket: string | null;
   readonly kmsUrls: readonly string[];
   /** Files of trust anchors that replace the vendors'. */
   readonly roots: readonly Uint8Array[];
@@ -82,6 +84,7 @@ export async function readSettings(options: DoctorOptions, environment: Environm
   return {
     ...files,
     developmentCommand: system === null ? null : `\`dstack dev --dir ${shellWord(system.directory)}\``,
+    developmentSocket: system?.agentSocket ?? null,
     rootFiles,
     // Without a setting, the SDK also looks where other OS images have the socket.
     endpoint: options.endpoint || system?.agentSocket || (socket === '/var/run/dstack.sock' ? undefined : socket),
