@@ -27,7 +27,8 @@ it('a KMS does not start under the profile when its default audit directory cann
   await expect(createKmsApp(configOf(workspace, core)).start()).rejects.toThrow('weakness unsynced-audit-log');
   const { json } = await checkKms(fileOf({ core: { ...workspace.core, ...core } }), {});
   expect(json).toMatchObject({
-    weaknesses: expect.arrayContaining([expect.objectContaining({ id: 'unsynced-audit-log' })]),
+    checks: expect.arrayContaining([expect.objectContaining({ subject: 'key directory', status: 'failed' })]),
+    weaknesses: expect.not.arrayContaining([expect.objectContaining({ id: 'unsynced-audit-log' })]),
   });
 });
 

@@ -47,7 +47,7 @@ it('a gate without a setting does not compile, and neither does a setting withou
 
 it('the wiring of the decisions can leave out nothing but observers', () => {
   type Optional<T> = { [Key in keyof T]-?: object extends Pick<T, Key> ? Key : never }[keyof T];
-  type Observer = 'accepted' | 'acceptedUnchecked' | 'refused';
+  type Observer = 'accepted' | 'amdListSeen' | 'acceptedUnchecked' | 'refused';
   expectTypeOf<Optional<AdmissionRules>>().toEqualTypeOf<Observer>();
   expectTypeOf<Optional<OnboardingOptions>>().toEqualTypeOf<Observer>();
   expectTypeOf<Optional<KmsDependencies>>().toBeNever();

@@ -40,11 +40,11 @@ export function tryCollateral(
       }),
     ];
   const urls = pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls;
-  const without = async (error: unknown): Promise<Outcome> => {
-    const says = `Intel's collateral is missing, so TDX machines that need it get no keys: ${messageChain(error)}`;
+  const without = async (cause: unknown): Promise<Outcome> => {
+    const says = `Intel's collateral is missing, so TDX machines that need it get no keys: ${messageChain(cause)}`;
     // No setting excludes TDX machines, so the KMS's own platform is the only sign that it works without Intel.
     const isOnAmd = sevSnpKeyRelease && (await own?.made.catch(() => null))?.platform.kind === 'sev-snp';
-    const isOutage = error instanceof CollateralError && error.code === 'COLLATERAL_UNAVAILABLE';
+    const isOutage = cause instanceof CollateralError && cause.code === 'COLLATERAL_UNAVAILABLE';
     return { status: isOnAmd && isOutage ? 'warning' : 'failed', says };
   };
   return urls.map((url) =>
