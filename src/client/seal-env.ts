@@ -1,4 +1,4 @@
-import { type OptionRules, readOptions } from '../../sdk/typescript/src/options.js';
+import { checkSurplus, type OptionRules, readOptions } from '../../sdk/typescript/src/options.js';
 import { seal } from '../lib/crypto/sealed-env/cipher.js';
 import { encodeEnvelope } from '../lib/crypto/sealed-env/envelope.js';
 import { encodeVariables } from '../lib/crypto/sealed-env/variables.js';
@@ -34,6 +34,7 @@ export async function sealEnv(
   variables: ReadonlyMap<string, string> | Readonly<Record<string, string>>,
   options: SealEnvOptions,
 ): Promise<Uint8Array> {
+  checkSurplus('sealEnv(variables, options)', arguments, 2, /epoch|legacy/, invalid);
   const { url, root, appId, legacy = false } = readOptions('sealEnv', options, OPTIONS, invalid);
   if (!URL.canParse(url) || new URL(url).protocol !== 'https:')
     throw new ConfigError('CONFIG_INVALID', `KMS URL ${url} must be https`);

@@ -1,7 +1,9 @@
 import { createHash, X509Certificate } from 'node:crypto';
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
-import { startFakeServer } from '../support/http-fake.js';
+import { DerivedKey, DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
+import { NO_SOURCES } from '../../src/attestation/sources.js';
+import { DstackKms } from '../../src/client/index.js';
+import { type FakeServer, startFakeServer } from '../support/http-fake.js';
 import { agentDirectory, startAgent } from '../support/running-agent.js';
 
 function warnings(): () => string[] {
@@ -27,6 +29,7 @@ it('honours the names on the wire, takes its own results back, and warns once of
   }
   for (const getKey of [
     (epochs = {}) => client.getKey('db', '', undefined, epochs),
+    (epochs = {}) => client.getKey('', '', undefined, epochs),
     (epochs = {}) => v1.getKey('db', 'ed25519', epochs),
   ]) {
     const key = await getKey();
@@ -47,6 +50,22 @@ it.each<[string, (client: DstackClient, v1: DstackClientV1) => unknown]>([
   ['{ rootEpoch, appEpoch }', (_, v1) => v1.getKey('db', 'ed25519', 0 as never)],
   ['rootEpoch must be', (client) => client.getKey('db', '', undefined, { rootEpoch: Number.NaN })],
   ['is unknown', (client) => client.getKey('db', '', undefined, { rootEpoch: null } as never)],
+  ['is unknown', (client) => client.getKey('db', '', undefined, { root_epoch: undefined } as never)],
+  ['"epochs"', (_, v1) => v1.getKey('db', 'ed25519', { epochs: { root: 0 } } as never)],
+  ['"options"', (_, v1) => v1.getKey('db', 'ed25519', { options: { rootEpoch: 0 } } as never)],
+  ['"a"', (client) => client.getKey('db', '', undefined, { rootEpoch: 0, a: [{ b: { app_epoch: 0 } }] } as never)],
+  ['"options"', (client) => client.getTlsKey({ options: { rootEpoch: 0 } } as never)],
+  ['contradict', (client) => client.getKey('db', '', undefined, { rootEpoch: 0, root_epoch: 1 })],
+  ['contradict', (_, v1) => v1.getKey('db', 'ed25519', { rootEpoch: 0, app_epoch: 0, 'App-Epoch': 1 } as never)],
+  ['contradict', (_, v1) => v1.getKey('db', 'ed25519', { rootEpoch: null, root_epoch: 1 } as never)],
+  ['"rootEpoch"', () => new DstackClient('/nowhere', { rootEpoch: 0 } as never)],
+  ['"keys"', () => new DstackClientV1('/nowhere', { keys: { app_epoch: 0 } } as never)],
+  ['"appEpoch"', () => Reflect.construct(DstackClientV1, ['/nowhere', {}, { appEpoch: 0 }])],
+  ['"rootEpoch"', (client) => Reflect.apply(client.sign, client, ['ed25519', 'a', { rootEpoch: 0 }])],
+  ['takes no epochs', (client) => Reflect.apply(client.sign, client, ['ed25519', 'a', new DerivedKey([1], [])])],
+  ['"challenge"', (client) => Reflect.apply(client.getQuote, client, ['a', { challenge: 'ab' }])],
+  ['"gpuChallenge"', (client) => Reflect.apply(client.attest, client, ['a', { gpuChallenge: 'ab' }])],
+  ['"ttl"', (client) => Reflect.apply(client.getToken, client, ['vault', { ttl: 60 }])],
   ['so name it', (_, v1) => v1.getKey('db', 'ed25519', { key: new Uint8Array(32) } as never)],
   ['takes epochs as', (_, v1) => v1.getKey('db', 'ed25519', null as never)],
   ['await it', (client) => client.getKey('db', '', undefined, Promise.resolve({}) as never)],
@@ -82,3 +101,97 @@ it('takes no wrong key and no empty evidence from an agent that ignores newer fi
     attestation: createHash('sha512').update('app-data:a').digest('hex'),
   });
 });
+
+/** An agent of 0.3. It takes epochs that its keys file lacks for 0, and refuses an unknown field beside an empty path. */
+async function agentOfRelease(stated: { root_epoch: number; app_epoch: number } | null): Promise<FakeServer> {
+  const agent = await startFakeServer();
+  onTestFinished(agent.close);
+  agent.respond = (_, response, body) => {
+    const { path, with_epochs, root_epoch, app_epoch = 0 } = JSON.parse(body);
+    const epochs = root_epoch === undefined ? stated : { root_epoch, app_epoch };
+    if (path === '' && with_epochs) response.writeHead(400).end('{"error":"unknown field","code":"INVALID_ARGUMENT"}');
+    else response.end(JSON.stringify({ key: '11'.repeat(32), signature_chain: [], ...epochs }));
+  };
+  return agent;
+}
+
+it.each(['db', ''])('takes a key of named epochs only from an agent that knows its own: "%s"', async (path) => {
+  const guessing = new DstackClient((await agentOfRelease(null)).url);
+  expect((await guessing.getKey(path)).root_epoch).toBeNull();
+  await expect(guessing.getKey(path, '', undefined, { rootEpoch: 0, appEpoch: 0 })).rejects.toMatchObject({
+    code: 'INVALID_ANSWER',
+    message: expect.stringContaining('0.4 or later'),
+  });
+  const knowing = new DstackClient((await agentOfRelease({ root_epoch: 1, app_epoch: 0 })).url);
+  expect((await knowing.getKey(path, '', undefined, await knowing.getKey(path))).root_epoch).toBe(1);
+});
+
+it('lets released programs go on: a changed copy of a key, a stored record, and what `map` passes', async () => {
+  const socket = (await startAgent()).directory.dstackSock;
+  const [client, v1] = [new DstackClient(socket), new DstackClientV1(socket)];
+  const said = warnings();
+  expect(await Promise.all(['a', 'b'].map(client.getQuote, client))).toHaveLength(2);
+  expect(said()).toEqual([]);
+  const key = await v1.getKey('db', 'ed25519');
+  const circle: Record<string, unknown> = {};
+  circle['circle'] = circle;
+  for (const epochs of [
+    { ...key, root_epoch: 1, rootEpoch: 0 },
+    { rootEpoch: 0, root_epoch: 0, appEpoch: 0, next: { rootEpoch: 1 } },
+    circle,
+  ])
+    expect(await v1.getKey('db', 'ed25519', epochs)).toEqual(key);
+});
+
+const BYTES = new Uint8Array(32);
+/** All arguments of each method. */
+const CALLS: Readonly<Record<string, readonly unknown[]>> = {
+  'DstackClient.getKey': ['db', '', undefined, {}],
+  'DstackClient.getTlsKey': [{}],
+  'DstackClient.getToken': ['vault'],
+  'DstackClient.answerChallenge': ['ab'],
+  'DstackClient.getQuote': ['a'],
+  'DstackClient.attest': ['a'],
+  'DstackClient.info': [],
+  'DstackClient.gpuInfo': [],
+  'DstackClient.emitEvent': ['a', 'b'],
+  'DstackClient.sign': ['ed25519', 'a'],
+  'DstackClient.verify': ['ed25519', 'a', BYTES, BYTES],
+  'DstackClient.version': [],
+  'DstackClient.isReachable': [],
+  'DstackClientV1.getKey': ['db', 'ed25519', {}],
+  'DstackClientV1.issueCert': [{}],
+  'DstackClientV1.answerChallenge': ['ab'],
+  'DstackClientV1.attest': ['a', {}],
+  'DstackClientV1.attestGpu': [BYTES],
+  'DstackClientV1.info': [],
+  'DstackClientV1.version': [],
+  'DstackKms.getKey': ['db', {}],
+  'DstackKms.getKeyWithEpochs': ['db', {}],
+  'DstackKms.getTlsKey': [{}],
+  'DstackKms.getAppKeys': [{}],
+};
+
+it.each(Object.entries({ DstackClient, DstackClientV1, DstackKms }))(
+  'lets no unknown option of %s vanish',
+  async (_, Client) => {
+    const server = await startFakeServer();
+    onTestFinished(server.close);
+    const attest = (): Promise<never> => Promise.reject(new Error('no evidence'));
+    const kms = { urls: [server.url.replace('http', 'https')], root: '00', attest, sources: NO_SOURCES };
+    const client: object = Reflect.construct(Client, [Client === DstackKms ? kms : server.url]);
+    const said = warnings();
+    for (const method of Object.getOwnPropertyNames(Client.prototype).filter((name) => name !== 'constructor')) {
+      const name = `${Client.name}.${method}`;
+      const all = CALLS[name] ?? expect.fail(`${name} is not in the table`);
+      const hasOptions = JSON.stringify(all.at(-1)) === '{}';
+      for (const before of hasOptions ? [all, all.slice(0, -1)] : [all]) {
+        const option = `${name.replace('Epochs', '')}.${before.length}`;
+        const failure = await Reflect.get(client, method)
+          .call(client, ...before, { [option]: 1 })
+          .then(() => '', String);
+        expect(`${failure} ${said().at(-1)}`, option).toMatch(new RegExp(`"${option}"|got too many arguments`));
+      }
+    }
+  },
+);

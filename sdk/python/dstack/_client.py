@@ -1,6 +1,6 @@
 from contextlib import suppress
 from numbers import Number
-from typing import Dict, List, Optional, Union
+from typing import Any, Dict, List, Optional, Union
 
 from ._answer import Answer
 from ._challenge import answer_challenge
@@ -22,6 +22,9 @@ from ._messages import (
 #: Seconds. Evidence takes the hardware up to a few.
 TIMEOUT = 30.0
 PROBE_TIMEOUT = 0.5
+NEEDS_AGENT = "named epochs need the agent of dstack-node 0.4 or later"
+#: An epoch that was left out. None cannot say that: it is also what a stored record gives for a missing value.
+CURRENT: Any = ...
 
 
 class DstackClient:
@@ -44,8 +47,8 @@ class DstackClient:
         purpose: str = "",
         algorithm: Optional[str] = None,
         *,
-        root_epoch: Optional[int] = None,
-        app_epoch: Optional[int] = None,
+        root_epoch: int = CURRENT,
+        app_epoch: int = CURRENT,
     ) -> DerivedKey:
         """A key of this application.
 
@@ -54,31 +57,40 @@ class DstackClient:
         :param purpose: goes into the signature chain and does not change the key
         :param algorithm: ``secp256k1`` (default) or ``ed25519``: what the signature chain vouches for; does not change
             the key
-        :param root_epoch: with ``app_epoch``, those of an earlier key, to get it again after a rotation
+        :param root_epoch: with ``app_epoch``, those of an earlier key, to get it again after a rotation. None is
+            refused
         """
         if algorithm is None and purpose in ("secp256k1", "ed25519"):
             raise TypeError(
                 f"get_key(path, purpose, algorithm): {purpose} is an algorithm. For get_key(domain, algorithm), which "
                 "gives other keys, use DstackClientV1"
             )
-        message = {
-            "path": path,
-            "purpose": purpose,
-            "algorithm": algorithm or "secp256k1",
-            "root_epoch": root_epoch,
-            "app_epoch": app_epoch,
-            # Beside an empty path, older agents refuse a field that they do not know.
-            "with_epochs": True if path else None,
-        }
-        answer = self._agent.call("/GetKey", message)
-        key = DerivedKey(bytes.fromhex(answer.hex("key")), answer.hexes("signature_chain"))
-        if answer.has("root_epoch"):
-            key.root_epoch, key.app_epoch = answer.count("root_epoch"), answer.count("app_epoch")
+        given = {"root_epoch": root_epoch, "app_epoch": app_epoch}
+        epochs = {name: epoch for name, epoch in given.items() if epoch is not CURRENT}
+        for name, epoch in epochs.items():
+            if not isinstance(epoch, int) or isinstance(epoch, bool):
+                raise TypeError(f"get_key: {name} must be int, not {type(epoch).__name__}. Omit it for the current key")
+        request = {"path": path, "purpose": purpose, "algorithm": algorithm or "secp256k1"}
+        if not epochs:
+            return _key(self._current_key(request))
+        key = _key(self._agent.call("/GetKey", {**request, **epochs}))
         # Older agents ignore the epochs, and answer with the key of their boot.
-        if any(message[name] not in (None, getattr(key, name, None)) for name in ("root_epoch", "app_epoch")):
-            problem = "the guest agent ignored the epochs: they need the agent of dstack-node 0.3 or later"
-            raise DstackError("INVALID_ANSWER", problem)
+        if any(getattr(key, name, None) != epoch for name, epoch in epochs.items()):
+            raise DstackError("INVALID_ANSWER", f"the guest agent ignored the epochs: {NEEDS_AGENT}")
+        # An agent of 0.3 takes boot keys of unknown epochs for those of 0, but says so only when it is asked for them.
+        if not self._current_key(request).has("root_epoch"):
+            raise DstackError("INVALID_ANSWER", f"the guest agent may not know its own epochs: {NEEDS_AGENT}")
         return key
+
+    def _current_key(self, request: Dict[str, str]) -> Answer:
+        """With its epochs, if the agent knows them."""
+        try:
+            return self._agent.call("/GetKey", {**request, "with_epochs": True})
+        except DstackError as error:
+            # Beside an empty path, older agents refuse a field that they do not know.
+            if request["path"] or error.code not in ("INVALID_ARGUMENT", "REFUSED"):
+                raise
+        return self._agent.call("/GetKey", request)
 
     def get_tls_key(
         self,
@@ -227,6 +239,13 @@ def to_hex(name: str, data: Union[str, bytes]) -> str:
         with suppress(TypeError):
             return bytes(data).hex()
     raise TypeError(f"{name} must be str or bytes, not {type(data).__name__}")
+
+
+def _key(answer: Answer) -> DerivedKey:
+    key = DerivedKey(bytes.fromhex(answer.hex("key")), answer.hexes("signature_chain"))
+    if answer.has("root_epoch"):
+        key.root_epoch, key.app_epoch = answer.count("root_epoch"), answer.count("app_epoch")
+    return key
 
 
 def _tcb_info(answer: Answer) -> TcbInfo:

@@ -10,7 +10,7 @@ class DerivedKey(bytes):
     #: application's key. The second one is empty where no KMS gave the keys.
     signature_chain: List[str]
     #: With ``app_epoch``, it gives this key again after a rotation. If the agent did not tell them, the key lacks both
-    #: attributes: None would ask for the current key.
+    #: attributes: in ``DstackClientV1``, None would ask for the current key.
     root_epoch: int
     app_epoch: int
 

@@ -4,6 +4,7 @@ use crate::{Challenge, DerivedKey, Error, KeyAlgorithm, TlsKey, TlsKeyOptions, T
 use std::time::Duration;
 
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+const NEEDS_AGENT: &str = "named epochs need the agent of dstack-node 0.4 or later";
 
 /// The guest agent of this confidential VM or enclave.
 #[derive(Debug, Clone)]
@@ -38,13 +39,19 @@ impl DstackClient {
     /// The key of [`get_key`](Self::get_key) with another signature chain: one that names the purpose, and vouches for
     /// the public key under that algorithm.
     pub fn get_key_for(&self, path: &str, purpose: &str, algorithm: KeyAlgorithm) -> Result<DerivedKey, Error> {
-        let mut fields =
-            vec![("path", path.into()), ("purpose", purpose.into()), ("algorithm", algorithm.name().into())];
-        // Beside an empty path, older agents refuse a field that they do not know.
-        if !path.is_empty() {
-            fields.push(("with_epochs", true.into()));
+        let fields = [
+            ("path", path.into()),
+            ("purpose", purpose.into()),
+            ("algorithm", algorithm.name().into()),
+            ("with_epochs", true.into()),
+        ];
+        match self.agent.call("/GetKey", &fields) {
+            // Beside an empty path, older agents refuse a field that they do not know.
+            Err(error) if path.is_empty() && matches!(error.code(), "INVALID_ARGUMENT" | "REFUSED") => {
+                DerivedKey::read(&self.agent.call("/GetKey", &fields[..3])?)
+            }
+            answer => DerivedKey::read(&answer?),
         }
-        DerivedKey::read(&self.agent.call("/GetKey", &fields)?)
     }
 
     /// The key of [`get_key`](Self::get_key) from the [epochs](DerivedKey::epochs) of an earlier key, also after a
@@ -54,7 +61,11 @@ impl DstackClient {
         let key = DerivedKey::read(&self.agent.call("/GetKey", &fields)?)?;
         // Older agents ignore the epochs, and answer with the key of their boot.
         if key.epochs() != Some((root_epoch, app_epoch)) {
-            let problem = "the guest agent ignored the epochs: they need the agent of dstack-node 0.3 or later";
+            return Err(Error::new("INVALID_ANSWER", format!("the guest agent ignored the epochs: {NEEDS_AGENT}")));
+        }
+        // An agent of 0.3 takes boot keys of unknown epochs for those of 0, but says so only when it is asked for them.
+        if self.get_key(path)?.epochs().is_none() {
+            let problem = format!("the guest agent may not know its own epochs: {NEEDS_AGENT}");
             return Err(Error::new("INVALID_ANSWER", problem));
         }
         Ok(key)

@@ -3,7 +3,7 @@ import { request as httpsRequest } from 'node:https';
 import { type AgentAddress, agentAddress, explainFailure } from './agent-address.js';
 import { Answer } from './answer.js';
 import { DstackError } from './dstack-error.js';
-import { readOptions } from './options.js';
+import { EPOCH_NAME, readOptions } from './options.js';
 
 export interface ClientOptions {
   /** Milliseconds a call may take. Default: 30000; evidence takes the hardware up to a few seconds. */
@@ -26,7 +26,8 @@ export class AgentConnection {
     agentAddress(endpoint);
     this.#endpoint = endpoint;
     this.#timeoutMs =
-      readOptions('the dstack client', options, { known: { timeoutMs: 'plain' } }).timeoutMs ?? TIMEOUT_MS;
+      readOptions('the dstack client', options, { known: { timeoutMs: 'plain' }, refused: EPOCH_NAME }).timeoutMs ??
+      TIMEOUT_MS;
   }
 
   /**

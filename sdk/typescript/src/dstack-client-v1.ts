@@ -6,7 +6,7 @@ import { DstackError } from './dstack-error.js';
 import { DerivedKeyV1, TlsKey } from './keys.js';
 import type { AttestResponse, TlsKeyOptions, VersionResponse } from './messages.js';
 import type { AttestResponseV1, GpuEvidence, InfoResponseV1, KeyEpochs } from './messages-v1.js';
-import { readEpochs, readOptions, refuseLateEpochs } from './options.js';
+import { checkSurplus, EPOCH_NAME, readEpochs, readOptions, refuseLateEpochs, SHAPES } from './options.js';
 
 /**
  * The v1 API of guest agents since dstack 0.6. **Its keys are other keys** than those of `DstackClient`, also for the
@@ -17,6 +17,7 @@ export class DstackClientV1 {
 
   /** @param endpoint as for `DstackClient` */
   constructor(endpoint?: string, options: ClientOptions = {}) {
+    checkSurplus('DstackClientV1(endpoint, options)', arguments, 2, EPOCH_NAME);
     this.#agent = new AgentConnection(endpoint, options);
   }
 
@@ -36,12 +37,14 @@ export class DstackClientV1 {
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */
   async issueCert(options: TlsKeyOptions = {}): Promise<TlsKey> {
+    checkSurplus('issueCert(options)', arguments, 1, SHAPES.certificate);
     const answer = await this.#agent.call('/v1/IssueCert', certificateRequest('issueCert', options));
     return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
   }
 
   /** The answer to `GET /attestation?challenge=…`, as that of `DstackClient.answerChallenge`. */
   async answerChallenge(challenge: Challenge): Promise<AttestResponse> {
+    checkSurplus('answerChallenge(challenge)', arguments, 1, SHAPES.evidence);
     return answerChallenge(challenge, this.#agent, '/v1/Attest');
   }
 
@@ -54,9 +57,10 @@ export class DstackClientV1 {
     reportData: string | Uint8Array,
     options: { readonly includeBoottimeGpuEvidence?: boolean } = {},
   ): Promise<AttestResponseV1> {
+    checkSurplus('attest(reportData, options)', arguments, 2, SHAPES.evidence);
     const { includeBoottimeGpuEvidence } = readOptions('attest', options, {
       known: { includeBoottimeGpuEvidence: 'vital' },
-      refused: /gpu|challenge|nonce|sessionkey/,
+      refused: SHAPES.evidence,
     });
     const answer = await this.#agent.call('/v1/Attest', {
       report_data: hex('reportData', reportData),
@@ -70,11 +74,13 @@ export class DstackClientV1 {
 
   /** Fresh evidence of the GPUs. @param nonce 32 bytes */
   async attestGpu(nonce: Uint8Array): Promise<readonly GpuEvidence[]> {
+    checkSurplus('attestGpu(nonce)', arguments, 1);
     const answer = await this.#agent.call('/v1/AttestGpu', { nonce: hex('nonce', nonce) });
     return answer.answers('bundles').map(gpuEvidence);
   }
 
   async info(): Promise<InfoResponseV1> {
+    checkSurplus('info()', arguments, 0);
     const answer = await this.#agent.call('/v1/Info', {});
     return {
       app_id: answer.text('app_id'),
@@ -93,6 +99,7 @@ export class DstackClientV1 {
   }
 
   async version(): Promise<VersionResponse> {
+    checkSurplus('version()', arguments, 0);
     const answer = await this.#agent.call('/v1/Version', {});
     return { version: answer.text('version'), rev: answer.text('rev') };
   }

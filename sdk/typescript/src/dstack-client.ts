@@ -1,4 +1,5 @@
 import { AgentConnection, type ClientOptions } from './agent-connection.js';
+import type { Answer } from './answer.js';
 import { answerChallenge, type Challenge } from './challenge.js';
 import { DstackError } from './dstack-error.js';
 import { replayRtmrs } from './event-log.js';
@@ -16,9 +17,10 @@ import type {
   VersionResponse,
 } from './messages.js';
 import type { KeyEpochs } from './messages-v1.js';
-import { readCertificateOptions, readEpochs, refuseLateEpochs } from './options.js';
+import { checkSurplus, EPOCH_NAME, readCertificateOptions, readEpochs, refuseLateEpochs, SHAPES } from './options.js';
 
 const PROBE_MS = 500;
+const NEEDS_AGENT = 'named epochs need the agent of dstack-node 0.4 or later';
 
 /**
  * The guest agent of this confidential VM or enclave. Every method may throw a `DstackError`. Text given as data is
@@ -32,6 +34,7 @@ export class DstackClient {
    *   `/var/run/dstack.sock`
    */
   constructor(endpoint?: string, options: ClientOptions = {}) {
+    checkSurplus('DstackClient(endpoint, options)', arguments, 2, EPOCH_NAME);
     this.#agent = new AgentConnection(endpoint, options);
   }
 
@@ -58,32 +61,38 @@ export class DstackClient {
       );
     }
     refuseLateEpochs('getKey(path, purpose, algorithm, epochs)', arguments, 4);
-    // The keys of this client have null for an epoch that is unknown.
-    if (epochs?.rootEpoch === null || epochs?.appEpoch === null)
-      throw new TypeError('getKey: an epoch of that key is unknown, so name it as a number');
+    // The keys of this client have null for an epoch that is unknown, and a stored record may lack it.
+    for (const name of ['rootEpoch', 'appEpoch', 'root_epoch', 'app_epoch'] as const) {
+      const isNamed = (epochs?.[name] ?? epochs?.[name.startsWith('root') ? 'rootEpoch' : 'appEpoch'] ?? null) !== null;
+      if (name in Object(epochs) && !isNamed)
+        throw new TypeError(`getKey: ${name} is unknown, so name it as a number, or leave it out for the current key`);
+    }
     const { rootEpoch, appEpoch } = readEpochs('getKey', epochs);
-    const answer = await this.#agent.call('/GetKey', {
-      path,
-      purpose,
-      algorithm: algorithm ?? 'secp256k1',
-      root_epoch: rootEpoch,
-      app_epoch: appEpoch,
-      // Beside an empty path, older agents refuse a field that they do not know.
-      with_epochs: path ? true : undefined,
-    });
-    const told = (name: string): number | null => (answer.has(name) ? answer.count(name) : null);
-    const [root_epoch, app_epoch] = [told('root_epoch'), told('app_epoch')];
+    const request = { path, purpose, algorithm: algorithm ?? 'secp256k1' };
+    if (rootEpoch === undefined && appEpoch === undefined) return keyOf(await this.#currentKey(request));
+    const key = keyOf(await this.#agent.call('/GetKey', { ...request, root_epoch: rootEpoch, app_epoch: appEpoch }));
     // Older agents ignore the epochs, and answer with the key of their boot.
-    if (root_epoch !== (rootEpoch ?? root_epoch) || app_epoch !== (appEpoch ?? app_epoch))
-      throw new DstackError(
-        'INVALID_ANSWER',
-        'the guest agent ignored the epochs: they need the agent of dstack-node 0.3 or later',
-      );
-    return new DerivedKey(answer.bytes('key'), answer.byteStrings('signature_chain'), { root_epoch, app_epoch });
+    if (key.root_epoch !== (rootEpoch ?? key.root_epoch) || key.app_epoch !== (appEpoch ?? key.app_epoch))
+      throw new DstackError('INVALID_ANSWER', `the guest agent ignored the epochs: ${NEEDS_AGENT}`);
+    // An agent of 0.3 takes boot keys of unknown epochs for those of 0, but says so only when it is asked for them.
+    if (!(await this.#currentKey(request)).has('root_epoch'))
+      throw new DstackError('INVALID_ANSWER', `the guest agent may not know its own epochs: ${NEEDS_AGENT}`);
+    return key;
+  }
+
+  /** With its epochs, if the agent knows them. */
+  async #currentKey(request: { readonly path: string }): Promise<Answer> {
+    return this.#agent.call('/GetKey', { ...request, with_epochs: true }).catch((error: unknown) => {
+      // Beside an empty path, older agents refuse a field that they do not know.
+      const isRefusal = error instanceof DstackError && ['INVALID_ARGUMENT', 'REFUSED'].includes(error.code);
+      if (request.path || !isRefusal) throw error;
+      return this.#agent.call('/GetKey', request);
+    });
   }
 
   /** A new random P-256 key and a certificate for it, signed by the application's CA. */
   async getTlsKey(options: TlsKeyOptions = {}): Promise<TlsKey> {
+    checkSurplus('getTlsKey(options)', arguments, 1, SHAPES.certificate);
     const answer = await this.#agent.call('/GetTlsKey', certificateRequest('getTlsKey', options));
     return new TlsKey(answer.text('key'), answer.texts('certificate_chain'));
   }
@@ -93,6 +102,7 @@ export class DstackClient {
    * @param audience the name that the service expects in the claim `aud`
    */
   async getToken(audience: string): Promise<Token> {
+    checkSurplus('getToken(audience)', arguments, 1, SHAPES.token);
     const answer = await this.#agent.call('/GetToken', { audience }).catch((error: unknown) => {
       // Upstream's agent sends no code, so only the text tells that it lacks the method.
       if (!(error instanceof DstackError) || error.message !== 'Service not found: GetToken') throw error;
@@ -112,6 +122,7 @@ export class DstackClient {
    *   try again (status 503)
    */
   async answerChallenge(challenge: Challenge): Promise<AttestResponse> {
+    checkSurplus('answerChallenge(challenge)', arguments, 1, SHAPES.evidence);
     return answerChallenge(challenge, this.#agent, '/Attest');
   }
 
@@ -121,6 +132,7 @@ export class DstackClient {
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */
   async getQuote(reportData: string | Uint8Array): Promise<QuoteResponse> {
+    checkSurplus('getQuote(reportData)', arguments, 1, SHAPES.evidence);
     const answer = await this.#agent.call('/GetQuote', { report_data: hex('reportData', reportData) });
     const eventLog = answer.text('event_log');
     return {
@@ -138,11 +150,13 @@ export class DstackClient {
    * @param reportData at most 64 bytes; the hardware signs them, padded with zeros
    */
   async attest(reportData: string | Uint8Array): Promise<AttestResponse> {
+    checkSurplus('attest(reportData)', arguments, 1, SHAPES.evidence);
     const answer = await this.#agent.call('/Attest', { report_data: hex('reportData', reportData) });
     return { attestation: answer.text('attestation') };
   }
 
   async info(): Promise<InfoResponse> {
+    checkSurplus('info()', arguments, 0);
     const answer = await this.#agent.call('/Info', {});
     return {
       app_id: answer.text('app_id'),
@@ -162,16 +176,19 @@ export class DstackClient {
   }
 
   async gpuInfo(): Promise<GpuInfoResponse> {
+    checkSurplus('gpuInfo()', arguments, 0);
     return { attestation: (await this.#agent.call('/GpuInfo', {})).text('attestation') };
   }
 
   /** Measures an event into RTMR3, for the life of the instance. Agents of dstack 0.6 refuse this. */
   async emitEvent(event: string, payload: string | Uint8Array): Promise<void> {
+    checkSurplus('emitEvent(event, payload)', arguments, 2);
     await this.#agent.call('/EmitEvent', { event, payload: hex('payload', payload) });
   }
 
   /** Signs with a key of the application that stays in the agent. */
   async sign(algorithm: SignatureAlgorithm, data: string | Uint8Array): Promise<SignResponse> {
+    checkSurplus('sign(algorithm, data)', arguments, 2, SHAPES.signature);
     const answer = await this.#agent.call('/Sign', { algorithm, data: hex('data', data) });
     return {
       signature: answer.bytes('signature'),
@@ -190,6 +207,7 @@ export class DstackClient {
     signature: Uint8Array,
     publicKey: Uint8Array,
   ): Promise<VerifyResponse> {
+    checkSurplus('verify(algorithm, data, signature, publicKey)', arguments, 4);
     const message = {
       algorithm,
       data: hex('data', data),
@@ -200,17 +218,25 @@ export class DstackClient {
   }
 
   async version(): Promise<VersionResponse> {
+    checkSurplus('version()', arguments, 0);
     const answer = await this.#agent.call('/Version', {});
     return { version: answer.text('version'), rev: answer.text('rev') };
   }
 
   /** True if an agent answers within half a second. Never throws. */
   async isReachable(): Promise<boolean> {
+    checkSurplus('isReachable()', arguments, 0);
     return this.#agent.call('/Version', {}, PROBE_MS).then(
       () => true,
       (error: unknown) => error instanceof DstackError && !['UNREACHABLE', 'TIMEOUT'].includes(error.code),
     );
   }
+}
+
+function keyOf(answer: Answer): DerivedKey {
+  const told = (name: string): number | null => (answer.has(name) ? answer.count(name) : null);
+  const epochs = { root_epoch: told('root_epoch'), app_epoch: told('app_epoch') };
+  return new DerivedKey(answer.bytes('key'), answer.byteStrings('signature_chain'), epochs);
 }
 
 /** Agents say that there are no registers with null or with "". */

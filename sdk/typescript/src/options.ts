@@ -28,6 +28,7 @@ export function warnOnce(message: string): void {
 }
 
 const folded = (name: string): string => name.replace(/[_-]/g, '').toLowerCase();
+const quoted = (name: string): string => JSON.stringify(name.slice(0, 64));
 const onTheWire = (name: string): string => name.replace(/[A-Z]/g, '_$&').toLowerCase();
 
 /** The options under their right names. Messages name an option, never its value. */
@@ -61,14 +62,38 @@ export function readOptions<Options extends object>(
     return meant === undefined || read.get(meant) !== value;
   });
   const missing = known.filter((name) => kinds.get(name) === 'vital' && !read.has(name)).map(folded);
-  for (const [name] of ignored) {
-    const problem = `the option ${JSON.stringify(name.slice(0, 64))}: it takes ${takes}`;
+  const needsEpochs = rules.refused?.test('epoch') ?? false;
+  for (const [name, value] of ignored) {
+    const problem = `the option ${quoted(name)}: it takes ${takes}`;
     const word = folded(name);
     const isLost = rules.refused?.test(word) || missing.some((each) => resembles(word, each, each.length < 8 ? 1 : 2));
     if (isLost && !known.map(folded).includes(word)) throw refuse(`${call} does not know ${problem}`);
+    if (needsEpochs && holdsEpochs(value)) throw refuse(`${call} does not read the epochs in ${problem}`);
     warnOnce(`${call} ignores ${problem}`);
   }
   return Object.fromEntries(read) as Options;
+}
+
+export const EPOCH_NAME = /^(?:root|app|key)?epochs?$/;
+/** An option can be a whole application, with circles. */
+const MAX_SEARCHED = 256;
+
+/** True if the value, or an object near its top, names an epoch. */
+function holdsEpochs(value: unknown): boolean {
+  const objects = new Set([value]);
+  for (const each of objects) {
+    if (typeof each !== 'object' || each === null) continue;
+    // A key, or a row of a database with its columns on the prototype.
+    if ('root_epoch' in each || 'app_epoch' in each) return true;
+    if (ArrayBuffer.isView(each)) continue;
+    for (const name of Object.keys(each).slice(0, MAX_SEARCHED)) {
+      if (EPOCH_NAME.test(folded(name))) return true;
+      // No getter runs.
+      const inner: unknown = Object.getOwnPropertyDescriptor(each, name)?.value;
+      if (typeof inner === 'object' && objects.size < MAX_SEARCHED) objects.add(inner);
+    }
+  }
+  return false;
 }
 
 /** True if that many added, dropped or changed letters make one word of the other. */
@@ -82,6 +107,14 @@ function resembles(a: string, b: string, edits: number): boolean {
   );
 }
 
+/** What a caller may expect of a result, and would not get. */
+export const SHAPES = {
+  certificate: /epoch|altname|^(?:sans?|dnsnames|ratls|clientauth|serverauth|ttl|lifetime|expires(?:at|in)?)$/,
+  evidence: /gpu|challenge|nonce|sessionkey/,
+  signature: /^(?:(?:root|app|key)?epochs?|path|domain)$/,
+  token: /^(?:ttl|lifetime|expires(?:at|in)?|aud|audiences?|claims|scopes?)$/,
+} as const;
+
 const CERTIFICATE: OptionRules<TlsKeyOptions> = {
   known: {
     subject: 'vital',
@@ -93,7 +126,7 @@ const CERTIFICATE: OptionRules<TlsKeyOptions> = {
     notAfter: 'vital',
     withAppInfo: 'vital',
   },
-  refused: /epoch|altname|^(?:sans?|dnsnames|ratls|clientauth|serverauth|ttl|lifetime|expires(?:at|in)?)$/,
+  refused: SHAPES.certificate,
 };
 
 export function readCertificateOptions(call: string, given: TlsKeyOptions, refuse = typeError): TlsKeyOptions {
@@ -132,6 +165,13 @@ export function readEpochs(call: string, given: object, refuse = typeError): Epo
     ['appEpoch', 'app_epoch'],
   ] as const) {
     const epoch = epochs[name] ?? null;
+    // `{ ...key, rootEpoch: 0 }` of released programs means 0: a copy of a key has only the other spelling.
+    const overrides = isKey && epoch !== null && Object.hasOwn(named, name);
+    const spellings = [...Object.keys(named), returned].filter(
+      (other) => folded(other) === folded(name) && !(overrides && other === returned),
+    );
+    if (spellings.some((other) => String(fields[other] ?? epoch) !== String(epoch)))
+      throw refuse(`${call} got ${name} in two spellings that contradict each other`);
     if (epoch === null && (isKey || isWrappedKey || fields[returned] === null))
       throw refuse(`${call}: the ${returned} of that key is unknown, so name it as ${name}`);
     // Released programs mean the current epoch by it.
@@ -142,13 +182,47 @@ export function readEpochs(call: string, given: object, refuse = typeError): Epo
   return { rootEpoch: epochs.rootEpoch ?? undefined, appEpoch: epochs.appEpoch ?? undefined };
 }
 
-/** The clients take epochs in different places. @param count of the parameters; `map` passes its list behind them */
+/** The arguments behind `count` parameters, without the index and the list that `map` passes. */
+function surplus(given: ArrayLike<unknown>, count: number): unknown[] {
+  const all = Array.from(given);
+  const isOfMap = all.length === 3 && typeof all[1] === 'number' && Array.isArray(all[2]);
+  return all.slice(count, isOfMap ? 1 : undefined).filter((value) => value !== undefined && value !== null);
+}
+
+/** The clients take epochs in different places. @param count of the parameters */
 export function refuseLateEpochs(
   signature: string,
   given: ArrayLike<unknown>,
   count: number,
   refuse = typeError,
 ): void {
-  const isHarmless = (value: unknown): boolean => typeof (value ?? '') === 'string' || Array.isArray(value);
-  if (!Array.from(given).slice(count).every(isHarmless)) throw refuse(`${signature} got too many arguments`);
+  if (!surplus(given, count).every((value) => typeof value === 'string' || Array.isArray(value)))
+    throw refuse(`${signature} got too many arguments`);
+  checkSurplus(signature, given, count, EPOCH_NAME, refuse);
+}
+
+/**
+ * Warns of arguments that a call does not read.
+ * @param count of the parameters
+ * @param refused as in `OptionRules`
+ */
+export function checkSurplus(
+  signature: string,
+  given: ArrayLike<unknown>,
+  count: number,
+  refused?: RegExp,
+  refuse = typeError,
+): void {
+  for (const value of surplus(given, count)) {
+    const isRecord = typeof value === 'object' && !(Symbol.iterator in (value as object));
+    const names = isRecord ? Object.keys(value as object) : [];
+    // An option that is switched off asks for nothing.
+    const lost = names.find(
+      (name) => refused?.test(folded(name)) && (Reflect.get(value as object, name) ?? false) !== false,
+    );
+    if (lost !== undefined) throw refuse(`${signature} does not read the option ${quoted(lost)} there`);
+    if (refused?.test('epoch') && holdsEpochs(value)) throw refuse(`${signature} takes no epochs there`);
+    if (names.length > 0) warnOnce(`${signature} ignores an argument with ${names.slice(0, 8).map(quoted).join(', ')}`);
+    else if (Object.getPrototypeOf(value) !== Object.prototype) warnOnce(`${signature} ignores an extra argument`);
+  }
 }

@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from importlib.metadata import distributions, requires
 from pathlib import Path
 
@@ -139,16 +140,34 @@ def _arguments(client: DstackClient) -> None:
     with check("dstack-node get_key: takes the epochs that it returns"):
         key = client.get_key("db")
         equal(client.get_key("db", root_epoch=key.root_epoch, app_epoch=key.app_epoch), key)
+        empty = client.get_key("")
+        equal(client.get_key("", root_epoch=empty.root_epoch, app_epoch=empty.app_epoch), empty)
         equal(raises(DstackError, lambda: client.get_key("db", root_epoch=1)).code, "INVALID_ARGUMENT")
-    with check("dstack-node get_key: no key from an agent that ignores epochs"), tempfile.TemporaryDirectory() as directory:
-        with socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:
-            older.bind(f"{directory}/agent.sock")
-            older.listen()
-            call = pool.submit(DstackClient(older.getsockname()).get_key, "db", root_epoch=0)
-            with older.accept()[0] as connection:
-                connection.sendall(b'HTTP/1.0 200 OK\r\n\r\n{"key": "11", "signature_chain": []}')
+    with check("dstack-node get_key: a missing epoch is not the current one"):
+        for epochs in ({"root_epoch": None}, {"root_epoch": 0, "app_epoch": None}, {"app_epoch": False}):
+            true("must be int" in str(raises(TypeError, lambda: client.get_key("db", **epochs))), "another error")
+    bare = {"key": "11", "signature_chain": []}
+    with check("dstack-node get_key: no key from an agent that ignores epochs, or may not know its own"):
+        labelled = {**bare, "root_epoch": 0, "app_epoch": 0}
+        for answers, text in (([bare], "ignored the epochs"), ([labelled, bare], "may not know its own epochs")):
+            true(text in str(raises(DstackError, lambda: _older_key(answers, "db", root_epoch=0))), "another error")
+    with check("dstack-node get_key: the empty path from an agent that refuses with_epochs"):
+        equal(_older_key([{"error": "unknown field", "code": "INVALID_ARGUMENT"}, bare], ""), b"\x11")
+
+
+def _older_key(answers: list, path: str, **epochs: int) -> bytes:
+    """What get_key makes of these answers, one for each call."""
+    with tempfile.TemporaryDirectory() as directory, socket.socket(socket.AF_UNIX) as older, ThreadPoolExecutor(1) as pool:
+        older.bind(f"{directory}/agent.sock")
+        older.listen()
+        older.settimeout(5)
+        call = pool.submit(DstackClient(older.getsockname(), timeout=5).get_key, path, **epochs)
+        with ExitStack() as connections:
+            for answer in answers:
+                connection = connections.enter_context(older.accept()[0])
+                connection.sendall(f"HTTP/1.0 {400 if 'error' in answer else 200} -\r\n\r\n{json.dumps(answer)}".encode())
                 connection.shutdown(socket.SHUT_WR)
-                true("ignored the epochs" in str(raises(DstackError, call.result)), "another error")
+            return call.result()
 
 
 def _v1(client: DstackClientV1, system: dict) -> None:

@@ -96,15 +96,36 @@ fn tokens(client: &DstackClient, app_id: &str) -> Outcome {
 fn epochs(client: &DstackClient) -> Outcome {
     let key = client.get_key("db")?;
     equal((key.epochs(), client.get_key_of_epochs("db", 0, 0)?), (Some((0, 0)), key))?;
+    equal(client.get_key("")?.epochs(), Some((0, 0)))?;
+    let bare = format!("200 OK\r\n\r\n{{\"key\": \"{}\", \"signature_chain\": []}}", "11".repeat(32));
+    let labelled = bare.replace("[]", "[], \"root_epoch\": 0, \"app_epoch\": 0");
+    for (answers, text) in [(vec![&bare], "ignored the epochs"), (vec![&labelled, &bare], "may not know its own epochs")] {
+        let refusal = older_key(&answers, |older| older.get_key_of_epochs("db", 0, 0))?.expect_err("a key of unknown epochs");
+        equal(refusal.to_string().contains(text), true)?;
+    }
+    let unknown = "400 Bad Request\r\n\r\n{\"error\": \"unknown field\", \"code\": \"INVALID_ARGUMENT\"}".to_owned();
+    equal(older_key(&[&unknown, &bare], |older| older.get_key(""))??.epochs(), None)
+}
+
+type KeyResult = Result<dstack_sdk::DerivedKey, dstack_sdk::Error>;
+
+/// What a call makes of these answers, one for each of its requests.
+fn older_key(answers: &[&String], call: fn(DstackClient) -> KeyResult) -> Result<KeyResult, Box<dyn Error>> {
     let path = std::env::temp_dir().join(format!("own-sdk-epochs-{}.sock", std::process::id()));
     let (listener, older) = (UnixListener::bind(&path)?, DstackClient::at(&path.to_string_lossy())?);
-    let call = std::thread::spawn(move || older.get_key_of_epochs("db", 0, 0));
-    let (mut connection, _) = listener.accept()?;
+    let answers: Vec<String> = answers.iter().map(|answer| format!("HTTP/1.0 {answer}")).collect();
+    std::thread::spawn(move || -> std::io::Result<()> {
+        for answer in answers {
+            let (mut connection, _) = listener.accept()?;
+            connection.write_all(answer.as_bytes())?;
+            connection.shutdown(Shutdown::Write)?;
+            std::io::copy(&mut connection, &mut std::io::sink())?;
+        }
+        Ok(())
+    });
+    let result = call(older);
     std::fs::remove_file(&path)?;
-    write!(connection, "HTTP/1.0 200 OK\r\n\r\n{{\"key\": \"{}\", \"signature_chain\": []}}", "11".repeat(32))?;
-    connection.shutdown(Shutdown::Write)?;
-    let refusal = call.join().map_err(|_| "the call panicked")?.expect_err("a key of unknown epochs");
-    equal(refusal.to_string().contains("ignored the epochs"), true)
+    Ok(result)
 }
 
 fn challenges(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
