@@ -2,7 +2,6 @@ import { randomBytes } from 'node:crypto';
 import { isUint8Array } from 'node:util/types';
 import { TlsKey, type TlsKeyOptions } from '../../sdk/typescript/src/index.js';
 import { STRICT_POLICY } from '../attestation/appraisal/policy.js';
-import { createAttestationVerifier } from '../attestation/evidence/attestation-verifier.js';
 import type { EvidenceSource } from '../attestation/evidence/evidence-source.js';
 import { publicServices } from '../attestation/public-services.js';
 import { vendorRoots } from '../attestation/roots/vendor-roots.js';
@@ -22,6 +21,7 @@ import type { EpochOptions, KeyWithEpochs } from './key-epochs.js';
 import { attestedCsr } from './kms-cert-signer.js';
 import { createKmsClient, type KmsClient } from './kms-client.js';
 import { KmsReplicas } from './kms-replicas.js';
+import { createKmsVerifier } from './kms-verifier.js';
 import { namedProxy, proxyRoute } from '../http/client/route.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
 import { parsePemChain } from '../lib/x509/pem.js';
@@ -29,7 +29,14 @@ import { issueClientCertificate } from './client-certificate.js';
 import { ownEvidence } from './evidence.js';
 import type { DstackKmsOptions } from './options.js';
 import { provisionFromKms } from './provision.js';
-import { readEpochs, refuseLateEpochs, warnOnce } from '../../sdk/typescript/src/options.js';
+import {
+  checkSurplus,
+  EPOCH_NAME,
+  readEpochs,
+  refuseLateEpochs,
+  SHAPES,
+  warnOnce,
+} from '../../sdk/typescript/src/options.js';
 
 const DER_SEQUENCE = 0x30;
 
@@ -44,6 +51,7 @@ export class DstackKms {
 
   /** @throws ConfigError CONFIG_INVALID for a malformed option, or without URLs */
   constructor(given: DstackKmsOptions) {
+    checkSurplus('DstackKms(options)', arguments, 1, EPOCH_NAME, invalid);
     const options = checkOptions(given);
     this.#evidence = ownEvidence(options);
     this.#vmConfig = options.vmConfig ?? '';
@@ -51,11 +59,11 @@ export class DstackKms {
     const openTransport = proxyRoute(namedProxy(options.proxy), process.env);
     const shared = {
       evidence: this.#evidence,
-      verifier: createAttestationVerifier({
-        ...(options.sources ?? publicServices(asFetch(new HttpClient(openTransport)))),
-        roots: trustedRoots(options),
+      verifier: createKmsVerifier(
+        options.sources ?? publicServices(asFetch(new HttpClient(openTransport))),
+        trustedRoots(options),
         clock,
-      }),
+      ),
       appraisal: { ...STRICT_POLICY, ...options.tcb },
       rootPem: null,
       rootSpki: rootSpki(options),
@@ -111,6 +119,7 @@ export class DstackKms {
    * @throws as `getKey`
    */
   async getTlsKey(given: TlsKeyOptions = {}): Promise<TlsKey> {
+    checkSurplus('getTlsKey(options)', arguments, 1, SHAPES.certificate, invalid);
     const options = checkCertificateOptions(given);
     const key = randomP256Key(random);
     const { csr, signature } = await attestedCsr({

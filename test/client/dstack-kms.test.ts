@@ -2,7 +2,7 @@ import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { checkOptions } from '../../src/client/check-arguments.js';
 import { DstackClient } from '../../sdk/typescript/src/index.js';
 import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
@@ -120,6 +120,29 @@ describe('DstackKms', () => {
     await expect(strict.getKey('a')).rejects.toMatchObject({ code: 'KMS_NOT_TRUSTED' });
   });
 
+  it('judges the KMS at the date of collateral that is ahead of its clock, if the vendor signed it', async () => {
+    const hour = Math.ceil(Date.now() / 3_600_000) * 3600;
+    const signedAt = (now: number, seed = bytes(SEED)): DstackKms => {
+      const pki = createDevelopmentTdxPki(seed);
+      // A service that gives each answer a later date.
+      const getCollateral = async () => createDevelopmentCollateral(pki, { now: (now += 3600) - 3600 });
+      return program({ sources: { ...NO_SOURCES, collateral: { getCollateral } } });
+    };
+    const warning = vi.spyOn(process, 'emitWarning').mockImplementation(() => undefined);
+    const issued = Date.parse(
+      JSON.parse(createDevelopmentCollateral(createDevelopmentTdxPki(bytes(SEED)), { now: hour }).tcbInfo).issueDate,
+    );
+    const clock = vi.spyOn(Date, 'now').mockReturnValue(issued - 5000);
+    onTestFinished(() => [warning, clock].forEach((spy) => spy.mockRestore()));
+    expect(await signedAt(hour).getKey('a')).toHaveLength(32);
+    await expect(signedAt(hour + 7200, new Uint8Array(32)).getKey('a')).rejects.toMatchObject({
+      code: 'KMS_NOT_TRUSTED',
+    });
+    expect(warning).not.toHaveBeenCalled();
+    expect(await signedAt(hour + 7200).getKey('a')).toHaveLength(32);
+    expect(warning.mock.calls[0]?.[0]).toContain('the clock is wrong');
+  });
+
   it('refuses evidence over other data than it asked for', async () => {
     const attest = async (): Promise<Uint8Array> => bytes((await agent.attest('something else')).attestation);
     await expect(program({ attest }).getKey('a')).rejects.toMatchObject({ name: 'EvidenceSourceError' });
@@ -157,6 +180,9 @@ describe('DstackKms', () => {
     const { certificate_chain: chain } = await client.getTlsKey({ alt_names: ['a.example'] } as never);
     expect(new X509Certificate(chain[0] ?? '').subjectAltName).toBe('DNS:a.example');
     expect(checkOptions({ urls: [url], bindsession: true } as never).bindSession).toBe(true);
+    await expect(client.getKey('a', { options: { rootEpoch: 0 } } as never)).rejects.toThrow('"options"');
+    await expect(client.getAppKeys({ rootEpoch: 0, root_epoch: 1 } as never)).rejects.toThrow('contradict');
+    expect(() => program({ keys: { rootEpoch: 0 } } as never)).toThrow('"keys"');
     expect(() => program({ bindSesion: true } as never)).toThrow('"bindSesion"');
     expect(() => program({ root: undefined, insecure_allow_unpinned_kms: true } as never)).toThrow('root is missing');
     await expect(sealEnv({}, { url, root, appId: '', appEpoch: 0 } as never)).rejects.toThrow('"appEpoch"');
