@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -43,6 +44,20 @@ afterAll(async () => {
 /** Compares an answer with the recorded one: it may have additional keys, but the recorded keys in the same order. */
 const PREDICTABLE = { timestamp: null, signature_v1: null };
 
+const deviceId = (ppid: Buffer) => createHash('sha256').update(ppid).digest('hex');
+
+/** The recorded KMS wrote a constant where we name the caller's device, whose PPID is zero (spec/attestation.md T13). */
+const withDevice = (fields: ReturnType<typeof fieldsOf>) => ({
+  ...fields,
+  extensions: fields.extensions.map(([oid, critical, value]) => [
+    oid,
+    critical,
+    oid === '1.3.6.1.4.1.62397.1.9'
+      ? String(value).replace(deviceId(Buffer.alloc(0)), deviceId(Buffer.alloc(16)))
+      : value,
+  ]),
+});
+
 describe('a KMS on the key directory of an existing one', () => {
   // The recorded KMS ran with a development policy, and gave its root keys to this application.
   it.each(recorded.filter(({ method, status }) => status === 200 && method !== 'SignCert' && method !== 'GetKmsKey'))(
@@ -74,7 +89,9 @@ describe('a KMS on the key directory of an existing one', () => {
       expect(answer.status).toBe(200);
       const chain = answer.json()['certificate_chain'] as string[];
       const expected = call.answer['certificate_chain'] as string[];
-      expect(chain.map(fieldsOf)).toEqual(expected.map(fieldsOf).map(withConstraints).map(withAuthorityKey));
+      expect(chain.map(fieldsOf)).toEqual(
+        expected.map(fieldsOf).map(withDevice).map(withConstraints).map(withAuthorityKey),
+      );
       expect(chain.at(-1)).toBe(expected.at(-1));
     },
   );
