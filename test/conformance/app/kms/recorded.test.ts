@@ -47,14 +47,12 @@ const PREDICTABLE = { timestamp: null, signature_v1: null };
 const deviceId = (ppid: Buffer) => createHash('sha256').update(ppid).digest('hex');
 
 /** The recorded KMS wrote a constant where we name the caller's device, whose PPID is zero (spec/attestation.md T13). */
-const withDevice = (fields: ReturnType<typeof fieldsOf>) => ({
+const withDevice = (fields: Fields): Fields => ({
   ...fields,
   extensions: fields.extensions.map(([oid, critical, value]) => [
     oid,
     critical,
-    oid === '1.3.6.1.4.1.62397.1.9'
-      ? String(value).replace(deviceId(Buffer.alloc(0)), deviceId(Buffer.alloc(16)))
-      : value,
+    oid === '1.3.6.1.4.1.62397.1.9' ? value.replace(deviceId(Buffer.alloc(0)), deviceId(Buffer.alloc(16))) : value,
   ]),
 });
 
