@@ -26,7 +26,7 @@ export async function documentedFleet(name: string): Promise<DocumentedFleet> {
   const { settings, measurement, images } = await createMachine(join(folder, 'machine'));
   writeFileSync(
     join(folder, 'policy.json'),
-    JSON.stringify({ osImages: images, kms: { mrAggregated: [measurement] }, apps: {} }),
+    JSON.stringify({ osImages: images, kms: { mrAggregated: [measurement], allowAnyDevice: true }, apps: {} }),
   );
   const { image, evidence, attestation } = (parse(settings) as { core: Record<string, object> }).core;
   const platform = dotted({ image, evidence, attestation });
