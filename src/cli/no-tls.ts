@@ -1,6 +1,6 @@
 export const SPEAKS_NO_TLS = 'it speaks no TLS, like a KMS that waits for Bootstrap or Onboard';
 
-/** Whether a handshake failed because the server answered in plain text, by the error or one of its causes. */
+/** True if the error or one of its causes says that the server answered a TLS handshake in plain text. */
 export function speaksNoTls(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const code = String(Reflect.get(error, 'code'));

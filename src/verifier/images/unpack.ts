@@ -11,7 +11,7 @@ const MAX_BYTES = 2 ** 31;
 /** Holds the archive's folders until it is known which has the image. No member can have this name. */
 const FOLDERS = '.folders';
 
-/** Later members of the same name would replace earlier ones; no image has any. */
+/** Refuses a name that the archive has twice, since the second file would replace the first. */
 async function create(path: string, name: string): Promise<FileHandle> {
   return open(path, 'wx', 0o600).catch((error: unknown) => {
     const isTwice = error instanceof Error && 'code' in error && error.code === 'EEXIST';

@@ -26,7 +26,7 @@ interface Lookup {
 
 const clock = (): number => Date.now() / 1000;
 
-/** Whether AMD's revocation lists can be had; nothing for a KMS that serves no SEV-SNP machines. */
+/** Fetches and verifies AMD's revocation lists. Returns no trial if the KMS serves no SEV-SNP machines. */
 export function tryAmdLists({ sevSnpKeyRelease, attestation, profile }: KmsConfig): readonly Promise<Trial>[] {
   if (!sevSnpKeyRelease) return [];
   const { collateralFile, amdKdsUrl } = attestation;

@@ -26,7 +26,7 @@ import { CLOCK_TOLERANCE, VerificationClock } from '../../../verifier/collateral
 import type { OwnMachine } from './evidence.js';
 import { type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
 
-/** Whether Intel's data about machines can be had: from each PCCS, or from the file that replaces all services. */
+/** Tries to get Intel's collateral from each PCCS, or from the collateral file if one is set. */
 export function tryCollateral(
   { attestation, sevSnpKeyRelease }: KmsConfig,
   own?: Pick<OwnMachine, 'made'>,
