@@ -1,8 +1,9 @@
-import { statSync } from 'node:fs';
+import { existsSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { readSettings, SETTINGS } from '../init/settings.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { versionOf } from '../../lib/files/bounded-file.js';
 import { answered } from './responses.js';
 import type { RunningSystem, System } from './bring-up.js';
 import { type DstackProcess, startDstack } from './child.js';
@@ -45,7 +46,7 @@ export class ComposeAgents {
   /** All by file. */
   readonly #agents = new Map<string, Agent>();
   readonly #projects = new Map<string, ComposeProject>();
-  readonly #savedAt = new Map<string, string>();
+  readonly #saves = new Map<string, () => boolean>();
   readonly #failures = new Map<string, Error>();
   readonly #ended = new AbortController();
 
@@ -54,10 +55,12 @@ export class ComposeAgents {
   }
 
   async start(files: readonly string[]): Promise<void> {
-    const { workspace } = this.#context;
+    const { workspace, rehearsal } = this.#context;
     for (const file of files) {
       const port = this.#agents.size === 0 ? workspace.agentPort : await freePort(0);
-      this.#wasSaved(file);
+      const secrets = rehearsal === undefined ? [] : secretFiles(file, rehearsal.secretsFile);
+      const wasSaved = pollSaves(file, () => [...settingsFiles(file), ...secrets]);
+      this.#saves.set(file, wasSaved);
       await this.#boot(this.#deploy(file, port), port);
     }
   }
@@ -79,7 +82,7 @@ export class ComposeAgents {
     for (;;) {
       await delay(POLL_MS);
       this.#ended.signal.throwIfAborted();
-      for (const [file, agent] of this.#agents) if (this.#wasSaved(file)) await this.#upgrade(agent);
+      for (const [file, agent] of this.#agents) if (this.#saves.get(file)?.()) await this.#upgrade(agent);
     }
   }
 
@@ -100,17 +103,6 @@ export class ComposeAgents {
   #deploy(file: string, port: number): ComposeApplication {
     const { workspace, rehearsal } = this.#context;
     return deploy(workspace, file, port, rehearsal?.engine);
-  }
-
-  #wasSaved(file: string): boolean {
-    const { rehearsal } = this.#context;
-    const secrets = rehearsal === undefined ? [] : secretFiles(file, rehearsal.secretsFile);
-    const times = [file, ...settingsFiles(file), ...secrets].map(
-      (path) => statSync(path, { throwIfNoEntry: false })?.ctimeMs,
-    );
-    const before = this.#savedAt.get(file);
-    this.#savedAt.set(file, times.join());
-    return times[0] !== undefined && times.join() !== before;
   }
 
   async #upgrade({ app, port, process }: Agent): Promise<void> {
@@ -178,6 +170,27 @@ export class ComposeAgents {
     updateFile(directory, environmentFile(directory), shellEnvironment(system));
     updateFile(directory, environmentFile(app.folder), shellEnvironment({ ...system, ...app }));
   }
+}
+
+/**
+ * Returns a poll that is true once for each save of `file` or its companions. A save truncates and then writes, so it
+ * counts only when two polls in a row find the same: otherwise half a file would boot, or a whole one twice.
+ */
+export function pollSaves(file: string, companions: () => readonly string[]): () => boolean {
+  const versions = (): string =>
+    [file, ...companions()]
+      .map((path) => statSync(path, { throwIfNoEntry: false }))
+      .map((found) => found && versionOf(found))
+      .join();
+  let booted = versions();
+  let seen = booted;
+  return () => {
+    const before = seen;
+    seen = versions();
+    if (seen !== before || seen === booted || !existsSync(file)) return false;
+    booted = seen;
+    return true;
+  };
 }
 
 /** An `app-compose.json` is taken as it is, without them. */
