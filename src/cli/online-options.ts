@@ -17,8 +17,11 @@ const ASKING = { online: true };
 
 /** Options of commands that use the network only with `--online` or a service URL. */
 export function addOnlineOptions(command: Command): Command {
-  return addPlaceOptions(
-    command.option('--online', 'look up collateral, certificates and revocation lists in the network', false),
+  // Last, so that a conflict names the option that was typed, and not the one that it implies.
+  return addPlaceOptions(command).option(
+    '--online',
+    'look up collateral, certificates and revocation lists in the network',
+    false,
   );
 }
 

@@ -24,7 +24,10 @@ function fileOf(content: unknown): string {
 it('a KMS does not start under the profile when its default audit directory cannot be written', async () => {
   const workspace = createWorkspace();
   const core = { profile: 'strict', accept: idsOf(kmsWeaknesses(configOf(workspace))), cert_dir: fileOf({}) };
-  await expect(createKmsApp(configOf(workspace, core)).start()).rejects.toThrow('weakness unsynced-audit-log');
+  const warned: string[] = [];
+  const log = { ...SILENT, warn: (_: object, message: string) => void warned.push(message) };
+  await expect(createKmsApp(configOf(workspace, core), { log }).start()).rejects.toThrow('weakness unsynced-audit-log');
+  expect(warned).toEqual([expect.stringContaining(`${core.cert_dir} is not a folder`)]);
   const { json } = await checkKms(fileOf({ core: { ...workspace.core, ...core } }), {});
   expect(json).toMatchObject({
     checks: expect.arrayContaining([expect.objectContaining({ subject: 'key directory', status: 'failed' })]),

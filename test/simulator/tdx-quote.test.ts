@@ -64,6 +64,7 @@ describe('development quotes under their root', () => {
 
   it('are refused under the vendor root by both', () => {
     expect(refusal(() => verifyQuote(quote, collateral, { now: NOW, root: intelRoot }))).toBe('CRL_NOT_FOUND');
+    expect(() => verifyQuote(quote, collateral, { now: NOW, root: intelRoot })).toThrow('is of another root');
     expect(() => oracle(quote, collateral, intelRoot)).toThrow();
   });
 

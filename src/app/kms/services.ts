@@ -103,7 +103,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const build = overrides.build ?? buildVersion();
   const environment = overrides.environment ?? {};
   if (overrides.roots === undefined) assertDevelopmentApart(config);
-  const actual = await withActualAudit(config);
+  const actual = await withActualAudit(config, log);
   assertKmsProfile(actual);
   logSettings(actual, log);
   for (const { setting, folder, problem } of await unwritableFolders(config))

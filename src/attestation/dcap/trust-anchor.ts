@@ -35,7 +35,10 @@ export function checkAnchor(
   if (!equalBytes(certificate.subjectRaw, certificate.issuerRaw)) {
     throw new VerificationError('ROOT_NOT_SELF_ISSUED', 'the trust anchor is not a root: it was issued by another');
   }
-  const revocation = new RevocationChecker([parseCrl(collateral.rootCaCrl), parseCrl(collateral.pckCrl)]);
+  const lists = [parseCrl(collateral.rootCaCrl), parseCrl(collateral.pckCrl)];
+  if (!lists.some(({ issuerRaw }) => equalBytes(issuerRaw, certificate.subjectRaw)))
+    throw new VerificationError('CRL_NOT_FOUND', 'the collateral is of another root than the trusted one');
+  const revocation = new RevocationChecker(lists);
   const issuer = { key: publicKeyOf(certificate), maySignCrls: true };
   return {
     certificate,

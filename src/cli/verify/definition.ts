@@ -100,6 +100,10 @@ export function verifyCommand(): Command {
         'knownMeasurements',
         'gcpPcr0',
         'online',
+        'pccs',
+        'amdKds',
+        'certificateHost',
+        'nvidiaProxy',
       ]),
     )
     .option('--at <time>', 'judge at this time instead of now: ISO 8601 (UTC by default) or unix seconds');

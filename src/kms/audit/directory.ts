@@ -2,7 +2,7 @@ import { access, constants, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { KmsConfig } from '../config/kms-config.js';
 import { whyUnwritable } from '../../lib/files/why-unwritable.js';
-import type { Log } from '../../lib/log/log.js';
+import { type Log, SILENT } from '../../lib/log/log.js';
 
 /**
  * The directory of the log; null to record in the log of the process. Configurations from before the audit log name
@@ -34,9 +34,11 @@ export async function auditDirectory(
 }
 
 /** The configuration as it takes effect on this machine, for its weaknesses. Changes nothing. */
-export async function withActualAudit(config: KmsConfig): Promise<KmsConfig> {
+export async function withActualAudit(config: KmsConfig, log: Log = SILENT): Promise<KmsConfig> {
   const { certDir, keyringDir, audit } = config;
-  if (audit.directory !== null || (await whyUnwritable(join(keyringDir ?? certDir, 'audit'))) === null) return config;
+  const cause = audit.directory === null ? await whyUnwritable(join(keyringDir ?? certDir, 'audit')) : null;
+  if (cause === null) return config;
+  log.warn({}, `the key directory has no place for the audit log: ${cause}`);
   return { ...config, audit: { ...audit, directory: '' } };
 }
 

@@ -121,6 +121,13 @@ it.each(['--expect', '--compose', '--os-image', '--challenge', '--gpus'])('refus
   expect(() => command.parse(['file', option, '1', option, '2'], { from: 'user' })).toThrow('Give this option once');
 });
 
+it.each(['--pccs', '--amd-kds', '--nvidia-proxy'])('names %s, and not --online, as the conflict of --dev', (option) => {
+  const command = verifyCommand()
+    .exitOverride()
+    .configureOutput({ writeErr: () => undefined });
+  expect(() => command.parse(['file', '--dev', option, 'http://127.0.0.1:1'], { from: 'user' })).toThrow(option);
+});
+
 it('checks GPUs over its own challenge only', async () => {
   const machine = await startMachine('tdx', { tls: 'off' }, 2);
   expect(await strictly(machine, { gpus: '2' })).toMatch(/^0 .*GPUs as expected/);
