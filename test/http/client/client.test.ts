@@ -1,4 +1,5 @@
-import { getEventListeners } from 'node:events';
+import { getEventListeners, once } from 'node:events';
+import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { publicServices } from '../../../src/attestation/public-services.js';
@@ -27,6 +28,28 @@ function respond(...responses: [status: number, headers?: Record<string, string>
     response.writeHead(status, headers).end(body);
   };
 }
+
+describe('a server that closes the connection before the caller reads', () => {
+  /** Just enough to pause the parser. */
+  const BODY = 'a'.repeat(64 * 1024);
+  async function download(header: string): Promise<string> {
+    server.respond = ({ socket }) => void socket.end(`HTTP/1.0 200 OK\r\n${header}\r\n${BODY}`);
+    const socket = connect(Number(new URL(server.url).port), '127.0.0.1');
+    await once(socket, 'connect');
+    const ended = once(socket, 'end');
+    const { body } = await new HttpClient(async () => socket).download(server.url, { timeoutMs: 10_000 });
+    await ended;
+    return text(body);
+  }
+
+  it.each(['', `Content-Length: ${BODY.length}\r\n`])('delivers the whole body behind %j', async (header) => {
+    expect(await download(header)).toBe(BODY);
+  });
+
+  it('fails for a body that lacks a byte', async () => {
+    await expect(download(`Content-Length: ${BODY.length + 1}\r\n`)).rejects.toThrow(/content-length/);
+  });
+});
 
 describe('limits', () => {
   it('the deadline covers a body that never ends, and a connection that never opens', async () => {
