@@ -2,6 +2,8 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { expect, it, onTestFinished, vi } from 'vitest';
 import { DerivedKey, DstackClient, DstackClientV1 } from '../../sdk/typescript/src/index.js';
 import { NO_SOURCES } from '../../src/attestation/sources.js';
+import { askKey } from '../../src/cli/agent-client/ask-key.js';
+import { runProgramCommand } from '../../src/cli/run/definition.js';
 import { DstackKms } from '../../src/client/index.js';
 import { type FakeServer, startFakeServer } from '../support/http-fake.js';
 import { agentDirectory, startAgent } from '../support/running-agent.js';
@@ -124,6 +126,27 @@ it.each(['db', ''])('takes a key of named epochs only from an agent that knows i
   });
   const knowing = new DstackClient((await agentOfRelease({ root_epoch: 1, app_epoch: 0 })).url);
   expect((await knowing.getKey(path, '', undefined, await knowing.getKey(path))).root_epoch).toBe(1);
+});
+
+it('the commands warn of a key of epoch 0 only from an agent that may not know its own', async () => {
+  const warned = async (endpoint: string, epochs: object): Promise<string> => {
+    const lines: string[] = [];
+    await askKey('db', { endpoint, ...epochs }, (line) => lines.push(line));
+    return lines.join();
+  };
+  const [guessing, knowing] = [await agentOfRelease(null), await agentOfRelease({ root_epoch: 1, app_epoch: 0 })];
+  expect(await warned(guessing.url, { rootEpoch: 0 })).toContain('the new key for epoch 0');
+  expect(await warned(guessing.url, {})).toBe('');
+  expect(await warned(knowing.url, { rootEpoch: 0 })).toBe('');
+  expect(await warned((await startAgent()).directory.dstackSock, { rootEpoch: 0 })).toBe('');
+});
+
+it.each(['--root-epoch', '--app-epoch'])('dstack run refuses two values of %s', (option) => {
+  const command = runProgramCommand()
+    .exitOverride()
+    .configureOutput({ writeErr: () => undefined });
+  const words = [option, '0', '--key', 'OLD=db', option, '1', '--key', 'NEW=db'];
+  expect(() => command.parseOptions(words)).toThrow('It is 0 already');
 });
 
 it('lets released programs go on: a changed copy of a key, a stored record, and what `map` passes', async () => {

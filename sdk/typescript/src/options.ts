@@ -153,7 +153,9 @@ const LIKE_EPOCHS = /epoch|^(?:root|app|keyprovider)$/;
 export function readEpochs(call: string, given: object, refuse = typeError): Epochs {
   if (typeof given === 'number' || given === null) throw refuse(`${call} takes epochs as { rootEpoch, appEpoch }`);
   const fields = Object(given) as Record<string, unknown>;
-  const isKey = ArrayBuffer.isView(given) || 'signature_chain' in fields;
+  // JSON turns bytes into numbered fields, and a Buffer into { type, data }.
+  const isBytes = ArrayBuffer.isView(given) || typeof fields['31'] === 'number' || fields['type'] === 'Buffer';
+  const isKey = isBytes || 'signature_chain' in fields;
   // The bytes of a key are fields too.
   const named = isKey ? Object.fromEntries(Object.entries(fields).filter(([name]) => !/^\d+$/.test(name))) : given;
   // Beside both epochs, the other fields of a stored record are harmless.

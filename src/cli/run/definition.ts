@@ -1,4 +1,4 @@
-import { Command, Option } from 'commander';
+import { Command, InvalidArgumentError, Option } from 'commander';
 import { epochArgument } from '../option-values.js';
 import type { RunOptions } from './environment.js';
 
@@ -22,9 +22,9 @@ export function runProgramCommand(): Command {
     .option(
       '--root-epoch <number>',
       'generation of the root keys, if not the one that the agent booted with',
-      epochArgument,
+      epochOfAllKeys,
     )
-    .option('--app-epoch <number>', "the same for the application's keys", epochArgument)
+    .option('--app-epoch <number>', "the same for the application's keys", epochOfAllKeys)
     .option('--sealed-env <file>', 'set the variables in a file of `dstack env seal`; may be repeated', several, [])
     .option('--service <name>', 'set exactly the environment of this service of the Compose file')
     .addOption(
@@ -38,4 +38,14 @@ export function runProgramCommand(): Command {
       const { runWithSecrets } = await import('./command.js');
       await runWithSecrets(argv, options);
     });
+}
+
+/** The last value would win, also for the keys that were named before it. */
+function epochOfAllKeys(text: string, before: number | undefined): number {
+  const epoch = epochArgument(text);
+  if (before !== undefined && before !== epoch)
+    throw new InvalidArgumentError(
+      `It is ${before} already, for every --key. For keys of two epochs, start a second dstack run behind --.`,
+    );
+  return epoch;
 }
