@@ -93,6 +93,11 @@ export function createCollateralSources(
           lists,
         );
   const { directory } = collateralCache;
+  if (recorded !== null && directory !== null)
+    log.warn(
+      { directory },
+      'collateral_cache_dir is not used beside collateral_file: after a restart, only the file counts',
+    );
   const ending = new AbortController();
   const http = new HttpClient(openTransport);
   const metrics = new CollateralMetrics();

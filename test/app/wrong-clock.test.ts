@@ -38,12 +38,12 @@ const roots = { ...vendorRoots(), tdx: pki.root, gcpTpm: anchor, sevSnp: { ...NO
 
 const damaged = (der: Uint8Array): Uint8Array => der.map((byte, i) => (i === der.length - 1 ? byte ^ 1 : byte));
 
-async function started(now: number, places: Partial<SourcePlaces> = {}) {
+async function started(now: number, places: Partial<SourcePlaces> = {}, log = SILENT) {
   const machine = { now };
   const collateralCache = { directory, maxAgeSeconds: null, refreshSeconds: 3_600 };
   const sources = createCollateralSources(
     { collateralFile: null, pccsUrls: ['http://127.0.0.1:1'], certificateHosts: [], collateralCache, ...places },
-    { roots, clock: () => machine.now, log: SILENT },
+    { roots, clock: () => machine.now, log },
   );
   let closed: Promise<void> | undefined;
   const close = (): Promise<void> => (closed ??= sources.close());
@@ -70,6 +70,14 @@ describe("Intel's collateral", () => {
     const collateralFile = store(collateral);
     expect((await started(NOW)).time.now()).toBe(time);
     expect((await started(NOW, { collateralFile })).time.now()).toBe(time);
+  });
+
+  it('in a file leaves the cache folder unused, and the service says so', async () => {
+    const warned: string[] = [];
+    const log = { ...SILENT, warn: (_: object, message: string) => void warned.push(message) };
+    await started(NOW, {}, log);
+    await started(NOW, { collateralFile: store(signedCollateral()) }, log);
+    expect(warned).toEqual([expect.stringContaining('collateral_cache_dir is not used')]);
   });
 
   it('of one platform ends the old collateral of another', async () => {

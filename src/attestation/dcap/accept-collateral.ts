@@ -130,13 +130,42 @@ export function checkPckCrl(
  *   year ahead, and one response with it would shut out the standard collateral for that long
  */
 export function isOlder(a: CollateralParts, b: AcceptedCollateral, now: number): boolean {
-  return (
-    a.tcbInfo.issueDate < b.tcbInfo.issueDate ||
-    (now <= b.validUntil && a.tcbInfo.tcbEvaluationDataNumber < b.tcbInfo.tcbEvaluationDataNumber) ||
-    a.qeIdentity.issueDate < b.qeIdentity.issueDate ||
-    isOlderList(a.rootCaCrl, b.rootCaCrl) ||
-    isOlderList(a.pckCrl, b.pckCrl)
-  );
+  return Object.values(olderParts(a, b, now)).includes(true);
+}
+
+/**
+ * `a`, with the part of `b` in the place of each that is older. Intel signs the parts one by one, so one that lags
+ * must not keep out a new revocation. The result is not verified as a whole.
+ */
+export function withoutOlderParts(a: AcceptedCollateral, b: AcceptedCollateral, now: number): QuoteCollateral {
+  const older = olderParts(a, b, now);
+  const newer = (part: keyof CollateralParts): QuoteCollateral => (older[part] ? b : a).collateral;
+  const { tcbInfo, tcbInfoSignature, tcbInfoIssuerChain } = newer('tcbInfo');
+  const { qeIdentity, qeIdentitySignature, qeIdentityIssuerChain } = newer('qeIdentity');
+  const { pckCrl, pckCrlIssuerChain } = newer('pckCrl');
+  return {
+    ...newer('rootCaCrl'),
+    pckCrl,
+    pckCrlIssuerChain,
+    tcbInfo,
+    tcbInfoSignature,
+    tcbInfoIssuerChain,
+    qeIdentity,
+    qeIdentitySignature,
+    qeIdentityIssuerChain,
+  };
+}
+
+function olderParts(a: CollateralParts, b: AcceptedCollateral, now: number): Record<keyof CollateralParts, boolean> {
+  const isOlderDocument = (part: 'tcbInfo' | 'qeIdentity'): boolean =>
+    a[part].issueDate < b[part].issueDate ||
+    (now <= b.validUntil && a[part].tcbEvaluationDataNumber < b[part].tcbEvaluationDataNumber);
+  return {
+    tcbInfo: isOlderDocument('tcbInfo'),
+    qeIdentity: isOlderDocument('qeIdentity'),
+    rootCaCrl: isOlderList(a.rootCaCrl, b.rootCaCrl),
+    pckCrl: isOlderList(a.pckCrl, b.pckCrl),
+  };
 }
 
 function isOlderList(a: RevocationList, b: RevocationList): boolean {

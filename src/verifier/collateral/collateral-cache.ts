@@ -5,7 +5,7 @@ import {
   type CollateralRequest,
   type QuoteCollateral,
 } from '../../attestation/collateral.js';
-import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
+import { type AcceptedCollateral, isOlder, withoutOlderParts } from '../../attestation/dcap/accept-collateral.js';
 import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { CollateralSource } from './collateral-source.js';
@@ -151,16 +151,19 @@ export class CollateralCache implements CollateralGetter {
   }
 
   /**
-   * Replaces the entry and the file, unless one of them is newer. If that one has ended, older collateral is refused.
+   * Replaces each part of the entry and the file that is not newer. If a newer one has ended, the answer is refused.
    * @returns the collateral then in use
    */
   async #fetch(key: string, wanted: CollateralRequest, stored: AcceptedCollateral | null): Promise<AcceptedCollateral> {
-    const { source, judgedAt } = this.#options;
+    const { source, accept, judgedAt } = this.#options;
     const known = this.#cache.get(key)?.value ?? null;
     const newest = known === null || (stored !== null && this.#replaces(stored, known)) ? stored : known;
     const kept = await source.fetch(wanted, (fetched) => {
-      if (newest === null || !isOlder(fetched, newest, judgedAt())) return fetched;
-      if (judgedAt() <= newest.validUntil) return newest;
+      const now = judgedAt();
+      if (newest === null || !isOlder(fetched, newest, now)) return fetched;
+      const hasNews = isOlder(newest, fetched, now);
+      const best = hasNews ? accept(withoutOlderParts(fetched, newest, now), wanted) : newest;
+      if (now <= best.validUntil) return best;
       throw new CollateralError('COLLATERAL_REJECTED', 'a part of the collateral is older than what was seen before');
     });
     this.#cache.set(key, kept, this.#interval(kept));

@@ -143,6 +143,43 @@ describe('the collateral cache', () => {
     expect(readFileSync(fileOf(directory), 'utf8')).toBe(stored);
   });
 
+  const before = signedCollateral(NOW - DAY);
+  const held = signedCollateral(NOW, { tcbEvaluationDataNumber: 2 });
+  const later = signedCollateral(NOW + HOUR, { tcbEvaluationDataNumber: 2 }, 'pck');
+  const withParts = (part: RegExp, from: QuoteCollateral): QuoteCollateral => ({
+    ...later,
+    ...Object.fromEntries(Object.entries(from).filter(([name]) => part.test(name))),
+  });
+
+  it.each([
+    ['TCB info', /^tcbInfo/, signedCollateral(NOW - DAY, { tcbEvaluationDataNumber: 2 })],
+    ['QE identity', /^qeIdentity/, before],
+    ['list of the root', /^rootCaCrl/, before],
+    ['list of the PCK CA', /^pckCrl/, before],
+    ['TCB recovery', /^tcbInfo/, signedCollateral(NOW + HOUR)],
+  ])('takes the newer parts of an answer with an older %s, also to disk', async (_name, part, lagging) => {
+    const directory = newDirectory();
+    const { state, cache, get } = setUp(directory);
+    state.next = held;
+    await get();
+    state.now += HOUR;
+    state.next = withParts(part, lagging);
+    await cache.refreshDue();
+    await cache.close();
+    expect(await get()).toEqual(withParts(part, held));
+    expect(collateralJson(await setUp(directory).get())).toBe(collateralJson(withParts(part, held)));
+  });
+
+  it('drops a later TCB recovery whose signer the list of an earlier one revokes', async () => {
+    const { state, cache, get } = setUp(newDirectory());
+    state.next = held;
+    await get();
+    state.now += HOUR;
+    state.next = signedByAnother(signedCollateral(state.now, {}, 'tcb-signer'));
+    await cache.refreshDue();
+    expect(await get()).toEqual(state.next);
+  });
+
   it('keeps nothing that was refused', async () => {
     const { state, cache, get } = setUp();
     state.next = forged(signedCollateral());
