@@ -89,3 +89,11 @@ it('revokes despite a mistake elsewhere, and reports that', async () => {
   const file = await fileWith(POLICY.replace('mrAggregated', 'typo'));
   expect(await revoke(undefined, { ...file, appId })).toMatchObject({ status: 1, json: { written: true } });
 });
+
+it('says that strict-2 refuses an entry without devices, until one is named', async () => {
+  const options = { ...(await fileWith(POLICY)), appId, composeHash: hash(0) };
+  const said = async (more = {}) => (await allow(undefined, { ...options, ...more })).text.join(' ');
+  expect(await said()).toMatch(/lists this already.*strict-2.*--device/);
+  expect(await said({ device: [hash(1)] })).not.toContain('strict-2');
+  expect(await said()).toMatch(/allows this already$/);
+});

@@ -1,3 +1,4 @@
+import { isSilentAboutDevices } from '../../kms/policy/file/file-denial-reasons.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -22,6 +23,8 @@ export interface PolicyOptions {
 }
 
 const MAX_BYTES = 16 * 1024 * 1024;
+const NO_DEVICE =
+  'Note: the entry of this application names no device, so a KMS with core.profile = "strict-2" refuses it. Repeat this command with --device <id>, or put "allowAnyDevice": true into the entry.';
 
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { osImage: images = [], device: devices = [] } = options;
@@ -32,16 +35,20 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
   if (appId === undefined && (hash !== undefined || devices.length > 0)) throw usage('--app-id is missing');
   if (hash === undefined && images.length + devices.length === 0)
     throw usage('name an app-compose.json, --compose-hash, --os-image or --device');
-  return edit(options, (policy) => {
-    const entry = appId === undefined ? [] : (policy.apps(appId)[0] ?? ['apps', appId]);
-    const isNew = policy.get(entry) === undefined;
-    if (isNew && hash === undefined) throw usage(`the policy has no application ${appId}: name its app-compose.json`);
-    if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);
-    for (const image of images) policy.add([...entry, 'osImages'], image);
-    for (const device of devices) policy.add([...entry, 'devices'], device);
-    if (isNew || devices.length > 0) policy.set([...entry, 'allowAnyDevice'], devices.length === 0);
-    return isNew || hash === undefined ? notes : [`This version gets the keys of the existing application ${appId}.`];
-  });
+  return edit(
+    options,
+    (policy) => {
+      const entry = appId === undefined ? [] : (policy.apps(appId)[0] ?? ['apps', appId]);
+      const isNew = policy.get(entry) === undefined;
+      if (isNew && hash === undefined) throw usage(`the policy has no application ${appId}: name its app-compose.json`);
+      if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);
+      for (const image of images) policy.add([...entry, 'osImages'], image);
+      for (const device of devices) policy.add([...entry, 'devices'], device);
+      if (isNew || devices.length > 0) policy.set([...entry, 'allowAnyDevice'], devices.length === 0);
+      return isNew || hash === undefined ? notes : [`This version gets the keys of the existing application ${appId}.`];
+    },
+    appId,
+  );
 }
 
 /** An entry stays when its last version goes: it holds the key epoch and the restrictions of the application. */
@@ -68,22 +75,32 @@ export function listPolicy(options: PolicyOptions): CommandResult {
   return withProblems(lines, { ...parts.general, kms: parts.kms, apps }, problems);
 }
 
-/** @param change returns notes for the operator */
-async function edit(options: PolicyOptions, change: (policy: PolicyDocument) => string[]): Promise<CommandResult> {
+/**
+ * @param change returns notes for the operator
+ * @param allowed the application that is to get keys
+ */
+async function edit(
+  options: PolicyOptions,
+  change: (policy: PolicyDocument) => string[],
+  allowed?: string,
+): Promise<CommandResult> {
   const path = pathOf(options);
   const { dryRun = false } = options;
   const apply = async (): Promise<CommandResult> => {
     const policy = load(path);
     const [text, before] = [policy.text, policy.review().lines];
     const notes = readNamed(path, () => change(policy));
-    const { lines: after, problems } = policy.review();
+    const { lines: after, problems, parts } = policy.review();
     const [added, removed] = [without(after, before), without(before, after)];
     const changed = policy.text !== text;
     if (changed && !dryRun) await replaceUserFile(path, policy.text);
     const outcome = dryRun ? `dry run: ${path} was not written` : `wrote ${path}`;
     const report = [...removed.map((line) => `- ${line}`), ...added.map((line) => `+ ${line}`), outcome, ...notes];
     const json = { policy: path, added, removed, written: changed && !dryRun };
-    return withProblems(changed ? report : [`${path} allows this already`], json, problems);
+    const entry = allowed === undefined ? undefined : parts.apps?.get(allowed);
+    const caveats = typeof entry === 'object' && isSilentAboutDevices(entry) ? [NO_DEVICE] : [];
+    const unchanged = `${path} ${caveats.length === 0 ? 'allows' : 'lists'} this already`;
+    return withProblems([...(changed ? report : [unchanged]), ...caveats], json, problems);
   };
   return dryRun ? apply() : withEditLock(path, apply);
 }

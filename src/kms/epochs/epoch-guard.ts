@@ -29,7 +29,7 @@ export function setbacksIn({ appEpochs }: ServedEpochs, epochs: ReadonlyMap<stri
 }
 
 export function describeSetback({ appId, served, named }: AppSetback): string {
-  return `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\``;
+  return `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
 }
 
 /** The other replicas. Neither method rejects. */

@@ -90,7 +90,7 @@ export class ServedEpochs {
   /** Why `epoch` cannot be the current root epoch; null if it can. */
   setback(epoch: number): string | null {
     if (epoch >= this.#rootEpoch) return null;
-    return `the policy went back from root epoch ${this.#rootEpoch} to ${epoch}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${epoch}\``;
+    return `the policy went back from root epoch ${this.#rootEpoch} to ${epoch}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${epoch}\` while the KMS runs`;
   }
 
   /** Takes note of a root epoch that was served before there was a record. */

@@ -83,7 +83,7 @@ async function lookAt(exchange: WebhookExchange): Promise<Decision | null> {
   if (isWithoutCall(response)) return null;
   throw new PolicyError(
     'BACKEND_UNAVAILABLE',
-    `the auth api answered ${path} with ${response.status}, which does not tell whether it has this call; core.auth_api.webhook.calls can`,
+    `the auth api answered ${path} with ${response.status}, which does not tell whether it has this call: mend the service, or set core.auth_api.webhook.calls to "authorize" if it has the call and to "bootAuth" if not`,
   );
 }
 
