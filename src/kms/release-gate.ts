@@ -1,4 +1,4 @@
-import type { TeeVariant } from '../attestation/tee-variant.js';
+import { PLATFORM_NAMES, type TeeVariant } from '../attestation/tee-variant.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 
 /**
@@ -8,10 +8,14 @@ import { AppraisalError } from '../lib/errors/appraisal-error.js';
 const GATES = {
   'dstack-tdx': null,
   'dstack-gcp-tdx': null,
-  'dstack-amd-sev-snp': { setting: 'sevSnpKeyRelease', name: 'amd sev-snp' },
-  'dstack-nitro-enclave': { setting: 'nitroEnclaveKeyRelease', name: 'aws nitro enclave' },
-  'dstack-aws-nitro-tpm': { setting: 'nitroTpmKeyRelease', name: 'aws nitro-tpm' },
-} as const satisfies Record<TeeVariant, { setting: `${string}KeyRelease`; name: string } | null>;
+  'dstack-amd-sev-snp': { setting: 'sevSnpKeyRelease', key: 'sev_snp_key_release', name: 'amd sev-snp' },
+  'dstack-nitro-enclave': {
+    setting: 'nitroEnclaveKeyRelease',
+    key: 'nitro_enclave_key_release',
+    name: 'aws nitro enclave',
+  },
+  'dstack-aws-nitro-tpm': { setting: 'nitroTpmKeyRelease', key: 'aws_nitro_tpm_key_release', name: 'aws nitro-tpm' },
+} as const satisfies Record<TeeVariant, { setting: `${string}KeyRelease`; key: string; name: string } | null>;
 
 /** Platforms that an operator can exclude from key release, whatever the policy says (spec/kms.md section 2). */
 export type ReleaseGates = Readonly<Record<NonNullable<(typeof GATES)[TeeVariant]>['setting'], boolean>>;
@@ -32,4 +36,20 @@ export function assertGateOpen(variant: TeeVariant, gates: ReleaseGates): void {
   const gate = GATES[variant];
   if (gate !== null && !gates[gate.setting])
     throw new AppraisalError('RELEASE_GATE_CLOSED', `${gate.name} key release is not enabled`);
+}
+
+/**
+ * What it costs a KMS to exclude the platform that it runs on; null if it does not. Self-authorization applies that gate
+ * to GetTempCaCert, which is the first call of every guest and replica.
+ */
+export function ownGateProblem(
+  variant: TeeVariant,
+  config: ReleaseGates & { readonly enforceSelfAuthorization: boolean },
+): string | null {
+  const gate = GATES[variant];
+  if (gate === null || config[gate.setting]) return null;
+  const cost = config.enforceSelfAuthorization
+    ? 'no guest gets keys from it and no replica can join'
+    : 'it neither gives root keys to a KMS on that platform nor takes them from one';
+  return `this KMS runs on ${PLATFORM_NAMES[variant]} and excludes that platform, so ${cost}: set core.${gate.key} = true. Do that before the KMS has root keys, since a measured configuration cannot be edited`;
 }

@@ -1,5 +1,8 @@
+import { teeVariantOf } from '../../attestation/evidence/attestation.js';
 import type { QuoteService } from '../../attester/quote-service.js';
 import type { KmsEvidenceConfig } from '../../kms/config/kms-evidence-config.js';
+import type { KmsConfig } from '../../kms/config/kms-config.js';
+import { ownGateProblem } from '../../kms/release-gate.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { OwnEvidence } from '../../kms/own-evidence.js';
 import { createAgentEvidence } from '../../kms/agent-evidence.js';
@@ -40,6 +43,20 @@ export function queuedOwnEvidence(own: OwnEvidence, service: QuoteService): OwnE
       const bound = Uint8Array.from(reportData);
       const key = `attest ${hex(bound)}`;
       return service.ask({ key, task: () => own.attest(bound) }, { signal, requester });
+    },
+  };
+}
+
+/** A KMS learns its platform from its first evidence, which it makes before it stores new root keys. */
+export function warningOfOwnGate(own: OwnEvidence, config: KmsConfig, log: Log): OwnEvidence {
+  let isKnown = false;
+  return {
+    async attest(...request) {
+      const attestation = await own.attest(...request);
+      const problem = isKnown ? null : ownGateProblem(teeVariantOf(attestation.platform), config);
+      isKnown = true;
+      if (problem !== null) log.warn({}, problem);
+      return attestation;
     },
   };
 }

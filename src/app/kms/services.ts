@@ -21,7 +21,7 @@ import { TcbForecast } from '../../kms/tcb-forecast.js';
 import type { Metric } from '../../lib/metrics/metric.js';
 import { buildVersion } from '../../lib/files/build-version.js';
 import { createCollateralSources, type CollateralSources, givenSources } from '../collateral-sources.js';
-import { chooseKmsEvidence, queuedOwnEvidence } from './evidence.js';
+import { chooseKmsEvidence, queuedOwnEvidence, warningOfOwnGate } from './evidence.js';
 import { openKeyStore } from '../../kms/store/open-key-store.js';
 import { createKmsPolicy, type KmsPolicy } from '../../kms/policy/kms-policy.js';
 import { createRefusals } from '../../kms/refusals/report.js';
@@ -153,7 +153,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   });
   const random = overrides.random ?? randomBytes;
   const quotes = new QuoteService({ ...config.evidenceQueue, now: () => performance.now(), metrics: quoteMetrics });
-  const queued = queuedOwnEvidence(evidence, quotes);
+  const queued = queuedOwnEvidence(warningOfOwnGate(evidence, config, log), quotes);
   const more: (() => Promise<void>)[] = [];
   return {
     config,
