@@ -1,8 +1,10 @@
-import { type BigIntStats, constants, type Stats } from 'node:fs';
+import { type BigIntStats, constants, existsSync } from 'node:fs';
 import { copyFile, type FileHandle, lstat, mkdir, open, readdir, stat, statfs } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { readWholeFile } from '../../lib/files/read-file.js';
-import type { LockFile } from '../store/directory-lock.js';
+import { whyUnwritable } from '../../lib/files/why-unwritable.js';
+import { LOCK_FILE, type LockFile, whyUnlockable } from '../store/directory-lock.js';
+import { freeBytesAt, whyUnopenable } from '../store/disk-probes.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { type ChainEnd, NO_RECORDS } from './chain.js';
 import type { FoundLog, RecordStore } from './record-store.js';
@@ -14,6 +16,8 @@ const SEGMENT = /^audit-(\d{15})\.jsonl$/;
 const NEXT = 'next';
 /** Bytes of the largest file read. */
 export const MAX_SEGMENT = 128 * 1024 * 1024;
+/** Bytes of a usual record. */
+const RECORD = 1024;
 const ZEROS = Buffer.alloc(1024 * 1024);
 /** Milliseconds to wait for another process that writes here. */
 const LOCK = { pollIntervalMs: 20, deadlineMs: 1_000 };
@@ -32,16 +36,6 @@ export interface SegmentFilesOptions {
 /** Names of the files of a log, oldest first. */
 export async function segmentNames(directory: string): Promise<readonly string[]> {
   return (await readdir(directory)).filter((name) => SEGMENT.test(name)).toSorted();
-}
-
-/** Bytes that a log can take without more of the disk. Changes nothing, and needs no lock. */
-export async function allocatedRoom(directory: string, segmentBytes: number): Promise<number> {
-  const next = await stat(join(directory, NEXT)).catch(() => null);
-  const ahead = next?.size === segmentBytes ? segmentBytes : 0;
-  const name = (await segmentNames(directory)).at(-1);
-  if (name === undefined) return ahead;
-  const bytes = await readWholeFile(join(directory, name), MAX_SEGMENT, { noLink: true });
-  return ahead + bytes.length - readSegment(bytes, () => undefined).length;
 }
 
 /**
@@ -78,6 +72,31 @@ export class SegmentFiles implements RecordStore {
 
   async open(): Promise<FoundLog> {
     await this.#enter();
+    return this.#findEnd();
+  }
+
+  /**
+   * In place of `open`: reads and opens the files that a write needs, and tells what `AuditLog` would report. It takes
+   * no lock and changes nothing. @throws as `open`
+   */
+  async rehearse(): Promise<{ problem: string | null; nextProblem: string | null; freeBytes: number | null }> {
+    const { directory, segmentBytes } = this.#options;
+    if (existsSync(dirname(directory))) await this.#files.syncDirectory(dirname(directory));
+    if (existsSync(directory)) await this.#findEnd();
+    const freeBytes = await freeBytesAt(directory);
+    const noRoom = (freeBytes ?? Infinity) < segmentBytes ? 'the disk has no room for a new file of the log' : null;
+    const noNext =
+      (await whyUnwritable(directory)) ??
+      (await whyUnopenable(this.#path(NEXT), SYNCED)) ??
+      ((await this.#hasNext()) ? null : noRoom);
+    const problem =
+      (await whyUnlockable(directory)) ??
+      (this.#name === '' ? null : await whyUnopenable(this.#path(this.#name), SYNCED)) ??
+      (this.room < RECORD ? noNext : null);
+    return { problem, nextProblem: noNext ?? noRoom, freeBytes };
+  }
+
+  async #findEnd(): Promise<FoundLog> {
     const names = await segmentNames(this.#options.directory);
     this.#name = '';
     let found: FoundLog = { log: null, end: NO_RECORDS, cut: 0, isDamaged: false };
@@ -147,11 +166,14 @@ export class SegmentFiles implements RecordStore {
     this.#lock = null;
   }
 
+  async #hasNext(): Promise<boolean> {
+    return (await stat(this.#path(NEXT)).catch(() => null))?.size === this.#options.segmentBytes;
+  }
+
   async #allocate(): Promise<void> {
     const { segmentBytes, openFile } = this.#options;
     const path = this.#path(NEXT);
-    const found = await stat(path).catch((): Pick<Stats, 'size'> => ({ size: 0 }));
-    if (found.size === segmentBytes) return;
+    if (await this.#hasNext()) return;
     const file = await openFile(path, constants.O_WRONLY | constants.O_CREAT | constants.O_NOFOLLOW, 0o600);
     try {
       await file.truncate(0);
@@ -179,7 +201,7 @@ export class SegmentFiles implements RecordStore {
     await mkdir(directory, { recursive: true, mode: 0o700 });
     // A new directory has to outlive a power failure like what is written into it.
     await this.#files.syncDirectory(dirname(directory));
-    this.#lock ??= await lockFile({ path: join(directory, '.lock'), ...LOCK });
+    this.#lock ??= await lockFile({ path: join(directory, LOCK_FILE), ...LOCK });
   }
 
   /** A file that was removed, moved or replaced still takes writes, and nobody would ever read them. */

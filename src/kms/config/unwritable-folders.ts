@@ -7,6 +7,8 @@ export interface UnwritableFolder {
   readonly folder: string;
   /** The cause, and what follows from it. */
   readonly problem: string;
+  /** False if no application gets keys without this folder. */
+  readonly stillServes: boolean;
 }
 
 /**
@@ -30,7 +32,10 @@ export async function unwritableFolders({ image, attestation, audit }: KmsConfig
   const found = await Promise.all(
     folders.map(async ([setting, folder, consequence]) => {
       const cause = folder === null ? null : await whyUnwritable(folder);
-      return folder === null || cause === null ? [] : [{ setting, folder, problem: `${cause}, so ${consequence}` }];
+      const stillServes = setting !== 'core.audit.directory';
+      return folder === null || cause === null
+        ? []
+        : [{ setting, folder, problem: `${cause}, so ${consequence}`, stillServes }];
     }),
   );
   return found.flat();

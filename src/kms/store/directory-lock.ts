@@ -4,6 +4,7 @@ import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
+import { whyUnopenable } from './disk-probes.js';
 
 /**
  * Locks a file against every other process, until it is released or this process ends. DEVICE_BUSY when the deadline
@@ -26,12 +27,17 @@ export interface DirectoryLockOptions {
 }
 
 /** Never removed: otherwise two processes could lock two different files of this name. */
-const LOCK_FILE = '.lock';
+export const LOCK_FILE = '.lock';
 const POLL_MS = 20;
 const STEP_MS = 200;
 
 /** Keeps every held lock referenced: garbage collection would release it while the process runs. */
 const held = new Set<object>();
+
+/** Opens a directory's lock file as the addon does, without taking the lock. Returns why that fails, or null. */
+export function whyUnlockable(directory: string): Promise<string | null> {
+  return whyUnopenable(join(directory, LOCK_FILE), constants.O_RDWR);
+}
 
 /** Reserves a directory for one process at a time. */
 export class DirectoryLock {

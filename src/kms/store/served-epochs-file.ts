@@ -7,6 +7,7 @@ import { FileError, readWholeFile } from '../../lib/files/read-file.js';
 import { whyUnwritable } from '../../lib/files/why-unwritable.js';
 import { NOTHING_SERVED, type ServedRecord, type ServedRecordStore } from '../epochs/served-epochs.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
+import { freeBytesAt } from './disk-probes.js';
 
 const SERVED_FILE = 'served-epochs.json';
 /** Zeros, which are deleted to make room for the record on a full disk. */
@@ -89,18 +90,35 @@ export async function servedRecordStore(
   files = new DurableFiles(),
 ): Promise<ServedRecordStore> {
   let { revision } = found;
-  const stores: ServedRecordStore[] = [];
-  for (const folder of foldersOf(locations))
-    if ((await whyUnwritable(folder)) === null) stores.push(fileStore(folder, () => ++revision, files));
+  const stores = (await writableFolders(locations)).map((folder) => fileStore(folder, () => ++revision, files));
   const nothing = async (): Promise<void> => undefined;
   const [first = { path: null, save: nothing, reserve: nothing, release: nothing }, second] = stores;
   if (second === undefined) return first;
   return { ...first, save: (record) => first.save(record).catch(() => second.save(record)) };
 }
 
+/** False if the `save` of that store would find every disk full. Changes nothing. */
+export async function hasRoomForRecord(locations: ServedLocations): Promise<boolean> {
+  const folders = await writableFolders(locations);
+  for (const folder of folders) {
+    const room = ((await freeBytesAt(folder)) ?? Infinity) + (await sizeOf(join(folder, RESERVE)));
+    if (room > (await sizeOf(join(folder, SERVED_FILE)))) return true;
+  }
+  return folders.length === 0;
+}
+
+async function writableFolders(locations: ServedLocations): Promise<readonly string[]> {
+  const folders = foldersOf(locations);
+  const causes = await Promise.all(folders.map(whyUnwritable));
+  return folders.filter((_, at) => causes[at] === null);
+}
+
+async function sizeOf(file: string): Promise<number> {
+  return (await stat(file).catch(() => null))?.size ?? 0;
+}
+
 function fileStore(folder: string, nextRevision: () => number, files: DurableFiles): ServedRecordStore {
   const [path, reserve] = [join(folder, SERVED_FILE), join(folder, RESERVE)];
-  const sizeOf = async (file: string): Promise<number> => (await stat(file).catch(() => null))?.size ?? 0;
   const release = (): Promise<void> => rm(reserve, { force: true });
   return {
     path,

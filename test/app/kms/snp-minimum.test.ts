@@ -67,6 +67,7 @@ it('without a minimum a KMS releases and warns; a minimum in the policy file app
   expect(await check()).toMatchObject({ status: 'warning', says: NO_SNP_MINIMUM });
   expect(await answerUnder([MISSED])).toContain('microcode 84 < 85');
   expect(await answerUnder([])).toContain('no minimum TCB is listed for CPUID 00a10f11');
+  expect(await check()).toMatchObject({ status: 'failed' });
   expect(await answerUnder([OTHER_CPU, MET])).toBe('key');
   expect(await check()).toMatchObject({ status: 'ok' });
 });

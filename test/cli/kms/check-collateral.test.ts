@@ -5,7 +5,7 @@ import { configOf, createWorkspace, NOW } from '../../support/development-kms.js
 it.each([
   [0, 'ok', 'can be read'],
   [25, 'warning', 'ends at'],
-  [31, 'warning', 'TDX machines are refused'],
+  [31, 'failed', 'TDX machines are refused'],
 ])('after %i days, kms check says of a collateral file: %s, %s', async (days, status, says) => {
   const config = configOf(createWorkspace());
   vi.useFakeTimers({ toFake: ['Date'], now: (NOW + days * 86_400) * 1000 });

@@ -82,7 +82,9 @@ it.each<[string, (write: (name: string, text: string) => string) => object, RegE
 
 it('fails an audit folder that is a file', async () => {
   const { check, write } = operator();
-  expect(await check({ audit: { directory: write('file', '') } })).toMatch(/^1 Failed: audit log\./);
+  expect(await check({ audit: { directory: write('file', '') } })).toMatch(
+    /^1 Failed: core.audit.directory, audit log\./,
+  );
 });
 
 it.for([

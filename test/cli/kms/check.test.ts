@@ -53,7 +53,7 @@ it('a policy service must decide', async () => {
   service.tickets = [];
   expect(await asking(url)).toMatch(/^ok/);
   service.withoutAuthorize = 400;
-  expect(await asking(url)).toMatch(/^warning: gives no decision/);
+  expect(await asking(url)).toMatch(/^failed: gives no decision/);
   for (const status of [200, 401, 404]) expect(await asking(await answering(status, '<html>'))).toMatch(/^failed/);
 });
 
@@ -71,7 +71,7 @@ it('an agent must make evidence that the KMS accepts', async () => {
   expect(await asking(agent, places({ root_ca: {} }))).toMatch(/^failed: makes evidence that this KMS refuses/);
   expect(await asking(agent, { appraisal: { minimum_tcb_evaluation_number: 2 } })).toMatch(/^failed/);
   const offline = places({ collateral_file: null, urls: { pccs: `http://${CLOSED}` } });
-  expect(await asking(agent, offline)).toMatch(/^warning.*not verified/);
+  expect(await asking(agent, offline)).toMatch(/^failed.*not verified/);
 });
 
 it('root keys must load, and be the expected ones', async () => {

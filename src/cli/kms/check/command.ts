@@ -18,10 +18,11 @@ import { attestOwnMachine, tryEvidence } from './evidence.js';
 import { tryImageServer } from './image-server.js';
 import { trySources } from './join.js';
 import { tryKeyDirectory } from './key-directory.js';
+import { tryOwnPlatform } from './own-platform.js';
 import { tryKnownImages, tryPolicy } from './policy.js';
 import { trySelfAuthorization } from './self-authorization.js';
 import { trySnpMinimum } from './sev-snp.js';
-import type { Trial } from './trial.js';
+import { fault, type Trial } from './trial.js';
 
 /**
  * `dstack kms check`: tries what a KMS with this configuration needs, and names the rest. Changes nothing.
@@ -55,11 +56,10 @@ export async function checkKms(
       says: problems.join('; ') || 'valid',
     },
     ...config.withoutEffect.map((says) => ({ subject: 'configuration', tried: '', status: 'warning' as const, says })),
-    ...(await unwritableFolders(config)).map(({ setting, folder, problem }) => ({
+    ...(await unwritableFolders(config)).map(({ setting, folder, problem, stillServes }) => ({
       subject: setting,
       tried: folder,
-      status: 'warning' as const,
-      says: problem,
+      ...fault(problem, { stillServes }),
     })),
     keys,
     ...(await Promise.all([
@@ -75,9 +75,11 @@ export async function checkKms(
       tryAudit(actual),
       ...trySources(config),
     ])),
+    ...(await tryOwnPlatform(config, own)),
   ];
   const isFine = trials.every(({ status }) => status !== 'failed');
   const open = notChecked(trials);
+  const checks = trials.map(({ subject, tried, status, says }) => ({ subject, tried, status, says }));
   return {
     text: [
       ...table(trials.map(({ status, subject, tried, says }) => [status, subject, tried, says])),
@@ -85,7 +87,7 @@ export async function checkKms(
       '',
       closingLine(trials, open),
     ],
-    json: { ok: isFine, checks: trials, not_checked: open, weaknesses },
+    json: { ok: isFine, checks, not_checked: open, weaknesses },
     status: isFine ? 0 : 1,
   };
 }

@@ -14,8 +14,12 @@ const READINESS: Readonly<Record<CheckName, { readonly row: string } | { readonl
   'in service': { notChecked: 'whether the KMS is in service' },
 };
 
-/** To try a port is to take it, perhaps from a KMS that is starting. */
-const BESIDES_READINESS = ['whether ports and sockets are free', 'applications and their OS images'];
+/** To try a port or a lock is to take it, perhaps from a KMS that is starting. */
+const BESIDES_READINESS = [
+  'whether ports and sockets are free',
+  'whether another KMS holds the key directory or the audit log',
+  'applications and their OS images',
+];
 
 /** What may still keep a KMS from serving when none of these trials has failed. */
 export function notChecked(trials: readonly Trial[]): readonly string[] {
@@ -23,5 +27,5 @@ export function notChecked(trials: readonly Trial[]): readonly string[] {
     if ('notChecked' in how) return [how.notChecked];
     return trials.some(({ subject }) => subject === how.row) ? [] : [name];
   });
-  return [...open, ...BESIDES_READINESS];
+  return [...new Set(trials.flatMap(({ untried }) => untried ?? [])), ...open, ...BESIDES_READINESS];
 }

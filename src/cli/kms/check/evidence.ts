@@ -3,19 +3,22 @@ import { createCollateralSources } from '../../../app/collateral-sources.js';
 import { chooseKmsEvidence } from '../../../app/kms/evidence.js';
 import { appraise } from '../../../attestation/appraisal/appraise.js';
 import type { CollateralGetter } from '../../../attestation/collateral.js';
-import type { Attestation } from '../../../attestation/evidence/attestation.js';
+import { type Attestation, teeVariantOf } from '../../../attestation/evidence/attestation.js';
 import { createAttestationVerifier } from '../../../attestation/evidence/attestation-verifier.js';
 import type { VerifiedAttestation } from '../../../attestation/evidence/verified.js';
 import type { Sources } from '../../../attestation/sources.js';
 import { defaultAgentAddress } from '../../../kms/agent-http.js';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { ownGateProblem } from '../../../kms/release-gate.js';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CollateralError } from '../../../lib/errors/collateral-error.js';
 import { SILENT } from '../../../lib/log/log.js';
 import { acceptanceOf } from '../../../verifier/collateral/collateral-source.js';
 import { trustRoots } from '../../../verifier/config/trust.js';
 import { cachedSources } from './cache.js';
-import { type Trial, trial } from './trial.js';
+import { hasUsableFile } from './collateral-file.js';
+import { fault, type Trial, trial } from './trial.js';
 
 /** Milliseconds for an agent's evidence. A busy machine needs several seconds. */
 const EVIDENCE_MS = 15_000;
@@ -47,16 +50,14 @@ export function attestOwnMachine(config: KmsConfig, environment: Environment): O
 }
 
 /** Whether this KMS can prove what it is. */
-export function tryEvidence(
-  { evidence, enforceSelfAuthorization, appraisal }: KmsConfig,
-  own: OwnMachine,
-): Promise<Trial> {
+export function tryEvidence(config: KmsConfig, own: OwnMachine): Promise<Trial> {
+  const { evidence, enforceSelfAuthorization, appraisal } = config;
   const tried =
     evidence.source === 'agent'
       ? `guest agent at ${evidence.address ?? defaultAgentAddress()}`
       : `core.evidence.source = "${evidence.source}"`;
   return trial('evidence', tried, async () => {
-    await own.made;
+    const { platform } = await own.made;
     try {
       const { verified, usedCache } = await own.checked;
       // The firmware of SEV-SNP has a status only by the policy's minimum.
@@ -67,12 +68,23 @@ export function tryEvidence(
         ? { status: 'warning', says: 'imitated hardware, which proves nothing' }
         : { says: 'makes evidence that verifies' };
     } catch (error) {
-      if (isCollateralMissing(error))
-        return { status: 'warning', says: `makes evidence, which was not verified: ${messageChain(error)}` };
-      const status = enforceSelfAuthorization ? 'failed' : 'warning';
-      return { status, says: `makes evidence that this KMS refuses: ${messageChain(error)}` };
+      const how = isCollateralMissing(error) ? ', which was not verified' : ' that this KMS refuses';
+      const isExcluded = ownGateProblem(teeVariantOf(platform), config) !== null;
+      const stillServes = !enforceSelfAuthorization && (isExcluded || (await sparesOthers(error, config)));
+      return {
+        ...fault(`makes evidence${how}: ${messageChain(error)}`, { stillServes }),
+        ...(stillServes && { untried: 'whether this KMS accepts the evidence of any machine' }),
+      };
     }
   });
+}
+
+/** Applications are verified by the same code and sources. True if this refusal may concern this machine alone. */
+async function sparesOthers(error: unknown, config: KmsConfig): Promise<boolean> {
+  if (error instanceof AppraisalError) return error.code !== 'TCB_EVALUATION_TOO_OLD';
+  if (!(error instanceof CollateralError) || error.revokedBy !== null) return true;
+  // A file may have been made for the machines of the applications only.
+  return error.code === 'COLLATERAL_UNAVAILABLE' && hasUsableFile(config);
 }
 
 async function verify(evidence: Attestation, { attestation }: KmsConfig): Promise<Checked> {

@@ -19,6 +19,7 @@ async function ask(url: string): Promise<Outcome> {
   const away = (cause: string): Outcome => ({
     status: 'warning',
     says: `machines whose OS image must be downloaded get no keys: ${cause}`,
+    untried: 'whether an application needs the image server',
   });
   const http = new HttpClient();
   try {

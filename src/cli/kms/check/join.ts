@@ -28,6 +28,7 @@ export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
           ? {
               status: 'warning',
               says: 'asks for a token, as an admin listener does; its root and the token were not checked',
+              untried: 'the join itself',
             }
           : { status: 'failed', says: 'asks for no token, but core.join_token_file is set: name its admin port' };
       const meta: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
@@ -36,7 +37,10 @@ export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
       const roots = [root, isJsonObject(meta) ? meta['earlier_k256_pubkeys'] : []].flat();
       return expectedRoots?.some((expected) => roots.includes(expected)) === false
         ? { status: 'failed', says: `has root ${root}, which core.expected_root does not name` }
-        : { says: `has root ${root}, as it says; its evidence and its policy were not checked` };
+        : {
+            says: `has root ${root}, as it says; its evidence and its policy were not checked`,
+            untried: 'the join itself',
+          };
     });
   });
 }

@@ -1,10 +1,13 @@
+import { existsSync } from 'node:fs';
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { whyUnwritable } from '../../../lib/files/why-unwritable.js';
+import { whyUnlockable } from '../../../kms/store/directory-lock.js';
+import { freeBytesAt } from '../../../kms/store/disk-probes.js';
 import { inspectKeyDirectory } from '../../../kms/store/disk-key-store.js';
 import { inspectKeyring } from '../../../kms/store/keyring-store.js';
 import { shellWord } from '../../shell-word.js';
-import { compareWithRegistry, type Finding } from './registered-roots.js';
-import { type Trial, trial } from './trial.js';
+import { compareWithRegistry } from './registered-roots.js';
+import { fault, type Outcome, type Trial, trial } from './trial.js';
 
 /**
  * Checks that the KMS has root keys that the policy accepts, or can get them.
@@ -33,24 +36,43 @@ function inspect(config: KmsConfig): Promise<Trial> {
       throw error;
     });
     if (state === 'complete') {
-      const cause = await whyUnwritable(keyringDir ?? certDir);
-      const readOnly: Finding = { status: 'warning', says: `${cause}, so renewed certificates are kept in memory` };
-      const findings = [...(cause === null ? [] : [readOnly]), ...(await compareWithRegistry(config))];
+      const findings = [...(await accessFaults(config)), ...(await compareWithRegistry(config))];
       if (findings.length === 0) return { says: 'has root keys' };
       return {
+        ...findings.find(({ untried }) => untried !== undefined),
         status: findings.some(({ status }) => status === 'failed') ? 'failed' : 'warning',
         says: `has root keys, but ${findings.map(({ says }) => says).join('; ')}`,
       };
     }
     const missing = state === 'absent' ? 'does not exist' : 'has no keys';
-    const unwritable = (await whyUnwritable(keyringDir ?? certDir)) ?? (await whyUnwritable(certDir));
+    const unwritable =
+      (await whyUnwritable(keyringDir ?? certDir)) ??
+      (await whyUnwritable(certDir)) ??
+      (await whyUnlockable(keyringDir ?? certDir)) ??
+      ((await freeBytesAt(keyringDir ?? certDir)) === 0 ? 'its disk is full' : null);
     const wouldWrite = join.length > 0 || (expectedRoots === null && onboard.enabled);
     if (wouldWrite && unwritable !== null) return { status: 'failed', says: `${missing}, and ${unwritable}` };
     if (join.length > 0) return { says: `${missing}: the keys will come from a KMS of core.join` };
     if (expectedRoots !== null)
       return { status: 'failed', says: `${missing}, but core.expected_root is set: mount the volume that has them` };
     return onboard.enabled
-      ? { status: 'warning', says: `${missing}: the KMS will make new root keys, or wait for an operator` }
+      ? {
+          status: 'warning',
+          says: `${missing}: the KMS will make new root keys, or wait for an operator`,
+          untried: 'the permission to create root keys',
+        }
       : { status: 'failed', says: `${missing}, and core.onboard.enabled is false` };
   });
+}
+
+/** Of a directory that has its keys. */
+async function accessFaults({ certDir, keyringDir }: KmsConfig): Promise<readonly Outcome[]> {
+  const unmade = existsSync(certDir) ? null : await whyUnwritable(certDir);
+  if (unmade !== null) return [fault(`core.cert_dir cannot be made: ${unmade}`, { stillServes: false })];
+  const readOnly = await whyUnwritable(keyringDir ?? certDir);
+  if (readOnly !== null)
+    return [fault(`${readOnly}, so renewed certificates are kept in memory`, { stillServes: true })];
+  const unlocked = await whyUnlockable(keyringDir ?? certDir);
+  if (unlocked === null) return [];
+  return [fault(`${unlocked}, so the KMS runs without its lock and can store no new root`, { stillServes: true })];
 }

@@ -3,16 +3,19 @@ import type { KmsConfig } from '../../../kms/config/kms-config.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
 import { IMAGES_FORMAT } from '../../../verifier/images/known-images-file.js';
 import { readJsonFile } from '../../../lib/config/json-file.js';
-import { policyFormat } from '../../../kms/policy/file/policy-format.js';
+import { POLICY_FORMAT, policyFormat, type PolicyParts } from '../../../kms/policy/file/policy-format.js';
+import { isSilentAboutDevices } from '../../../kms/policy/file/file-denial-reasons.js';
 import { probeWebhook } from '../../../kms/policy/webhook/probe-webhook.js';
 import type { Format, Parts } from '../../../lib/config/watched-json-file.js';
 import { webhookAddress } from '../../../kms/policy/webhook/webhook-address.js';
+import { WebhookStatusError } from '../../../kms/policy/webhook/webhook-exchange.js';
 import { NOBODY } from '../../../kms/policy/webhook/webhook-generation.js';
 import { createWebhookPolicy, type WebhookOptions } from '../../../kms/policy/webhook/webhook-policy.js';
 import { isDenial } from '../../../kms/denial.js';
 import { messageChain } from '../../../lib/errors/base.js';
+import { PolicyError } from '../../../lib/errors/policy-error.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
-import { PATIENCE_MS, type Trial, type TrialStatus, trial } from './trial.js';
+import { type Outcome, PATIENCE_MS, type Trial, type TrialStatus, trial } from './trial.js';
 
 /** Whether the release policy can decide, and what it lists. */
 export function tryPolicy({ authApi, enforceSelfAuthorization, profile }: KmsConfig): Promise<Trial> {
@@ -34,31 +37,57 @@ export function tryPolicy({ authApi, enforceSelfAuthorization, profile }: KmsCon
         says: 'every genuine caller gets keys',
       }));
     case 'file':
-      return tryFile('policy', authApi.path, policyFormat(profile), ({ general, kms, apps }) => {
+      return tryFile('policy', authApi.path, policyFormat(profile), ({ general, kms, apps }, json) => {
         const counts = `${apps?.size ?? 0} applications, ${general?.osImages.length ?? 0} OS images, ${kms?.mrAggregated.length ?? 0} KMSs`;
         const deniesDevices = kms?.allowAnyDevice === false && kms.devices.length === 0;
-        return (kms?.mrAggregated.length === 0 || deniesDevices) && enforceSelfAuthorization
-          ? { status: 'failed', says: `${counts}: this KMS itself is not allowed to run` }
-          : { says: counts };
+        if ((kms?.mrAggregated.length === 0 || deniesDevices) && enforceSelfAuthorization)
+          return { status: 'failed', says: `${counts}: this KMS itself is not allowed to run` };
+        const denied = withoutDevice(apps, json);
+        if (denied.length === 0) return { says: counts };
+        return {
+          status: 'failed',
+          says: `${counts}: under this profile no device may run ${denied.join(', ')}: list devices there, or set "allowAnyDevice": true`,
+        };
       });
   }
 }
 
 /** Any web server responds, so the service must decide about a machine that does not exist. */
-async function askForDecision(options: Omit<WebhookOptions, 'version'>): Promise<Pick<Trial, 'status' | 'says'>> {
+async function askForDecision(options: Omit<WebhookOptions, 'version'>): Promise<Outcome> {
   const policy = createWebhookPolicy({ ...options, version: buildVersion().version, timeoutMs: PATIENCE_MS });
   try {
     await policy.authorizeApp(NOBODY, 'app_get_key');
     return { status: 'warning', says: 'allows a machine whose measurements are all zeros' };
   } catch (error) {
     if (isDenial(error)) return { status: 'ok', says: 'answers, and denies an unknown machine' };
-    // A policy service may object to this machine alone.
-    const isPolicyService = await policy.info().then(
-      () => true,
-      () => false,
-    );
-    return { status: isPolicyService ? 'warning' : 'failed', says: `gives no decision: ${messageChain(error)}` };
+    const says = `gives no decision: ${messageChain(error)}`;
+    const isPolicyService = (): Promise<boolean> =>
+      policy.info().then(
+        () => true,
+        () => false,
+      );
+    return mayBeAboutMachine(error) && (await isPolicyService())
+      ? { status: 'warning', says, untried: 'whether the policy service decides about any application' }
+      : { status: 'failed', says };
   }
+}
+
+/**
+ * Upstream's services deny an unknown application with status 200, also one without a contract. Another service may
+ * use a client error or an incomplete answer for that, and still allow the applications that it knows.
+ */
+function mayBeAboutMachine(error: unknown): boolean {
+  if (error instanceof WebhookStatusError) return [400, 401, 403, 404, 422].includes(error.httpStatus);
+  return error instanceof PolicyError && error.code === 'BACKEND_ANSWER_INVALID';
+}
+
+/** The applications that the file allows, and that the profile leaves without any device. */
+function withoutDevice(inForce: PolicyParts['apps'], json: unknown): readonly string[] {
+  return [...(POLICY_FORMAT.understand(json).parts.apps ?? [])].flatMap(([id, written]) => {
+    const rules = inForce?.get(id);
+    const isDenied = typeof rules === 'object' && rules.composeHashes.length > 0 && rules.allowAnyDevice === false;
+    return isDenied && typeof written === 'object' && isSilentAboutDevices(written) ? [id] : [];
+  });
 }
 
 /** The list of known images; null when none is configured. */
@@ -72,14 +101,14 @@ function tryFile<T extends Parts>(
   subject: string,
   path: string,
   format: Format<T>,
-  describe: (parts: T) => { readonly status?: TrialStatus; readonly says: string },
+  describe: (parts: T, json: unknown) => { readonly status?: TrialStatus; readonly says: string },
 ): Promise<Trial> {
   return trial(subject, path, async () => {
     const { json, conflicts, repetitions } = readJsonFile(path);
     const { parts, problems, warnings = [] } = format.understand(json, conflicts);
     const mistakes = [...problems, ...repetitions];
     if (mistakes.length > 0) return { status: 'failed', says: [...mistakes, ...warnings].join('; ') };
-    const { status = warnings.length > 0 ? 'warning' : 'ok', says } = describe(parts);
+    const { status = warnings.length > 0 ? 'warning' : 'ok', says } = describe(parts, json);
     return { status, says: [says, ...warnings].join('; ') };
   });
 }

@@ -18,13 +18,9 @@ import { foldersSetAside } from '../../../kms/store/add-root.js';
 import { EARLIER, readEpochMarker } from '../../../kms/store/earlier-roots.js';
 import { readOptionalText, readPublicFile } from '../../../kms/store/key-files.js';
 import { servedBefore } from '../../../kms/store/served-before.js';
+import { hasRoomForRecord } from '../../../kms/store/served-epochs-file.js';
 import { protectMemory } from '../../../daemon/exec.js';
-import { PATIENCE_MS, type TrialStatus, withAccessAdvice } from './trial.js';
-
-export interface Finding {
-  readonly status: Exclude<TrialStatus, 'ok'>;
-  readonly says: string;
-}
+import { fault, type Outcome, PATIENCE_MS, withAccessAdvice } from './trial.js';
 
 interface Registry {
   readonly roots: CurrentRoot | undefined;
@@ -35,7 +31,7 @@ interface Registry {
  * Compares a complete key directory with the policy and with what it has served, as a start would. Changes nothing.
  * @throws KeyStoreError, PolicyError EPOCH_NOT_HELD where the KMS would not start
  */
-export async function compareWithRegistry(config: KmsConfig): Promise<readonly Finding[]> {
+export async function compareWithRegistry(config: KmsConfig): Promise<readonly Outcome[]> {
   const directory = config.keyringDir ?? config.certDir;
   const newest = await readEpochMarker(directory);
   const folders = Array.from({ length: newest + 1 }, (_, epoch) =>
@@ -59,14 +55,21 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly F
         says: `core.expected_root does not name their root ${names.at(-1)}: mount the right volume, or name that root too until this replica has fetched the new one`,
       },
     ];
-  const findings: Finding[] = [];
+  const findings: Outcome[] = [];
   const served = await servedBefore(config, roots, (says) => findings.push({ status: 'warning', says }));
   const registry = await registryOf(config).catch(() => null);
   // The trial of the policy says why.
   if (registry === null)
     return newest === 0
       ? findings
-      : [...findings, { status: 'warning', says: 'they are not compared with the policy, which gives no answer' }];
+      : [
+          ...findings,
+          {
+            status: 'warning',
+            says: 'they are not compared with the policy, which gives no answer',
+            untried: 'whether the policy accepts the root keys',
+          },
+        ];
 
   const named =
     served.rootEpoch > 0 && registry.roots === undefined
@@ -91,7 +94,23 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly F
       status: 'failed',
       says: describeSetback(setback) + (more.length > 0 ? `; so did ${more.length} more` : ''),
     });
+  if (!(await hasRoomForRecord(config))) {
+    const isRaised =
+      named > served.rootEpoch ||
+      [...(registry.appEpochs ?? [])].some(([appId, epoch]) => epoch > (served.appEpochs.get(appId) ?? 0));
+    const says = 'the disk is full, so a new epoch cannot be recorded, and none of its keys leaves: make room';
+    findings.push({
+      ...fault(says, { stillServes: !isRaised }),
+      ...(registry.appEpochs === undefined && { untried: 'whether an application has a new epoch' }),
+    });
+  }
   return findings;
+}
+
+/** The root epoch that the policy wants served; null if it gives no answer. */
+export async function registeredEpoch(config: KmsConfig): Promise<number | null> {
+  const registry = await registryOf(config).catch(() => null);
+  return registry === null ? null : (registry.roots?.rootEpoch ?? 0);
 }
 
 /** Loads the root as a start does, so that a damaged key shows. */

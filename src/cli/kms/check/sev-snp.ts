@@ -15,7 +15,7 @@ export function trySnpMinimum({ sevSnpKeyRelease, authApi, attestation }: KmsCon
       const lists = [await published(authApi), attestation.sevSnpTcbRequirements].filter((list) => list !== null);
       if (lists.length === 0) return { status: 'warning', says: NO_SNP_MINIMUM };
       const cpus = [...new Set(lists.flat().map(({ cpuid }) => cpuid))];
-      if (cpus.length === 0) return { status: 'warning', says: 'the list is empty, so every CPU is refused' };
+      if (cpus.length === 0) return { status: 'failed', says: 'the list is empty, so every CPU is refused' };
       return { says: `set for CPUID ${cpus.join(', ')}; other CPUs are refused` };
     }),
   ];

@@ -1,6 +1,11 @@
 import type { Problem } from '../../../kms/readiness/readiness.js';
 import { messageChain } from '../../../lib/errors/base.js';
 
+/**
+ * One rule holds for every row. What was tried, and would keep the KMS from starting or from releasing keys to the
+ * applications that it is configured for, has `failed`. A `warning` is only for a KMS that still serves.
+ * `test/cli/kms/check-faults.test.ts` holds this against a real KMS.
+ */
 export type TrialStatus = 'ok' | 'warning' | 'failed';
 
 /** Something a KMS needs, tried without side effects. */
@@ -10,12 +15,19 @@ export interface Trial {
   readonly tried: string;
   readonly status: TrialStatus;
   readonly says: string;
+  /** What this row could not find out, for the list of things not checked. */
+  readonly untried?: string;
 }
 
 /** Milliseconds that a service has to answer. */
 export const PATIENCE_MS = 5_000;
 
-export type Outcome = Pick<Trial, 'status' | 'says'>;
+export type Outcome = Pick<Trial, 'status' | 'says' | 'untried'>;
+
+/** Something that is wrong, judged by the rule of `TrialStatus`. */
+export function fault(says: string, { stillServes }: { readonly stillServes: boolean }): Outcome {
+  return { status: stillServes ? 'warning' : 'failed', says };
+}
 
 /** The result of a readiness check, in the words of the KMS. */
 export function outcomeOf(problem: Problem | null, ifNone: string): Outcome {
@@ -27,7 +39,7 @@ export function outcomeOf(problem: Problem | null, ifNone: string): Outcome {
 export async function trial(
   subject: string,
   tried: string,
-  run: () => Promise<{ readonly status?: TrialStatus; readonly says: string }>,
+  run: () => Promise<Partial<Outcome> & Pick<Outcome, 'says'>>,
 ): Promise<Trial> {
   try {
     return { subject, tried, status: 'ok', ...(await run()) };

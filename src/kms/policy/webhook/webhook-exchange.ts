@@ -9,6 +9,17 @@ const MAX_RESPONSE_BYTES = 64 * 1024;
 /** Characters of a bad response that are kept for the log. */
 export const MAX_QUOTED = 512;
 
+/** The service answered with a status other than 2xx. */
+export class WebhookStatusError extends PolicyError {
+  override readonly name = 'PolicyError';
+  readonly httpStatus: number;
+
+  constructor(httpStatus: number, message: string) {
+    super('BACKEND_UNAVAILABLE', message);
+    this.httpStatus = httpStatus;
+  }
+}
+
 export interface WebhookResponse {
   readonly status: number;
   /** Undefined, which fits no schema, when the body is not JSON. */
@@ -45,7 +56,7 @@ export function createWebhookExchange(configured: string, version: string, timeo
       json,
       read(schema) {
         if (status < 200 || status > 299)
-          throw new PolicyError('BACKEND_UNAVAILABLE', `auth api ${shownUrl} returned ${status}: ${quoted()}`);
+          throw new WebhookStatusError(status, `auth api ${shownUrl} returned ${status}: ${quoted()}`);
         const parsed = schema.safeParse(json);
         if (parsed.success) return parsed.data;
         const error = new PolicyError(
