@@ -96,7 +96,16 @@ describe('DstackClient says what to do', () => {
   it('where Docker made a directory of that name', async () => {
     const path = join(scratch(), 'dstack.sock');
     mkdirSync(path);
-    await expect(new DstackClient(path).getKey()).rejects.toThrow(/is a directory: .* Remove it/);
+    await expect(new DstackClient(path).getKey()).rejects.toThrow(/is a directory: .* Remove it .*rmdir/);
+  });
+
+  it.each([
+    ['.keys', /itself\. Use the path of the guest agent's dstack\.sock$/],
+    ['dstack.sock', /itself\. Use \/.*\/dstack\.sock$/],
+  ])('with a directory that holds %s, and so must stay', async (name, advice) => {
+    const path = scratch();
+    mkdirSync(join(path, name));
+    await expect(new DstackClient(path).getKey()).rejects.toThrow(advice);
   });
 
   it.each([{}, { code: 'NOT_FOUND' }])(

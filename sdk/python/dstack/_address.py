@@ -1,6 +1,7 @@
 """Where the guest agent is, and what to do when it is not there."""
 
 import os
+from contextlib import suppress
 from typing import Optional
 
 #: Where the guest agent listens, depending on the version of the OS image. The first one that exists is used.
@@ -19,6 +20,19 @@ def is_url(address: str) -> bool:
     return address.startswith(("http://", "https://"))
 
 
+def _explain_folder(path: str) -> str:
+    """Says what to do about a folder in place of the socket. One that is not empty may hold keys."""
+    with suppress(OSError):
+        if not os.listdir(path):
+            return (
+                "Docker makes one when a container starts before the socket exists. "
+                "Remove it on the machine with rmdir, start the guest agent, then create the container again"
+            )
+    inside = os.path.join(path, "dstack.sock")
+    socket = inside if os.path.exists(inside) else "the path of the guest agent's dstack.sock"
+    return f"the endpoint must be the socket itself. Use {socket}"
+
+
 def explain_failure(address: str, cause: Exception) -> str:
     """Says what to do about a failed connection."""
     if is_url(address):
@@ -32,10 +46,7 @@ def explain_failure(address: str, cause: Exception) -> str:
     if isinstance(cause, PermissionError):
         return f"no permission to use the socket {address}: run as a user who may write to it"
     if os.path.isdir(address):
-        return (
-            f"{address} is a directory: Docker makes one when a container starts before the socket exists. "
-            "Remove it, start the guest agent, then start the container again"
-        )
+        return f"{address} is a directory: {_explain_folder(address)}"
     if isinstance(cause, ConnectionRefusedError):
         return (
             f"nothing listens at {address}: the guest agent is not running, "

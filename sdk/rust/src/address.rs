@@ -69,10 +69,7 @@ impl Address {
             io::ErrorKind::PermissionDenied => {
                 format!("no permission to use the socket {path}: run as a user who may write to it")
             }
-            _ if Path::new(path).is_dir() => format!(
-                "{path} is a directory: Docker makes one when a container starts before the socket exists. \
-                 Remove it, start the guest agent, then start the container again"
-            ),
+            _ if Path::new(path).is_dir() => format!("{path} is a directory: {}", explain_folder(Path::new(path))),
             io::ErrorKind::ConnectionRefused => format!(
                 "nothing listens at {path}: the guest agent is not running, \
                  or it was restarted after this container started; then restart the container"
@@ -82,9 +79,35 @@ impl Address {
     }
 }
 
+/// Says what to do about a folder in place of the socket. One that is not empty may hold keys.
+fn explain_folder(path: &Path) -> String {
+    if path.read_dir().is_ok_and(|mut entries| entries.next().is_none()) {
+        return "Docker makes one when a container starts before the socket exists. \
+                Remove it on the machine with rmdir, start the guest agent, then create the container again"
+            .to_owned();
+    }
+    let inside = path.join("dstack.sock");
+    let socket =
+        if inside.exists() { inside.to_string_lossy() } else { "the path of the guest agent's dstack.sock".into() };
+    format!("the endpoint must be the socket itself. Use {socket}")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn advises_to_remove_only_an_empty_folder() {
+        let folder = std::env::temp_dir().join(format!("dstack-folder-{}", std::process::id()));
+        let advice = || Address::Unix(folder.display().to_string()).explain(&io::ErrorKind::ConnectionRefused.into());
+        std::fs::create_dir(&folder).unwrap();
+        assert!(advice().contains("rmdir"));
+        std::fs::write(folder.join(".keys"), "").unwrap();
+        assert!(advice().ends_with("itself. Use the path of the guest agent's dstack.sock"));
+        std::fs::write(folder.join("dstack.sock"), "").unwrap();
+        assert!(advice().ends_with(&format!("itself. Use {}/dstack.sock", folder.display())));
+        std::fs::remove_dir_all(&folder).unwrap();
+    }
 
     #[test]
     fn understands_sockets_and_urls() {

@@ -1,4 +1,5 @@
-import { existsSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 
 /** Where the guest agent listens, depending on the version of the OS image. The first one that exists is used. */
 const SOCKETS = [
@@ -22,6 +23,28 @@ export function agentAddress(endpoint: string | undefined): AgentAddress {
   return { socketPath: given.replace(/^unix:/, '') };
 }
 
+/** Says what to do about a folder in place of the socket; null for anything else. One that is not empty may hold keys. */
+export function explainFolder(path: string): { readonly cause: string; readonly remedy: string } | null {
+  if (!existsSync(path) || !statSync(path).isDirectory()) return null;
+  if (isEmpty(path)) {
+    return {
+      cause: 'Docker makes one when a container starts before the socket exists',
+      remedy: 'Remove it on the machine with rmdir, start the guest agent, then create the container again',
+    };
+  }
+  const inside = join(path, 'dstack.sock');
+  const socket = existsSync(inside) ? inside : "the path of the guest agent's dstack.sock";
+  return { cause: 'the endpoint must be the socket itself', remedy: `Use ${socket}` };
+}
+
+function isEmpty(folder: string): boolean {
+  try {
+    return readdirSync(folder).length === 0;
+  } catch {
+    return false;
+  }
+}
+
 /** Says what to do about a failed connection. */
 export function explainFailure(address: AgentAddress, code: string | undefined): string {
   if ('url' in address) return `no guest agent at ${address.url.href}: ${code ?? 'the connection broke'}`;
@@ -34,12 +57,8 @@ export function explainFailure(address: AgentAddress, code: string | undefined):
     );
   }
   if (code === 'EACCES') return `no permission to use the socket ${socketPath}: run as a user who may write to it`;
-  if (statSync(socketPath, { throwIfNoEntry: false })?.isDirectory() === true) {
-    return (
-      `${socketPath} is a directory: Docker makes one when a container starts before the socket exists. ` +
-      'Remove it, start the guest agent, then start the container again'
-    );
-  }
+  const ofFolder = explainFolder(socketPath);
+  if (ofFolder !== null) return `${socketPath} is a directory: ${ofFolder.cause}. ${ofFolder.remedy}`;
   if (code === 'ECONNREFUSED') {
     return (
       `nothing listens at ${socketPath}: the guest agent is not running, ` +

@@ -189,6 +189,11 @@ def _failures(system: dict) -> None:
         equal((refusal.code, str(refusal)), ("INVALID_ARGUMENT", "Report data is too long"))
         missing = raises(DstackError, lambda: DstackClient("/nowhere").get_key("a"))
         true("mount it into the container" in str(missing) and missing.code == "UNREACHABLE", str(missing))
+    with check("dstack-node: only an empty folder is to be removed"), tempfile.TemporaryDirectory() as directory:
+        for name, advice in (("", "with rmdir"), (".keys", "Use the path"), ("dstack.sock", f"Use {directory}/dstack.sock")):
+            Path(directory, name).touch()
+            said = str(raises(DstackError, lambda: DstackClient(directory).get_key("a")))
+            true(advice in said and ("Remove" in said) == (name == ""), said)
     with check("dstack-node: a silent agent ends in a timeout"), tempfile.TemporaryDirectory() as directory:
         with socket.socket(socket.AF_UNIX) as silent:
             silent.bind(f"{directory}/agent.sock")
