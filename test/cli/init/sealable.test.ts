@@ -101,3 +101,13 @@ it('takes ENV for an ordinary name, but not BASH_ENV', () => {
   expect(warnings({ environment: ['ENV'] })).toEqual([]);
   expect(warnings({ environment: ['BASH_ENV'] })).toHaveLength(2);
 });
+
+it('warns of a rule whose name nothing uses', () => {
+  const members = { allowed_envs: ['X', 'PORT: int(1..=5)?'] };
+  expect(warnings({ environment: ['PORTS'] }, members)).toEqual([
+    expect.stringContaining('a rule for PORT, which neither'),
+  ]);
+  for (const environment of [['PORT'], { PORT: null }, { A: '${PORT:-1}' }])
+    expect(warnings({ environment }, members)).toEqual([]);
+  expect(warnings({}, { ...members, pre_launch_script: 'echo "$PORT"' })).toEqual([]);
+});

@@ -8,8 +8,17 @@ import { imageWarnings } from './images.js';
 import { newerKeyWarnings } from './newer-keys.js';
 import { pathWarnings } from './paths.js';
 import { sealableWarnings } from './sealable.js';
+import { unusedRuleWarnings } from './unused-rules.js';
 
-const KINDS = [imageWarnings, sealableWarnings, clearSecretWarnings, configWarnings, pathWarnings, newerKeyWarnings];
+const KINDS = [
+  imageWarnings,
+  sealableWarnings,
+  unusedRuleWarnings,
+  clearSecretWarnings,
+  configWarnings,
+  pathWarnings,
+  newerKeyWarnings,
+];
 const MAX_OF_A_KIND = 25;
 
 /**
