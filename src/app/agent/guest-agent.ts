@@ -10,7 +10,7 @@ import { QuoteMetrics } from '../../attester/quote-metrics.js';
 import { QuoteService } from '../../attester/quote-service.js';
 import { queuedEvidence } from '../../attester/queued-evidence.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
-import { agentWeaknesses, assertAgentProfile } from '../../guest-agent/config/weaknesses.js';
+import { agentWeaknesses } from '../../guest-agent/config/weaknesses.js';
 import { logWeaknesses, weaknessGauge } from '../weaknesses.js';
 import type { AgentConfig } from '../../guest-agent/config/agent-config.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
@@ -46,6 +46,7 @@ import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';
 import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
 import { peerCredentials } from '../../daemon/peer-credentials.js';
+import { checkStart } from './start-checks.js';
 import { shutdownOf } from './shutdown.js';
 import { siteServices } from '../../guest-agent/provisioning/site-services.js';
 import { trustRoots } from '../../verifier/config/trust.js';
@@ -220,10 +221,15 @@ async function prepare(
   const clock = clockOf(overrides);
   const random = overrides.random ?? randomBytes;
   const compose = readCompose(config, (mistake) => log.warn({}, mistake));
-  assertAgentProfile(config, compose);
+  const sys = readSysConfig(config);
+  const runtimeEventLog = overrides.runtimeEventLog ?? RUNTIME_EVENT_PATHS.log;
+  const needsKeys = overrides.provision === undefined;
+  // Its warnings are logged by the steps that they are about.
+  const { refusals, pinMistake } = checkStart({ config, compose, sys, runtimeEventLog, needsKeys });
+  if (refusals[0] !== undefined) throw refusals[0].error;
+  if (pinMistake !== null) log.warn({}, `mistake in the configuration: ${pinMistake}`);
   const weaknesses = agentWeaknesses(config, compose);
   logWeaknesses(weaknesses, log);
-  const sys = readSysConfig(config);
   const now = overrides.now ?? ((): number => performance.now());
   const metrics = new QuoteMetrics();
   const chosen =
@@ -264,7 +270,6 @@ async function prepare(
         clock: sources.time.now,
       }),
     );
-  const runtimeEventLog = overrides.runtimeEventLog ?? RUNTIME_EVENT_PATHS.log;
   const keyInputs = {
     config,
     compose,

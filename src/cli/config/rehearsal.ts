@@ -13,9 +13,13 @@ export class Rehearsal {
     try {
       return await run();
     } catch (error) {
-      this.problems.push(key === null ? messageChain(error) : `${key}: ${messageChain(error)}`);
+      this.refuse(key, error);
       return null;
     }
+  }
+
+  refuse(key: string | null, error: unknown): void {
+    this.problems.push(key === null ? messageChain(error) : `${key}: ${messageChain(error)}`);
   }
 }
 

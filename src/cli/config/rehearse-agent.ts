@@ -1,56 +1,50 @@
 import { existsSync, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { choosePlatform } from '../../app/agent/choose-platform.js';
-import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
-import { trustRoots } from '../../verifier/config/trust.js';
+import { checkStart } from '../../app/agent/start-checks.js';
 import { RUNTIME_EVENT_PATHS } from '../../attester/runtime-events.js';
 import { type AgentConfig, DEFAULT_CONFIG_FILES, parseAgentConfig } from '../../guest-agent/config/agent-config.js';
 import { type ConfigDocument, readConfigFiles, sourceOf } from '../../lib/config/config-files.js';
 import { agentConfigErrors } from '../../app/config-errors.js';
 import type { ListenerConfig } from '../../daemon/config/listener-config.js';
-import { agentWeaknesses, assertAgentProfile } from '../../guest-agent/config/weaknesses.js';
-import { NO_SYS_CONFIG } from '../../client/sys-config.js';
+import { agentWeaknesses } from '../../guest-agent/config/weaknesses.js';
 import { MAX_SOCKET_PATH } from '../../http/listen/unix-socket-file.js';
-import { SILENT } from '../../lib/log/log.js';
 import { CollateralFile } from '../../verifier/collateral/collateral-file.js';
 import { IDENTITY_NEEDS_KMS } from '../../guest-agent/provisioning/agent-identity.js';
-import { kmsUrlsOf, localKeys } from '../../guest-agent/provisioning/agent-keys.js';
 import { isEnclave, readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
-import { hostsOverlap, Rehearsal } from './rehearsal.js';
-import { baseUrl } from '../../client/kms-call.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { hostsOverlap, Rehearsal } from './rehearsal.js';
 
 /** The host fills this directory when the guest boots, so it is missing where images are built. */
 const HOST_SHARED = '/dstack/.host-shared/';
 
+/** Its `problems` end the agent's start. */
+export class AgentRehearsal extends Rehearsal {
+  /** The agent starts with these, and gets its keys. */
+  readonly mistakes: string[] = [];
+  /** The agent starts with this, and gets no keys. */
+  pinMistake: string | null = null;
+}
+
+/** Before a deployment, every mistake counts as a problem. */
 export async function checkAgent(file: string | null): Promise<readonly [ConfigDocument, Rehearsal]> {
   const document = readConfigFiles(file, DEFAULT_CONFIG_FILES);
   const config = parseAgentConfig(document.value, sourceOf(document));
-  const rehearsal = await rehearseAgent(config);
-  rehearsal.problems.unshift(...agentConfigErrors(config, document));
+  const rehearsal = await rehearseAgent(config, document);
+  rehearsal.problems.unshift(...rehearsal.mistakes);
+  if (rehearsal.pinMistake !== null) rehearsal.problems.push(rehearsal.pinMistake);
   return [document, rehearsal];
 }
 
-/** What would keep an agent from starting, apart from its device and its KMS. */
-async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
-  const rehearsal = new Rehearsal();
+/** The agent's own checks, and what it would find on opening its listeners and files. No device or KMS is asked. */
+export async function rehearseAgent(config: AgentConfig, document: ConfigDocument): Promise<AgentRehearsal> {
+  const rehearsal = new AgentRehearsal();
+  rehearsal.mistakes.push(...agentConfigErrors(config, document));
   const { core } = config;
   const { collateralFile } = core;
   rehearsal.problems.push(...listenerProblems(config));
-  await rehearsal.step('default.core.root_ca', () => trustRoots(core.rootCa, SILENT, true));
-  await rehearsal.step('external.access', () => externalAccess(config, NO_SYS_CONFIG, SILENT));
   if (collateralFile !== null)
     await rehearsal.step('default.core.collateral_file', () => new CollateralFile(collateralFile, () => {}));
-  const { directory, tokens } = config.identity;
-  await rehearsal.step('identity.directory', () => {
-    if (directory !== null && statSync(directory, { throwIfNoEntry: false })?.isDirectory() === false)
-      throw new Error(`${directory} is not a directory`);
-  });
-  await rehearsal.step('identity.tokens', () => {
-    for (const { file } of tokens)
-      if (statSync(file, { throwIfNoEntry: false })?.isDirectory() === true)
-        throw new Error(`${file} is a directory: name a file in it`);
-  });
 
   const read = async <T>(path: string, what: string, reader: () => T): Promise<T | null> => {
     if (isEnclave(core) || !path.startsWith(HOST_SHARED) || existsSync(HOST_SHARED))
@@ -59,43 +53,36 @@ async function rehearseAgent(config: AgentConfig): Promise<Rehearsal> {
     return null;
   };
   const compose = await read(core.composeFile, 'the compose file and its pin of the KMS', () =>
-    readCompose(config, (mistake) => rehearsal.problems.push(mistake)),
+    readCompose(config, (mistake) => rehearsal.mistakes.push(mistake)),
   );
   const sys = await read(core.sysConfigFile, 'the system configuration', () => readSysConfig(config));
   rehearsal.weaknesses.push(...agentWeaknesses(config, compose));
-  await rehearsal.step(null, () => assertAgentProfile(config, compose));
-  if (compose === null) return rehearsal;
-  await rehearsal.step(null, () => {
-    const log = { ...SILENT, warn: (_fields: object, text: string) => void rehearsal.notes.push(`warning: ${text}`) };
-    const keys = localKeys({ config, compose, runtimeEventLog: RUNTIME_EVENT_PATHS.log, log });
-    const isWithoutKms = keys !== null && keys.keyProvider.kind !== 'kms';
-    if (directory !== null && isWithoutKms) rehearsal.problems.push(`identity.directory: ${IDENTITY_NEEDS_KMS}`);
-    if (tokens.length > 0 && isWithoutKms) rehearsal.problems.push(`identity.tokens: ${IDENTITY_NEEDS_KMS}`);
-    if (keys === null && sys !== null) rehearseKmsUrls(kmsUrlsOf({ config, sys }), rehearsal);
-  });
-  if (sys !== null && (core.platform === 'development' || core.platform === 'fixture'))
+  rehearsal.mistakes.push(...identityMistakes(config, compose === null || compose.keyProvider === 'kms'));
+  const start = checkStart({ config, compose, sys, runtimeEventLog: RUNTIME_EVENT_PATHS.log, needsKeys: true });
+  for (const { key, error } of start.refusals) rehearsal.refuse(key, error);
+  rehearsal.notes.push(...start.warnings.map((text) => `warning: ${text}`));
+  rehearsal.pinMistake = start.pinMistake;
+  if (compose !== null && sys !== null && (core.platform === 'development' || core.platform === 'fixture'))
     await rehearsal.step('default.core.simulator', () =>
       choosePlatform({ ...sys, core, compose, clock: () => Date.now() / 1000, environment: {} }),
     );
   return rehearsal;
 }
 
-/** The agent passes over an unusable address, as long as there is another. */
-function rehearseKmsUrls(urls: readonly string[], { problems, notes }: Rehearsal): void {
-  const mistakes = urls.flatMap((url) => {
+function identityMistakes({ identity: { directory, tokens } }: AgentConfig, mayUseKms: boolean): string[] {
+  const mistakes: string[] = [];
+  const check = (key: string, path: string, mustBeFolder: boolean, otherwise: string): void => {
+    if (!mayUseKms) mistakes.push(`${key}: ${IDENTITY_NEEDS_KMS}`);
     try {
-      baseUrl(url);
-      return [];
+      if (statSync(path, { throwIfNoEntry: false })?.isDirectory() === !mustBeFolder)
+        mistakes.push(`${key}: ${path} ${otherwise}`);
     } catch (error) {
-      return [messageChain(error)];
+      mistakes.push(`${key}: ${messageChain(error)}`);
     }
-  });
-  if (mistakes.length < urls.length) notes.push(...mistakes.map((mistake) => `warning: ${mistake}`));
-  else
-    problems.push(
-      ...mistakes,
-      'default.core.provisioning.kms_urls: needed, since the system configuration names no https KMS',
-    );
+  };
+  if (directory !== null) check('identity.directory', directory, true, 'is not a directory');
+  for (const { file } of tokens) check('identity.tokens', file, false, 'is a directory: name a file in it');
+  return [...new Set(mistakes)];
 }
 
 function listenerProblems({ internal, internalV0, external, guestApi, sockets }: AgentConfig): string[] {

@@ -49,7 +49,7 @@ export interface KeyInputs extends KeySourceInputs {
  * @throws ConfigError
  */
 export function localKeys(
-  inputs: KeySourceInputs & { readonly log: Log; readonly evidence?: EvidenceSource },
+  inputs: KeySourceInputs & { readonly log: Log; readonly evidence?: EvidenceSource; readonly isReadOnly?: boolean },
 ): AppKeys | null {
   const { config, log } = inputs;
   const { keysFile, platform, provisioning } = config.core;
@@ -58,7 +58,7 @@ export function localKeys(
   checkMeasured(inputs);
   const pin = pinOf(inputs);
   if (keySource(inputs) === 'file') {
-    const keys = readKeysFile(keysFile, log);
+    const keys = readKeysFile(keysFile, log, inputs.isReadOnly ?? false);
     checkProvider(keys, inputs);
     log.info({ keysFile, keyProvider: keys.keyProvider.kind }, 'application keys read');
     return keys;

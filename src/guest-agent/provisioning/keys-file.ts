@@ -6,15 +6,17 @@ import { DurableFiles } from '../../lib/files/durable-files.js';
 import type { Log } from '../../lib/log/log.js';
 
 const MAX_KEYS_BYTES = 1024 * 1024;
+const READABLE = 'other users can read the application keys; the file should have mode 0600';
 
 /**
  * Reads the keys file that the image's boot flow, or this agent, left at `path`. It must belong to the user of this
  * process and not be a link, so no other user of the guest can have written it. On a file system shared with the host
  * this proves nothing: the host can write any file under any owner.
+ * @param isReadOnly true for a check, which leaves the file's mode as it is
  * @throws ConfigError
  */
-export function readKeysFile(path: string, log: Log): AppKeys {
-  const check = (found: Stats, fd: number): void => checkOwn(path, found, fd, log);
+export function readKeysFile(path: string, log: Log, isReadOnly: boolean): AppKeys {
+  const check = (found: Stats, fd: number): void => checkOwn(path, found, isReadOnly ? null : fd, log);
   return parseAppKeys(readConfiguredText(path, MAX_KEYS_BYTES, { noLink: true, check }));
 }
 
@@ -27,7 +29,7 @@ export async function writeKeysFile(path: string, keys: AppKeys): Promise<void> 
   }
 }
 
-function checkOwn(path: string, { uid, mode }: Stats, fd: number, log: Log): void {
+function checkOwn(path: string, { uid, mode }: Stats, fd: number | null, log: Log): void {
   const self = process.geteuid?.() ?? uid;
   if (uid !== self)
     throw new ConfigError(
@@ -41,11 +43,12 @@ function checkOwn(path: string, { uid, mode }: Stats, fd: number, log: Log): voi
       `${path} has mode ${text}, with which other users can write it; it must be 0600`,
     );
   if ((mode & 0o077) === 0) return;
+  if (fd === null) return log.warn({ path, mode: text }, READABLE);
   // Existing images write the file with the default umask, and must keep working.
   try {
     fchmodSync(fd, 0o600);
     log.warn({ path, mode: text }, 'other users could read the application keys; the file now has mode 0600');
   } catch {
-    log.warn({ path, mode: text }, 'other users can read the application keys; the file should have mode 0600');
+    log.warn({ path, mode: text }, READABLE);
   }
 }

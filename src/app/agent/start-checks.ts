@@ -1,0 +1,82 @@
+import { baseUrl } from '../../client/kms-call.js';
+import { readRootPin } from '../../client/root-pin.js';
+import { NO_SYS_CONFIG, type SysConfig } from '../../client/sys-config.js';
+import type { AppCompose } from '../../guest-agent/app-compose.js';
+import { assertAgentProfile } from '../../guest-agent/config/weaknesses.js';
+import { kmsUrlsOf, localKeys } from '../../guest-agent/provisioning/agent-keys.js';
+import { externalAccess } from '../../guest-agent/provisioning/external-access.js';
+import { type KeySourceInputs, pinOf } from '../../guest-agent/provisioning/key-source.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { FormatError, tryRead } from '../../lib/errors/format-error.js';
+import { SILENT } from '../../lib/log/log.js';
+import { trustRoots } from '../../verifier/config/trust.js';
+
+export interface StartInputs extends Omit<KeySourceInputs, 'compose'> {
+  /** null for a file that is not at hand. */
+  readonly compose: AppCompose | null;
+  readonly sys: SysConfig | null;
+  /** False where something else provides the keys. */
+  readonly needsKeys: boolean;
+}
+
+export interface StartChecks {
+  /** Each of them ends the start. `key` is the setting to blame; null if the error names it. */
+  readonly refusals: { readonly key: string | null; readonly error: unknown }[];
+  readonly warnings: string[];
+  /** Why no KMS can match the pin. The agent starts, as that of 0.3 did, and waits for ever. */
+  pinMistake: string | null;
+}
+
+/**
+ * Judges the agent's files, and changes nothing. The agent's start, `dstack config check agent` and `dstack doctor` all
+ * run this, so a new reason to refuse a start belongs here.
+ */
+export function checkStart({ config, compose, sys, runtimeEventLog, needsKeys }: StartInputs): StartChecks {
+  const found: StartChecks = { refusals: [], warnings: [], pinMistake: null };
+  const step = (key: string | null, run: () => unknown): void => {
+    try {
+      run();
+    } catch (error) {
+      found.refusals.push({ key, error });
+    }
+  };
+  step(null, () => assertAgentProfile(config, compose));
+  step('default.core.root_ca', () => trustRoots(config.core.rootCa, SILENT, true));
+  step('external.access', () => externalAccess(config, NO_SYS_CONFIG, SILENT));
+  if (compose === null || !needsKeys) return found;
+  step(null, () => {
+    const log = { ...SILENT, warn: (_fields: object, text: string) => void found.warnings.push(text) };
+    if (localKeys({ config, compose, runtimeEventLog, log, isReadOnly: true }) !== null) return;
+    found.pinMistake = pinMistake(pinOf({ config, compose }));
+    if (sys !== null) found.warnings.push(...unusableKmsUrls(kmsUrlsOf({ config, sys })));
+  });
+  return found;
+}
+
+/** null for no pin, and for one that can be the key of a root CA. */
+export function pinMistake(pin: Uint8Array | null): string | null {
+  if (pin === null) return null;
+  const key = tryRead(() => readRootPin(hex(pin)));
+  if (!(key instanceof FormatError) && hex(key) === hex(pin)) return null;
+  const likely = pin.length === 33 ? ", like a KMS's k256_pubkey," : '';
+  return `key_provider_id has ${pin.length} bytes${likely} and is not the public key of a root CA, so no KMS matches it: set it to ca_pubkey of the answer to Bootstrap`;
+}
+
+/** The agent passes over an unusable address, as long as there is another. @throws ConfigError CONFIG_INVALID */
+function unusableKmsUrls(urls: readonly string[]): readonly string[] {
+  const mistakes = urls.flatMap((url) => {
+    try {
+      baseUrl(url);
+      return [];
+    } catch (error) {
+      return [messageChain(error)];
+    }
+  });
+  if (mistakes.length < urls.length) return mistakes;
+  throw new ConfigError(
+    'CONFIG_INVALID',
+    `${mistakes.join('; ') || 'No KMS URLs are set'}; default.core.provisioning.kms_urls: needed, since the system configuration names no https KMS`,
+  );
+}
