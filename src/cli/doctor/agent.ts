@@ -1,6 +1,5 @@
-import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import { agentAddress } from '../../../sdk/typescript/src/agent-address.js';
+import { agentAddress, explainFolder } from '../../../sdk/typescript/src/agent-address.js';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
 import { DstackClient, type InfoResponse } from '../../../sdk/typescript/src/index.js';
 import { NO_LOOKUPS } from '../../attestation/certificate-fetcher.js';
@@ -37,8 +36,14 @@ export async function tryAgent(settings: Settings, timeoutMs: number): Promise<A
     );
     const info = await client.info();
     const keys = keySource(info.key_provider_info);
-    const says = `${versionText(version)} serves application ${info.app_id}${keys === '' ? '' : `, booted with keys from ${keys}`}; no key was asked of this socket`;
-    return { finding: { subject: 'agent', status: 'ok', says }, client, version, kmsRoot: kmsRootOf(info) };
+    const says = `${versionText(version)} serves application ${info.app_id}${keys === '' ? '' : `, booted with keys from ${keys}`}`;
+    const doubt = await doubtOfEpochs(settings, timeoutMs);
+    const finding: Finding = {
+      subject: 'agent',
+      status: doubt === null ? 'ok' : 'warning',
+      says: `${says}; ${doubt ?? 'no key was fetched from this socket'}`,
+    };
+    return { finding, client, version, kmsRoot: kmsRootOf(info) };
   } catch (error) {
     if (OUTAGES.includes(codeOf(error)))
       return { finding: outage(error, settings), client: null, version, kmsRoot: null };
@@ -51,6 +56,20 @@ export async function tryAgent(settings: Settings, timeoutMs: number): Promise<A
     const says = `${versionText(version)} answers, but refuses Info: ${messageChain(error)}`;
     return { finding: { subject: 'agent', status: 'warning', says }, client, version, kmsRoot: null };
   }
+}
+
+/** No agent has a key of this algorithm. One that lacks the epochs of its boot keys says so before it looks at that. */
+async function doubtOfEpochs({ endpoint }: Settings, timeoutMs: number): Promise<string | null> {
+  try {
+    await new AgentConnection(endpoint, { timeoutMs }).call('/v1/GetKey', {
+      domain: 'dstack-doctor',
+      algorithm: 'none',
+    });
+  } catch (error) {
+    if (['NOT_READY', 'TIMEOUT'].includes(codeOf(error)))
+      return `calls that need the epochs of its keys, such as /v1/GetKey, fail: ${messageChain(error)}`;
+  }
+  return null;
 }
 
 function isOtherListener({ endpoint }: Settings, timeoutMs: number): Promise<boolean> {
@@ -114,11 +133,8 @@ function outage(error: unknown, { endpoint, developmentCommand, developmentSocke
         : `${start}. In a container, mount /var/run/dstack.sock. Without a TEE, start \`dstack dev\`, and run \`dstack doctor --dev\`.`,
     );
   if (cause !== 'ECONNREFUSED') return failure('agent', error, "Check the socket's path, and read the agent's log.");
-  if (statSync(socketPath, { throwIfNoEntry: false })?.isDirectory() === true)
-    return mend(
-      `${socketPath} is a folder, which Docker makes when a container starts before the socket exists`,
-      'Remove that folder on the machine, start the guest agent, and create the container again.',
-    );
+  const ofFolder = explainFolder(socketPath);
+  if (ofFolder !== null) return mend(`${socketPath} is a folder: ${ofFolder.cause}`, `${ofFolder.remedy}.`);
   return mend(
     `nothing listens at ${socketPath}`,
     `${start}. If it runs, restart this container, which has the socket of an earlier start.`,

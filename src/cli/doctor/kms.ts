@@ -86,9 +86,7 @@ async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
     const isReady = await askIfReady(rootPem, url, context);
     if (isReady === false) return { finding: notReady(name), verdict, error: null };
     const says = [
-      pin === null
-        ? `${name} has a root ending in ${hex(root).slice(-16)}, which nothing here pins,`
-        : `${name} has the pinned root`,
+      `${name} has ${rootText(root, context)}`,
       isUnattested ? 'and no evidence;' : 'and valid evidence;',
       ...(isReady === null ? ['it does not tell whether it is ready, and'] : []),
       'its policy was not asked',
@@ -111,8 +109,18 @@ async function tryReplica(text: string, context: KmsContext): Promise<Judged> {
           remedyAtAnyStep(error) ?? remedy,
           `${name}: ${speaksNoTls(error) ? SPEAKS_NO_TLS : messageChain(error)}`,
         );
-    return { finding, verdict: null, error };
+    return {
+      finding: error instanceof KmsRefusal ? { ...finding, code: 'KMS_NOT_READY' } : finding,
+      verdict: null,
+      error,
+    };
   }
+}
+
+function rootText(root: Uint8Array, { settings, pin }: KmsContext): string {
+  if (settings.pin !== null) return 'the pinned root';
+  const which = pin === null ? `a root ending in ${hex(root).slice(-16)}` : 'the root that the agent reports';
+  return `${which}, which nothing here pins,`;
 }
 
 function notReady(name: string): Finding {

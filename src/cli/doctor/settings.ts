@@ -15,6 +15,7 @@ import { kmsUrlsOf } from '../../guest-agent/provisioning/agent-keys.js';
 import { pinOf } from '../../guest-agent/provisioning/key-source.js';
 import { readCompose, readSysConfig } from '../../guest-agent/provisioning/machine-files.js';
 import { siteServices } from '../../guest-agent/provisioning/site-services.js';
+import { trustRoots } from '../../verifier/config/trust.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import { type DevelopmentSystem, developmentSystem } from '../dev/system-file.js';
 import { rootOf } from '../root-option.js';
@@ -22,8 +23,10 @@ import type { OnlineOptions } from '../online-options.js';
 import type { OnlinePlaces } from '../online-sources.js';
 import { readNamed } from '../run-command.js';
 import { shellWord } from '../shell-word.js';
-import { agentConfigErrors } from '../../app/config-errors.js';
-import { failure, type Finding } from './finding.js';
+import { pinMistake } from '../../app/agent/start-checks.js';
+import { rehearseAgent } from '../config/rehearse-agent.js';
+import { configurationFailure, type ConfigurationRow, rehearsedRow } from './configuration.js';
+import { type Finding, notChecked } from './finding.js';
 
 export interface DoctorOptions extends OnlineOptions {
   readonly report?: string;
@@ -45,7 +48,7 @@ interface MachineFiles {
   readonly sys: SysConfig;
   /** SubjectPublicKeyInfo of the KMS root; null when nothing here pins one. */
   readonly pin: Uint8Array | null;
-  readonly finding: Finding;
+  readonly row: ConfigurationRow;
 }
 
 /** The endpoints to try, and the trust anchors to verify them with. */
@@ -72,11 +75,11 @@ export async function readSettings(options: DoctorOptions, environment: Environm
   const isDevelopment =
     options.dev === true || (options.config === undefined && Boolean(environment['DSTACK_DEV_DIR']));
   const system = isDevelopment ? development() : null;
-  const files = system === null ? machineFiles(options.config ?? null) : developmentFiles(system);
+  const files = system === null ? await machineFiles(options.config ?? null) : developmentFiles(system);
   const { core, internal } = files.config;
   const site = siteServices(core, files.sys, SILENT);
   const rootCa = options.rootCa === undefined ? null : await rootOf(options.rootCa, io);
-  const configuredRoots = system?.roots ?? Object.values(core.rootCa).filter((path) => path !== null);
+  const configuredRoots = system?.roots ?? usableRoots(files.config);
   const namesService =
     options.pccs.length + options.certificateHost.length > 0 || options.amdKds !== DEFAULT_AMD_KDS_URL;
   const rootFiles = [...new Set(or(options.root, configuredRoots))];
@@ -99,6 +102,16 @@ export async function readSettings(options: DoctorOptions, environment: Environm
     },
     route: core.proxy === null ? defaultRoute(environment) : proxyRoute(core.proxy, environment),
   };
+}
+
+function usableRoots({ core }: AgentConfig): readonly string[] {
+  try {
+    trustRoots(core.rootCa, SILENT, true);
+    return Object.values(core.rootCa).filter((path) => path !== null);
+  } catch {
+    // The row of the configuration names the file.
+    return [];
+  }
 }
 
 /** Hosts name their KMS to every guest, also to one whose keys come from elsewhere. */
@@ -125,40 +138,33 @@ function development(): DevelopmentSystem & { readonly roots: readonly string[] 
   return { ...system, roots: [...system.verification.roots, join(system.directory, 'tdx-root.pem')] };
 }
 
-function defaults(): Omit<MachineFiles, 'finding'> {
+function defaults(): Omit<MachineFiles, 'row'> {
   return { config: parseAgentConfig({}, 'defaults'), compose: ENCLAVE_COMPOSE, sys: NO_SYS_CONFIG, pin: null };
 }
 
 function developmentFiles({ kmsRoot }: DevelopmentSystem): MachineFiles {
   const finding: Finding = { subject: 'configuration', status: 'ok', says: 'that of `dstack dev`', isPublic: true };
-  return { ...defaults(), pin: readRootPin(kmsRoot), finding };
+  return { ...defaults(), pin: readRootPin(kmsRoot), row: () => finding };
 }
 
-function machineFiles(file: string | null): MachineFiles {
+async function machineFiles(file: string | null): Promise<MachineFiles> {
   let found = defaults();
   try {
     const document = readConfigFiles(file, DEFAULT_CONFIG_FILES);
     const config = parseAgentConfig(document.value, sourceOf(document));
     found = { ...found, config };
-    const mistakes = [...agentConfigErrors(config, document)];
     const { sysConfigFile, composeFile } = config.core;
     if (existsSync(sysConfigFile)) found = { ...found, sys: readSysConfig(config) };
-    if (existsSync(composeFile))
-      found = { ...found, compose: readCompose(config, (mistake) => mistakes.push(mistake)) };
+    if (existsSync(composeFile)) found = { ...found, compose: readCompose(config, () => {}) };
     const read = [...document.files, ...[sysConfigFile, composeFile].filter((path) => existsSync(path))];
-    const finding: Finding =
-      read.length === 0
-        ? { subject: 'configuration', status: 'not checked', says: "none of the agent's files is here", isPublic: true }
-        : {
-            subject: 'configuration',
-            status: mistakes.length === 0 ? 'ok' : 'warning',
-            says: [`read ${read.join(', ')}`, ...mistakes].join('; '),
-          };
-    return { ...found, pin: found.compose.keyProvider === 'kms' ? pinOf(found) : null, finding };
+    if (read.length === 0)
+      return { ...found, row: () => notChecked('configuration', "none of the agent's files is here") };
+    const pin = found.compose.keyProvider === 'kms' ? pinOf(found) : null;
+    const row = rehearsedRow(await rehearseAgent(config, document), read, file);
+    // No KMS is to blame for a pin that is no key.
+    return { ...found, pin: pinMistake(pin) === null ? pin : null, row };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
-    const operand = file === null ? '' : ` ${shellWord(file)}`;
-    const remedy = `Correct the file, or run as the agent's user. \`dstack config check agent${operand}\` lists every mistake.`;
-    return { ...found, finding: failure('configuration', error, remedy) };
+    return { ...found, row: () => configurationFailure(error, file) };
   }
 }

@@ -11,6 +11,7 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import { withoutChain } from '../../support/attestation/tdx-hosts.js';
 import { doctor, listening, site, vendors } from '../../support/cli/doctor.js';
 import { configOf, createWorkspace, machineOf, NOW, testApp } from '../../support/development-kms.js';
+import { Replica } from '../../support/kms/replica.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
 
@@ -101,4 +102,29 @@ it('a quote without a PCK certificate needs the quote provider library', async (
 it('a given file that is also a default one is named once', () => {
   const file = join(createWorkspace().directory, 'images.json');
   expect(readConfigFiles(file, [file]).files).toEqual([file]);
+});
+
+it('a KMS whose policy refuses the KMS itself is not ready', async () => {
+  const kms = await Replica.bootstrap([]);
+  kms.policy = '{}';
+  kms.core['enforce_self_authorization'] = true;
+  await kms.start();
+  const { config, startAgent } = await site();
+  await startAgent();
+  expect(await doctor({ config, kmsUrl: [kms.url] })).toMatchObject({ status: 3, mend: { code: 'KMS_NOT_READY' } });
+});
+
+it('the root of an unpinned application is not called pinned', async () => {
+  const provisioning = { insecure_allow_unpinned_kms: true };
+  const { config, startAgent } = await site({ compose: { key_provider_id: '' } }, { provisioning });
+  await startAgent();
+  expect((await row('KMS', { config }))?.says).toContain('the root that the agent reports, which nothing here pins');
+});
+
+it('a folder with files in it is never to be removed', async () => {
+  const { config, directory, at, startAgent } = await site();
+  await startAgent();
+  const remedy = async (endpoint: string) => (await doctor({ config, endpoint })).mend?.remedy;
+  expect(await remedy(at('keys'))).toBe("Use the path of the guest agent's dstack.sock.");
+  expect(await remedy(directory.path)).toBe(`Use ${directory.dstackSock}.`);
 });

@@ -71,7 +71,7 @@ describe('a sound guest', () => {
     const given = { collateral: String(trust.collateral), root: trust.roots };
     const on = (group: string) => doctor({ ...given, endpoint: join(path, group) });
     for (const group of ['evidence', 'challenge']) expect((await on(group)).says('evidence')).toMatch(/^fresh/);
-    expect((await on('challenge')).says('agent')).toContain('no key was asked of this socket');
+    expect((await on('challenge')).says('agent')).toContain('no key was fetched from this socket');
     expect((await on('metrics')).mend).toMatchObject({
       code: 'UNAUTHORIZED',
       remedy: expect.stringContaining('"challenge"'),
@@ -94,7 +94,7 @@ describe('the agent', () => {
     ]);
   it.each([
     ['is absent', () => undefined, /no socket/, /Start the guest agent/],
-    ['has a folder for its socket', (path: string) => mkdirSync(path), /is a folder/, /Remove that folder/],
+    ['has a folder for its socket', (path: string) => mkdirSync(path), /is a folder/, /with rmdir/],
     ['left a stale socket', leaveSocket, /nothing listens/, /restart this container/],
     ['is silent', (path: string) => listening(() => undefined, path), /did not answer/, /restart it/],
     ['is another server', (path: string) => listening((_, out) => out.end('<html>'), path), /no JSON/, /address/],
