@@ -58,7 +58,7 @@ export async function runDoctor(options: DoctorOptions, surroundings: Surroundin
   ]).finally(() => verifier.close());
   const judged = own === null ? replicas : [own, ...replicas];
   const findings = [
-    settings.row(agent),
+    settings.row(agent.finding),
     devices,
     agent.finding,
     ...(agentFailure === null ? [] : [agentFailure]),

@@ -1,11 +1,10 @@
 import { ConfigError } from '../../lib/errors/config-error.js';
 import type { AgentRehearsal } from '../config/rehearse-agent.js';
 import { shellWord } from '../shell-word.js';
-import type { AgentState } from './agent.js';
 import { failure, type Finding } from './finding.js';
 
 /** The row depends on the agent, because one that runs has passed its own checks. */
-export type ConfigurationRow = (agent: AgentState) => Finding;
+export type ConfigurationRow = (agent: Finding) => Finding;
 
 /** @param file as given in --config */
 export function configurationFailure(error: ConfigError, file: string | null): Finding {
@@ -22,9 +21,9 @@ export function rehearsedRow(
 ): ConfigurationRow {
   const line = (parts: readonly string[]): string => parts.join('; ').replaceAll(/\n\s*/g, '; ');
   const obstacles = pinMistake === null ? problems : [...problems, pinMistake];
-  return ({ client, finding }) => {
+  return (agent) => {
     // This process may have another user or other mounts than the agent, so it does not overrule one that has started.
-    const isRefuted = client !== null || (finding.code === 'NOT_READY' && pinMistake === null);
+    const isRefuted = agent.status !== 'failed' || (agent.code === 'NOT_READY' && pinMistake === null);
     if (obstacles.length > 0 && !isRefuted)
       return configurationFailure(new ConfigError('CONFIG_INVALID', line([...obstacles, ...mistakes])), file);
     const doubts =
