@@ -173,7 +173,8 @@ function describe(
 function storedSeed(file: string): Uint8Array | null {
   if (!existsSync(file)) return null;
   const seed = Buffer.from(readFileSync(file, 'latin1'), 'hex');
-  if (seed.length !== 32) throw new Error(`${file} does not hold 64 hex digits: remove its folder and start again`);
+  if (seed.length !== 32)
+    throw new Error(`${file} does not hold 64 hex digits: restore it, or give another --dir, which has other keys`);
   return seed;
 }
 

@@ -147,7 +147,7 @@ function checkReplaceable(path: string): void {
   if (isDotenv || (content.length > 0 && tryRead(() => decodeEnvelope(content)) instanceof FormatError))
     throw new CommandError(
       'REFUSED',
-      `${path} exists and is no sealed environment: remove it, or give another --output`,
+      `${path} exists and is no sealed environment: give another --output, or rename that file`,
     );
 }
 

@@ -74,5 +74,8 @@ const asServed = (document: Readonly<Record<string, unknown>>): string => String
 function checkSameIssuer(path: string, issuer: string): void {
   if (!existsSync(path)) return;
   if (!Buffer.from(readWholeFileSync(path, MAX_DOCUMENT_BYTES)).includes(JSON.stringify(issuer)))
-    throw new CommandError('REFUSED', `${path} is not of the issuer ${issuer}: remove it, or give another --output`);
+    throw new CommandError(
+      'REFUSED',
+      `${path} is not of the issuer ${issuer}: give another --output, or rename that file`,
+    );
 }

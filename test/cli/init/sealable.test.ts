@@ -111,3 +111,9 @@ it('warns of a rule whose name nothing uses', () => {
     expect(warnings({ environment }, members)).toEqual([]);
   expect(warnings({}, { ...members, pre_launch_script: 'echo "$PORT"' })).toEqual([]);
 });
+
+it('warns of a rule without its colon', () => {
+  expect(warnings({ environment: ['PORT'] }, { allowed_envs: ['X', 'PORT', 'PORT=int(1..5)'] })).toEqual([
+    expect.stringContaining('restricts nothing'),
+  ]);
+});
