@@ -176,7 +176,7 @@ describe('DstackKms', () => {
     const found = await client.getKeyWithEpochs('a');
     expect(await client.getKey('a', found)).toEqual(found.key);
     const stored = JSON.parse(JSON.stringify([Uint8Array.from(found.key), Buffer.from(found.key)]));
-    for (const bytes of [found.key, ...stored]) await expect(client.getKey('a', bytes)).rejects.toThrow('is unknown');
+    for (const key of [found.key, ...stored]) await expect(client.getKey('a', key)).rejects.toThrow('is unknown');
     await expect(client.getKey('a', { app_epoch: 7 } as never)).rejects.toThrow(/app.epoch/i);
     const { certificate_chain: chain } = await client.getTlsKey({ alt_names: ['a.example'] } as never);
     expect(new X509Certificate(chain[0] ?? '').subjectAltName).toBe('DNS:a.example');

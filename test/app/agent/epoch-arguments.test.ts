@@ -45,8 +45,10 @@ it('a command takes no key from an agent that ignores the epoch', async () => {
   const older = await startFakeServer();
   older.respond = (_, response) => void response.end(JSON.stringify({ key: '11'.repeat(32), signature_chain: [] }));
   onTestFinished(older.close);
-  expect(await askKey('db', { endpoint: older.url })).toMatchObject({ epochs: null });
-  await expect(askKey('db', { endpoint: older.url, appEpoch: 0 })).rejects.toThrow('no key of a named epoch');
+  expect(await askKey('db', { endpoint: older.url }, expect.unreachable)).toMatchObject({ epochs: null });
+  await expect(askKey('db', { endpoint: older.url, appEpoch: 0 }, expect.unreachable)).rejects.toThrow(
+    'no key of a named epoch',
+  );
 });
 
 it('run refuses an epoch that no key would use', async () => {
