@@ -1,5 +1,5 @@
 import { certificatePem } from '../lib/x509/pem.js';
-import { developmentCertificate, developmentCrl } from './development-certificate.js';
+import { type CrlWindow, developmentCertificate, developmentCrl } from './development-certificate.js';
 import type { DevelopmentAuthority } from './development-certificate.js';
 import { pckExtension } from './pck-extension.js';
 import { seededBytes, seededKey } from './seeded-keys.js';
@@ -85,15 +85,19 @@ function makePki(seed: Uint8Array): DevelopmentTdxPki {
 }
 
 /** The root's revocation list, DER; names the PCK CA or the TCB signer if that is `revoked`. */
-export function rootCaCrl(pki: DevelopmentTdxPki, revoked: RevocableCertificate | null): Uint8Array {
+export function rootCaCrl(
+  pki: DevelopmentTdxPki,
+  revoked: RevocableCertificate | null,
+  window?: CrlWindow,
+): Uint8Array {
   const issuer: DevelopmentAuthority = { commonName: ROOT_NAME, key: pki.keys.root };
-  return developmentCrl(issuer, revoked === null || revoked === 'pck' ? [] : [SERIALS[revoked]]);
+  return developmentCrl(issuer, revoked === null || revoked === 'pck' ? [] : [SERIALS[revoked]], window);
 }
 
 /** The PCK CA's revocation list, DER; names the PCK certificate if that is `revoked`. */
-export function pckCrl(pki: DevelopmentTdxPki, revoked: RevocableCertificate | null): Uint8Array {
+export function pckCrl(pki: DevelopmentTdxPki, revoked: RevocableCertificate | null, window?: CrlWindow): Uint8Array {
   const issuer: DevelopmentAuthority = { commonName: PCK_CA_NAME, key: pki.keys.pckCa };
-  return developmentCrl(issuer, revoked === 'pck' ? [SERIALS.pck] : []);
+  return developmentCrl(issuer, revoked === 'pck' ? [SERIALS.pck] : [], window);
 }
 
 /** Identifies the simulated TDX machine; its SHA-256 is the device id. */

@@ -5,7 +5,7 @@ import { DEVELOPMENT_MACHINE } from '../../src/simulator/tdx-machine.js';
 import { certificatePem } from '../../src/lib/x509/pem.js';
 import { developmentCertificate } from '../../src/simulator/development-certificate.js';
 import { seededKey } from '../../src/simulator/seeded-keys.js';
-import { createDevelopmentTdxPki, type RevocableCertificate } from '../../src/simulator/tdx-pki.js';
+import { createDevelopmentTdxPki, pckCrl, type RevocableCertificate, rootCaCrl } from '../../src/simulator/tdx-pki.js';
 
 const SEED = createHash('sha256').update('seed of the collateral tests').digest();
 export const pki = createDevelopmentTdxPki(SEED);
@@ -25,6 +25,17 @@ export function signedCollateral(
   const collateral = createDevelopmentCollateral(pki, { now: at }, { ...UP_TO_DATE, revoked });
   const tcbInfo = JSON.stringify({ ...(JSON.parse(collateral.tcbInfo) as object), ...change });
   return { ...collateral, tcbInfo, tcbInfoSignature: pki.keys.tcbSigner.sign(Buffer.from(tcbInfo, 'utf8')) };
+}
+
+/** The same with revocation lists that are dated as Intel's are. Those of the simulator never change their dates. */
+export function datedCollateral(
+  at: number = NOW,
+  change: Record<string, unknown> = {},
+  revoked: RevocableCertificate | null = null,
+): QuoteCollateral {
+  const window = { thisUpdate: at - DAY, nextUpdate: at + 30 * DAY + 1 };
+  const lists = { rootCaCrl: rootCaCrl(pki, revoked, window), pckCrl: pckCrl(pki, revoked, window) };
+  return { ...signedCollateral(at, change, revoked), ...lists };
 }
 
 /** The same with one bit of the TCB info's signature changed. */

@@ -133,30 +133,12 @@ export function isOlder(a: CollateralParts, b: AcceptedCollateral, now: number):
   return Object.values(olderParts(a, b, now)).includes(true);
 }
 
-/**
- * `a`, with the part of `b` in the place of each that is older. Intel signs the parts one by one, so one that lags
- * must not keep out a new revocation. The result is not verified as a whole.
- */
-export function withoutOlderParts(a: AcceptedCollateral, b: AcceptedCollateral, now: number): QuoteCollateral {
-  const older = olderParts(a, b, now);
-  const newer = (part: keyof CollateralParts): QuoteCollateral => (older[part] ? b : a).collateral;
-  const { tcbInfo, tcbInfoSignature, tcbInfoIssuerChain } = newer('tcbInfo');
-  const { qeIdentity, qeIdentitySignature, qeIdentityIssuerChain } = newer('qeIdentity');
-  const { pckCrl, pckCrlIssuerChain } = newer('pckCrl');
-  return {
-    ...newer('rootCaCrl'),
-    pckCrl,
-    pckCrlIssuerChain,
-    tcbInfo,
-    tcbInfoSignature,
-    tcbInfoIssuerChain,
-    qeIdentity,
-    qeIdentitySignature,
-    qeIdentityIssuerChain,
-  };
-}
-
-function olderParts(a: CollateralParts, b: AcceptedCollateral, now: number): Record<keyof CollateralParts, boolean> {
+/** As `isOlder`, for each of the parts that Intel signs separately. */
+export function olderParts(
+  a: CollateralParts,
+  b: AcceptedCollateral,
+  now: number,
+): Record<keyof CollateralParts, boolean> {
   const isOlderDocument = (part: 'tcbInfo' | 'qeIdentity'): boolean =>
     a[part].issueDate < b[part].issueDate ||
     (now <= b.validUntil && a[part].tcbEvaluationDataNumber < b[part].tcbEvaluationDataNumber);

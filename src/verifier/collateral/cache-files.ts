@@ -28,7 +28,7 @@ export async function dropOldest(directory: string, names: readonly string[], ke
   for (const { name } of dated.toSorted((a, b) => b.at - a.at).slice(kept)) await removeFile(join(directory, name));
 }
 
-export async function removeFile(path: string): Promise<void> {
+async function removeFile(path: string): Promise<void> {
   await unlink(path).catch((error: unknown) => (isAbsent(error) ? undefined : Promise.reject(error as Error)));
 }
 

@@ -5,10 +5,12 @@ import {
   type CollateralRequest,
   type QuoteCollateral,
 } from '../../attestation/collateral.js';
-import { type AcceptedCollateral, isOlder, withoutOlderParts } from '../../attestation/dcap/accept-collateral.js';
+import { type AcceptedCollateral, isOlder, partsOf } from '../../attestation/dcap/accept-collateral.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
-import type { CollateralSource } from './collateral-source.js';
+import { type CollateralSource, refusedIn } from './collateral-source.js';
+import { type Merging, withNewerParts, withoutOlderParts } from './newest-parts.js';
 import { StoredCollateral, type StoredCollateralOptions } from './stored-collateral.js';
 import { backoff, type BackoffRange } from '../../lib/async/timing.js';
 
@@ -54,6 +56,8 @@ export class CollateralCache implements CollateralGetter {
   readonly #options: CollateralCacheOptions;
   readonly #cache: RenewingCache<AcceptedCollateral>;
   readonly #stored: StoredCollateral;
+  /** Sets whose signer was revoked. They verify nothing, but their lists keep older ones out. */
+  readonly #revoked = new BoundedMap<QuoteCollateral>(KEPT);
   #timer: NodeJS.Timeout | null = null;
   #refreshing: Promise<void> | null = null;
 
@@ -155,17 +159,28 @@ export class CollateralCache implements CollateralGetter {
    * @returns the collateral then in use
    */
   async #fetch(key: string, wanted: CollateralRequest, stored: AcceptedCollateral | null): Promise<AcceptedCollateral> {
-    const { source, accept, judgedAt } = this.#options;
+    const { source, warn } = this.#options;
     const known = this.#cache.get(key)?.value ?? null;
-    const newest = known === null || (stored !== null && this.#replaces(stored, known)) ? stored : known;
+    const onDisk = stored === null || this.#predatesRevocation(key, stored) ? null : stored;
+    const newest = known === null || (onDisk !== null && this.#replaces(onDisk, known)) ? onDisk : known;
+    const refused = this.#revoked.get(key) ?? (newest === null ? await this.#stored.readRefused(key, wanted) : null);
     const kept = await source.fetch(wanted, (fetched) => {
-      const now = judgedAt();
-      if (newest === null || !isOlder(fetched, newest, now)) return fetched;
-      const hasNews = isOlder(newest, fetched, now);
-      const best = hasNews ? accept(withoutOlderParts(fetched, newest, now), wanted) : newest;
-      if (now <= best.validUntil) return best;
-      throw new CollateralError('COLLATERAL_REJECTED', 'a part of the collateral is older than what was seen before');
+      const merging = this.#merging(wanted);
+      const arriving = refused === null ? fetched : withNewerParts(fetched, refused, merging);
+      const best = newest === null ? arriving : withoutOlderParts(arriving, newest, merging);
+      const [sent, used] = [fetched, best].map(({ tcbInfo }) => tcbInfo.tcbEvaluationDataNumber);
+      if (sent !== used)
+        warn(
+          "Intel's ratings were not refreshed",
+          key,
+          new CollateralError(
+            'COLLATERAL_REJECTED',
+            `edition ${sent} arrived, but edition ${used} is later by number or by date, and stays in use`,
+          ),
+        );
+      return best;
     });
+    this.#revoked.delete(key);
     this.#cache.set(key, kept, this.#interval(kept));
     if (kept !== newest) this.#stored.write(key, wanted, kept);
     return kept;
@@ -177,8 +192,20 @@ export class CollateralCache implements CollateralGetter {
     const known = this.#cache.get(key)?.value;
     if (stored === null || judgedAt() > stored.validUntil) return null;
     if (known !== undefined && !this.#replaces(stored, known)) return null;
+    if (this.#predatesRevocation(key, stored)) return null;
     this.#cache.set(key, stored, AFTER_DISK_SECONDS * random());
     return stored;
+  }
+
+  /** Such a file stays when the disk cannot be written. */
+  #predatesRevocation(key: string, { rootCaCrl }: AcceptedCollateral): boolean {
+    const revoked = this.#revoked.get(key);
+    return revoked !== undefined && rootCaCrl.thisUpdate < partsOf(revoked).rootCaCrl.thisUpdate;
+  }
+
+  #merging(wanted: CollateralRequest): Merging {
+    const { accept, judgedAt } = this.#options;
+    return { accept: (collateral) => accept(collateral, wanted), now: judgedAt() };
   }
 
   #replaces(stored: AcceptedCollateral, known: AcceptedCollateral): boolean {
@@ -203,29 +230,29 @@ export class CollateralCache implements CollateralGetter {
     this.#options.warn('collateral could not be refreshed', key, error);
     entry.failures++;
     entry.renewIn(backoff(entry.failures, RETRY, this.#options.random));
-    if (this.#isRevoked(entry.value, wanted, error)) {
-      // A genuine list revokes the signer of the cached collateral: better to have none.
-      await this.#stored.remove(key);
-      this.#cache.delete(key);
-      return;
-    }
     // On a site without a network, an operator may have put newer collateral on disk.
-    this.#fromDisk(key, await this.#stored.read(key, wanted));
+    const held = this.#fromDisk(key, await this.#stored.read(key, wanted)) ?? this.#cache.get(key)?.value;
+    const refused = refusedIn(error);
+    if (held !== undefined && refused !== null) await this.#takeGenuineParts(key, wanted, held, refused);
   }
 
-  /**
-   * True when the list that revokes the signer of the fetched collateral also revokes that of the cached one, which may
-   * differ.
-   */
-  #isRevoked({ collateral }: AcceptedCollateral, wanted: CollateralRequest, error: unknown): boolean {
-    const rootCaCrl = error instanceof CollateralError ? error.revokedBy : null;
-    if (rootCaCrl === null) return false;
+  async #takeGenuineParts(
+    key: string,
+    wanted: CollateralRequest,
+    held: AcceptedCollateral,
+    refused: QuoteCollateral,
+  ): Promise<void> {
     try {
-      this.#options.accept({ ...collateral, rootCaCrl }, wanted);
-      return false;
-    } catch (verdict) {
-      if (verdict instanceof CollateralError) return verdict.revokedBy !== null;
-      throw verdict;
+      const best = withNewerParts(held, refused, this.#merging(wanted));
+      if (best === held) return;
+      this.#cache.set(key, best, RETRY.first);
+      this.#stored.write(key, wanted, best);
+    } catch (error) {
+      const revoked = refusedIn(error);
+      if (revoked === null) throw error;
+      this.#revoked.set(key, revoked);
+      this.#cache.delete(key);
+      await this.#stored.writeRevoked(key, revoked);
     }
   }
 }

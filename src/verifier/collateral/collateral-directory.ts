@@ -5,7 +5,7 @@ import { parseCollateralJson } from '../../attestation/dcap/collateral-format.js
 import { collateralJson } from '../../attestation/dcap/collateral-format.js';
 import { readFileBounded } from '../../lib/files/bounded-file.js';
 import { DurableFiles, type StepObserver } from '../../lib/files/durable-files.js';
-import { dropOldest, namesIn, removeAbandoned, removeFile } from './cache-files.js';
+import { dropOldest, namesIn, removeAbandoned } from './cache-files.js';
 
 /** Files kept; the oldest are removed first. */
 const MAX_FILES = 64;
@@ -25,7 +25,6 @@ export interface CollateralDirectory {
   read(key: string): Promise<QuoteCollateral | null>;
   /** Replaces the file atomically; it is on disk when this resolves. */
   write(key: string, collateral: QuoteCollateral): Promise<void>;
-  remove(key: string): Promise<void>;
 }
 
 /** @param observe called before and after every step of a write */
@@ -44,7 +43,6 @@ export function createCollateralDirectory(directory: string, observe?: StepObser
       const names = (await namesIn(directory, MAX_NAMES)).filter((name) => keyOf(name).length > 0);
       await dropOldest(directory, names, MAX_FILES);
     },
-    remove: (key) => removeFile(join(directory, key + SUFFIX)),
   };
 }
 

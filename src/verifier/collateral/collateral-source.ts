@@ -84,8 +84,18 @@ function checked<T>(collateral: QuoteCollateral, check: () => T): T {
     if (!(cause instanceof VerificationError)) throw cause;
     // The signature of the list was verified before its entries were used.
     const revokedBy = cause.code === 'CERTIFICATE_REVOKED' ? collateral.rootCaCrl : null;
-    throw new CollateralError('COLLATERAL_REJECTED', 'the collateral does not verify', { cause, revokedBy });
+    const refusal = new CollateralError('COLLATERAL_REJECTED', 'the collateral does not verify', { cause, revokedBy });
+    refusedSets.set(refusal, collateral);
+    throw refusal;
   }
+}
+
+/** No field of the error, which is public and gets logged. */
+const refusedSets = new WeakMap<CollateralError, QuoteCollateral>();
+
+/** The collateral that did not verify, some parts of which may be genuine; null for any other error. */
+export function refusedIn(error: unknown): QuoteCollateral | null {
+  return error instanceof CollateralError ? (refusedSets.get(error) ?? null) : null;
 }
 
 /** Collateral of a getter that verifies nothing, such as a file. */

@@ -1,7 +1,7 @@
-import type { CollateralRequest } from '../../attestation/collateral.js';
+import type { CollateralRequest, QuoteCollateral } from '../../attestation/collateral.js';
 import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
 import type { CollateralDirectory } from './collateral-directory.js';
-import type { AcceptCollateral } from './collateral-source.js';
+import { type AcceptCollateral, refusedIn } from './collateral-source.js';
 import { DiskWrites } from './disk-writes.js';
 
 export interface StoredCollateralOptions {
@@ -51,9 +51,16 @@ export class StoredCollateral {
     });
   }
 
-  /** Resolves when the file is gone, or could not be removed. That is not repeated: it could remove a later import. */
-  remove(key: string): Promise<void> {
-    return this.#change(key, (directory) => directory.remove(key).catch((error: unknown) => this.#warn(key, error)));
+  /** The file's content if it does not verify as a whole, such as that of `writeRevoked`. */
+  readRefused(key: string, wanted: CollateralRequest): Promise<QuoteCollateral | null> {
+    return this.#accepted(key, wanted).then(() => null, refusedIn);
+  }
+
+  /** Stores a set whose own list revokes its signer. A failure is not repeated: that could replace a later import. */
+  writeRevoked(key: string, revoked: QuoteCollateral): Promise<void> {
+    return this.#change(key, (directory) =>
+      directory.write(key, revoked).catch((error: unknown) => this.#warn(key, error)),
+    );
   }
 
   /** Resolves when every change so far is on disk, or has failed once more. */

@@ -12,7 +12,7 @@ import {
   acceptanceOf,
   checkedSource,
 } from '../../../src/verifier/collateral/collateral-source.js';
-import { DAY, forged, NOW, pki, signedByAnother, signedCollateral, WANTED } from '../../support/signed-collateral.js';
+import { DAY, forged, NOW, pki, signedByAnother, datedCollateral, WANTED } from '../../support/signed-collateral.js';
 
 const HOUR = 3_600;
 const KEY = collateralKey(WANTED);
@@ -33,7 +33,7 @@ function setUp(directory: string | null = null) {
     state.fetched++;
     await new Promise((resolve) => setImmediate(resolve));
     if (state.next instanceof CollateralError) throw state.next;
-    return state.next ?? signedCollateral(state.now);
+    return state.next ?? datedCollateral(state.now);
   };
   const cache = new CollateralCache({
     source: checkedSource({ getCollateral }, accept),
@@ -124,10 +124,10 @@ describe('the collateral cache', () => {
   });
 
   it.each<[string, () => QuoteCollateral]>([
-    ['forged', () => forged(signedCollateral(NOW + HOUR))],
-    ['expired', () => signedCollateral(NOW - 40 * DAY)],
-    ['of another platform', () => signedCollateral(NOW, { fmspc: '00906ED50000' })],
-    ['older', () => signedCollateral(NOW - DAY)],
+    ['forged', () => forged(datedCollateral(NOW, { tcbEvaluationDataNumber: 2 }))],
+    ['expired', () => datedCollateral(NOW - 40 * DAY)],
+    ['of another platform', () => datedCollateral(NOW, { fmspc: '00906ED50000' })],
+    ['older', () => datedCollateral(NOW - DAY)],
   ])('never replaces good collateral by what is %s', async (_name, next) => {
     const directory = newDirectory();
     const { state, cache, get } = setUp(directory);
@@ -143,21 +143,30 @@ describe('the collateral cache', () => {
     expect(readFileSync(fileOf(directory), 'utf8')).toBe(stored);
   });
 
-  const before = signedCollateral(NOW - DAY);
-  const held = signedCollateral(NOW, { tcbEvaluationDataNumber: 2 });
-  const later = signedCollateral(NOW + HOUR, { tcbEvaluationDataNumber: 2 }, 'pck');
+  const before = datedCollateral(NOW - DAY);
+  const held = datedCollateral(NOW, { tcbEvaluationDataNumber: 2 });
+  const later = datedCollateral(NOW + HOUR, { tcbEvaluationDataNumber: 2 }, 'pck');
   const withParts = (part: RegExp, from: QuoteCollateral): QuoteCollateral => ({
     ...later,
     ...Object.fromEntries(Object.entries(from).filter(([name]) => part.test(name))),
   });
 
   it.each([
-    ['TCB info', /^tcbInfo/, signedCollateral(NOW - DAY, { tcbEvaluationDataNumber: 2 })],
-    ['QE identity', /^qeIdentity/, before],
-    ['list of the root', /^rootCaCrl/, before],
-    ['list of the PCK CA', /^pckCrl/, before],
-    ['TCB recovery', /^tcbInfo/, signedCollateral(NOW + HOUR)],
-  ])('takes the newer parts of an answer with an older %s, also to disk', async (_name, part, lagging) => {
+    ['an older TCB info', /^tcbInfo/, datedCollateral(NOW - DAY, { tcbEvaluationDataNumber: 2 })],
+    ['an older QE identity', /^qeIdentity/, before],
+    ['an older list of the root', /^rootCaCrl/, before],
+    ['an older list of the PCK CA', /^pckCrl/, before],
+    ['an older TCB recovery', /^tcbInfo/, datedCollateral(NOW + HOUR)],
+    ['an expired QE identity', /^qeIdentity/, datedCollateral(NOW - 40 * DAY)],
+    ['an expired list of the root', /^rootCaCrl/, datedCollateral(NOW - 40 * DAY)],
+    ['a forged TCB info', /^tcbInfo/, forged(later)],
+    [
+      'a forged list',
+      /^pckCrl/,
+      { ...later, pckCrl: later.pckCrl.with(later.pckCrl.length - 1, (later.pckCrl.at(-1) ?? 0) ^ 1) },
+    ],
+    ['an unreadable TCB info', /^tcbInfo/, { ...later, tcbInfo: '{' }],
+  ])('takes the newer parts of an answer with %s, also to disk', async (name, part, lagging) => {
     const directory = newDirectory();
     const { state, cache, get } = setUp(directory);
     state.next = held;
@@ -167,6 +176,7 @@ describe('the collateral cache', () => {
     await cache.refreshDue();
     await cache.close();
     expect(await get()).toEqual(withParts(part, held));
+    expect(state.warnings.includes("Intel's ratings were not refreshed")).toBe(name.endsWith('recovery'));
     expect(collateralJson(await setUp(directory).get())).toBe(collateralJson(withParts(part, held)));
   });
 
@@ -175,14 +185,14 @@ describe('the collateral cache', () => {
     state.next = held;
     await get();
     state.now += HOUR;
-    state.next = signedByAnother(signedCollateral(state.now, {}, 'tcb-signer'));
+    state.next = signedByAnother(datedCollateral(state.now, {}, 'tcb-signer'));
     await cache.refreshDue();
     expect(await get()).toEqual(state.next);
   });
 
   it('keeps nothing that was refused', async () => {
     const { state, cache, get } = setUp();
-    state.next = forged(signedCollateral());
+    state.next = forged(datedCollateral());
     await expect(get()).rejects.toMatchObject({ code: 'COLLATERAL_REJECTED' });
     expect(cache.state.entries).toBe(0);
     state.next = null;
@@ -195,23 +205,45 @@ describe('the collateral cache', () => {
     const { state, cache, get } = setUp(directory);
     await get();
     state.now += HOUR;
-    state.next = signedCollateral(state.now, {}, 'tcb-signer');
+    state.next = datedCollateral(state.now, {}, 'tcb-signer');
     await cache.refreshDue();
     await expect(get()).rejects.toMatchObject({ code: 'COLLATERAL_REJECTED', cause: { code: 'CERTIFICATE_REVOKED' } });
-    expect(readdirSync(directory)).toEqual([]);
+    // The revocation keeps the signer's earlier collateral out, also after a restart, and lets its successor in.
+    const successor = signedByAnother(state.next);
+    const services = [setUp(directory), { state, get }];
+    for (const service of services) {
+      service.state.next = datedCollateral(NOW - DAY);
+      await expect(service.get()).rejects.toMatchObject({ cause: { code: 'CERTIFICATE_REVOKED' } });
+    }
+    for (const service of services) {
+      service.state.next = { ...successor, pckCrl: before.pckCrl };
+      expect(collateralJson(await service.get())).toBe(collateralJson(successor));
+    }
+  });
+
+  it('uses no file from before the revocation of its signer', async () => {
+    const directory = newDirectory();
+    const { state, cache, get } = setUp(directory);
+    const first = await get();
+    state.now += HOUR;
+    state.next = datedCollateral(state.now, {}, 'tcb-signer');
+    await cache.refreshDue();
+    writeFileSync(fileOf(directory), collateralJson(first));
+    state.next = first;
+    await expect(get()).rejects.toMatchObject({ cause: { code: 'CERTIFICATE_REVOKED' } });
   });
 
   it('keeps what does not rest on the certificate that is revoked', async () => {
     const directory = newDirectory();
     const { state, cache, get } = setUp(directory);
-    state.next = signedByAnother(signedCollateral());
+    state.next = signedByAnother(datedCollateral());
     const first = await get();
     await cache.close();
     state.now += HOUR;
     // An attacker sends old data signed by the revoked signer, with the genuine list that revokes it.
-    state.next = signedCollateral(state.now, {}, 'tcb-signer');
+    state.next = datedCollateral(state.now, {}, 'tcb-signer');
     await cache.refreshDue();
-    expect(await get()).toBe(first);
+    expect(await get()).toEqual({ ...first, rootCaCrl: state.next.rootCaCrl, pckCrl: state.next.pckCrl });
     expect({ fetched: state.fetched, files: readdirSync(directory) }).toEqual({ fetched: 2, files: [`${KEY}.json`] });
   });
 
@@ -273,9 +305,9 @@ describe('the collateral cache on disk', () => {
 
   it.each<[string, string]>([
     ['is no JSON', '{"pck_crl'],
-    ['is forged', collateralJson(forged(signedCollateral()))],
-    ['has expired', collateralJson(signedCollateral(NOW - 40 * DAY))],
-    ['is of another platform', collateralJson(signedCollateral(NOW, { fmspc: '00906ED50000' }))],
+    ['is forged', collateralJson(forged(datedCollateral()))],
+    ['has expired', collateralJson(datedCollateral(NOW - 40 * DAY))],
+    ['is of another platform', collateralJson(datedCollateral(NOW, { fmspc: '00906ED50000' }))],
     ['is too large', ' '.repeat(9 * 1024 * 1024)],
   ])('ignores a file that %s, with a warning, and replaces it', async (_name, content) => {
     const directory = newDirectory();
@@ -295,11 +327,11 @@ describe('the collateral cache on disk', () => {
     await cache.close();
     state.next = away();
     const imports = createCollateralDirectory(directory);
-    await imports.write(KEY, signedCollateral(NOW - DAY));
+    await imports.write(KEY, datedCollateral(NOW - DAY));
     state.now += HOUR;
     await cache.refreshDue();
     expect(await get()).toBe(first);
-    const newer = signedCollateral(state.now);
+    const newer = datedCollateral(state.now);
     await imports.write(KEY, newer);
     state.now += HOUR;
     await cache.refreshDue();
@@ -311,7 +343,7 @@ describe('the collateral cache on disk', () => {
     writeFileSync(file, '');
     const { state, cache, get } = setUp(file);
     await cache.start();
-    expect(await get()).toEqual(signedCollateral());
+    expect(await get()).toEqual(datedCollateral());
     await cache.close();
     expect(state.warnings.length).toBeGreaterThan(1);
   });

@@ -27,9 +27,6 @@ describe('the collateral directory', () => {
     expect(await store.keys()).toEqual([KEY]);
     expect(collateralRequestFromKey(KEY)).toEqual(WANTED);
     expect(await store.read(KEY)).toEqual(signedCollateral());
-    await store.remove(KEY);
-    await store.remove(KEY);
-    expect(await store.read(KEY)).toBeNull();
   });
 
   it('keeps 64 files, the newest', async () => {
