@@ -1,8 +1,9 @@
-import { copyFileSync, writeFileSync } from 'node:fs';
+import { copyFileSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DevelopmentSystem } from './system-file.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
+import { withEditLock } from '../policy/edit-lock.js';
 import { answered, ok } from './responses.js';
 import { bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
 import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
@@ -158,7 +159,7 @@ async function agentUp(workspace: Workspace, agent: DstackProcess): Promise<void
 }
 
 /** Writes the policy of an operator: the KMS by its computed measurement, the applications by id and compose hash. */
-function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Application | null): void {
+async function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Application | null): Promise<void> {
   const { otherApp, declared } = OTHER_APPS;
   const image = imageOf(workspace);
   const listed = (...hashes: readonly string[]): object => ({
@@ -179,5 +180,8 @@ function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Application
     kms: { mrAggregated: [kms.mrAggregated], allowAnyDevice: true },
     apps,
   };
-  updateSettings(workspace.directory, workspace.paths.policy, registered);
+  const { policy } = workspace.paths;
+  const update = async (): Promise<void> => updateSettings(workspace.directory, policy, registered);
+  // The quick start runs `dstack policy` right after a save.
+  await (existsSync(policy) ? withEditLock(policy, update) : update());
 }

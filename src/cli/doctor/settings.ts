@@ -86,7 +86,7 @@ export async function readSettings(options: DoctorOptions, environment: Environm
   const socket = internal?.address.kind === 'unix' ? internal.address.path : undefined;
   return {
     ...files,
-    developmentCommand: system === null ? null : `\`dstack dev --dir ${shellWord(system.directory)}\``,
+    developmentCommand: system === null ? null : startCommand(system),
     developmentSocket: system?.agentSocket ?? null,
     rootFiles,
     // Without a setting, the SDK also looks where other OS images have the socket.
@@ -102,6 +102,12 @@ export async function readSettings(options: DoctorOptions, environment: Environm
     },
     route: core.proxy === null ? defaultRoute(environment) : proxyRoute(core.proxy, environment),
   };
+}
+
+/** Without its Compose files, the system would serve another application, which has other keys. */
+function startCommand({ directory, applications }: DevelopmentSystem): string {
+  const files = applications.map(({ file }) => ` --compose ${shellWord(file)}`);
+  return `\`dstack dev --dir ${shellWord(directory)}${files.join('')}\``;
 }
 
 function usableRoots({ core }: AgentConfig): readonly string[] {

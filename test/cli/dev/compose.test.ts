@@ -4,11 +4,13 @@ import { once } from 'node:events';
 import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { DstackClient } from '../../../sdk/typescript/src/index.js';
 import { sealEnv } from '../../../src/client/index.js';
 import { K256Key } from '../../../src/lib/crypto/sign-message.js';
 import type { System } from '../../../src/cli/dev/bring-up.js';
+import { withEditLock } from '../../../src/cli/policy/edit-lock.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { root } from '../../support/packed-package.js';
 
@@ -129,6 +131,20 @@ it('survives a broken edit, and keeps id and keys over an upgrade', async () => 
   expect(dstack(verify).stdout).toMatch(/^SIMULATED, application, operating system and KMS as expected\n/);
 });
 
+it('waits for a command that edits the policy, so that neither change is lost', async () => {
+  const { policyFile } = system();
+  const deployed = (): string => readFileSync(at('dev/apps/web/app-compose.json'), 'utf8');
+  await withEditLock(policyFile, async () => {
+    const read = readFileSync(policyFile);
+    save(`${composeOf('web')}    restart: on-failure\n`);
+    await expect.poll(deployed, { timeout: 60_000 }).toContain('on-failure');
+    await delay(300);
+    writeFileSync(policyFile, read);
+  });
+  await says('web has its keys');
+  expect(readFileSync(policyFile, 'utf8')).toContain(system().composeHash);
+});
+
 it('upgrades when the settings or their script are saved', async () => {
   const hashes = [system().composeHash];
   const steps = [
@@ -167,6 +183,7 @@ it('refuses the next start after a revocation, until it is allowed again', async
   for (const command of ['init --force', 'policy revoke app-compose.json'])
     expect(dstack(command)).toMatchObject({ status: 0 });
   await stop();
+  expect(dstack('doctor').stdout).toContain(`--compose ${at('compose.yaml')} --compose ${at('db.yaml')}\``);
   const refused = dstack(
     'dev --dir dev --kms-port 0 --agent-port 0 --compose app-compose.json -- printf %s-%s has run',
   );
