@@ -40,7 +40,7 @@ export function assertGateOpen(variant: TeeVariant, gates: ReleaseGates): void {
 
 /**
  * What it costs a KMS to exclude the platform that it runs on; null if it does not. Self-authorization applies that gate
- * to GetTempCaCert, which is the first call of every guest and replica.
+ * to GetTempCaCert, with which agents, replicas and older boot flows begin.
  */
 export function ownGateProblem(
   variant: TeeVariant,
@@ -49,7 +49,7 @@ export function ownGateProblem(
   const gate = GATES[variant];
   if (gate === null || config[gate.setting]) return null;
   const cost = config.enforceSelfAuthorization
-    ? 'no guest gets keys from it and no replica can join'
+    ? 'agents and boot flows before dstack 0.6.4 get no keys from it, and no replica can join'
     : 'it neither gives root keys to a KMS on that platform nor takes them from one';
   return `this KMS runs on ${PLATFORM_NAMES[variant]} and excludes that platform, so ${cost}: set core.${gate.key} = true. Do that before the KMS has root keys, since a measured configuration cannot be edited`;
 }

@@ -199,7 +199,8 @@ function unwanted(status: number, body: Uint8Array): KmsClientError {
   if (!isJsonObject(json) || typeof json['error'] !== 'string') return new KmsClientError(code, says);
   // Nothing vouches for this text, and it goes to a terminal.
   const reason = json['error'].slice(0, MAX_REASON).replaceAll(/\p{C}/gu, ' ');
-  const isOwnFault = json['code'] === 'INTERNAL_ERROR';
+  // The call needs no credentials, so UNAUTHORIZED is about the KMS's own platform.
+  const isOwnFault = json['code'] === 'INTERNAL_ERROR' || json['code'] === 'UNAUTHORIZED';
   return new (isOwnFault ? KmsRefusal : KmsClientError)(code, `${says}: ${reason}`);
 }
 

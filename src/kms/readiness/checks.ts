@@ -1,3 +1,4 @@
+import type { Profile } from '../../daemon/config/weakness.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
@@ -41,6 +42,7 @@ export interface WatchedServices {
   readonly clock: () => number;
   readonly config: {
     readonly enforceSelfAuthorization: boolean;
+    readonly profile: Pick<Profile, 'edition'>;
     readonly attestation: {
       readonly collateralCache: { readonly refreshSeconds: number; readonly maxAgeSeconds: number | null };
     };
@@ -68,7 +70,14 @@ export function watchServingKms(
 ): void {
   const { readiness, sources, withoutAmdList, clock, config } = services;
 
-  readiness.set('policy', () => policyProblem(services, self));
+  readiness.set('policy', async () => {
+    // Together, so that they share one answer of the policy.
+    const [ofPolicy, ofPlatform] = await Promise.all([
+      policyProblem(services, self),
+      ownPlatformProblem(services, self),
+    ]);
+    return ofPolicy ?? ofPlatform;
+  });
   readiness.set('audit log', () => auditProblem(audit));
   readiness.set('certificates', () => certificateProblem(shown, clock()));
 
@@ -124,6 +133,17 @@ export async function policyProblem(
   } catch (error) {
     return failed(whyNotAuthorized(error instanceof Error ? error.cause : null), messageChain(error));
   }
+}
+
+/** Boot flows since dstack 0.6.4 do without GetTempCaCert, so a released configuration may serve them and stays ready. */
+async function ownPlatformProblem(
+  { config }: Pick<WatchedServices, 'config'>,
+  self: SelfAuthorization,
+): Promise<Problem | null> {
+  const refusal = await self.checkGate().catch((error: unknown) => error);
+  if (!(refusal instanceof AppraisalError)) return null;
+  const problem = config.profile.edition === undefined ? warning : failed;
+  return problem('this KMS excludes the platform that it runs on, so agents and replicas get no keys', refusal.message);
 }
 
 /** The policy is asked only once the KMS has verified its own evidence. */

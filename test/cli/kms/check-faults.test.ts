@@ -1,7 +1,8 @@
 // `dstack kms check` exits with 0 exactly when a KMS that is then started gives an application its key.
-import { spawn, spawnSync } from 'node:child_process';
+import { execFile, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import { promisify } from 'node:util';
 import { afterEach, expect, it, onTestFinished, type TestContext } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { recordingJson } from '../../../src/attestation/recording.js';
@@ -14,7 +15,7 @@ import type { MachineName } from '../../../src/simulator/machines.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { machineNamed } from '../../support/any-platform.js';
 import { DSTACK } from '../../support/bin/dev.js';
-import { listening } from '../../support/cli/doctor.js';
+import { doctor, listening, site } from '../../support/cli/doctor.js';
 import {
   attestedClient,
   configOf,
@@ -26,6 +27,7 @@ import {
 } from '../../support/development-kms.js';
 import { Replica } from '../../support/kms/replica.js';
 import { stopAll, unattended } from '../../support/kms/replicas.js';
+import { portOf } from '../../support/recorded-kms.js';
 import { requireProgram } from '../../support/require-program.js';
 import { sparePort } from '../../support/spare-port.js';
 
@@ -237,6 +239,36 @@ it('fails a joiner that excludes its own platform', async () => {
   });
   expect((await checkKms(configFile(source.sibling(), joining), {})).text.at(-1)).toMatch(/^Failed: own platform\./);
 });
+
+it.each([
+  ['strict', 'warning'],
+  ['strict-2', 'failed'],
+])(
+  'the readiness of a KMS that excludes its own platform, under %s: %s',
+  async (profile, status) => {
+    const core = await runningOn('sev-snp', {
+      profile,
+      accept: Object.keys(KMS_WEAKNESSES),
+      enforce_self_authorization: true,
+    });
+    const kms = createKmsApp(configOf(createWorkspace(), core));
+    onTestFinished(() => kms.stop(0));
+    await kms.start();
+    const url = `https://localhost:${portOf(kms)}`;
+    const ready = async () =>
+      JSON.parse((await promisify(execFile)('curl', ['-qsk', '--noproxy', '*', `${url}/ready`])).stdout);
+    await expect.poll(ready, { timeout: 30_000 }).toMatchObject({
+      ready: status === 'warning',
+      checks: expect.arrayContaining([
+        { name: 'policy', status, reason: expect.stringContaining('excludes the platform') },
+      ]),
+    });
+    const { config, startAgent } = await site();
+    await startAgent();
+    expect((await doctor({ config, kmsUrl: [url] })).mend?.remedy).toContain('dstack kms status');
+  },
+  90_000,
+);
 
 it('a KMS that excludes its own platform warns once, before it has root keys', async () => {
   const warnings: string[] = [];

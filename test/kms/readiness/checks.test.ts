@@ -26,7 +26,12 @@ function watched(maxAgeSeconds: number | null = null) {
       sources: { state: () => state, time: { signedAt: 0 } },
       clock: () => state.now,
     } as never,
-    { self: { checkRecent: async () => undefined }, shown, earlierCert, audit } as never,
+    {
+      self: { checkRecent: async () => undefined, checkGate: async () => undefined },
+      shown,
+      earlierCert,
+      audit,
+    } as never,
   );
   const said = async (): Promise<string> =>
     (await readiness.report()).checks
