@@ -11,24 +11,24 @@ const VALID: Readonly<Record<string, Readonly<Record<string, unknown>>>> = {
     busyWaitMs: 1,
     pollIntervalMs: 1,
     generationWaitMs: 1,
-    deadlineMs: 100,
+    deadlineMs: 30_000,
   },
-  tdxReport: { devicePath: '/nowhere/tdx_guest', reportData: bytes(64), deadlineMs: 100 },
-  tdxExtendRtmr: { devicePath: '/nowhere/tdx_guest', index: 3, digest: bytes(48), deadlineMs: 100 },
-  sysfsExtendRtmr: { directory: '/nowhere/measurements', index: 3, digest: bytes(48), deadlineMs: 100 },
-  nsmRequest: { devicePath: '/nowhere/nsm', request: bytes(1), deadlineMs: 100 },
-  nvmlEvidence: { libraryPath: '/nowhere/libnvidia-ml.so.1', nonce: bytes(32), deadlineMs: 100 },
+  tdxReport: { devicePath: '/nowhere/tdx_guest', reportData: bytes(64), deadlineMs: 30_000 },
+  tdxExtendRtmr: { devicePath: '/nowhere/tdx_guest', index: 3, digest: bytes(48), deadlineMs: 30_000 },
+  sysfsExtendRtmr: { directory: '/nowhere/measurements', index: 3, digest: bytes(48), deadlineMs: 30_000 },
+  nsmRequest: { devicePath: '/nowhere/nsm', request: bytes(1), deadlineMs: 30_000 },
+  nvmlEvidence: { libraryPath: '/nowhere/libnvidia-ml.so.1', nonce: bytes(32), deadlineMs: 30_000 },
   nvmlFigures: { libraryPath: '/nowhere/libnvidia-ml.so.1' },
-  qgsExchange: { cid: 2, port: 4050, message: bytes(1), deadlineMs: 100 },
-  lockFile: { path: '/nowhere/lock', pollIntervalMs: 1, deadlineMs: 100 },
-  openTpm: { devicePath: '/nowhere/tpmrm0', deadlineMs: 100 },
-  snpExtendedReport: { devicePath: '/nowhere/sev-guest', reportData: bytes(64), deadlineMs: 100 },
+  qgsExchange: { cid: 2, port: 4050, message: bytes(1), deadlineMs: 30_000 },
+  lockFile: { path: '/nowhere/lock', pollIntervalMs: 1, deadlineMs: 30_000 },
+  openTpm: { devicePath: '/nowhere/tpmrm0', deadlineMs: 30_000 },
+  snpExtendedReport: { devicePath: '/nowhere/sev-guest', reportData: bytes(64), deadlineMs: 30_000 },
   peerCredentials: { fd: 1_000_000 },
   inheritedListener: { fd: 1_000_000 },
   sendDatagram: { address: Buffer.from('/nowhere/notify'), message: bytes(1) },
   execute: { path: '/nowhere/program', argv: bytes(1) },
   vsockListen: { cid: 0xffff_ffff, port: 0xffff_ffff, backlog: 5, maxConnections: 5 },
-  vsockConnect: { cid: 2, port: 4050, deadlineMs: 100 },
+  vsockConnect: { cid: 2, port: 4050, deadlineMs: 30_000 },
   p256PublicKey: { point: bytes(64) },
 };
 
@@ -117,10 +117,10 @@ describe('arguments of the addon', () => {
   });
 
   test('a TPM device names a wrong argument of a command', async () => {
-    const device = (await call('openTpm', { devicePath: '/dev/null', deadlineMs: 100 })) as Readonly<
+    const device = (await call('openTpm', { devicePath: '/dev/null', deadlineMs: 30_000 })) as Readonly<
       Record<string, (options: unknown) => unknown>
     >;
-    const valid = { command: bytes(10), deadlineMs: 100 };
+    const valid = { command: bytes(10), deadlineMs: 30_000 };
     for (const [member, wrong] of [
       ['command', wrongBytes(0, 9, 4097)],
       ['deadlineMs', WRONG_MS],
@@ -156,7 +156,7 @@ describe('arguments of the addon', () => {
         structuredClone(reportData.buffer, { transfer: [reportData.buffer as ArrayBuffer] });
         return reportData;
       },
-      deadlineMs: 100,
+      deadlineMs: 30_000,
     };
     expect(thrown(() => call('tdxReport', options))).toBeInstanceOf(TypeError);
   });
