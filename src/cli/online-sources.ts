@@ -76,7 +76,8 @@ export function acceptUnderAny(roots: readonly Uint8Array[], clock: (() => numbe
         return accept(collateral, wanted);
       } catch (error) {
         if (!(error instanceof CollateralError)) throw error;
-        reason ??= error;
+        // Only the right root finds a revocation.
+        if (reason === null || error.revokedBy !== null) reason = error;
       }
     }
     throw reason ?? new CollateralError('COLLATERAL_REJECTED', 'there is no trust anchor for collateral');

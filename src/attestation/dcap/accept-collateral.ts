@@ -150,6 +150,6 @@ export function olderParts(
   };
 }
 
-function isOlderList(a: RevocationList, b: RevocationList): boolean {
+export function isOlderList(a: RevocationList, b: RevocationList): boolean {
   return a.thisUpdate < b.thisUpdate || (a.number !== null && b.number !== null && a.number < b.number);
 }

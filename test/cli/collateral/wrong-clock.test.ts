@@ -1,5 +1,7 @@
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
+import { collateralKey, type QuoteCollateral } from '../../../src/attestation/collateral.js';
+import { collateralJson } from '../../../src/attestation/dcap/collateral-format.js';
 import { type RecordedAnswer, recordingJson } from '../../../src/attestation/recording.js';
 import { runCollateralFetch } from '../../../src/cli/collateral/fetch.js';
 import { runCollateralImport } from '../../../src/cli/collateral/import.js';
@@ -18,7 +20,14 @@ import {
   useFixture,
 } from '../../support/cli/collateral-fixture.js';
 import { SEED } from '../../support/development-kms.js';
-import { DAY, NOW, signedCollateral } from '../../support/signed-collateral.js';
+import {
+  datedCollateral,
+  DAY,
+  NOW,
+  signedByAnother,
+  signedCollateral,
+  WANTED,
+} from '../../support/signed-collateral.js';
 
 useFixture();
 
@@ -36,6 +45,17 @@ it.each(['out', 'cacheDir', 'recording'])('fetch keeps newer collateral in %s wh
     return runCollateralFetch({ ...NO_OPTIONS, ...wanted, roots: [root], [place]: join(directory, 'kept') }, world);
   }),
 );
+
+it('import keeps the lists of a set whose signer is revoked, until a successor signs', async () => {
+  const revoked = datedCollateral(NOW, {}, 'tcb-signer');
+  file(`${collateralKey(WANTED)}.json`, collateralJson(revoked));
+  const imported = (set: QuoteCollateral) =>
+    runCollateralImport(
+      { file: file('new.json', collateralJson(set)), cacheDir: directory, roots: [root], certificateHosts: [] },
+      io(NOW),
+    );
+  expect([await imported(datedCollateral(NOW - DAY)), await imported(signedByAnother(revoked))]).toEqual([1, 0]);
+});
 
 const gpusAt = (now: number) => createDevelopmentGpus({ seed: SEED, count: 1, clock: () => now });
 const ofGoogle = (now: number): readonly RecordedAnswer[] =>
