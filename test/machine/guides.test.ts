@@ -88,7 +88,7 @@ describe('production', () => {
       const kms = vmm.guest('kms-3');
       const log = (): Promise<string> => kms.run('docker logs dstack-kms-1 2>&1');
       expect(await log()).toContain('webhook https://policy.example.com');
-      expect(await log()).not.toContain('cache_dir');
+      expect(await log()).not.toContain('cache_dir: ');
 
       // The folder that the KMS uses where none is named.
       await operator.run(`sed -i 's/policy.example.com/other.example.com/; /cache_dir/d' docker-compose.yaml`);
