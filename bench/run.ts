@@ -40,7 +40,7 @@ const { values, positionals } = parseArgs({
     against: {
       type: 'string',
       description:
-        'another built checkout: for --traffic and --verify-command; without them, instead: prpc beside that checkout',
+        'another built checkout: for --traffic, --start and --verify-command; without them, instead: prpc beside that checkout',
     },
     'quote-storm': {
       type: 'boolean',
@@ -67,6 +67,11 @@ const { values, positionals } = parseArgs({
       default: false,
       description: 'instead: attested clients that know two KMSs, one of which is killed every minute',
     },
+    start: {
+      type: 'boolean',
+      default: false,
+      description: 'instead: the first `npm start`, and a second `dstack dev`',
+    },
     image: { type: 'boolean', default: false, description: 'instead: start and memory of the folder for OS images' },
     clients: { type: 'string', description: '500 for --fleet and 3,000 for --verify-storm, unless given' },
     audit: {
@@ -89,7 +94,8 @@ const clients = Number(values.clients ?? (values.fleet ? 500 : 3_000));
 if (!Number.isInteger(clients) || clients < 1) throw new Error('--clients must be a whole number above 0');
 const memorySeconds = values.memory ? Number(values.seconds ?? 60) : null;
 // Every server would load these certificates, which costs memory. None of them has anything but loopback to reach.
-delete process.env['NODE_EXTRA_CA_CERTS'];
+// npm may need them for its registry.
+if (!values.start) delete process.env['NODE_EXTRA_CA_CERTS'];
 const directory = mkdtempSync(join(tmpdir(), 'dstack-bench-'));
 process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
 // Exits through 'exit', whose handler stops every process that was started.
@@ -159,6 +165,7 @@ async function main(): Promise<void> {
 
 if (values.traffic)
   await (await import('./traffic/traffic.js')).benchTraffic(directory, values.against ?? null, seconds);
+else if (values.start) await (await import('./first-start.js')).benchStart(directory, values.against);
 else if (values['verify-command'])
   await (await import('./verify-command.js')).benchVerifyCommand(directory, values.against ?? null, seconds);
 else if (values.verify && values.memory) await (await import('./verify-service.js')).benchServiceMemory();

@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 const require = createRequire(import.meta.url);
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
-/** A checkout gets the same packages through scripts/pinned-node/package.json, and a test compares the two. */
+/** A checkout gets the same packages through tools/node/package.json, and a test compares the two. */
 export const PINNED_VERSION = '24.24.0';
 /** @type {Readonly<Record<string, string>>} */
 export const PINNED_INTEGRITY = {

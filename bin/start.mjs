@@ -20,9 +20,11 @@ export async function start(program, bundle = program) {
     );
     process.exit(CANNOT_RUN);
   }
-  const setup = built ? null : await import('../scripts/setup.mjs');
-  setup?.installPackages();
+  if (!built) {
+    await (await import('../scripts/setup/packages.mjs')).installPackages();
+    await import('../scripts/install-native.mjs');
+  }
   await goOnInCurrentNode();
-  setup?.compile();
+  if (!built) await (await import('../scripts/setup/compile.mjs')).compileServices();
   await import(entry.href);
 }

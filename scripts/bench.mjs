@@ -1,6 +1,5 @@
 // `npm run bench`: installs packages, builds, then runs the benchmark.
-import { build, installPackages } from './setup.mjs';
+import { build } from './setup.mjs';
 
-installPackages();
-build();
+await build();
 await import('../dist/bench/run.js');

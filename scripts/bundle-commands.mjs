@@ -85,6 +85,8 @@ writeFileSync(join(folder, 'third-party-licenses.txt'), licensesOf(modules));
 const locked = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')).packages;
 const dependencies = Object.entries(locked)
   .filter(([path, { dev, link }]) => path.startsWith('node_modules/') && !dev && !link)
+  // The lock file cannot mark the optional packages of tools/node as being for development.
+  .filter(([path]) => !path.startsWith('node_modules/node-linux-'))
   .map(([path]) => path.slice('node_modules/'.length));
 // Only the verifier page and the JavaScript SDK have these. A test compares the list with their licence files.
 const forBrowsers = ['base64-js', 'buffer', 'ieee754'];

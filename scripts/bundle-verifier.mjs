@@ -40,9 +40,8 @@ export async function bundleVerifier(file) {
   writeFileSync(file, await bundleForBrowsers(join(root, `${ENTRY}.ts`), dirname(file)));
 }
 
-/** Copies the declarations that describe the bundle into `folder`. They come from dist/, which must be built. */
-export function copyDeclarations(folder) {
-  const dist = join(root, 'dist');
+/** Copies those declarations of `dist` that describe the bundle into `folder`. */
+export function copyDeclarations(dist, folder) {
   for (const file of reachedFiles(dist, [`${ENTRY}.d.ts`])) {
     mkdirSync(dirname(join(folder, file)), { recursive: true });
     copyFileSync(join(dist, file), join(folder, file));

@@ -1,14 +1,17 @@
 // `npm start`: installs packages and compiles what is not up to date, then runs `dstack dev`.
 import { goOnInCurrentNode, requireUsableNode } from '../bin/current-node.mjs';
-import { compile, installPackages } from './setup.mjs';
+import { compileServices } from './setup/compile.mjs';
+import { installPackages } from './setup/packages.mjs';
 
 /** npm takes options that are not behind `--` for its own, and passes on only that they were there. */
 function optionsTakenByNpm() {
   const given = (name) => process.env[`npm_config_${name}`] !== undefined;
-  const values = ['platform', 'dir', 'kms_port', 'agent_port'].filter(given);
+  const values = ['compose', 'secrets', 'platform', 'gpus', 'image_document', 'dir', 'kms_port', 'agent_port'].filter(
+    given,
+  );
   if (values.length > 0)
     fail('npm keeps these options for itself: put ` -- ` before them, as in `npm start -- --platform nitro`');
-  return given('once') ? ['--once'] : [];
+  return ['once', 'onboard', 'chain'].filter(given).map((name) => `--${name}`);
 }
 
 function fail(message) {
@@ -18,8 +21,13 @@ function fail(message) {
 
 requireUsableNode();
 const options = optionsTakenByNpm();
-installPackages({ addon: false });
+await installPackages();
 await goOnInCurrentNode();
-compile();
+await compileServices();
+// npm has moved to the top of the clone, but the user's paths start where the command was typed.
+if (process.env.npm_lifecycle_event === 'start' && process.env.INIT_CWD) {
+  process.chdir(process.env.INIT_CWD);
+  process.env.PWD = process.env.INIT_CWD;
+}
 process.argv.splice(2, 0, 'dev', ...options);
 await import('../dist/src/bin/dstack.js');

@@ -107,6 +107,8 @@ void test('npm pack in a fresh clone', () => {
     sh('clone', `tar -tzf ${tarball} | grep prebuilds/`),
     `package/prebuilds/linux-${process.arch}/dstack_native.node`,
   );
+  // The other tests use these.
+  sh('clone', 'npm run tools -- node proto');
   assert.equal(sh('clone', 'git status --porcelain'), '');
 });
 

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { clients } from '../test/interop/clients.mjs';
 import { collect, toolchain } from '../test/interop/process.mjs';
 import { PLATFORMS, startSystem } from '../test/interop/system.mjs';
-import { build, installPackages, root } from './setup.mjs';
+import { build, root } from './setup.mjs';
 
 const CLIENT_MS = 180_000;
 
@@ -14,6 +14,7 @@ const CLIENT_MS = 180_000;
 const SUITES = {
   balancer: ['scripts/test-cluster.ts', '--no-node'],
   connect: ['test/interop/connect-conformance/run.ts'],
+  'first-start': ['scripts/test-first-start.ts'],
   generated: ['scripts/test.mjs', '--config', 'test/interop/generated-clients/vitest.config.ts'],
   install: ['scripts/test-install.ts'],
   nodes: ['scripts/test-nodes.mjs'],
@@ -81,8 +82,7 @@ async function main() {
   const [suite, ...args] = process.argv.slice(2);
   if (suite !== undefined && !Object.hasOwn(SUITES, suite))
     throw new Error(`there is no suite ${suite}, only ${Object.keys(SUITES).join(', ')}`);
-  installPackages();
-  build();
+  await build();
   if (suite !== undefined) {
     const { status } = spawnSync(process.execPath, [...SUITES[suite], ...args], { cwd: root, stdio: 'inherit' });
     process.exit(status ?? 1);

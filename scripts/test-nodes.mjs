@@ -14,7 +14,7 @@ const npmFor = (version) => (version.startsWith('18.') ? '9.2.0' : '10.9.4');
 
 const USE_CLIENT = `
 import { createServer } from 'node:http';
-import { DstackClient } from './sdk/typescript/dist/esm/index.js';
+import { DstackClient } from '@dstack/sdk';
 const agent = createServer((_, response) => response.end('{"key":"00","signature_chain":[]}')).listen('client.sock');
 const key = await new DstackClient('client.sock').getKey('a');
 agent.close();
@@ -58,7 +58,6 @@ function testOn(version, place) {
   // `npm start` builds no addon.
   const help = spawnSync(join(machine, 'node_modules/.bin/node'), ['bin/dstack.mjs', '--help'], { cwd: checkout });
   if (help.status !== 0 || help.stderr.length > 0) throw new Error(`dstack --help on Node ${version}: ${help.stderr}`);
-  run(process.execPath, [join(checkout, 'sdk/typescript/build.mjs')]);
   const client = spawnSync(join(machine, 'node_modules/.bin/node'), ['--input-type=module', '-e', USE_CLIENT], {
     cwd: checkout,
     stdio: ['ignore', 2, 2],

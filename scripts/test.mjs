@@ -1,12 +1,8 @@
 // `npm test`: installs packages, builds, then runs the quick suites. Arguments choose among the slow ones too.
 import { spawnSync } from 'node:child_process';
-import { goOnInCurrentNode, requireUsableNode } from '../bin/current-node.mjs';
-import { build, installPackages, root, tool } from './setup.mjs';
+import { build, root, tool } from './setup.mjs';
 
-requireUsableNode();
-installPackages();
-await goOnInCurrentNode();
-build();
+await build();
 const choice = process.argv.length > 2 ? process.argv.slice(2) : ['--config', 'vitest.quick.config.ts'];
 const { status } = spawnSync(process.execPath, [tool('vitest', 'vitest.mjs'), 'run', ...choice], {
   cwd: root,

@@ -20,5 +20,3 @@ export function writeRevision(folder = root) {
   if (commit === null) rmSync(file, { force: true });
   else writeFileSync(file, commit);
 }
-
-if (process.argv[1] === fileURLToPath(import.meta.url)) writeRevision();

@@ -1,4 +1,5 @@
-// Compiles the client twice: modules for `import`, CommonJS for `require`. Beside it comes the verifier of the services.
+// Compiles the client twice: modules for `import`, CommonJS for `require`. Beside it comes the verifier of the services,
+// unless the option is --client.
 import { spawnSync } from 'node:child_process';
 import { rmSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -8,21 +9,27 @@ import { goOnInCurrentNode } from '../../bin/current-node.mjs';
 
 // The bundler needs a newer Node than npm may run this with.
 await goOnInCurrentNode();
-const { bundleVerifier, copyDeclarations } = await import('../../scripts/bundle-verifier.mjs');
 
+const withVerifier = !process.argv.includes('--client');
 const here = dirname(fileURLToPath(import.meta.url));
 const tsc = join(dirname(createRequire(import.meta.url).resolve('typescript/package.json')), 'bin/tsc');
 
-function compile(...options) {
-  const { status } = spawnSync(process.execPath, [tsc, '-p', here, ...options], { stdio: 'inherit' });
+function compile(project, ...options) {
+  const { status } = spawnSync(process.execPath, [tsc, '-p', join(here, project), ...options], { stdio: 'inherit' });
   if (status !== 0) process.exit(status ?? 1);
 }
 
-rmSync(join(here, 'dist'), { recursive: true, force: true });
-compile();
+if (withVerifier) rmSync(join(here, 'dist'), { recursive: true, force: true });
+compile('.');
 const commonJs = ['--module', 'commonjs', '--moduleResolution', 'bundler', '--verbatimModuleSyntax', 'false'];
-compile('--outDir', join(here, 'dist/cjs'), ...commonJs);
+compile('.', '--outDir', join(here, 'dist/cjs'), ...commonJs);
 writeFileSync(join(here, 'dist/cjs/package.json'), '{"type":"commonjs"}\n');
 
-await bundleVerifier(join(here, 'dist/verify/verify.mjs'));
-copyDeclarations(join(here, 'dist/verify/types'));
+if (withVerifier) {
+  const { bundleVerifier, copyDeclarations } = await import('../../scripts/bundle-verifier.mjs');
+  await bundleVerifier(join(here, 'dist/verify/verify.mjs'));
+  const declarations = join(here, 'dist/declarations');
+  compile('tsconfig.verify.json', '--outDir', declarations);
+  copyDeclarations(declarations, join(here, 'dist/verify/types'));
+  rmSync(declarations, { recursive: true });
+}

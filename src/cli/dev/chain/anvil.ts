@@ -1,4 +1,5 @@
 import { spawn } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { type DstackProcess, supervise } from '../child.js';
 
@@ -21,8 +22,19 @@ export function foundryProgram(name: 'anvil' | 'cast'): string {
   }
 }
 
+/** Only a clone has this script, beside its compiled files. */
+const INSTALLER = new URL('../../../../../scripts/setup/packages.mjs', import.meta.url);
+
+/** A clone gets Foundry when it first needs it. The installed package downloads nothing. */
+async function installInClone(): Promise<void> {
+  if (!import.meta.url.endsWith('/dist/src/cli/dev/chain/anvil.js') || !existsSync(INSTALLER)) return;
+  const { installPackages } = (await import(INSTALLER.href)) as { installPackages(tools: string[]): Promise<void> };
+  await installPackages(['evm']);
+}
+
 /** Starts an EVM node on a free port of the loopback interface. */
 export async function startAnvil(args: readonly string[] = []): Promise<Anvil> {
+  if (foundryProgram('anvil') === 'anvil') await installInClone();
   const fixed = ['--host', '127.0.0.1', '--port', '0', '--chain-id', String(DEVELOPMENT_CHAIN_ID), '--no-cors'];
   const child = spawn('sh', ['-c', END_WITH_PARENT, 'sh', foundryProgram('anvil'), ...fixed, ...args], {
     detached: true,
