@@ -27,7 +27,8 @@ import { defaultValidity } from '../../src/lib/x509/validity.js';
 import { type ClientIdentity, TlsClient } from './tls-client.js';
 
 /** Unix seconds. TLS checks certificates at the machine's time; evidence is checked at this one. */
-export const NOW = Math.floor(Date.now() / 1000);
+/** Well behind the real clock, so that a test which confuses the two fails always, and not only late in a slow run. */
+export const NOW = Math.floor(Date.now() / 1000) - 900;
 export const clock = (): number => NOW;
 
 export const IMAGE = createHash('sha256').update('image of the test applications').digest();

@@ -1,6 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterEach, expect, it } from 'vitest';
+import { afterEach, expect, it, vi } from 'vitest';
 import { DstackClient, DstackClientV1 } from '../../../sdk/typescript/src/index.js';
 import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
 import { sealEnv } from '../../../src/client/index.js';
@@ -8,7 +8,7 @@ import { findEpochs } from '../../../src/guest-agent/provisioning/boot-epochs.js
 import { sha256 } from '../../../src/lib/crypto/sha256.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { KmsClientError } from '../../../src/lib/errors/kms-client-error.js';
-import { SEED, testApp } from '../../support/development-kms.js';
+import { NOW, SEED, testApp } from '../../support/development-kms.js';
 import { startSource, stopAll, stops } from '../../support/kms/replicas.js';
 import { fileGovernance, type ListedRoot, newestRoot, pinnedClient, verifier } from '../../support/kms/rotation.js';
 import { agentDirectory, call } from '../../support/running-agent.js';
@@ -50,8 +50,11 @@ it('behind a boot flow that records no epochs, the agent finds them or refuses w
     const boot = (): Promise<void> => (writeFileSync(files.keysFile, older), start(pin, 'file'));
     return { boot, key: await client.getKey('db'), v1Key: await v1.getKey('db', 'ed25519') };
   }
-  const seal = (pin: ListedRoot, legacy: boolean) =>
-    sealEnv({ A: 'a' }, { url: kms.url, root: pin.ca_pubkey, appId, legacy });
+  const seal = (pin: ListedRoot, legacy: boolean) => {
+    // The KMS's clock stands still.
+    vi.setSystemTime(NOW * 1000);
+    return sealEnv({ A: 'a' }, { url: kms.url, root: pin.ca_pubkey, appId, legacy }).finally(() => vi.useRealTimers());
+  };
   const open = async (file: Uint8Array) =>
     (await call(files.dstackSock, 'http://localhost/OpenSealedEnv', { sealed_env: hex(file) })).json;
   const opened = { env: [{ key: 'A', value: 'a' }] };
