@@ -27,7 +27,7 @@ it('shows the change, and keeps layout, mode and links', async () => {
   expect((await allow(undefined, options)).json).toMatchObject({ added, removed: [], written: true });
   expect((await allow(undefined, options)).json).toMatchObject({ added: [], written: false });
   expect(readFileSync(policy, 'utf8')).toContain(HEAD);
-  expect(listPolicy({ policy, json: true }).text).toContain(added[0]);
+  expect((await listPolicy({ policy, json: true })).text).toContain(added[0]);
   expect(statSync(policy).mode & 0o777).toBe(0o660);
   expect(readdirSync(dirname(policy))).toHaveLength(2);
 });
@@ -40,14 +40,16 @@ it('loses no concurrent edit, and keeps the restrictions of a revoked applicatio
   ]);
   await expect(revoke(undefined, { ...file, composeHash: hash(0) })).rejects.toThrow('does not allow');
   expect((await revoke(undefined, { ...file, appId })).json).toHaveProperty('removed.length', 3);
-  expect(listPolicy(file).json).toMatchObject({ apps: { [appId]: { composeHashes: [], declaredKeys: ['a'] } } });
+  expect((await listPolicy(file)).json).toMatchObject({
+    apps: { [appId]: { composeHashes: [], declaredKeys: ['a'] } },
+  });
 });
 
 it.each([[['vault', 'sts.amazonaws.com']], [[]]])('shows and keeps the token audiences %j', async (tokenAudiences) => {
   const file = await fileWith(JSON.stringify({ apps: { [appId]: { ...ENTRY, tokenAudiences } } }));
   await revoke(undefined, { ...file, appId });
   await allow(undefined, { ...file, appId, composeHash: hash(1) });
-  const { text, json } = listPolicy(file);
+  const { text, json } = await listPolicy(file);
   const name = `apps.${appId}.tokenAudiences`;
   expect(text.filter((line) => line.startsWith(name))).toEqual([
     name,
@@ -60,7 +62,7 @@ it.each([[null], ['vault'], [['*']], [['a b']]])(
   'names the token audiences %j as a mistake',
   async (tokenAudiences) => {
     const file = await fileWith(JSON.stringify({ apps: { [appId]: { ...ENTRY, tokenAudiences } } }));
-    expect(listPolicy(file)).toMatchObject({
+    expect(await listPolicy(file)).toMatchObject({
       status: 1,
       json: { problems: [expect.stringContaining('tokenAudiences')] },
     });
@@ -73,7 +75,9 @@ it('adds an application with its devices, and revokes an image everywhere', asyn
   await allow(undefined, { ...file, appId, composeHash: hash(1), device: [hash(2)], osImage });
   await allow(undefined, { ...file, osImage });
   expect((await revoke(undefined, { ...file, osImage })).json).toHaveProperty('removed.length', 2);
-  expect(listPolicy(file).json).toMatchObject({ apps: { [appId]: { devices: [hash(2)], allowAnyDevice: false } } });
+  expect((await listPolicy(file)).json).toMatchObject({
+    apps: { [appId]: { devices: [hash(2)], allowAnyDevice: false } },
+  });
 });
 
 it.each(['{"apps": {},}', '[]', '{"apps": []}', '{"apps": {}, "apps": 1}', `{"apps": {"${appId}": 1}}`])(

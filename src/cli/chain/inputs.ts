@@ -19,6 +19,9 @@ import { readInputText } from '../command-io.js';
 import { terminalIo } from '../terminal-io.js';
 import type { ChainAction, ChainOptions } from './options.js';
 import type { Roots } from './roots.js';
+import { borrowKmsConfig, shellSystem } from '../dev/system-file.js';
+
+const NO_CHAIN = 'give --config, or --contract, --chain-id and --rpc-url';
 
 /** Of the audit log of each root epoch. */
 const SEARCHED_RELEASES = 20_000;
@@ -42,17 +45,25 @@ export async function readInputs(
   if (mistake !== null) throw new CommandError('USAGE', mistake);
   try {
     const roots = options.roots === undefined ? null : await readRoots(options.roots);
-    if (options.config === undefined)
+    const file = options.config ?? developmentConfig(options);
+    if (file === null)
       return { config: fromOptions(options, environment), localCa: null, servedImages: async () => null, roots };
-    const document = readKmsConfig(options.config);
+    const document = readKmsConfig(file);
     const { authApi, certDir, keyringDir, audit } = parseKmsConfig(document.value, sourceOf(document), environment);
-    if (authApi.type !== 'chain')
-      throw new Error(`${options.config}: core.auth_api.type is "${authApi.type}", not "chain"`);
+    if (authApi.type !== 'chain') throw new Error(`${file}: core.auth_api.type is "${authApi.type}", not "chain"`);
     const servedImages = () => imagesIn(audit.directory || join(keyringDir ?? certDir, 'audit'));
     return { config: authApi, localCa: await localCa(certDir, keyringDir), servedImages, roots };
   } catch (error) {
     throw new CommandError('USAGE', messageChain(error));
   }
+}
+
+/** Only where no option says anything about a chain. */
+function developmentConfig({ rpcUrl, contract, chainId, blockTag }: ChainOptions): string | null {
+  const system = (rpcUrl ?? contract ?? chainId ?? blockTag) === undefined ? shellSystem() : null;
+  if (system === null) return null;
+  if (system.chainUrl !== undefined) return borrowKmsConfig();
+  throw new Error(`${NO_CHAIN}. This dstack dev runs without --chain, and \`dstack policy list\` shows its policy`);
 }
 
 function usageMistake(action: ChainAction, options: ChainOptions): string | null {
@@ -80,8 +91,7 @@ function fromOptions(
   environment: NodeJS.ProcessEnv,
 ): ChainConfig {
   const urls = rpcUrl ?? environment['ETH_RPC_URL']?.split(',');
-  if (urls === undefined || contract === undefined || chainId === undefined)
-    throw new Error('give --config, or --contract, --chain-id and --rpc-url');
+  if (urls === undefined || contract === undefined || chainId === undefined) throw new Error(NO_CHAIN);
   const parsed = chainTable.safeParse({
     rpc_urls: urls,
     kms_contract: contract,

@@ -13,18 +13,20 @@ import { tryAudit } from '../kms/check/audit.js';
 import { tryKeyDirectory } from '../kms/check/key-directory.js';
 import { shellWord } from '../shell-word.js';
 import type { Rehearsal } from './rehearsal.js';
+import { chosenKmsConfig } from '../kms/chosen-config.js';
 
 export type ServiceName = 'kms' | 'agent' | 'verifier';
 
 /**
  * `dstack config check`: whether a service would start with this configuration.
- * @param file as for the service: read after the default files, or null
+ * @param given as for the service: read after the default files, or null
  */
 export async function checkConfig(
   service: ServiceName,
-  file: string | null,
+  given: string | null,
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<CommandResult> {
+  const file = service === 'kms' ? chosenKmsConfig(given) : given;
   try {
     const [document, { problems, notes, weaknesses }] = await rehearse(service, file, environment);
     if (problems.length > 0) throw new ConfigError('CONFIG_INVALID', `${sourceOf(document)}: ${problems.join('; ')}`);

@@ -4,11 +4,14 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { loadConfigFile } from '../../lib/config/load-file.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { shellWord } from '../shell-word.js';
 
 /** What other commands use of the `system.json` of `dstack dev`. */
 const systemFile = z.object({
   directory: z.string(),
   agentSocket: z.string(),
+  appId: z.string().optional(),
   kmsUrl: z.string(),
   kmsRoot: z.string(),
   policyFile: z.string(),
@@ -21,14 +24,20 @@ const systemFile = z.object({
     knownMeasurements: z.string(),
     gcpPcr0: z.array(z.string()),
   }),
-  applications: z.array(z.object({ file: z.string(), appId: z.string() })).default([]),
+  applications: z
+    .array(z.object({ file: z.string(), appId: z.string(), agentSocket: z.string().optional() }))
+    .default([]),
 });
 
 export type DevelopmentSystem = z.infer<typeof systemFile>;
 
+export const usualDirectory = (): string => join(homedir(), '.dstack-dev');
+
+export const inDevelopmentShell = (): boolean => Boolean(process.env['DSTACK_DEV_DIR']);
+
 /** The development system of this shell, else the usual one. @throws CommandError USAGE */
 export function developmentSystem(): DevelopmentSystem {
-  const directory = process.env['DSTACK_DEV_DIR'] || join(homedir(), '.dstack-dev');
+  const directory = process.env['DSTACK_DEV_DIR'] || usualDirectory();
   const path = join(directory, 'system.json');
   const { data } = systemFile.safeParse(existsSync(path) ? loadConfigFile(path) : null);
   if (data !== undefined) return data;
@@ -37,6 +46,28 @@ export function developmentSystem(): DevelopmentSystem {
 
 /** The same in place of a missing option, but only in a shell that was set up for it. @throws CommandError USAGE */
 export function selectedSystem(option: string): DevelopmentSystem {
-  if (process.env['DSTACK_DEV_DIR']) return developmentSystem();
+  if (inDevelopmentShell()) return developmentSystem();
   throw new CommandError('USAGE', `${option} is missing. To use \`dstack dev\` instead, run: eval "$(dstack dev env)"`);
 }
+
+export function visibleSystem(): DevelopmentSystem | null {
+  try {
+    return developmentSystem();
+  } catch {
+    return null;
+  }
+}
+
+/** For advice: null outside a shell of `dstack dev`, and if its system is gone. */
+export const shellSystem = (): DevelopmentSystem | null => (inDevelopmentShell() ? visibleSystem() : null);
+
+/** The configuration of this shell's KMS. Says so, lest somebody take it for production. @throws CommandError USAGE */
+export function borrowKmsConfig(): string {
+  const path = join(selectedSystem('--config').directory, 'kms.toml');
+  process.stderr.write(`Using the KMS of dstack dev: ${printable(path)}\n`);
+  return path;
+}
+
+/** The options that name its KMS, for a command in a message. */
+export const kmsOptionsOf = ({ kmsUrl, directory }: DevelopmentSystem): string =>
+  `-k ${shellWord(kmsUrl)} --root-ca ${shellWord(join(directory, 'kms-keys', 'root-ca.crt'))}`;

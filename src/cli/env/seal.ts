@@ -16,20 +16,21 @@ import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { AppCompose } from '../../guest-agent/app-compose.js';
 import { type CommandIo, readInput } from '../command-io.js';
 import type { CommandResult } from '../command-result.js';
-import { developmentSystem } from '../dev/system-file.js';
+import { developmentSystem, inDevelopmentShell } from '../dev/system-file.js';
 import { interpolate, MissingVariable } from '../init/compose/template.js';
 import { eachText } from '../init/compose/tree.js';
 import { composeInside } from '../init/docker-compose.js';
 import { readPrevious } from '../init/manifest.js';
 import { APP_COMPOSE, appIdOf, readAppCompose, readExpectIn } from '../init/project.js';
 import { readSettings, SETTINGS } from '../init/settings.js';
-import { inDevelopmentShell, isDevelopmentRoot, siteOf } from '../init/target.js';
+import { isDevelopmentRoot, siteOf } from '../init/target.js';
 import { listed } from '../init/warnings/application.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { checkEntrySize } from '../run/entry-size.js';
 import { keptFileWarnings } from './kept-files.js';
 import { valueWarnings } from './value-warnings.js';
+import { otherAgentAdvice, otherSystemAdvice, sourceIn } from '../init/development-advice.js';
 
 export interface SealOptions {
   readonly kmsUrl?: string;
@@ -75,7 +76,10 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   const { url, isGuess } =
     options.kmsUrl === undefined ? kmsUrlOf(root, project) : { url: options.kmsUrl, isGuess: false };
   const sealed = await sealEnv(variables, { url, root, appId, legacy }).catch((error: unknown) => {
-    if (!isGuess || !(error instanceof KmsClientError) || error.code !== 'KMS_NOT_TRUSTED') throw error;
+    if (!(error instanceof KmsClientError)) throw error;
+    const advice = options.kmsUrl === undefined ? otherSystemAdvice(dirname(options.compose)) : null;
+    if (advice !== null) throw new CommandError('REFUSED', advice);
+    if (!isGuess || error.code !== 'KMS_NOT_TRUSTED') throw error;
     throw new CommandError(
       'REFUSED',
       `${NO_URL}. ${options.compose} does not pin the KMS of \`dstack dev\`: ${messageChain(error)}`,
@@ -94,6 +98,9 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   if (isMisplaced && basename(output) === hostFile) warnings.push(`${misplaced}, and now opens only in dstack dev`);
   if (legacy && existsSync(join(dirname(output), '.sealed-env')) && basename(output) === hostFile)
     warnings.push('an earlier .sealed-env lies beside it, and a machine that gets both opens only that one');
+  const source = sourceIn(dirname(options.compose)) ?? options.compose;
+  const advice = options.appId === undefined && isDevelopmentRoot(root) ? otherAgentAdvice(appId, source) : null;
+  if (advice !== null) warnings.push(advice);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));
   return {
     text: [

@@ -21,6 +21,7 @@ import { APP_COMPOSE, EXPECT, LOCK, readExpectIn } from './project.js';
 import { readSettings } from './settings.js';
 import { isDevelopmentImage, pinOf, siteOf, type Target, targetOf, type TargetOptions } from './target.js';
 import { warningsOf } from './warnings/all.js';
+import { otherAgentAdvice } from './development-advice.js';
 
 export interface InitOptions extends TargetOptions, ExpectOptions {
   readonly output?: string;
@@ -97,6 +98,8 @@ export async function init(given: string | undefined, options: InitOptions, io: 
   ];
   if (options.forcedLikeCompose === true && replaced.length > 0)
     warnings.push(`-f means --force here, unlike in Compose: it replaced ${replaced.join(' and ')}`);
+  const advice = target.isDevelopment ? otherAgentAdvice(target.appId ?? expected.appId, file) : null;
+  if (advice !== null) warnings.push(advice);
   for (const warning of warnings) io.err(printable(`warning: ${warning}`));
   const hasDotenv =
     manifest.allowedEnvs.length > 0 &&

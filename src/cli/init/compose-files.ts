@@ -13,8 +13,11 @@ const OVERRIDE_NAMES = ['compose', 'docker-compose'].flatMap((stem) => [
   `${stem}.override.yaml`,
 ]);
 
+export const composeFileIn = (folder: string): string | undefined =>
+  USUAL_NAMES.map((name) => join(folder, name)).find((path) => existsSync(path));
+
 export function usualComposeFile(): string {
-  const file = USUAL_NAMES.find((name) => existsSync(name));
+  const file = composeFileIn('.');
   if (file === undefined) throw new CommandError('USAGE', `this folder has none of ${USUAL_NAMES.join(', ')}`);
   return file;
 }

@@ -7,7 +7,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readRootPin } from '../../client/root-pin.js';
 import { type CommandIo, readInputText } from '../command-io.js';
-import { type DevelopmentSystem, developmentSystem } from '../dev/system-file.js';
+import { type DevelopmentSystem, developmentSystem, inDevelopmentShell, visibleSystem } from '../dev/system-file.js';
 import { readNamed } from '../run-command.js';
 import type { KeySource, Previous } from './manifest.js';
 import { plainHex } from './project.js';
@@ -32,8 +32,6 @@ export interface TargetOptions {
 
 /** What every `dstack dev` boots by default. It gives away the files of a system that is gone, or is a colleague's. */
 const USUAL_DEVELOPMENT_IMAGE = hex(sha256('development image'));
-
-export const inDevelopmentShell = (): boolean => Boolean(process.env['DSTACK_DEV_DIR']);
 
 export async function targetOf(
   file: string,
@@ -94,14 +92,6 @@ async function readRoot(given: string, name: string, io: CommandIo): Promise<str
   if (/^(0x)?[0-9a-f]{64}$/i.test(root.trim()))
     throw new CommandError('USAGE', `${name} is a fingerprint or another hash, not the key of the CA. ${remedy}`);
   return hex(readNamed(name, () => readRootPin(root)));
-}
-
-function visibleSystem(): DevelopmentSystem | null {
-  try {
-    return developmentSystem();
-  } catch {
-    return null;
-  }
 }
 
 /** Whether the development system of this shell or user has this root. Its policy lists those of later epochs. */

@@ -1,3 +1,4 @@
+import { join } from 'node:path';
 import type { DstackKmsOptions } from '../../client/index.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { regularFile } from '../replace-file.js';
@@ -5,6 +6,8 @@ import { DurableFiles } from '../../lib/files/durable-files.js';
 import type { CommandIo } from '../command-io.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { askKms, type KmsOptions } from './kms-options.js';
+import { type DevelopmentSystem, kmsOptionsOf, shellSystem } from '../dev/system-file.js';
+import { shellWord } from '../shell-word.js';
 
 /**
  * `dstack get-keys`: all keys of the application, from the KMS itself (spec/guest-agent.md section 16).
@@ -16,6 +19,9 @@ export function getAppKeys(
   machine: Partial<DstackKmsOptions> = {},
 ): Promise<ExitStatus> {
   return printResult(io, false, async () => {
+    const system = options.kmsUrl.length === 0 ? shellSystem() : null;
+    if (system !== null)
+      throw new CommandError('USAGE', `--kms-url is missing. With dstack dev, run \`${developmentCommand(system)}\``);
     const keys = await askKms(options, io, machine, (kms, epochs) => kms.getAppKeys(epochs));
     const text = JSON.stringify(JSON.parse(keys), null, 2);
     if (output === undefined) return { text: text.split('\n'), json: null };
@@ -26,4 +32,14 @@ export function getAppKeys(
     }
     return { text: [], json: null };
   });
+}
+
+/** Only printed: keys that protect nothing must not reach a script that forgot an option. */
+function developmentCommand(system: DevelopmentSystem): string {
+  const simulated = [
+    ['--agent', process.env['DSTACK_SIMULATOR_ENDPOINT'] || system.agentSocket],
+    ['--collateral', system.verification.collateral],
+    ['--insecure-tdx-root', join(system.directory, 'tdx-root.pem')],
+  ];
+  return `dstack get-keys ${kmsOptionsOf(system)} ${simulated.flat().map(shellWord).join(' ')}`;
 }

@@ -9,7 +9,8 @@ The KMS must prove itself: its root is the one named, its certificate has eviden
 HTTPS_PROXY may name the way there, such as vsock://3:3128 in a Nitro Enclave.
 
 The evidence of this machine names the OS image that .sys-config.json names, in
-$DSTACK_HOST_SHARED_DIR or /dstack/.host-shared. Without a TEE, use the line that \`dstack dev\` prints.
+$DSTACK_HOST_SHARED_DIR or /dstack/.host-shared. Without a TEE, run this in a shell of \`dstack dev\`,
+where it prints the command to use.
 
 Exit status: 0 done, 1 refused, 2 used wrongly, 3 nobody answers.`;
 

@@ -3,6 +3,9 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { CommandIo } from '../command-io.js';
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { askKms, type KmsOptions } from './kms-options.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { inDevelopmentShell } from '../dev/system-file.js';
+import { shellWord } from '../shell-word.js';
 
 /** `dstack get-key`: one key from the KMS itself, where there is no guest agent (docs/guides/kms-client.md). */
 export function getKeyFromKms(
@@ -12,6 +15,10 @@ export function getKeyFromKms(
   machine: Partial<DstackKmsOptions> = {},
 ): Promise<ExitStatus> {
   return printResult(io, json, async () => {
+    if (options.kmsUrl.length === 0 && inDevelopmentShell()) {
+      const command = `dstack key get ${name.startsWith('-') ? '-- ' : ''}${shellWord(name)}`;
+      throw new CommandError('USAGE', `--kms-url is missing. With dstack dev, ask its guest agent: \`${command}\``);
+    }
     const { key, rootEpoch, appEpoch } = await askKms(options, io, machine, (kms, epochs) =>
       kms.getKeyWithEpochs(name, epochs),
     );

@@ -7,6 +7,7 @@ import { readPrpcResponse } from '../../http/client/prpc-response.js';
 import { ServerNotTrusted } from '../../http/client/unpooled.js';
 import { callUrl } from '../call-url.js';
 import { adminAuthority } from './admin-trust.js';
+import { chosenKmsConfig, wantsDevelopmentKms } from './chosen-config.js';
 
 /** Milliseconds. */
 const CALL_MS = 10_000;
@@ -33,7 +34,7 @@ export type AdminCall = (
 
 /** @throws CommandError USAGE when it is not known where the KMS listens */
 export function createAdminCall({ config, address, token, rootCa = null }: AdminPlace): AdminCall {
-  const place = address ?? `unix:${configuredSocket(config)}`;
+  const place = address ?? `unix:${configuredSocket(chosenKmsConfig(config))}`;
   const socket = place.startsWith('unix:') ? place.slice('unix:'.length) : null;
   const origin = socket === null ? place : 'http://localhost';
   if (!/^https?:\/\//.test(origin) || !URL.canParse(origin))
@@ -49,6 +50,8 @@ export function createAdminCall({ config, address, token, rootCa = null }: Admin
       timeoutMs,
       maxAnswer: MAX_ANSWER,
     }).catch((cause: unknown) => {
+      if (cause instanceof CommandError && address === null && wantsDevelopmentKms(config))
+        throw new CommandError(cause.code, `${cause.message}. If dstack dev has stopped, start it again`);
       if (!(cause instanceof ServerNotTrusted)) throw cause;
       const advice = rootCa === null ? 'name its CA with --root-ca' : `it is not the KMS of ${rootCa}`;
       throw new CommandError(

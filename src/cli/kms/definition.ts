@@ -18,6 +18,11 @@ export function kmsCommand(): Command {
     .addCommand(finishCommand())
     .addCommand(checkCommand())
     .addCommand(issuerCommand())
+    .hook('preSubcommand', async (_kms, subcommand) => {
+      if (subcommand.name() !== 'issuer') return;
+      const advice = (await import('./issuer.js')).developmentAdvice();
+      if (advice !== null) subcommand.showHelpAfterError(advice);
+    })
     .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
       await limitKmsHeap();
       const { runKms } = await import('./run.js');

@@ -15,6 +15,8 @@ import { rootOf } from '../root-option.js';
 import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { table } from '../table.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { kmsOptionsOf, shellSystem } from '../dev/system-file.js';
 
 export interface IssuerOptions {
   readonly kmsUrl: string;
@@ -66,6 +68,13 @@ export async function writeIssuer({ kmsUrl, rootCa, output }: IssuerOptions, io:
     ],
     json: { issuer, keys: listed, files: [jwksFile, discoveryFile] },
   };
+}
+
+/** These files get published, so the KMS of `dstack dev` is never the default. */
+export function developmentAdvice(): string | null {
+  const system = shellSystem();
+  if (system === null) return null;
+  return printable(`For the KMS of dstack dev, run \`dstack kms issuer ${kmsOptionsOf(system)} -o public\``);
 }
 
 const asServed = (document: Readonly<Record<string, unknown>>): string => String(jsonResponse(document).body);

@@ -10,6 +10,7 @@ import { replaceUserFile } from '../replace-file.js';
 import { readNamed } from '../run-command.js';
 import { PolicyDocument } from './document.js';
 import { withEditLock } from './edit-lock.js';
+import { overview } from './overview.js';
 
 /** Hex is in lower case, without 0x. */
 export interface PolicyOptions {
@@ -69,10 +70,15 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
   });
 }
 
-export function listPolicy(options: PolicyOptions): CommandResult {
-  const { parts, problems, lines } = load(pathOf(options)).review();
+export async function listPolicy(options: PolicyOptions, isTerminal = false): Promise<CommandResult> {
+  const path = pathOf(options);
+  const { parts, problems, lines } = load(path).review();
   const apps = Object.fromEntries([...(parts.apps ?? [])].filter(([, entry]) => typeof entry !== 'string'));
-  return withProblems(lines, { ...parts.general, kms: parts.kms, apps }, problems);
+  return withProblems(
+    isTerminal ? await overview(path, parts) : lines,
+    { ...parts.general, kms: parts.kms, apps },
+    problems,
+  );
 }
 
 /**

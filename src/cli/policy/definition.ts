@@ -19,7 +19,7 @@ export function policyCommand(): Command {
     .option('--os-image <hash>', 'an OS image, wherever it is listed; may be repeated', hexArguments(32), []);
   const list = fileCommand('list', 'print what the policy allows').action(async (options: PolicyOptions) => {
     const [{ listPolicy }, { runCommand }] = await load();
-    await runCommand(options.json, async () => listPolicy(options));
+    await runCommand(options.json, () => listPolicy(options, process.stdout.isTTY));
   });
   return new Command('policy')
     .description('the policy file of a KMS')

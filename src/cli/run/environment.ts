@@ -1,5 +1,6 @@
+import { dirname } from 'node:path';
 import { AgentConnection } from '../../../sdk/typescript/src/agent-connection.js';
-import { DstackClient } from '../../../sdk/typescript/src/index.js';
+import { DstackClient, DstackError } from '../../../sdk/typescript/src/index.js';
 import { MAX_ENVELOPE_BYTES } from '../../lib/crypto/sealed-env/envelope.js';
 import { isVariableName, type Variables } from '../../lib/crypto/sealed-env/variables.js';
 import { hex } from '../../lib/encoding/hex.js';
@@ -39,13 +40,27 @@ export async function fetchVariables(options: RunOptions, say: (line: string) =>
   }
   for (const file of sealedEnv) {
     const request = { sealed_env: hex(await readWholeFile(file, MAX_ENVELOPE_BYTES)) };
-    const answer = await new AgentConnection(endpoint, {}).call('/OpenSealedEnv', request);
+    const answer = await new AgentConnection(endpoint, {})
+      .call('/OpenSealedEnv', request)
+      .catch(async (error: unknown) => {
+        throw endpoint === process.env['DSTACK_SIMULATOR_ENDPOINT'] ? await withAdvice(file, error) : error;
+      });
     for (const entry of answer.answers('env')) add(sealed, entry.text('key'), entry.text('value', ''));
   }
   const needsCompose = sealedEnv.length > 0 || options.service !== undefined;
   const variables = new Map([...(needsCompose ? await asComposeSets(sealed, options, warn) : []), ...keys]);
   for (const [name, value] of variables) checkEntrySize(name, value);
   return variables;
+}
+
+/** The agent cannot know why a file is not for it. In a shell of `dstack dev`, the files beside it can tell. */
+async function withAdvice(file: string, error: unknown): Promise<unknown> {
+  if (!process.env['DSTACK_DEV_DIR'] || !(error instanceof DstackError) || error.code !== 'INVALID_ARGUMENT')
+    return error;
+  const advice = await import('../init/development-advice.js')
+    .then(({ sealedFileAdvice }) => sealedFileAdvice(dirname(file)))
+    .catch(() => null);
+  return advice === null ? error : new CommandError('USAGE', `${error.message}\n${advice}`);
 }
 
 /** The Compose file comes from the agent, so it is the measured one. */

@@ -140,7 +140,7 @@ function joinProblems({ join, expected_root: root, onboard }: z.infer<typeof cor
 }
 
 /** Read in this order before the file of `--config`; later files win key by key (spec/kms.md section 2). */
-const DEFAULT_FILES = ['/etc/kms/kms.toml', '/etc/kms/kms.json', './kms.toml', './kms.json'] as const;
+export const DEFAULT_FILES = ['/etc/kms/kms.toml', '/etc/kms/kms.json', './kms.toml', './kms.json'] as const;
 
 /** The smallest useful configuration, next to a guest agent. */
 export const SMALLEST_KMS_CONFIG = `[core]

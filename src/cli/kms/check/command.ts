@@ -23,15 +23,17 @@ import { tryKnownImages, tryPolicy } from './policy.js';
 import { trySelfAuthorization } from './self-authorization.js';
 import { trySnpMinimum } from './sev-snp.js';
 import { fault, type Trial } from './trial.js';
+import { chosenKmsConfig } from '../chosen-config.js';
 
 /**
  * `dstack kms check`: tries what a KMS with this configuration needs, and names the rest. Changes nothing.
- * @param file as for `dstack kms --config`, or null
+ * @param given as for `dstack kms --config`, or null
  */
 export async function checkKms(
-  file: string | null,
+  given: string | null,
   environment: Readonly<Record<string, string | undefined>>,
 ): Promise<CommandResult> {
+  const file = chosenKmsConfig(given);
   const { config, document } = read(file, environment);
   const actual = await withActualAudit(config);
   const keys = await tryKeyDirectory(config, file);

@@ -1,0 +1,56 @@
+import { existsSync, realpathSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { readManifest } from '../dev/folder.js';
+import { APP_COMPOSE, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
+import { table } from '../table.js';
+
+/** An empty one of these allows nothing. Other empty lists are the default. */
+const SHOWN_EMPTY = new Set(['composeHashes', 'mrAggregated', 'declaredKeys', 'tokenAudiences', 'launchTickets']);
+
+/** A policy file for people. Fields keep their names, since those are what a person edits. */
+export async function overview(path: string, { general, statuses, kms, apps }: PolicyParts): Promise<string[]> {
+  // Names are a courtesy: a damaged file elsewhere must not hide the policy.
+  const found = await Promise.allSettled([projectName(), developmentNames(dirname(realpathSync(path)))]);
+  const names = new Map(found.flatMap((result) => (result.status === 'fulfilled' ? result.value : [])));
+  const entries = [...(apps ?? [])].map(([id, rules]) =>
+    section(
+      `Application ${id}${names.has(id) ? `: ${names.get(id)}` : ''}`,
+      typeof rules === 'string' ? { refused: 'its entry has a mistake' } : rules,
+    ),
+  );
+  return [
+    `Policy in ${path}`,
+    ...section('Every machine', { ...general, allowedTcbStatuses: statuses }),
+    ...section('KMSs, which get the root keys', kms ?? {}),
+    ...(entries.length === 0 ? ['', 'No application gets keys.'] : entries.flat()),
+  ];
+}
+
+function section(title: string, rules: object): string[] {
+  const rows = Object.entries(rules).flatMap(([field, value]: [string, unknown]) => {
+    if (value === null || value === '' || value === 0) return [];
+    const texts = [value].flat().map((one) => (typeof one === 'string' ? one : JSON.stringify(one)));
+    if (texts.length === 0 && SHOWN_EMPTY.has(field)) return [[field, '(none)']];
+    return texts.map((text, at) => [at === 0 ? field : '', text]);
+  });
+  return ['', title, ...table(rows)];
+}
+
+type Name = readonly [appId: string, name: string];
+
+async function projectName(): Promise<Name[]> {
+  const { appId } = readExpectIn('.');
+  return appId === undefined ? [] : [[plainHex(appId), `${readAppCompose(APP_COMPOSE).name} (./${APP_COMPOSE})`]];
+}
+
+async function developmentNames(directory: string): Promise<Name[]> {
+  if (!existsSync(join(directory, 'system.json'))) return [];
+  const { appId = '', applications = {} } = readManifest(directory);
+  const { OTHER_APPS } = await import('../dev/clients.js');
+  return [
+    [appId, 'built into dstack dev, which runs it without --compose'],
+    ...Object.values(OTHER_APPS).map((app): Name => [app.appId, 'built into dstack dev, for its checks']),
+    ...Object.entries(applications).map(([file, app]): Name => [app.appId, `${app.name} (${file})`]),
+  ];
+}

@@ -1,0 +1,88 @@
+// Common mistakes in a shell of `dstack dev`. Each step that a message prints is followed as it stands.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { shellWord } from '../../src/cli/shell-word.js';
+import { newRoot } from '../support/cli/project.js';
+import { scratch } from '../support/native/addon.js';
+import { root } from '../support/packed-package.js';
+import { Shell } from '../support/page.js';
+import { spawnOnTerminal } from '../support/terminal.js';
+
+const DSTACK = [process.execPath, join(root, 'bin/dstack.mjs')].map(shellWord).join(' ');
+const RUN = 'dstack run --sealed-env .sealed-env -- printenv API_KEY';
+const stepsIn = (output: string): string[] =>
+  [...output.matchAll(/`((?:\.|dstack) [^`]+)`/g)].map(([, step = '']) => step);
+
+it('leads out of each mistake', async () => {
+  const home = await scratch();
+  const place = { cwd: join(home, 'my app'), env: { ...process.env, HOME: home } };
+  cpSync(join(root, 'examples/hello'), place.cwd, { recursive: true });
+  /** In the first terminal, which stands elsewhere and has no `dstack`. */
+  const start = async (command: string): Promise<() => Promise<unknown>> => {
+    const dev = spawn('bash', ['-c', `${command} --kms-port 0 --agent-port 0 2>&1`], {
+      ...place,
+      cwd: home,
+      detached: true,
+    });
+    const ended = once(dev, 'close');
+    const stop = (): Promise<unknown> => {
+      if ((dev.exitCode ?? dev.signalCode) === null) process.kill(-Number(dev.pid), 'SIGINT');
+      return ended;
+    };
+    onTestFinished(async () => void (await stop()));
+    let output = '';
+    dev.stdout.on('data', (chunk: Buffer) => (output += chunk.toString()));
+    await vi.waitFor(() => void expect(output).toContain('\nready\n'), 100_000);
+    return stop;
+  };
+  const shell = new Shell(spawn('bash', ['--norc'], place));
+  onTestFinished(() => shell.end());
+  const type = async (command = 'false', status = 0): Promise<string> => {
+    const result = await shell.run(`${command} 2>&1`);
+    expect(result.status, `${command}\n${result.output}`).toBe(status);
+    return result.output;
+  };
+
+  // Outside its shell, and beside another configuration, nothing falls back to the development system.
+  const stop = await start(`${DSTACK} dev`);
+  expect(await type(`${DSTACK} kms status`, 2)).toContain('where is the KMS?');
+  await type('. ~/.dstack-dev/env');
+  const beside = `(cd ~ && echo 'core.cert_dir = "real"' > kms.toml && dstack kms status)`;
+  expect(await type(beside, 3)).toContain('real/admin.sock');
+
+  // Commands that want a KMS.
+  for (const command of ['kms status', 'kms check', 'config check kms'])
+    expect(await type(`dstack ${command}`)).toMatch(/^Using the KMS of dstack dev: /);
+  for (const command of ['get-key "a b"', 'get-keys', 'kms', 'kms issuer', 'chain check'])
+    await type(stepsIn(await type(`dstack ${command}`, 2))[0]);
+
+  // A project, while the system runs without --compose.
+  const steps = stepsIn(await type('dstack init')).slice(-2);
+  expect(stepsIn(await type('dstack env seal example.env'))).toEqual(steps);
+  expect(stepsIn(await type(RUN, 2))).toEqual(steps);
+  await stop();
+  await start(String(steps[0]));
+  expect(stepsIn(await type('dstack init')).at(-1)).toBe(steps[1]);
+  await type(steps[1]);
+  expect(await type(RUN)).toBe('correct horse\n');
+
+  // A colleague's files differ in the root that they pin.
+  const system = JSON.parse(readFileSync(join(home, '.dstack-dev/system.json'), 'utf8')) as { kmsRoot: string };
+  await type(`DSTACK_DEV_DIR=~/colleague && mkdir ~/colleague`);
+  writeFileSync(join(home, 'colleague/system.json'), JSON.stringify({ ...system, kmsRoot: newRoot() }));
+  await type(`dstack init --force && ${steps[1]}`);
+  await type(stepsIn(await type('dstack env seal example.env', 1))[0]);
+  expect(await type('dstack env seal example.env')).not.toContain('dstack dev');
+  expect(await type(RUN)).toBe('correct horse\n');
+
+  const list = await text(
+    spawnOnTerminal(`${DSTACK} policy list -p ~/.dstack-dev/policy.json`, { ...place, cwd: home }).stdout,
+  );
+  expect(list.match(/^Application \w{40}: built into dstack dev/gm)).toHaveLength(3);
+  expect(list).toMatch(/^Application \w{40}: \S+ \(.*my app\/docker-compose.yaml\)\s+composeHashes +\w{64}/m);
+  expect(await type('dstack policy list')).toMatch(/^(\S+( \S+)?\n)+$/);
+}, 400_000);
