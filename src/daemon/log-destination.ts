@@ -1,4 +1,4 @@
-import { constants, fstatSync, openSync, writeSync } from 'node:fs';
+import { constants, fstatSync, openSync, readFileSync, writeSync } from 'node:fs';
 
 /** Bytes buffered while writing fails. */
 const MAX_KEPT = 512 * 1024;
@@ -7,6 +7,8 @@ const AGAIN_MS = 20;
 /** Milliseconds a slow reader has to take the last lines when the process ends. */
 const END_MS = 1_000;
 
+type Format = (entry: { readonly level: number; readonly time: number; readonly msg: string }) => string;
+
 /**
  * Writes log lines synchronously, so that the last ones are out however the process ends. While writing fails (no
  * reader, full disk) the newest lines are buffered, and dropped ones are counted. Never waits or throws: a log must not
@@ -14,7 +16,7 @@ const END_MS = 1_000;
  */
 export class LogDestination {
   readonly #fd: number;
-  readonly #maxKept: number;
+  readonly #format: Format;
   readonly #kept: Buffer[] = [];
   #keptBytes = 0;
   /**
@@ -27,10 +29,13 @@ export class LogDestination {
   #gap = 0;
   #dropped = 0;
 
-  /** @param fd a non-blocking descriptor, see `openStandardError` */
-  constructor(fd: number, maxKept = MAX_KEPT) {
+  /**
+   * @param fd a non-blocking descriptor, see `openStandardError`
+   * @param format of the notice about dropped lines
+   */
+  constructor(fd: number, format: Format = JSON.stringify) {
     this.#fd = fd;
-    this.#maxKept = maxKept;
+    this.#format = format;
   }
 
   /** Lines dropped since the start. */
@@ -84,7 +89,7 @@ export class LogDestination {
       dropped: this.#gap,
       msg: `${this.#gap} lines of the log were dropped: they could not be written`,
     };
-    const bytes = Buffer.from(`${JSON.stringify(line)}\n`, 'utf8');
+    const bytes = Buffer.from(`${this.#format(line)}\n`, 'utf8');
     this.#kept.unshift(bytes);
     this.#keptBytes += bytes.length;
     this.#firstStays = true;
@@ -93,7 +98,7 @@ export class LogDestination {
 
   #makeRoom(): void {
     const oldest = this.#firstStays ? 1 : 0;
-    while (this.#keptBytes > this.#maxKept && this.#kept.length > oldest) {
+    while (this.#keptBytes > MAX_KEPT && this.#kept.length > oldest) {
       for (const line of this.#kept.splice(oldest, 1)) this.#keptBytes -= line.length;
       this.#gap++;
       this.#dropped++;
@@ -120,11 +125,23 @@ export function openStandardError(): number {
   // No service runs on Windows, and the last line of a command may wait for its reader.
   if (process.platform === 'win32' || fstatSync(2).isFile()) return 2;
   try {
-    return openSync('/proc/self/fd/2', constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY);
+    return openSync(
+      isOwnTerminal() ? '/dev/tty' : '/proc/self/fd/2',
+      constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY,
+    );
   } catch {
     // A socket, or another user's pipe. Node makes it non-blocking when it creates the stream; its own writes there may
     // fail.
     process.stderr.on('error', () => undefined);
+    // Node leaves a terminal blocking, where Ctrl-S would stop the service.
+    if (process.stderr.isTTY)
+      (process.stderr as unknown as Record<string, { setBlocking(on: boolean): void }>)['_handle']?.setBlocking(false);
     return 2;
   }
+}
+
+/** Whether standard error is the controlling terminal. That one opens after `su` too, when another user owns it. */
+function isOwnTerminal(): boolean {
+  const { rdev } = fstatSync(2);
+  return rdev !== 0 && readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ')[4] === String(rdev);
 }

@@ -1,5 +1,5 @@
 import inspector from 'node:inspector';
-import { type Logger, pino } from 'pino';
+import { type DestinationStream, type Logger, pino } from 'pino';
 import { messageChain } from '../lib/errors/base.js';
 import type { Metric } from '../lib/metrics/metric.js';
 import { loadNative } from '../native/loader.js';
@@ -8,10 +8,13 @@ import { revealingOptions } from './config/node-options.js';
 import { LogDestination, openStandardError } from './log-destination.js';
 import { findServiceManager, type ServiceManager } from './service-manager.js';
 import { UncaughtErrors } from './uncaught-errors.js';
+import { eventLine, isReadByPerson, TerminalLog } from './terminal-log.js';
 
 /** The process of a service that holds keys. */
 export interface ServiceProcess {
   readonly log: Logger;
+  /** Tells a person at a terminal what runs where, and what to do next. Other readers get nothing. */
+  readonly announce: (lines: readonly string[]) => void;
   readonly errors: UncaughtErrors;
   readonly manager: ServiceManager;
   /** Metrics of the process itself. */
@@ -24,9 +27,15 @@ export interface ServiceProcess {
  * @throws NativeModuleError when a service manager started it and the addon cannot be loaded
  */
 export function becomeService(logLevel: string): ServiceProcess {
-  const destination = new LogDestination(openStandardError());
+  const inWords = isReadByPerson();
+  const destination = new LogDestination(openStandardError(), inWords ? eventLine : JSON.stringify);
   process.on('exit', () => destination.end());
-  const log = createLogger(logLevel, destination);
+  const showsAll = (): boolean => log.isLevelEnabled('debug');
+  const terminal = inWords ? new TerminalLog((text) => destination.write(text), showsAll) : null;
+  const log = createLogger(logLevel, terminal ?? destination);
+  const announce = (lines: readonly string[]): void => {
+    if (log.isLevelEnabled('warn')) terminal?.announce(lines);
+  };
   forbidDumps(log);
   forbidDebugger(log);
   if (process.env['NODE_TLS_REJECT_UNAUTHORIZED'] === '0') {
@@ -38,7 +47,7 @@ export function becomeService(logLevel: string): ServiceProcess {
   process.removeAllListeners('warning').on('warning', ({ name, message }) => log.warn({ name }, message));
   const errors = new UncaughtErrors(log);
   const manager = findServiceManager(process.env, log);
-  return { log, errors, manager, metrics: () => processMetrics(destination, errors) };
+  return { log, announce, errors, manager, metrics: () => processMetrics(destination, errors) };
 }
 
 function forbidDumps(log: Log): void {
@@ -84,7 +93,7 @@ function processMetrics(destination: LogDestination, errors: UncaughtErrors): re
 }
 
 /** JSON lines. Fields that could hold key material are redacted, whatever the caller passes. */
-export function createLogger(level: string, destination: LogDestination): Logger {
+export function createLogger(level: string, destination: DestinationStream): Logger {
   return pino(
     {
       level,

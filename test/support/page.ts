@@ -6,6 +6,7 @@ import { delimiter, dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect } from 'vitest';
+import { CTRL_C, spawnOnTerminal } from './terminal.js';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 
@@ -174,12 +175,15 @@ class Staying {
 
   constructor(command: string, place: Place) {
     this.#command = command;
-    this.#process = spawn('bash', ['--norc', '-c', `exec ${command} 2>&1`], {
-      ...place,
-      stdio: ['ignore', 'pipe', 'inherit'],
-      detached: true,
-    });
-    this.#process.stdout.on('data', (chunk: Buffer) => (this.#output += chunk.toString()));
+    // A service writes JSON to a pipe, which is not what the reader sees.
+    this.#process = /\bdstack (kms|agent|verifier|relay)\b/.test(command)
+      ? spawnOnTerminal(command, place)
+      : spawn('bash', ['--norc', '-c', `exec ${command} 2>&1`], {
+          ...place,
+          stdio: ['ignore', 'pipe', 'inherit'],
+          detached: true,
+        });
+    this.#process.stdout.on('data', (chunk: Buffer) => (this.#output += chunk.toString().replaceAll('\r', '')));
   }
 
   async says(output: string): Promise<void> {
@@ -197,7 +201,8 @@ class Staying {
     const { pid, exitCode } = this.#process;
     if (exitCode !== null || pid === undefined) return;
     const ended = once(this.#process, 'exit');
-    process.kill(-pid, 'SIGINT');
+    if (this.#process.stdin === null) process.kill(-pid, 'SIGINT');
+    else this.#process.stdin.write(CTRL_C);
     await ended;
   }
 }

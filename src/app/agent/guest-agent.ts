@@ -62,6 +62,8 @@ export interface AgentOverrides {
   readonly environment?: Readonly<Record<string, string | undefined>>;
   /** Metrics of the process itself. */
   readonly processMetrics?: () => readonly Metric[];
+  /** Called when the agent has its keys, which can be long after `start`. */
+  readonly onServing?: (listeners: AgentListeners) => void;
   readonly platform?: AgentPlatform;
   readonly verifier?: AttestationVerifier;
   /** Returns the keys, in place of the configured source. */
@@ -174,6 +176,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     guestApi = await openHostListener({ ...common, services, log });
     sockets.serve(services, identity);
     log.info({ listeners: Object.fromEntries(open().map(([name, { address }]) => [name, address])) }, 'serving');
+    overrides.onServing?.(listeners());
     return identity;
   }
 

@@ -192,6 +192,7 @@ class KmsProcess implements KmsApp {
     this.#listener = await openOnboardLife(services, onboarding, requestSwitch);
     this.life = 'onboarding';
     services.log.info({ address: this.address }, 'serving Onboard over plain HTTP: no keys yet');
+    this.#overrides.onListening?.('onboarding', this.#listener.address);
     return onboarding;
   }
 
@@ -245,5 +246,6 @@ class KmsProcess implements KmsApp {
     if (!this.#isInService) this.#served.sendClientsAway(true);
     this.life = 'serving';
     log.info({ address: this.address }, 'serving the KMS over RA-TLS');
+    this.#overrides.onListening?.('serving', this.#served.address);
   }
 }

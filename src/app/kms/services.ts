@@ -38,6 +38,7 @@ import { ServerMetrics } from '../../daemon/telemetry/server-metrics.js';
 import { KmsMetrics } from '../../kms/metrics.js';
 import type { KeySource } from '../../kms/roots/key-source.js';
 import { createKmsKeySource } from '../../kms/roots/kms-key-source.js';
+import type { ListenAddress } from '../../http/listen/listener.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface KmsOverrides {
@@ -48,6 +49,8 @@ export interface KmsOverrides {
   readonly environment?: Readonly<Record<string, string | undefined>>;
   /** Metrics of the process itself. */
   readonly processMetrics?: () => readonly Metric[];
+  /** Called when the port opens, once for each life. */
+  readonly onListening?: (life: 'onboarding' | 'serving', address: ListenAddress) => void;
   readonly build?: BuildVersion;
   /** Reads the configuration of the process again; without it, `reload` reads the policy files only. */
   readonly reloadConfig?: () => ConfigNews;

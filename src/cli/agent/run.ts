@@ -10,6 +10,9 @@ import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
 import { feedWatchdog } from '../../daemon/watchdog.js';
 import { startTracing } from '../../daemon/telemetry/tracing.js';
+import type { AgentListeners } from '../../app/agent/external-listener.js';
+import { curlOf, placeOf } from '../announcement.js';
+import { table } from '../table.js';
 
 export interface AgentOptions {
   /** Configuration beside the default files, or null. */
@@ -31,7 +34,8 @@ export async function runAgent({ file, watchdog }: AgentOptions): Promise<void> 
   log.level = rustLogLevel(process.env['RUST_LOG']) ?? config.logLevel;
   for (const mistake of agentConfigErrors(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
   const { sockets } = manager;
-  const app = createGuestAgentApp(config, { log, processMetrics, environment: process.env, sockets });
+  const onServing = (listeners: AgentListeners): void => service.announce(servingLines(listeners));
+  const app = createGuestAgentApp(config, { log, processMetrics, environment: process.env, sockets, onServing });
   const live = { 'default.log_level': ({ logLevel }: typeof config) => void (log.level = logLevel) };
   const reload = configReload({ log, started, read, check, live });
   const stopTracing = await startTracing('dstack-agent', log);
@@ -44,4 +48,21 @@ export async function runAgent({ file, watchdog }: AgentOptions): Promise<void> 
     reload,
     ended: app.ended,
   });
+}
+
+function servingLines({ internal, internalV0, sockets, external, guestApi }: AgentListeners): string[] {
+  const named = [
+    ['applications', internal],
+    ['clients of tappd', internalV0],
+    ...sockets.map((socket) => ['with fewer rights', socket] as const),
+    ['verifiers and browsers', external],
+    ['the host', guestApi],
+  ] as const;
+  return [
+    'Serving the guest agent',
+    ...table(named.flatMap(([callers, listener]) => (listener === null ? [] : [[callers, placeOf(listener.address)]]))),
+    ...(internal === null || internal.address.kind === 'vsock'
+      ? []
+      : ['In another terminal, ask which application it runs:', `  ${curlOf(internal.address, '/Info')}`]),
+  ];
 }

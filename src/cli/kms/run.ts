@@ -8,12 +8,20 @@ import { configReload } from '../../daemon/config-reload.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
 import { startTracing } from '../../daemon/telemetry/tracing.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { onboardLines, servingLines } from './announcement.js';
+import { wantsDevelopmentKms } from './chosen-config.js';
 
 /**
  * Runs the KMS until it is stopped.
  * @param file configuration, or null for the default files
  */
 export async function runKms(file: string | null, logLevel: string): Promise<void> {
+  if (wantsDevelopmentKms(file))
+    throw new ConfigError(
+      'CONFIG_MISSING',
+      'the KMS has no configuration: give a file with --config. dstack dev runs a KMS of its own, which `dstack kms status` shows',
+    );
   useNativeP256();
   const service = becomeService(logLevel);
   const { log, metrics: processMetrics } = service;
@@ -31,6 +39,8 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
     processMetrics,
     environment: process.env,
     reloadConfig,
+    onListening: (life, address) =>
+      service.announce((life === 'serving' ? servingLines : onboardLines)(config, address)),
   });
   const stopTracing = await startTracing('dstack-kms', log);
   await serve(service, {

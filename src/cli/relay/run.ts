@@ -4,6 +4,7 @@ import { loadNative } from '../../native/loader.js';
 import { listenOnVsock } from '../../native/vsock.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
+import { placeOf } from '../announcement.js';
 
 export interface RelayCommandOptions {
   readonly allow: readonly string[];
@@ -28,6 +29,10 @@ export async function runRelay({ allow, listen, maxConnections, logLevel }: Rela
       });
       const { kind } = listen;
       log.info({ kind, port: kind === 'unix' ? null : listen.port, allowed: allow }, 'serving');
+      service.announce([
+        `Serving the relay at ${placeOf(listen)}`,
+        `An enclave that has it as its proxy can reach only ${allow.join(', ')}`,
+      ]);
     },
     async stop() {
       await relay?.stop();

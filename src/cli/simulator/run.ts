@@ -6,6 +6,7 @@ import { useNativeP256 } from '../../verifier/pool/native-p256.js';
 import { serve } from '../../daemon/serve.js';
 import { becomeService } from '../../daemon/service-process.js';
 import { relayToUnix } from './tcp-relay.js';
+import { curlOf } from '../announcement.js';
 
 export interface TcpAddress {
   readonly host: string;
@@ -42,6 +43,9 @@ export async function runSimulator(options: SimulatorOptions, logLevel: string):
         relays.push(await relayToUnix(address.path, tcp.host, port));
         say(`port ${port}, for ${basename(address.path)}`);
       }
+      const first = simulator.listeners[0]?.address;
+      if (first?.kind === 'unix')
+        service.announce(['Serving the simulator. In another terminal, try it:', `  ${curlOf(first, '/Info')}`]);
     },
     async stop(graceMs) {
       for (const relay of relays) relay.close();

@@ -16,6 +16,7 @@ import {
 import { upstreamVerify } from '../../verifier/handlers/upstream-verify.js';
 import { MAX_REQUEST_BYTES } from '../../verifier/handlers/verifier.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
+import { curlOf, placeOf } from '../announcement.js';
 
 export interface VerifierOptions {
   /** Configuration, or null for the default file or none. */
@@ -35,7 +36,15 @@ export async function runVerifier(options: VerifierOptions): Promise<void> {
   const stopTracing = await startTracing('dstack-verifier', service.log);
   let listener: Listener | undefined;
   await serve(service, {
-    start: async () => void (listener = await startVerifier(config, overrides)),
+    async start() {
+      listener = await startVerifier(config, overrides);
+      service.announce([
+        `Serving the Verifier over plain HTTP at ${placeOf(listener.address)}`,
+        'It authenticates no caller and signs no verdict, so keep it private.',
+        'Programs post evidence to /prpc/Verify?json (docs/guides/verifier-service.md). See that it answers:',
+        `  ${curlOf(listener.address, '/health')}`,
+      ]);
+    },
     stop: async (graceMs) => listener?.stop(graceMs).finally(stopTracing),
   });
 }
