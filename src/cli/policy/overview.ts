@@ -46,11 +46,12 @@ async function projectName(): Promise<Name[]> {
 
 async function developmentNames(directory: string): Promise<Name[]> {
   if (!existsSync(join(directory, 'system.json'))) return [];
-  const { appId = '', applications = {} } = readManifest(directory);
-  const { OTHER_APPS } = await import('../dev/clients.js');
+  const { appId = '', applications = {}, settings } = readManifest(directory);
+  const generated = Object.keys(settings['policy.json']?.['apps'] ?? {});
+  // A later name replaces an earlier one.
   return [
+    ...generated.map((id): Name => [id, 'built into dstack dev']),
     [appId, 'built into dstack dev, which runs it without --compose'],
-    ...Object.values(OTHER_APPS).map((app): Name => [app.appId, 'built into dstack dev, for its checks']),
     ...Object.entries(applications).map(([file, app]): Name => [app.appId, `${app.name} (${file})`]),
   ];
 }
