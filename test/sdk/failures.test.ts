@@ -1,4 +1,4 @@
-import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { createServer, type RequestListener } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -93,6 +93,20 @@ describe('DstackClient says what to do', () => {
     );
   });
 
+  it.each(['agent', 'apps/agent'])('when `dstack dev` has left its socket in %s', async (below) => {
+    const folder = join(scratch(), 'my dev');
+    const socket = join(folder, below, 'dstack.sock');
+    const key = (): Promise<unknown> => new DstackClient(socket).getKey();
+    const step = `${socket}: start \`dstack dev\` if it has stopped, and when it is ready, run \`. '${folder}/env'\``;
+    await expect(key()).rejects.toThrow('mount it');
+    vi.stubEnv('DSTACK_DEV_DIR', folder);
+    await expect(key()).rejects.toThrow(`no socket at ${step}`);
+    vi.unstubAllEnvs();
+    mkdirSync(join(folder, below), { recursive: true });
+    for (const file of [socket, join(folder, 'env')]) writeFileSync(file, '');
+    await expect(key()).rejects.toThrow(`nothing listens at ${step}`);
+  });
+
   it('where Docker made a directory of that name', async () => {
     const path = join(scratch(), 'dstack.sock');
     mkdirSync(path);
@@ -120,7 +134,9 @@ describe('DstackClient says what to do', () => {
   );
 
   it('where the agent has no such API', async () => {
-    const path = await serve(answer(404, '<html>'));
+    const path = await serve(
+      ({ url }, response) => void response.writeHead(url === '/Version' ? 400 : 404).end('<html>'),
+    );
     await expect(new DstackClientV1(path).version()).rejects.toThrow('too old for this call: it has no /v1/Version');
   });
 });

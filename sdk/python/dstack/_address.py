@@ -1,11 +1,15 @@
 """Where the guest agent is, and what to do when it is not there."""
 
 import os
+import re
+import shlex
 from contextlib import suppress
 from typing import Optional
 
 #: Where the guest agent listens, depending on the version of the OS image. The first one that exists is used.
 SOCKETS = ("/var/run/dstack.sock", "/run/dstack.sock", "/var/run/dstack/dstack.sock", "/run/dstack/dstack.sock")
+
+USE_SOCKET = "Use the path of dstack.sock: /var/run/dstack.sock, or the one that `dstack dev` prints"
 
 
 def agent_address(endpoint: Optional[str]) -> str:
@@ -33,10 +37,25 @@ def _explain_folder(path: str) -> str:
     return f"the endpoint must be the socket itself. Use {socket}"
 
 
+def _development_environment(path: str) -> Optional[str]:
+    """The file that sets up a shell for the ``dstack dev`` whose socket this is; None for other sockets."""
+    found = re.fullmatch(r"(.*?)/(?:agent|apps/[^/]+)/dstack\.sock", os.path.abspath(path), re.DOTALL)
+    if found is None or os.path.isdir(path):
+        return None
+    file = f"{found[1]}/env"
+    return file if found[1] == os.environ.get("DSTACK_DEV_DIR") or os.path.exists(file) else None
+
+
 def explain_failure(address: str, cause: Exception) -> str:
     """Says what to do about a failed connection."""
     if is_url(address):
-        return f"no guest agent at {address}: {cause}"
+        return f"no guest agent at {address}: {cause}. {USE_SOCKET}"
+    environment = _development_environment(address)
+    if environment is not None and isinstance(cause, (FileNotFoundError, ConnectionRefusedError)):
+        return (
+            f"{'no socket' if isinstance(cause, FileNotFoundError) else 'nothing listens'} at {address}: start "
+            f"`dstack dev` if it has stopped, and when it is ready, run `. {shlex.quote(environment)}` in this shell"
+        )
     if isinstance(cause, FileNotFoundError):
         return (
             f"no socket at {address}: mount it into the container "

@@ -47,6 +47,7 @@ class DstackClient:
         purpose: str = "",
         algorithm: Optional[str] = None,
         *,
+        name: str = "",
         root_epoch: int = CURRENT,
         app_epoch: int = CURRENT,
     ) -> DerivedKey:
@@ -57,25 +58,30 @@ class DstackClient:
         :param purpose: goes into the signature chain and does not change the key
         :param algorithm: ``secp256k1`` (default) or ``ed25519``: what the signature chain vouches for; does not change
             the key
+        :param name: another word for ``path``
         :param root_epoch: with ``app_epoch``, those of an earlier key, to get it again after a rotation. None is
             refused
         """
+        if not isinstance(name, str):
+            raise TypeError(f"get_key: name must be str, not {type(name).__name__}")
+        if name and path and name != path:
+            raise TypeError("get_key: path and name are both given and differ")
         if algorithm is None and purpose in ("secp256k1", "ed25519"):
             raise TypeError(
                 f"get_key(path, purpose, algorithm): {purpose} is an algorithm. For get_key(domain, algorithm), which "
                 "gives other keys, use DstackClientV1"
             )
         given = {"root_epoch": root_epoch, "app_epoch": app_epoch}
-        epochs = {name: epoch for name, epoch in given.items() if epoch is not CURRENT}
-        for name, epoch in epochs.items():
+        epochs = {field: epoch for field, epoch in given.items() if epoch is not CURRENT}
+        for field, epoch in epochs.items():
             if not isinstance(epoch, int) or isinstance(epoch, bool):
-                raise TypeError(f"get_key: {name} must be int, not {type(epoch).__name__}. Omit it for the current key")
-        request = {"path": path, "purpose": purpose, "algorithm": algorithm or "secp256k1"}
+                raise TypeError(f"get_key: {field} must be int, not {type(epoch).__name__}. Omit it for the current key")
+        request = {"path": name or path, "purpose": purpose, "algorithm": algorithm or "secp256k1"}
         if not epochs:
             return _key(self._current_key(request))
         key = _key(self._agent.call("/GetKey", {**request, **epochs}))
         # Older agents ignore the epochs, and answer with the key of their boot.
-        if any(getattr(key, name, None) != epoch for name, epoch in epochs.items()):
+        if any(getattr(key, field, None) != epoch for field, epoch in epochs.items()):
             raise DstackError("INVALID_ANSWER", f"the guest agent ignored the epochs: {NEEDS_AGENT}")
         # An agent of 0.3 takes boot keys of unknown epochs for those of 0, but says so only when it is asked for them.
         if not self._current_key(request).has("root_epoch"):

@@ -3,11 +3,12 @@
 import json
 import socket
 import time
+from contextlib import suppress
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any, Dict, Mapping, Optional, Tuple
 from urllib.parse import urlsplit
 
-from ._address import agent_address, explain_failure, is_url
+from ._address import USE_SOCKET, agent_address, explain_failure, is_url
 from ._answer import Answer
 from ._error import DstackError
 
@@ -18,6 +19,8 @@ CHUNK = 64 * 1024
 
 class AgentConnection:
     def __init__(self, endpoint: Optional[str], timeout: float) -> None:
+        if endpoint and not isinstance(endpoint, str):
+            raise TypeError(f"endpoint must be str, the path of a socket or a URL, not {type(endpoint).__name__}")
         self._endpoint = endpoint
         self._timeout = timeout
 
@@ -35,13 +38,22 @@ class AgentConnection:
             fields = json.loads(text) if text else None
         except ValueError:
             if status == 404:
-                raise DstackError("REFUSED", f"the guest agent is too old for this call: it has no {path}") from None
+                raise DstackError("REFUSED", self._explain_404(path, timeout)) from None
             problem = f"the guest agent answered {path} with status {status} and no JSON"
+            if status < 500:
+                problem += f", so this may be another service. {USE_SOCKET}"
             raise DstackError("INVALID_ANSWER", problem) from None
         if status == 200:
             return Answer(path, fields)
         refusal: Dict[str, Any] = fields if isinstance(fields, dict) else {}
         raise DstackError(str(refusal.get("code", "REFUSED")), str(refusal.get("error", f"{path}: status {status}")))
+
+    def _explain_404(self, path: str, timeout: float) -> str:
+        """On its socket, no agent answers 404 for a path without a version."""
+        with suppress(DstackError):
+            if not path.startswith("/v1/") or _post(agent_address(self._endpoint), "/Version", "{}", timeout)[0] == 404:
+                return f"this address is not the guest agent's socket: it has no {path}. {USE_SOCKET}"
+        return f"the guest agent is too old for this call: it has no {path}"
 
 
 def _is_repeatable(path: str, error: DstackError) -> bool:

@@ -8,6 +8,9 @@ use std::path::Path;
 const SOCKETS: [&str; 4] =
     ["/var/run/dstack.sock", "/run/dstack.sock", "/var/run/dstack/dstack.sock", "/run/dstack/dstack.sock"];
 
+pub(crate) const USE_SOCKET: &str =
+    "Use the path of dstack.sock: /var/run/dstack.sock, or the one that `dstack dev` prints";
+
 #[derive(Debug, PartialEq)]
 pub(crate) enum Address {
     Unix(String),
@@ -57,9 +60,20 @@ impl Address {
     /// Says what to do about a failed connection.
     pub(crate) fn explain(&self, cause: &io::Error) -> String {
         let path = match self {
-            Self::Http { host, .. } => return format!("no guest agent at http://{host}: {cause}"),
+            Self::Http { host, .. } => return format!("no guest agent at http://{host}: {cause}. {USE_SOCKET}"),
             Self::Unix(path) => path,
         };
+        let gone = match cause.kind() {
+            io::ErrorKind::NotFound => Some("no socket"),
+            io::ErrorKind::ConnectionRefused if !Path::new(path).is_dir() => Some("nothing listens"),
+            _ => None,
+        };
+        if let Some((gone, environment)) = gone.zip(development_environment(path)) {
+            return format!(
+                "{gone} at {path}: start `dstack dev` if it has stopped, \
+                 and when it is ready, run `. {environment}` in this shell"
+            );
+        }
         match cause.kind() {
             io::ErrorKind::NotFound => format!(
                 "no socket at {path}: mount it into the container \
@@ -77,6 +91,18 @@ impl Address {
             _ => format!("the guest agent at {path} broke the connection: {cause}"),
         }
     }
+}
+
+/// The file that sets up a shell for the `dstack dev` whose socket this is, as a shell word; None for other sockets.
+fn development_environment(socket: &str) -> Option<String> {
+    let (above, name) = socket.strip_suffix("/dstack.sock")?.rsplit_once('/')?;
+    let folder = above.strip_suffix("/apps").or((name == "agent").then_some(above))?;
+    let file = format!("{folder}/env");
+    if std::env::var("DSTACK_DEV_DIR").as_deref() != Ok(folder) && !Path::new(&file).exists() {
+        return None;
+    }
+    let is_plain = file.chars().all(|character| character.is_ascii_alphanumeric() || "_./-".contains(character));
+    Some(if is_plain { file } else { format!("'{}'", file.replace('\'', "'\\''")) })
 }
 
 /// Says what to do about a folder in place of the socket. One that is not empty may hold keys.
@@ -106,6 +132,21 @@ mod tests {
         assert!(advice().ends_with("itself. Use the path of the guest agent's dstack.sock"));
         std::fs::write(folder.join("dstack.sock"), "").unwrap();
         assert!(advice().ends_with(&format!("itself. Use {}/dstack.sock", folder.display())));
+        std::fs::remove_dir_all(&folder).unwrap();
+    }
+
+    #[test]
+    fn knows_the_sockets_of_a_development_system() {
+        let folder = std::env::temp_dir().join(format!("dstack dev-{}", std::process::id()));
+        let advice = |below: &str, kind: io::ErrorKind| {
+            Address::Unix(format!("{}/{below}/dstack.sock", folder.display())).explain(&kind.into())
+        };
+        std::fs::create_dir(&folder).unwrap();
+        assert!(advice("agent", io::ErrorKind::NotFound).contains("mount it"));
+        std::fs::write(folder.join("env"), "").unwrap();
+        let step = format!("run `. '{}/env'` in this shell", folder.display());
+        assert!(advice("agent", io::ErrorKind::NotFound).ends_with(&step));
+        assert!(advice("apps/agent", io::ErrorKind::ConnectionRefused).ends_with(&step));
         std::fs::remove_dir_all(&folder).unwrap();
     }
 

@@ -1,6 +1,6 @@
 //! Calls of the guest agent: JSON over HTTP, one connection each.
 
-use crate::address::Address;
+use crate::address::{Address, USE_SOCKET};
 use crate::answer::Answer;
 use crate::Error;
 use serde_json::Value;
@@ -35,12 +35,22 @@ impl Connection {
         match body {
             Some(body) if status == 200 => Ok(Answer::new(path, body)),
             Some(body) => Err(refusal(path, status, &Answer::new(path, body))),
-            None if status == 404 => {
-                Err(Error::new("REFUSED", format!("the guest agent is too old for this call: it has no {path}")))
-            }
+            None if status == 404 => Err(Error::new("REFUSED", explain_404(&address, path, self.timeout))),
+            None if status < 500 => Err(invalid(
+                path,
+                &format!("status {status} and no JSON, so this may be another service. {USE_SOCKET}"),
+            )),
             None => Err(invalid(path, &format!("status {status} and no JSON"))),
         }
     }
+}
+
+/// On its socket, no agent answers 404 for a path without a version.
+fn explain_404(address: &Address, path: &str, timeout: Duration) -> String {
+    if !path.starts_with("/v1/") || matches!(exchange(address, "/Version", "{}", timeout), Ok((404, _))) {
+        return format!("this address is not the guest agent's socket: it has no {path}. {USE_SOCKET}");
+    }
+    format!("the guest agent is too old for this call: it has no {path}")
 }
 
 fn refusal(path: &str, status: u16, answer: &Answer) -> Error {

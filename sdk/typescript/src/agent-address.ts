@@ -1,5 +1,5 @@
 import { existsSync, readdirSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 
 /** Where the guest agent listens, depending on the version of the OS image. The first one that exists is used. */
 const SOCKETS = [
@@ -8,6 +8,8 @@ const SOCKETS = [
   '/var/run/dstack/dstack.sock',
   '/run/dstack/dstack.sock',
 ] as const;
+
+export const USE_SOCKET = 'Use the path of dstack.sock: /var/run/dstack.sock, or the one that `dstack dev` prints';
 
 /** An http(s) URL, or the path of a unix socket. */
 export type AgentAddress = { readonly url: URL } | { readonly socketPath: string };
@@ -45,10 +47,30 @@ function isEmpty(folder: string): boolean {
   }
 }
 
+/** The file that sets up a shell for the `dstack dev` whose socket this is, as a shell word; null for other sockets. */
+function developmentEnvironment(socketPath: string): string | null {
+  const folder = /^(.*?)\/(?:agent|apps\/[^/]+)\/dstack\.sock$/s.exec(resolve(socketPath))?.[1];
+  if (folder === undefined) return null;
+  const file = `${folder}/env`;
+  if (folder !== process.env['DSTACK_DEV_DIR'] && !existsSync(file)) return null;
+  return /^[\w./-]+$/.test(file) ? file : `'${file.replaceAll("'", "'\\''")}'`;
+}
+
 /** Says what to do about a failed connection. */
 export function explainFailure(address: AgentAddress, code: string | undefined): string {
-  if ('url' in address) return `no guest agent at ${address.url.href}: ${code ?? 'the connection broke'}`;
+  if ('url' in address)
+    return `no guest agent at ${address.url.href}: ${code ?? 'the connection broke'}. ${USE_SOCKET}`;
   const { socketPath } = address;
+  if (code === 'EACCES') return `no permission to use the socket ${socketPath}: run as a user who may write to it`;
+  const ofFolder = explainFolder(socketPath);
+  const isGone = code === 'ENOENT' || (code === 'ECONNREFUSED' && ofFolder === null);
+  const environment = isGone ? developmentEnvironment(socketPath) : null;
+  if (environment !== null) {
+    return (
+      `${code === 'ENOENT' ? 'no socket' : 'nothing listens'} at ${socketPath}: ` +
+      `start \`dstack dev\` if it has stopped, and when it is ready, run \`. ${environment}\` in this shell`
+    );
+  }
   if (code === 'ENOENT') {
     return (
       `no socket at ${socketPath}: mount it into the container ` +
@@ -56,8 +78,6 @@ export function explainFailure(address: AgentAddress, code: string | undefined):
       'or set DSTACK_SIMULATOR_ENDPOINT to the socket of a development system'
     );
   }
-  if (code === 'EACCES') return `no permission to use the socket ${socketPath}: run as a user who may write to it`;
-  const ofFolder = explainFolder(socketPath);
   if (ofFolder !== null) return `${socketPath} is a directory: ${ofFolder.cause}. ${ofFolder.remedy}`;
   if (code === 'ECONNREFUSED') {
     return (

@@ -1,6 +1,6 @@
 import { type ClientRequest, type IncomingMessage, request as httpRequest, type RequestOptions } from 'node:http';
 import { request as httpsRequest } from 'node:https';
-import { type AgentAddress, agentAddress, explainFailure } from './agent-address.js';
+import { type AgentAddress, agentAddress, explainFailure, USE_SOCKET } from './agent-address.js';
 import { Answer } from './answer.js';
 import { DstackError } from './dstack-error.js';
 import { EPOCH_NAME, readOptions } from './options.js';
@@ -22,7 +22,9 @@ export class AgentConnection {
   /** @param endpoint path of a unix socket or http(s) URL; see `agentAddress` for the default */
   constructor(endpoint: string | undefined, options: ClientOptions) {
     if (endpoint && typeof endpoint !== 'string')
-      throw new TypeError('endpoint must be a string, the path of a socket or a URL; options come second');
+      throw new TypeError(
+        'endpoint must be a string, the path of a socket or a URL; options come second, as in new DstackClient(endpoint, { timeoutMs })',
+      );
     agentAddress(endpoint);
     this.#endpoint = endpoint;
     this.#timeoutMs =
@@ -44,8 +46,23 @@ export class AgentConnection {
     if (status === 200 && fields !== undefined) return new Answer(path, fields);
     const { error, code } = typeof fields === 'object' && fields !== null ? (fields as Record<string, unknown>) : {};
     if (typeof error === 'string') throw new DstackError(typeof code === 'string' ? code : 'REFUSED', error);
-    if (status === 404) throw new DstackError('REFUSED', `the guest agent is too old for this call: it has no ${path}`);
-    throw new DstackError('INVALID_ANSWER', `the guest agent answered ${path} with status ${status} and no JSON`);
+    if (status !== 404) {
+      const advice = status < 500 ? `, so this may be another service. ${USE_SOCKET}` : '';
+      throw new DstackError(
+        'INVALID_ANSWER',
+        `the guest agent answered ${path} with status ${status} and no JSON${advice}`,
+      );
+    }
+    // On its socket, no agent answers 404 for a path without a version.
+    const probe = path.startsWith('/v1/')
+      ? await post(agentAddress(this.#endpoint), '/Version', '{}', timeoutMs).catch(() => null)
+      : { status };
+    if (probe?.status === 404)
+      throw new DstackError(
+        'REFUSED',
+        `this address is not the guest agent's socket: it has no ${path}. ${USE_SOCKET}`,
+      );
+    throw new DstackError('REFUSED', `the guest agent is too old for this call: it has no ${path}`);
   }
 }
 

@@ -189,6 +189,16 @@ def _failures(system: dict) -> None:
         equal((refusal.code, str(refusal)), ("INVALID_ARGUMENT", "Report data is too long"))
         missing = raises(DstackError, lambda: DstackClient("/nowhere").get_key("a"))
         true("mount it into the container" in str(missing) and missing.code == "UNREACHABLE", str(missing))
+    with check("dstack-node: a wrong or earlier socket is named as such"):
+        for kind in (DstackClient, DstackClientV1):
+            said = str(raises(DstackError, kind(system["tappdSocket"]).info))
+            true("is not the guest agent's socket" in said, said)
+        said = str(raises(DstackError, DstackClient(f"{system['directory']}/apps/gone/dstack.sock").info))
+        true("start `dstack dev`" in said and f"{system['directory']}/env" in said, said)
+    with check("dstack-node: a key's name is its path"):
+        client = DstackClient(system["agentSocket"])
+        equal(client.get_key(name="a"), client.get_key("a"))
+        raises(TypeError, lambda: client.get_key("a", name="b"))
     with check("dstack-node: only an empty folder is to be removed"), tempfile.TemporaryDirectory() as directory:
         for name, advice in (("", "with rmdir"), (".keys", "Use the path"), ("dstack.sock", f"Use {directory}/dstack.sock")):
             Path(directory, name).touch()

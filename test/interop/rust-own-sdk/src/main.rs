@@ -57,7 +57,7 @@ fn main() -> Outcome {
         equal((v1.info()?.app_id.as_str(), v1.version()?), (text("appId"), client.version()?))
     })?;
     check("dstack-node answer_challenge", || challenges(&client, &v1))?;
-    check("dstack-node: errors say what to do", || failures(&client))
+    check("dstack-node: errors say what to do", || failures(&client, text("tappdSocket")))
 }
 
 fn evidence(client: &DstackClient, app_id: &str) -> Outcome {
@@ -161,7 +161,10 @@ fn challenges(client: &DstackClient, v1: &DstackClientV1) -> Outcome {
     equal(code("ab").as_str(), "UNREACHABLE")
 }
 
-fn failures(client: &DstackClient) -> Outcome {
+fn failures(client: &DstackClient, tappd: &str) -> Outcome {
+    for wrong in [DstackClient::at(tappd)?.version().err(), DstackClientV1::at(tappd)?.version().err()] {
+        equal(wrong.is_some_and(|error| error.to_string().contains("is not the guest agent's socket")), true)?;
+    }
     let refusal = client.get_quote(&[0; 65]).expect_err("a quote over 65 bytes");
     equal((refusal.code(), refusal.to_string().as_str()), ("INVALID_ARGUMENT", "Report data is too long"))?;
     let missing = DstackClient::at("/nowhere")?.get_key("a").expect_err("a key from nowhere");
