@@ -10,7 +10,7 @@ import { startSystem } from '../system.mjs';
 const root = join(import.meta.dirname, '../../..');
 const folder = mkdtempSync(join(tmpdir(), 'generated-'));
 const running = await startSystem(root, 'tdx');
-const { agentSocket, kmsUrl } = JSON.parse(readFileSync(running.file, 'utf8')) as System;
+const { directory, agentSocket, kmsUrl } = JSON.parse(readFileSync(running.file, 'utf8')) as System;
 afterAll(async () => {
   await running.stop();
   rmSync(folder, { recursive: true });
@@ -27,9 +27,10 @@ it('Python 3.13 accepts the KMS, and applications as server and client, with its
 
 it('the Python, Go and Java clients of the guide generate, and reach agent and KMS', async () => {
   const own = {
-    '$HOME/.local/lib/node_modules/dstack-node': root,
-    '/var/run/dstack.sock': agentSocket,
-    'kms.example.com:8000': new URL(kmsUrl).host,
+    'PACKAGE="$PWD"': `PACKAGE='${root}'`,
+    '$(mktemp -d)': folder,
+    '~/.dstack-dev': directory,
+    'localhost:12001': new URL(kmsUrl).host,
   };
   const stop = await follow('docs/guides/generated-clients.md', { folder, own });
   await stop();
