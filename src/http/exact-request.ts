@@ -14,8 +14,8 @@ export function checkExactJson(desc: DescMessage, text: string, camelCase: boole
   checkObject(desc, new JsonReader(text), camelCase);
 }
 
-function checkObject(desc: DescMessage, reader: JsonReader, camelCase: boolean): void {
-  if (reader.peek() !== OPEN_OBJECT) throw invalidArgument(`${desc.name} must be a JSON object`);
+function checkObject(desc: DescMessage, reader: JsonReader, camelCase: boolean, where = ''): void {
+  if (reader.peek() !== OPEN_OBJECT) throw invalidArgument(`${desc.name} must be a JSON object${where}`);
   const seen = new Set<DescField>();
   reader.enter();
   for (let key = reader.nextKey(true); key !== null; key = reader.nextKey(false)) {
@@ -25,7 +25,7 @@ function checkObject(desc: DescMessage, reader: JsonReader, camelCase: boolean):
     seen.add(field);
     reader.colon();
     if (reader.peek() === NULL) throw invalidArgument(`\`${key}\` is null: give it a value, or leave it out`);
-    if (field.fieldKind === 'message') checkObject(field.message, reader, camelCase);
+    if (field.fieldKind === 'message') checkObject(field.message, reader, camelCase, ` (field \`${key}\`)`);
     else reader.skipUnchecked();
   }
 }

@@ -6,6 +6,7 @@ import type { AccessTable } from './access.js';
 import type { Audit } from './audit-record.js';
 import type { BrowserRules } from './browser-door.js';
 import type { MethodBinding } from './method.js';
+import type { OpenapiDocument } from './rest/openapi-url.js';
 import type { PlainRoute } from './rest/plain-route.js';
 import type { ScopeRules } from './scope-gate.js';
 import type { StreamBinding } from './server-stream.js';
@@ -50,8 +51,12 @@ export const DEFAULT_HANDLER_LIMITS: HandlerLimits = {
   bodyMs: 30_000,
 };
 
+export type ListenerName = OpenapiDocument | 'limited' | 'read-only' | 'health';
+
 /** Everything one listener serves: all doors over one pipeline. */
 export interface HandlerOptions {
+  /** Which listener this is, for the hints to requests that reach no method (default: no hints). */
+  readonly listener?: ListenerName;
   readonly bindings: readonly MethodBinding[];
   /** Long-lived server streams. As many as `concurrentCalls` may be open, beside those calls. */
   readonly streams?: readonly StreamBinding[];

@@ -5,13 +5,14 @@ import type { BodyLimits } from './body.js';
 import { BrowserDoor } from './browser-door.js';
 import { LibraryDoor } from './connect/library-door.js';
 import { OWN_PROCEDURES } from './connect/own-procedures.js';
-import { refuseUnknownMethod } from './connect/refusals.js';
 import { UnaryMethod } from './connect/unary-call.js';
 import { ConnectUnary } from './connect/unary.js';
 import type { RequestHandler } from './connection.js';
-import { type Exchange, headerValue } from './exchange.js';
+import type { Exchange } from './exchange.js';
 import { DEFAULT_HANDLER_LIMITS } from './handler-options.js';
 import type { HandlerLimits, HandlerOptions } from './handler-options.js';
+import { sendNotFound } from './hints/not-found.js';
+import { RouteHints } from './hints/route-hints.js';
 import { Pipeline } from './pipeline.js';
 import { PlainHandler } from './rest/handler.js';
 import { PrpcHandler } from './prpc/handler.js';
@@ -19,13 +20,6 @@ import { parseTarget } from './request-target.js';
 import { Responder } from './respond.js';
 import { ScopeGate } from './scope-gate.js';
 import { UnsentAnswers } from './unsent-answers.js';
-
-const NOT_FOUND_HTML =
-  '<!DOCTYPE html>\n<html lang="en">\n<head><meta charset="utf-8"><title>404 Not Found</title></head>\n' +
-  '<body><h1>404: Not Found</h1><p>The requested resource could not be found.</p></body>\n</html>\n';
-
-const NOT_FOUND_JSON =
-  '{"error":{"code":404,"reason":"Not Found","description":"The requested resource could not be found."}}';
 
 /** A protocol of the listener. `serve` answers the request, or returns false when it belongs to another protocol. */
 interface ProtocolHandler {
@@ -61,12 +55,16 @@ export function createRequestHandler(options: HandlerOptions): RequestHandler {
     arrivalMs: limits.bodyMs,
     inTurn: options.inTurn ?? ((_, work) => work()),
   };
-  const protocols = createProtocols(options, bodies, limits, pipeline, responder);
-  const gate = options.scopes === undefined ? null : new ScopeGate(pipeline, responder, options.scopes);
+  const hints = options.listener === undefined ? null : new RouteHints(options.listener, options);
+  const protocols = createProtocols(options, bodies, limits, pipeline, responder, hints);
+  const gate =
+    options.scopes === undefined
+      ? null
+      : new ScopeGate(pipeline, responder, options.scopes, (path) => hints?.find(path).text);
   const dispatch = (exchange: Exchange): void => {
     try {
       for (const protocol of protocols) if (protocol.serve(exchange)) return;
-      if (!refuseUnknownMethod(responder, exchange)) sendNotFound(responder, exchange);
+      sendNotFound(responder, exchange, hints);
     } catch {
       responder.send(exchange, 400, 'text/plain; charset=utf-8', 'Bad Request');
     }
@@ -85,11 +83,12 @@ function createProtocols(
   { callMs, concurrentCalls, peerShare }: HandlerLimits,
   pipeline: Pipeline,
   responder: Responder,
+  hints: RouteHints | null,
 ): readonly ProtocolHandler[] {
   const { bindings } = options;
   const guard = options.browsers === undefined ? [] : [new BrowserDoor(pipeline, responder, options.browsers)];
   const plain = new PlainHandler(pipeline, responder, bodies, options.plain);
-  const prpc = new PrpcHandler(pipeline, responder, bodies, options.prpc, bindings);
+  const prpc = new PrpcHandler(pipeline, responder, bodies, options.prpc, bindings, hints);
   if (options.connect === false) return [...guard, plain, prpc];
   const { access, streams = [], serving = () => true } = options;
   const streamShares = new Shares(concurrentCalls, peerShare);
@@ -107,28 +106,4 @@ function createProtocols(
 /** Health and reflection are open to everybody by design: they reveal only that the process runs, and its schema. */
 function withOwnProcedures(access: AccessTable): AccessTable {
   return new Map([...OWN_PROCEDURES.map((procedure): [string, Access] => [procedure, ANONYMOUS]), ...access]);
-}
-
-/**
- * The response for an unknown path or verb: JSON for clients that prefer it, otherwise a page (spec/prpc.md section 8).
- */
-function sendNotFound(responder: Responder, exchange: Exchange): void {
-  if (prefersJson(headerValue(exchange.request, 'accept')))
-    responder.send(exchange, 404, 'application/json', NOT_FOUND_JSON);
-  else responder.send(exchange, 404, 'text/html; charset=utf-8', NOT_FOUND_HTML);
-}
-
-/**
- * True when application/json has the highest weight in an Accept header (RFC 9110 section 12.5.1); the first of equals
- * wins.
- */
-function prefersJson(accept: string | null): boolean {
-  if (accept === null) return false;
-  let best = { type: '', weight: 0 };
-  for (const item of accept.split(',')) {
-    const [type = '', ...parameters] = item.split(';').map((part) => part.trim().toLowerCase());
-    const weight = Number(parameters.find((parameter) => parameter.startsWith('q='))?.slice(2) ?? '1');
-    if (weight > best.weight) best = { type, weight };
-  }
-  return best.type === 'application/json';
 }

@@ -21,11 +21,18 @@ export class ScopeGate {
   readonly #pipeline: Pipeline;
   readonly #responder: Responder;
   readonly #rules: ScopeRules;
+  readonly #hintFor: (path: string) => string | undefined;
 
-  constructor(pipeline: Pipeline, responder: Responder, rules: ScopeRules) {
+  constructor(
+    pipeline: Pipeline,
+    responder: Responder,
+    rules: ScopeRules,
+    hintFor: (path: string) => string | undefined,
+  ) {
     this.#pipeline = pipeline;
     this.#responder = responder;
     this.#rules = rules;
+    this.#hintFor = hintFor;
   }
 
   /** @param proceed gets the exchange with its scopes; not called when the request is refused */
@@ -34,8 +41,11 @@ export class ScopeGate {
       (scopes) => {
         const needed = this.#rules.needed(exchange.target.path);
         const missing = needed?.filter((scope) => !scopes.has(scope)) ?? ['a scope that does not exist'];
+        const hint = needed === null ? this.#hintFor(exchange.target.path) : undefined;
+        const more = hint === undefined ? '' : `. ${hint}`;
         if (missing.length === 0) proceed({ ...exchange, scopes });
-        else this.#refuse(exchange, new ServiceError('UNAUTHORIZED', `this path needs ${missing.join(' and ')}`));
+        else
+          this.#refuse(exchange, new ServiceError('UNAUTHORIZED', `this path needs ${missing.join(' and ')}${more}`));
         return null;
       },
       (error: unknown) => this.#refuse(exchange, error),

@@ -50,6 +50,11 @@ export function createAgentCall(address: string, connectVsock: VsockConnector | 
 
 function fieldsOf(method: string, status: number, body: Uint8Array): Readonly<Record<string, unknown>> {
   const { fields, error, code, parseError } = readPrpcResponse(body);
+  if (parseError !== undefined && status === 404)
+    throw new EvidenceSourceError(
+      'DEVICE_FAILED',
+      `this address is not the guest agent's socket: it has no /${method}`,
+    );
   if (parseError !== undefined)
     throw new EvidenceSourceError('DEVICE_FAILED', `guest agent answered ${method} with status ${status} and no JSON`, {
       cause: parseError,

@@ -69,6 +69,7 @@ function workerHandler({ config, services, audit }: ListenerInputs): HandlerOpti
   const mounts = workerMounts({ hasTdx: hasTdx(services.guestAgent.evidence) });
   return {
     ...served,
+    listener: 'worker',
     prpc: mounts,
     ...(granted === null ? {} : { scopes: { granted, needed: scopesNeeded(served, mounts) } }),
     audit,

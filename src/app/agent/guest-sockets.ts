@@ -16,7 +16,7 @@ import { tappdService } from '../../guest-agent/handlers/tappd.js';
 import { withoutKeys } from '../../guest-agent/handlers/without-keys.js';
 import type { Audit } from '../../http/audit-record.js';
 import type { RequestHandler } from '../../http/connection.js';
-import type { PrpcMount } from '../../http/handler-options.js';
+import type { ListenerName, PrpcMount } from '../../http/handler-options.js';
 import { LateHandler } from '../../http/late-handler.js';
 import type { Listener, ListenOptions } from '../../http/listen/listener.js';
 import { listenUnix, type PassedSocket } from '../../http/listen/unix.js';
@@ -124,9 +124,10 @@ export class GuestSockets {
     mounts: readonly PrpcMount[],
   ): void {
     const { config, audit, tappdBesideGuest } = this.#inputs;
-    const answer = (served: Served, prpc: readonly PrpcMount[]): RequestHandler =>
+    const answer = (listener: ListenerName, served: Served, prpc: readonly PrpcMount[]): RequestHandler =>
       createRequestHandler({
         ...served,
+        listener,
         prpc,
         audit,
         limits: { body: APPLICATION_BODY },
@@ -135,17 +136,19 @@ export class GuestSockets {
       });
     const first = together(guest, urls(openapiUrl('guest-agent')));
     this.#internal.become(
-      tappdBesideGuest ? answer(together(first, tappd), [...mounts, ...TAPPD_MOUNTS]) : answer(first, mounts),
+      tappdBesideGuest
+        ? answer('guest-agent', together(first, tappd), [...mounts, ...TAPPD_MOUNTS])
+        : answer('guest-agent', first, mounts),
     );
-    this.#internalV0.become(answer(together(tappd, urls(openapiUrl('tappd'))), TAPPD_MOUNTS));
+    this.#internalV0.become(answer('tappd', together(tappd, urls(openapiUrl('tappd'))), TAPPD_MOUNTS));
     for (const { socket, handler } of this.#limited) {
       const { methods } = socket;
       const limited = only(methods, limitedGuest(socket), notOnThisSocket);
-      handler.become(answer(together(limited, urls(openapiUrl('guest-agent', methods))), mounts));
+      handler.become(answer('limited', together(limited, urls(openapiUrl('guest-agent', methods))), mounts));
     }
   }
 }
 
 function notOnThisSocket(method: string): string {
-  return `${method} is not allowed on this socket; [[sockets]] in the configuration of the guest agent lists its methods`;
+  return `${method} is not allowed on this socket; [[sockets]] in the configuration of the guest agent lists its methods. The socket dstack.sock has them all`;
 }

@@ -30,6 +30,7 @@ export async function openHostListener(inputs: HostListenerInputs): Promise<List
   if (place === null || (!place.required && !services.hasVmm)) return null;
   const handler = createRequestHandler({
     ...together(guestApiService(services.guestApi), urls(openapiUrl('guest-api'))),
+    listener: 'guest-api',
     prpc: GUEST_API_MOUNTS,
     audit,
     headers: { Server: config.ident },

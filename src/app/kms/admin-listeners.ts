@@ -44,6 +44,7 @@ export async function openAdminListeners(
   const served = together(adminService(dependencies), urls(openapiUrl('admin')));
   const handler = createRequestHandler({
     ...served,
+    listener: 'admin',
     prpc: ADMIN_MOUNTS,
     // A browser adds the password it knows to requests of any page.
     browsers: { hosts: [], openPaths: [], hostAdvice: 'open the admin API by an IP address, or as localhost' },

@@ -18,7 +18,13 @@ export async function openHealthListener({ config, readiness, log, closeToo }: K
     healthRoute(),
     readyUrl(() => readiness.report()),
   );
-  const handler = createRequestHandler({ ...served, prpc: [], connect: false, audit: auditTo(log) });
+  const handler = createRequestHandler({
+    ...served,
+    listener: 'health',
+    prpc: [],
+    connect: false,
+    audit: auditTo(log),
+  });
   const listener = await listenTcp({ host, port }, { handler, log });
   closeToo(() => listener.stop(0));
 }

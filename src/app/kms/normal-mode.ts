@@ -4,6 +4,7 @@ import { together, urls } from '../../http/rpcs.js';
 import { listenTcp, type TcpPlace } from '../../http/listen/tcp.js';
 import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
 import { loadConnectLibrary } from '../../http/connect/library-door.js';
+import { ONBOARDING_IS_OVER } from '../../http/hints/route-hints.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { createBackup } from '../../kms/backup/create-backup.js';
 import { ReservedNames } from '../../kms/certificate-names.js';
@@ -112,7 +113,12 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
       ports.push(await admin?.openWithKeys(identity, callers));
       ports.push(await openReadOnlyListener(services, identity, () => decisions));
       const options = { handler: handler.handle, limits: { peerShare }, trustedProxies, log, inTurn: senderTurns(0) };
-      const listener = await listenTls(address, identity, { ...options, ...callers, watchShares: server.watchShares });
+      const listener = await listenTls(address, identity, {
+        ...options,
+        ...callers,
+        watchShares: server.watchShares,
+        adviceWithoutTls: ONBOARDING_IS_OVER,
+      });
       ports.push(listener);
       // A root may have been activated while the ports were opening.
       replaceIdentity(identity);
@@ -144,6 +150,7 @@ function handlerOf(
   return createRequestHandler({
     ...served,
     bindings: resume(served.bindings),
+    listener: 'kms',
     prpc: KMS_MOUNTS,
     audit: auditAndCount(services.server.counting(auditTo(services.log)), releasing, services.releaseMetrics),
     watchShares: services.server.watchShares,
@@ -239,7 +246,12 @@ async function openReadOnlyListener(
     readOnlyService(decisions),
     urls(...openidUrls(config.identity.issuer, () => decisions().release)),
   );
-  const handler = createRequestHandler({ ...served, prpc: READ_ONLY_MOUNTS, audit: auditTo(log) });
+  const handler = createRequestHandler({
+    ...served,
+    listener: 'read-only',
+    prpc: READ_ONLY_MOUNTS,
+    audit: auditTo(log),
+  });
   const options = { handler, trustedProxies, log, inTurn: senderTurns(0) };
   const identity = tls && { ...(tls === 'rpc' ? main : readAdminTls(tls, 'read-only')), askForCertificate: false };
   const secure = identity && (await listenTls({ host, port }, identity, options));

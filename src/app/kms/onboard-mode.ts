@@ -24,6 +24,8 @@ import { pageUrls } from '../../http/rest/page-urls.js';
 /** Longest call in milliseconds: Bootstrap waits for hardware three times. */
 const CALL_MS = 180_000;
 
+const TRIED_TLS = 'a client tried TLS, but this KMS waits in Onboard mode: it speaks http:// until GET /finish';
+
 export function createOnboarding({
   config,
   store,
@@ -106,11 +108,18 @@ export async function openOnboardLife(
     log,
   });
   const page = pageUrls('onboard');
+  // This listener stays open while the keys are loaded. A client that tries TLS then is only early.
+  let isFinished = false;
+  const finish = (): void => {
+    isFinished = true;
+    requestSwitch();
+  };
   const handler = createRequestHandler({
     ...together(
-      onboardService({ onboarding, restore, info, requestSwitch, readiness: () => readiness.report() }),
+      onboardService({ onboarding, restore, info, requestSwitch: finish, readiness: () => readiness.report() }),
       urls(openapiUrl('onboard'), status, ...page),
     ),
+    listener: 'onboard',
     prpc: ONBOARD_MOUNTS,
     browsers: onboardBrowsers(
       onboard.allowedHosts,
@@ -124,5 +133,6 @@ export async function openOnboardLife(
   return listenTcp(
     { host: onboard.address, port: onboard.port },
     { handler, trustedProxies: onboard.trustedProxies, log },
+    () => (isFinished ? undefined : TRIED_TLS),
   );
 }

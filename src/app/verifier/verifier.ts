@@ -37,6 +37,7 @@ export async function startVerifier(config: VerifierConfig, overrides: VerifierO
   try {
     const handler = createRequestHandler({
       ...together(verifierService(services), more),
+      listener: 'verifier',
       prpc: VERIFIER_MOUNTS,
       audit: server.counting(auditTo(log)),
       watchShares,

@@ -10,27 +10,19 @@ import { grpcErrorStatus } from './error.js';
 
 const GRPC = /^application\/grpc(?:$|[+;])/i;
 const GRPC_WEB = /^application\/grpc-web(?:$|[+;])/i;
-/** `/<package>.<Service>/<Method>`. Other paths keep their 404 (spec/prpc.md section 8). */
-const PROCEDURE = /^\/[\w.]{1,256}\/\w{1,128}$/;
 
 export function isGrpc(request: HttpRequest): boolean {
   return isHttp2(request) && isPostOf(GRPC, request);
 }
 
-/** Answers a gRPC or gRPC-Web call of an unknown method; otherwise returns false and does nothing. */
-export function refuseUnknownMethod(responder: Responder, exchange: Exchange): boolean {
-  const { path } = exchange.target;
-  if (!PROCEDURE.test(path)) return false;
-  return sendStatus(responder, exchange, new ServiceError('NOT_FOUND', `this listener has no method ${path.slice(1)}`));
-}
-
 /** Every protocol defines what status 503 means, so Connect needs no encoder here. */
 export function refuseUnavailable(responder: Responder, exchange: Exchange, reason: string): void {
-  if (!sendStatus(responder, exchange, new ServiceError('NOT_READY', reason)))
+  if (!refuseOverGrpc(responder, exchange, new ServiceError('NOT_READY', reason)))
     responder.send(exchange, 503, 'text/plain; charset=utf-8', 'Service Unavailable');
 }
 
-function sendStatus(responder: Responder, exchange: Exchange, error: ServiceError): boolean {
+/** Fails a gRPC or gRPC-Web call; otherwise returns false and does nothing. */
+export function refuseOverGrpc(responder: Responder, exchange: Exchange, error: ServiceError): boolean {
   const { request } = exchange;
   const isWeb = isPostOf(GRPC_WEB, request);
   if (!isWeb && !isGrpc(request)) return false;

@@ -65,11 +65,15 @@ export class TcpEntrance {
   }
 
   #refuse(socket: Socket, reason: string): void {
+    this.warn(socket, reason);
+    socket.destroy();
+  }
+
+  warn(socket: Socket, reason: string): void {
     if (performance.now() - this.#warnedAt >= WARN_EVERY_MS) {
       this.#warnedAt = performance.now();
       this.#log?.warn({ peer: socket.remoteAddress, port: socket.localPort }, reason);
     }
-    socket.destroy();
   }
 }
 

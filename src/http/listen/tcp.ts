@@ -4,6 +4,9 @@ import { Acceptor, startListening, stopServer } from './acceptor.js';
 import type { ListenAddress, Listener, ListenOptions } from './listener.js';
 import { TcpEntrance } from './tcp-entrance.js';
 
+/** The first byte of a TLS client (RFC 8446 section 5.1). */
+const TLS_HANDSHAKE = 0x16;
+
 /** Where a TCP listener binds. */
 export interface TcpPlace {
   /** IP address, `0.0.0.0` or `::` for all. */
@@ -15,14 +18,21 @@ export interface TcpPlace {
 /**
  * HTTP/1.1 and cleartext HTTP/2 (prior knowledge) on one TCP port. Rejects with the system's error when it cannot
  * listen there.
+ * @param warningOfTls gives what to log when a client tries TLS, since no text can reach that client
  */
-export async function listenTcp(place: TcpPlace, options: ListenOptions): Promise<Listener> {
+export async function listenTcp(
+  place: TcpPlace,
+  options: ListenOptions,
+  warningOfTls?: () => string | undefined,
+): Promise<Listener> {
   const acceptor = new Acceptor(options);
   const entrance = new TcpEntrance(acceptor, options, acceptor.limits.headersTimeout);
   const server = createServer({ pauseOnConnect: true, noDelay: true }, (socket) => {
-    entrance.accept(socket, (peer, taken) =>
-      acceptor.serveCleartext(socket, { peer, tlsSocket: null, certificate: null }, taken),
-    );
+    entrance.accept(socket, (peer, taken, first) => {
+      const warning = first[0] === TLS_HANDSHAKE ? warningOfTls?.() : undefined;
+      if (warning !== undefined) entrance.warn(socket, warning);
+      acceptor.serveCleartext(socket, { peer, tlsSocket: null, certificate: null }, taken);
+    });
   });
   await startListening(server, place);
   return { address: tcpAddress(server, place), stop: (graceMs) => stopServer(server, acceptor, graceMs) };

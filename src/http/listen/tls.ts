@@ -5,6 +5,7 @@ import { createServer } from 'node:tls';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import type { Peer } from '../caller/caller.js';
 import { Acceptor, startListening, stopServer } from './acceptor.js';
+import { refuseCleartext } from './cleartext-refusal.js';
 import type { Listener, ListenOptions } from './listener.js';
 import type { Place } from './places.js';
 import { TcpEntrance } from './tcp-entrance.js';
@@ -15,20 +16,6 @@ import type { TcpPlace } from './tcp.js';
 const BATCH_WAIT_MS = 10;
 /** Bounds the time for which a batch blocks the event loop. */
 const MAX_BATCH_SIZE = 16;
-
-const HTTPS_ONLY_TEXT = 'This address speaks HTTPS only. Use it with https:// in front.\n';
-const HTTPS_ONLY_RESPONSE = [
-  'HTTP/1.1 400 Bad Request',
-  'Content-Type: text/plain; charset=utf-8',
-  `Content-Length: ${HTTPS_ONLY_TEXT.length}`,
-  'Cache-Control: no-store',
-  'Connection: close',
-  '',
-  HTTPS_ONLY_TEXT,
-].join('\r\n');
-
-/** Milliseconds in which the client can read that response. */
-const LINGER_MS = 1_000;
 
 export interface TlsIdentity {
   /** PEM, PKCS#8. */
@@ -55,6 +42,8 @@ export interface TlsListener extends Listener {
 export interface TlsListenOptions extends ListenOptions {
   /** Serves plain HTTP on the same port (default: answers it with a hint). */
   readonly plainHttp?: boolean;
+  /** ASCII sentences to add to that hint. */
+  readonly adviceWithoutTls?: string;
 }
 
 /**
@@ -86,7 +75,7 @@ export async function listenTls(
       acceptor.heard(socket);
       if (isPlainHttp(first)) {
         if (plainHttp) acceptor.serveCleartext(socket, { peer, tlsSocket: null, certificate: null }, taken);
-        else refusePlainHttp(socket);
+        else refuseCleartext(socket, first, options.adviceWithoutTls);
         return;
       }
       const name = endpoints(socket);
@@ -176,13 +165,4 @@ export class Batch {
 function isPlainHttp(first: Buffer): boolean {
   const [byte = 0] = first;
   return byte >= 0x41 && byte <= 0x5a;
-}
-
-/** Tells a person who typed `http://` what to type, in place of a closed connection. */
-function refusePlainHttp(socket: Socket): void {
-  const timer = setTimeout(() => socket.destroy(), LINGER_MS);
-  socket.once('close', () => clearTimeout(timer));
-  // Closing with unread bytes resets the connection, and the client loses the response.
-  socket.resume();
-  socket.end(HTTPS_ONLY_RESPONSE);
 }

@@ -2,6 +2,7 @@ import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { perObject } from '../../lib/async/per-object.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { inField } from './field-error.js';
 import { prpcFields } from './field-shape.js';
 import type { PrpcField } from './field-shape.js';
 import { JsonReader, OPEN_LIST, OPEN_OBJECT, utf8Text } from './json-parse.js';
@@ -77,7 +78,11 @@ function readObject(
     if (seen[index] === true) throw reader.error(`duplicate field \`${key}\``);
     seen[index] = true;
     reader.colon();
-    readers[index]?.(reader, target);
+    try {
+      readers[index]?.(reader, target);
+    } catch (error) {
+      throw inField(key, error);
+    }
   }
 }
 

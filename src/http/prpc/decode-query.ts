@@ -1,6 +1,7 @@
 import type { DescMessage, MessageShape } from '@bufbuild/protobuf';
 import { create } from '@bufbuild/protobuf';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { inField } from './field-error.js';
 import { prpcFields } from './field-shape.js';
 import type { PrpcField, PrpcValue, ScalarKind } from './field-shape.js';
 import { decodeHex } from './hex.js';
@@ -28,7 +29,11 @@ function readMessage(desc: DescMessage, map: QueryMap): unknown {
   for (const field of prpcFields(desc)) {
     const node = map.parts.get(field.name);
     if (node === undefined || (field.nullable && node.kind === 'text' && node.text === '')) continue;
-    target[field.local] = field.repeated ? readList(field, node) : readValue(field.value, node);
+    try {
+      target[field.local] = field.repeated ? readList(field, node) : readValue(field.value, node);
+    } catch (error) {
+      throw inField(field.name, error);
+    }
   }
   return message;
 }

@@ -8,12 +8,14 @@ import type { Call } from '../call.js';
 import { headerValue } from '../exchange.js';
 import type { Exchange } from '../exchange.js';
 import type { PrpcMount } from '../handler-options.js';
+import type { RouteHints } from '../hints/route-hints.js';
 import { encodeOnce } from '../large-answers.js';
 import type { MethodBinding } from '../method.js';
 import type { Pipeline } from '../pipeline.js';
 import { decodeBody, decodeQuery } from './decode-request.js';
 import { encodePrpcErrorBinary, encodePrpcErrorJson } from './encode-error.js';
 import { asciiJsonString, encodePrpcJson } from './encode-json.js';
+import { namingField } from './field-error.js';
 import { prpcMethodName } from './method-name.js';
 import { methodTable } from './method-table.js';
 import type { PrpcEntry, PrpcStatuses, PrpcTable } from './method-table.js';
@@ -33,6 +35,7 @@ export class PrpcHandler {
   readonly #pipeline: Pipeline;
   readonly #responder: Responder;
   readonly #limits: BodyLimits;
+  readonly #hints: RouteHints | null;
   /** Tables by path up to the last slash (`` for the mount `/`). */
   readonly #tables: ReadonlyMap<string, PrpcTable>;
 
@@ -42,10 +45,12 @@ export class PrpcHandler {
     limits: BodyLimits,
     mounts: readonly PrpcMount[],
     bindings: readonly MethodBinding[],
+    hints: RouteHints | null,
   ) {
     this.#pipeline = pipeline;
     this.#responder = responder;
     this.#limits = limits;
+    this.#hints = hints;
     this.#tables = new Map(
       mounts.map((mount) => [mount.mount === '/' ? '' : mount.mount, methodTable(mount, bindings, limits.size)]),
     );
@@ -71,7 +76,10 @@ export class PrpcHandler {
 
   #unknown(exchange: Exchange, name: string, encoding: PrpcEncoding, statuses: PrpcStatuses): void {
     const call = this.#pipeline.open(UNKNOWN_PROCEDURE, 'prpc', exchange.connection, exchange.response);
-    this.#fail(exchange, call, new ServiceError('NOT_FOUND', `Service not found: ${name}`), encoding, statuses);
+    const hint = this.#hints?.find(exchange.target.path);
+    // Clients compare the text, so the hint has a field of its own. In protobuf, a name that nobody has gets upstream's bytes.
+    const shown = encoding === 'json' || hint?.known === true ? hint?.text : undefined;
+    this.#fail(exchange, call, new ServiceError('NOT_FOUND', `Service not found: ${name}`), encoding, statuses, shown);
   }
 
   #call(exchange: Exchange, entry: PrpcEntry, verb: string, mode: PrpcMode): void {
@@ -129,7 +137,7 @@ export class PrpcHandler {
           this.#fail(exchange, call, error, encoding, entry.statuses);
         }
       },
-      (error) => this.#fail(exchange, call, error, encoding, entry.statuses),
+      (error) => this.#fail(exchange, call, namingField(error), encoding, entry.statuses),
     );
   }
 
@@ -156,14 +164,26 @@ export class PrpcHandler {
     this.#responder.send(exchange, 200, encoding === 'json' ? JSON_TYPE : BINARY_TYPE, body);
   }
 
-  #fail(exchange: Exchange, call: Call, error: unknown, encoding: PrpcEncoding, statuses: PrpcStatuses): void {
+  #fail(
+    exchange: Exchange,
+    call: Call,
+    error: unknown,
+    encoding: PrpcEncoding,
+    statuses: PrpcStatuses,
+    hint?: string,
+  ): void {
     const wire = this.#pipeline.settle(call, error);
     if (wire === null) return;
     const status = statuses[wire.code] ?? 400;
     if (encoding === 'json')
-      this.#responder.send(exchange, status, JSON_TYPE, encodePrpcErrorJson(wire.message, wire.code));
+      this.#responder.send(exchange, status, JSON_TYPE, encodePrpcErrorJson(wire.message, wire.code, hint));
     else
-      this.#responder.send(exchange, status, BINARY_TYPE, encodePrpcErrorBinary(wire.message, binaryCode(wire.code)));
+      this.#responder.send(
+        exchange,
+        status,
+        BINARY_TYPE,
+        encodePrpcErrorBinary(wire.message, binaryCode(wire.code), hint),
+      );
   }
 }
 

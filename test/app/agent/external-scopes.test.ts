@@ -82,6 +82,7 @@ describe('scopes of the external listener', () => {
     for (const path of [...closed, ...EVERYTHING.slice(1, 5), '/attestation', '/logs/web', '/metrics'])
       expect(await ask(path), path).toMatchObject({ status: 401, challenge: 'Bearer' });
     expect((await ask('/prpc/Info')).text).toContain('guest:info');
+    expect((await ask('/GetKey')).text).toContain("is on the guest agent's socket");
   });
 
   it('hold for Connect too', async () => {

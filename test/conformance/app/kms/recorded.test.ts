@@ -74,7 +74,7 @@ describe('a KMS on the key directory of an existing one', () => {
     const answer = await (call.client_certificate ? attested : anonymous).call(call.method, call.request);
     expect(answer.status).toBe(400);
     const got = answer.json();
-    expect(Object.keys(got)).toEqual(['error', 'code']);
+    expect(Object.keys(got)).toEqual(['error', 'code', ...(got['code'] === 'NOT_FOUND' ? ['hint'] : [])]);
     // The JSON parser's own error text may differ.
     const expected = String(call.answer['error']).replace(/(Failed to parse vm config: ).*/, '$1');
     expect(String(got['error']).startsWith(expected)).toBe(true);

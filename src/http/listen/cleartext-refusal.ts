@@ -1,0 +1,46 @@
+import type { Socket } from 'node:net';
+import { FRAME_HEADER_BYTES, PREFACE } from './preface.js';
+
+const HTTPS_ONLY = 'This address speaks HTTPS only. Use it with https:// in front.';
+
+/** Milliseconds in which the client can read the refusal. */
+const LINGER_MS = 1_000;
+/** Milliseconds for an HTTP/2 client to begin its call. Without one, it would connect again and show nothing. */
+const CALL_MS = 250;
+
+/** Frame types (RFC 9113 section 6). */
+const SETTINGS = 4;
+const GOAWAY = 7;
+/** The highest stream id, so that no call is repeated, and NO_ERROR. */
+const GOAWAY_FIELDS = '\x7f\xff\xff\xff\0\0\0\0';
+
+/**
+ * Tells a client that came to a TLS port without TLS what to do, in place of a closed connection. No HTTP parser sees
+ * its bytes.
+ * @param advice ASCII
+ */
+export function refuseCleartext(socket: Socket, first: Buffer, advice: string | undefined): void {
+  const text = advice === undefined ? HTTPS_ONLY : `${HTTPS_ONLY} ${advice}`;
+  const timers = [setTimeout(() => socket.destroy(), LINGER_MS)];
+  socket.once('close', () => timers.forEach(clearTimeout));
+  // Closing with unread bytes resets the connection, and the client loses the response.
+  socket.resume();
+  if (first.subarray(0, PREFACE.length).equals(PREFACE)) {
+    socket.write(frame(SETTINGS, ''));
+    timers.push(setTimeout(() => socket.writable && socket.end(frame(GOAWAY, GOAWAY_FIELDS + text)), CALL_MS));
+  } else if (/\nconnect-protocol-version:/i.test(first.toString('latin1', 0, 2048)))
+    // `internal` is the code that Connect derives from status 400.
+    socket.end(badRequest('application/json', JSON.stringify({ code: 'internal', message: text })));
+  else socket.end(badRequest('text/plain; charset=utf-8', `${text}\n`));
+}
+
+function badRequest(type: string, body: string): string {
+  const headers = `Content-Type: ${type}\r\nContent-Length: ${body.length}\r\nCache-Control: no-store\r\nConnection: close`;
+  return `HTTP/1.1 400 Bad Request\r\n${headers}\r\n\r\n${body}`;
+}
+
+function frame(type: number, payload: string): Buffer {
+  const header = Buffer.alloc(FRAME_HEADER_BYTES);
+  header.writeUInt32BE((payload.length << 8) | type);
+  return Buffer.concat([header, Buffer.from(payload, 'latin1')]);
+}
