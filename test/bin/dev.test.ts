@@ -1,25 +1,15 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { decodeJwt } from 'jose';
-import { expect, onTestFinished, test, vi } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { agentClient } from '../support/bin/agent.js';
-import { DSTACK, paste, startDev } from '../support/bin/dev.js';
+import { commandsOf, DSTACK, homeFolder, paste, startDev } from '../support/bin/dev.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 
 /** Of the 25 lines a newcomer gets, npm writes four, and the set-up of a fresh checkout two. */
 const LINES = 19;
-
-function homeFolder(): string {
-  const home = mkdtempSync(join(tmpdir(), 'dev-'));
-  onTestFinished(() => rmSync(home, { recursive: true }));
-  return home;
-}
-
-const commandsOf = (lines: readonly string[]): readonly string[] =>
-  lines.filter((line) => line.startsWith('  ')).map((line) => line.trim());
 
 const jsonKey = (answer = ''): unknown => (JSON.parse(answer) as { readonly key: unknown }).key;
 

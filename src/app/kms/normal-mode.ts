@@ -177,13 +177,12 @@ function dependencies(
   const forAnybody = policy.forAnybody === undefined ? authorizer : epochs.guarded(policy.forAnybody, keyring);
   const full = createSelfAuthorization({ ...rules, forAnybody, verdict });
   const self = config.enforceSelfAuthorization ? full : backupsOnly(full, forAnybody);
-  const domains = [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? ''];
+  const domains = [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '', ...config.rpc.altNames];
   const shared = 'shareDomain' in config.evidence ? domains : [];
   // A relying party may trust the root CA for this host, and would take keys from whoever is certified for it.
   const issuerHost = URL.parse(config.identity.issuer ?? '')?.hostname.replace(/^\[|\]$/g, '') ?? '';
   const reserved = new ReservedNames([
     ...domains.filter((name) => !shared.includes(name)),
-    ...config.rpc.altNames,
     ...config.reservedNames,
     ...(shared.includes(issuerHost) ? [] : [issuerHost]),
   ]);

@@ -1,15 +1,17 @@
 import { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { answered, ok } from './responses.js';
 import type { DstackProcess } from './child.js';
+import { KEYS } from './folder.js';
 import { httpClient } from './http.js';
 import type { KmsMeasurement } from './kms-measurement.js';
 import type { Workspace } from './workspace.js';
 
 /** True if the KMS made its root keys in an earlier run. The file is the last one that it writes. */
-export function hasRootKeys({ paths }: Workspace): boolean {
-  return existsSync(join(paths.keys, 'root-k256.key'));
+export function hasRootKeys(directory: string): boolean {
+  return existsSync(join(directory, KEYS, 'root-k256.key'));
 }
 
 /** Bootstraps a KMS in onboard mode, once it measures as computed, and finishes onboarding. */
@@ -26,6 +28,30 @@ export async function bootstrap(workspace: Workspace, kms: DstackProcess, comput
   if (made['ca_pubkey'] !== caPublicKey(workspace))
     throw new Error('the root certificate on disk does not hold the key of the bootstrap answer');
   ok(await client.get('/finish'));
+  await client.close();
+}
+
+/** Tells the user how to bootstrap a KMS in onboard mode, and waits for as long as it stays in that mode. */
+export async function awaitOnboarding(
+  { directory, kmsPort }: Workspace,
+  kms: DstackProcess,
+  say: (line: string) => void,
+): Promise<void> {
+  const origin = `http://127.0.0.1:${kmsPort}`;
+  const client = httpClient(origin);
+  const pause = (): Promise<void> => Promise.race([delay(100), kms.failed]);
+  await answered(kms, () => client.get('/health'));
+  say('');
+  say('The KMS is in Onboard mode. In a second terminal, make its root keys and then start it:');
+  say(`  curl '${origin}/prpc/Onboard.Bootstrap?json' -d '{"domain":"localhost"}'`);
+  say(`  curl ${origin}/finish`);
+  say(`Or do both in a browser: ${origin}/`);
+  say('');
+  say('waiting for Bootstrap …');
+  while (!hasRootKeys(directory)) await pause();
+  say('waiting for /finish …');
+  // Afterwards the port closes for a moment, and then refuses plain HTTP.
+  while ((await client.get('/health').catch(() => null))?.status !== 400) await pause();
   await client.close();
 }
 

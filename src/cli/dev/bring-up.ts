@@ -5,7 +5,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
 import { withEditLock } from '../policy/edit-lock.js';
 import { answered, ok } from './responses.js';
-import { bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
+import { awaitOnboarding, bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
 import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { readManifest } from './folder.js';
@@ -50,13 +50,13 @@ const STOP_MS = 5_000;
  * Performs the steps of an operator: compute the KMS's measurement and register it, start the KMS, compare, bootstrap,
  * finish, pin that KMS in the application's compose file, register the application, start the guest agent. A KMS that
  * has root keys from an earlier run keeps them. `say` gets a line before each step that takes time, `log` (a
- * descriptor) the output of the processes.
+ * descriptor) the output of the processes. With `onboard`, bootstrap and finish are left to the user.
  */
 export async function bringUp(
   workspace: Workspace,
   say: (line: string) => void,
   log: number | 'inherit' = 'inherit',
-  { withAgent } = { withAgent: true },
+  { withAgent = true, onboard = false }: { readonly withAgent?: boolean; readonly onboard?: boolean | undefined } = {},
 ): Promise<RunningSystem> {
   const { paths, chain } = workspace;
   const processes: DstackProcess[] = chain === undefined ? [] : [chain.node];
@@ -78,12 +78,12 @@ export async function bringUp(
       await allow(own);
       return own;
     };
-    let app = hasRootKeys(workspace) ? await register() : null;
+    let app = hasRootKeys(workspace.directory) ? await register() : null;
     if (app === null) await allow(null);
     const kms = start('KMS', 'kms', paths.kmsConfig);
     if (app === null) {
-      say('making its root keys …');
-      await bootstrap(workspace, kms, computed);
+      if (!onboard) say('making its root keys …');
+      await (onboard ? awaitOnboarding(workspace, kms, say) : bootstrap(workspace, kms, computed));
       app = await register();
     }
     await kmsUp(workspace, kms);

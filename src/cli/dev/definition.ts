@@ -7,7 +7,7 @@ import type { DevOptions } from './run.js';
  * In the home folder: the same keys wherever it is started, in no repository, and a short path for the sockets. Asked for
  * when it is needed, since users of containers may have no home.
  */
-const homeDirectory = (): string => join(homedir(), '.dstack-dev');
+const homeDirectory = ({ onboard }: DevOptions): string => join(homedir(), onboard ? '.dstack-onboard' : '.dstack-dev');
 
 const MORE_HELP = `
 With a command, the system gets free ports and a new folder, unless options name them. The command
@@ -57,6 +57,11 @@ export function devCommand(): Command {
       documentVersion,
     )
     .addOption(directoryOption())
+    .option(
+      '--onboard',
+      'wait for your Onboard.Bootstrap and /finish; without --dir, in ~/.dstack-onboard, which is emptied first',
+      false,
+    )
     .option('--chain', "keep the policy in contracts on a local chain; needs Foundry's anvil", false)
     .option('--kms-port <port>', 'port of the KMS; 0 takes a free one (default: 12001)', port)
     .option('--agent-port <port>', 'port of the external HTTPS listener of the guest agent (default: 8090)', port)
@@ -68,7 +73,7 @@ export function devCommand(): Command {
       if (options.secrets !== undefined && !options.up) dev.error('error: --secrets needs --up');
       if (options.once && dev.argv.length > 0) dev.error('error: --once runs its own checks, and no program');
       const { runDev } = await import('./run.js');
-      await runDev(options, dev.argv, homeDirectory());
+      await runDev(options, dev.argv, homeDirectory(options));
     });
 }
 
@@ -77,9 +82,9 @@ function envCommand(): Command {
     .description('print shell commands that make SDKs and `dstack` use it: eval "$(dstack dev env)"')
     .addOption(directoryOption())
     .action(async (_options: unknown, command: Command) => {
-      const { dir = homeDirectory() } = command.optsWithGlobals<DevOptions>();
+      const options = command.optsWithGlobals<DevOptions>();
       const { printEnvironment } = await import('./run.js');
-      printEnvironment(dir);
+      printEnvironment(options.dir ?? homeDirectory(options));
     });
 }
 

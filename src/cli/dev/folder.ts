@@ -12,6 +12,8 @@ import { join } from 'node:path';
 import { z } from 'zod';
 import { loadConfigFile, parseConfig } from '../../lib/config/load-file.js';
 
+/** The folder of the KMS's root keys. */
+export const KEYS = 'kms-keys';
 const MANIFEST = 'dstack-dev.json';
 /** Version 1 has no manifest. */
 const VERSION = 2;

@@ -9,6 +9,7 @@ import { messageChain } from '../../lib/errors/base.js';
 
 export interface DevOptions {
   readonly once: boolean;
+  readonly onboard: boolean;
   readonly compose?: readonly string[];
   readonly up: boolean;
   readonly secrets?: string;
@@ -52,6 +53,8 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
   const run = {
     directory: resolve(temporary ?? dir ?? usualDirectory),
     isTemporary: temporary !== null,
+    onboard: options.onboard,
+    startsAnew: options.onboard && dir === undefined,
     platform: developmentPlatform(options.platform),
     gpus: options.gpus ?? 0,
     imageDocument: options.imageDocument,

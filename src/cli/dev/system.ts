@@ -1,15 +1,16 @@
 import { once } from 'node:events';
-import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync } from 'node:fs';
+import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
 import { readComposeFile } from '../init/read-application.js';
 import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
+import { hasRootKeys } from './bootstrap.js';
 import { bringUp } from './bring-up.js';
 import { ComposeAgents } from './compose-agents.js';
 import { findEngine } from './containers/engine.js';
 import { readPlainSecrets } from './containers/secrets.js';
-import { openFolder, readManifest } from './folder.js';
+import { KEYS, openFolder, readManifest } from './folder.js';
 import { freePort } from './free-port.js';
 import { editedFiles, readSettings, updateFile } from './generated-files.js';
 import { valueAt } from './merge-edits.js';
@@ -35,6 +36,10 @@ export interface DevelopmentRun {
   readonly directory: string;
   /** The folder is removed afterwards, with its logs. */
   readonly isTemporary?: boolean;
+  /** The user calls Bootstrap and /finish. */
+  readonly onboard?: boolean;
+  /** The folder is emptied first, root keys included. */
+  readonly startsAnew?: boolean;
   readonly platform: DevelopmentPlatform;
   readonly gpus: number;
   readonly imageDocument?: Workspace['imageDocument'];
@@ -68,7 +73,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
   if (run.withContainers && directory.includes(':'))
     throw new Error(`Docker cannot mount from ${typed(directory)}, which has a colon: give --dir another folder`);
-  const isTemporary = run.isTemporary ?? false;
+  const isTemporary = Boolean(run.isTemporary || run.startsAnew);
   const rehearsal = run.withContainers ? { engine: await findEngine(), secretsFile, isTemporary } : undefined;
   const workspace = await prepare(run);
   const logFile = join(directory, 'services.log');
@@ -76,7 +81,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   let containersFailed = false;
   try {
     const withAgent = files.length === 0;
-    const running = await Promise.race([bringUp(workspace, say, log, { withAgent }), stopped]);
+    const running = await Promise.race([bringUp(workspace, say, log, { withAgent, onboard: run.onboard }), stopped]);
     if (running === undefined) return null;
     const agents = new ComposeAgents({ workspace, running, say, log, rehearsal });
     const serve = async (): Promise<number> => {
@@ -123,7 +128,7 @@ export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
   const logFile = join(run.directory, 'services.log');
   const log = openSync(logFile, 'w', 0o600);
   try {
-    const running = await bringUp(workspace, run.say, log);
+    const running = await bringUp(workspace, run.say, log, { onboard: run.onboard });
     // Loaded only here: the checks need half as much again as the system itself.
     const { exercise } = await import('./exercise.js');
     await exercise(running.system, workspace, run.say).finally(running.stop);
@@ -142,6 +147,8 @@ async function prepare({
   gpus,
   imageDocument,
   onChain = false,
+  onboard,
+  startsAnew,
   kmsPort,
   agentPort,
   say,
@@ -150,6 +157,15 @@ async function prepare({
   if (await isRunning(directory)) throw new Error(`a development system is already running in ${typed(directory)}`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
+  if (startsAnew) {
+    // Refuses a folder with somebody else's files.
+    openFolder(directory);
+    rmSync(directory, { recursive: true });
+  }
+  if (onboard && hasRootKeys(directory))
+    throw new Error(
+      `the KMS in ${typed(directory)} has its root keys, and keeps them: leave out --onboard to use them, or --dir to make others`,
+    );
   say(`${PLATFORM_NAMES[MACHINE_KINDS[platform].variant]} is simulated: never use keys made here for anything real.`);
   const chain = onChain ? await startChain(directory, say) : undefined;
   const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus, imageDocument, chain });
@@ -172,7 +188,9 @@ async function isRunning(directory: string): Promise<boolean> {
     join(directory, 'agent'),
     ...(existsSync(apps) ? readdirSync(apps) : []).map((name) => join(apps, name)),
   ];
-  return (await Promise.all(folders.map((folder) => listens(join(folder, 'dstack.sock'))))).includes(true);
+  // A KMS in Onboard mode has no agent yet.
+  const sockets = [join(directory, KEYS, 'admin.sock'), ...folders.map((folder) => join(folder, 'dstack.sock'))];
+  return (await Promise.all(sockets.map(listens))).includes(true);
 }
 
 async function listens(socketPath: string): Promise<boolean> {

@@ -12,10 +12,13 @@ import { recordingJson } from '../../attestation/recording.js';
 import { vendorAnswers } from '../../simulator/vendor-answers.js';
 import { certificatePem } from '../../lib/x509/pem.js';
 import type { Anvil } from './chain/anvil.js';
-import { openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
+import { KEYS, openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
 import { readSettings, updateFile, updateSettings } from './generated-files.js';
 import type { KmsMeasurement } from './kms-measurement.js';
 import { type DevelopmentPlatform, type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
+
+/** The certificates of both services hold for these, whatever domain Bootstrap was given. */
+const OWN_NAMES = ['127.0.0.1', 'localhost'];
 
 /** Files and settings of one development system; every path is absolute. */
 export interface Workspace extends ImageChoice {
@@ -154,7 +157,7 @@ function describe(
     paths: {
       kmsConfig: at('kms.toml'),
       agentConfig: at('dstack.toml'),
-      keys: at('kms-keys'),
+      keys: at(KEYS),
       policy: at('policy.json'),
       collateral: at('collateral.json'),
       rootCa: Object.fromEntries(
@@ -190,7 +193,7 @@ function systemConfig({ kmsPort, vmConfig }: Workspace): Record<string, unknown>
 
 function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): Record<string, unknown> {
   return {
-    rpc: { address: '127.0.0.1', port: kmsPort },
+    rpc: { address: '127.0.0.1', port: kmsPort, alt_names: OWN_NAMES },
     core: {
       cert_dir: paths.keys,
       site_name: 'development',
@@ -241,6 +244,6 @@ export function agentConfig(
     },
     internal: { address: `unix:${paths.agentSocket}`, mode: '0600' },
     'internal-v0': { address: `unix:${paths.tappdSocket}`, mode: '0600' },
-    external: { address: '127.0.0.1', port: agentPort, tls: 'ra-tls', tls_alt_names: ['127.0.0.1'] },
+    external: { address: '127.0.0.1', port: agentPort, tls: 'ra-tls', tls_alt_names: OWN_NAMES },
   };
 }

@@ -1,8 +1,10 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
+import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { expect, onTestFinished } from 'vitest';
 
@@ -10,28 +12,51 @@ export const DSTACK = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', i
 
 export interface DevSystem {
   readonly process: ChildProcess;
-  /** What it printed, up to `ready`. */
+  /** What it has printed. */
   readonly lines: readonly string[];
   /** Exit status and signal. */
   readonly ended: Promise<unknown[]>;
 }
 
-/** Starts `dstack dev` on free ports, with its usual folder below `home`, and waits until it is ready. */
-export async function startDev(home: string, entry = DSTACK): Promise<DevSystem> {
-  const child = spawn(process.execPath, [entry, 'dev', '--kms-port', '0', '--agent-port', '0'], {
+/** Starts `dstack dev` on free ports, with its usual folder below `home`. `until` waits for a line of its output. */
+export function spawnDev(
+  home: string,
+  options: readonly string[],
+  entry = DSTACK,
+): DevSystem & { until(line: string): Promise<void> } {
+  const child = spawn(process.execPath, [entry, 'dev', '--kms-port', '0', '--agent-port', '0', ...options], {
     env: { ...process.env, HOME: home },
     stdio: ['ignore', 'pipe', 'pipe'],
   });
   onTestFinished(() => void child.kill('SIGKILL'));
-  const ended = once(child, 'exit');
   const lines: string[] = [];
-  child.stderr.setEncoding('utf8').on('data', (text: string) => lines.push(...text.trimEnd().split('\n')));
-  for await (const line of createInterface({ input: child.stdout })) {
-    lines.push(line);
-    if (line === 'ready') return { process: child, lines, ended };
-  }
-  throw new Error(`the system did not get ready: ${lines.join('\n')}`);
+  let isClosed = false;
+  child.once('close', () => (isClosed = true));
+  for (const input of [child.stdout, child.stderr]) createInterface({ input }).on('line', (line) => lines.push(line));
+  const until = async (line: string): Promise<void> => {
+    while (!lines.includes(line)) {
+      if (isClosed) throw new Error(`the system did not get ${line}: ${lines.join('\n')}`);
+      await delay(20);
+    }
+  };
+  return { process: child, lines, ended: once(child, 'exit'), until };
 }
+
+/** The same without options, once it is ready. */
+export async function startDev(home: string, entry = DSTACK): Promise<DevSystem> {
+  const system = spawnDev(home, [], entry);
+  await system.until('ready');
+  return system;
+}
+
+export function homeFolder(): string {
+  const home = mkdtempSync(join(tmpdir(), 'dev-'));
+  onTestFinished(() => rmSync(home, { recursive: true, maxRetries: 5 }));
+  return home;
+}
+
+export const commandsOf = (lines: readonly string[]): readonly string[] =>
+  lines.filter((line) => line.startsWith('  ')).map((line) => line.trim());
 
 const END = '-- end of a command --';
 
