@@ -27,6 +27,7 @@ import { watchServingKms } from '../../kms/readiness/checks.js';
 import type { Waiting } from '../../kms/policy/await-root-epoch.js';
 import { weaknessGauge } from '../weaknesses.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
+import { startsQuickly } from '../../lib/config/quick-start.js';
 import { signsInJavaScript } from '../../lib/crypto/secp256k1-choice.js';
 import { assertOwnSimulatedKeys } from './own-simulated-keys.js';
 import { logIdentity } from './start-log.js';
@@ -104,7 +105,7 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
       createBackup(peer, { ...services, ...decisions.release, rotation, backup: config.backup, audit: audit.log }),
     open: async (address, admin) => {
       services.verifier.start();
-      await loadConnectLibrary();
+      if (!startsQuickly()) await loadConnectLibrary();
       const { peerShare, trustedProxies } = config.rpc;
       const callers = callerIdentification(services.verifier, {
         clock,

@@ -1,5 +1,6 @@
 import { Command } from 'commander';
 import { limitAgentHeap } from '../../daemon/heap-limits.js';
+import { startsQuickly } from '../../lib/config/quick-start.js';
 
 export function agentCommand(): Command {
   return new Command('agent')
@@ -7,7 +8,7 @@ export function agentCommand(): Command {
     .option('-c, --config <file>', 'TOML, or JSON unless it ends in .toml')
     .option('-w, --watchdog', 'show the service manager that the agent answers, as often as it asks to', false)
     .action(async ({ config, watchdog }: { config?: string; watchdog: boolean }) => {
-      await limitAgentHeap();
+      if (!startsQuickly()) await limitAgentHeap();
       const { runAgent } = await import('./run.js');
       await runAgent({ file: config ?? null, watchdog });
     });

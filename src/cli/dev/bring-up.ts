@@ -4,7 +4,7 @@ import type { DevelopmentSystem } from './system-file.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
 import { withEditLock } from '../policy/edit-lock.js';
-import { answered, ok } from './responses.js';
+import { answered, ok, opened } from './responses.js';
 import { awaitOnboarding, bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
 import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
@@ -44,25 +44,33 @@ export interface RunningSystem {
   stop(): Promise<void>;
 }
 
+interface BringUpOptions {
+  readonly withAgent?: boolean;
+  /** Leaves Bootstrap and /finish to the user. */
+  readonly onboard?: boolean | undefined;
+  /** As for `startDstack`. Benchmarks leave it out. */
+  readonly quickStart?: boolean;
+}
+
 const STOP_MS = 5_000;
 
 /**
  * Performs the steps of an operator: compute the KMS's measurement and register it, start the KMS, compare, bootstrap,
  * finish, pin that KMS in the application's compose file, register the application, start the guest agent. A KMS that
  * has root keys from an earlier run keeps them. `say` gets a line before each step that takes time, `log` (a
- * descriptor) the output of the processes. With `onboard`, bootstrap and finish are left to the user.
+ * descriptor) the output of the processes.
  */
 export async function bringUp(
   workspace: Workspace,
   say: (line: string) => void,
   log: number | 'inherit' = 'inherit',
-  { withAgent = true, onboard = false }: { readonly withAgent?: boolean; readonly onboard?: boolean | undefined } = {},
+  { withAgent = true, onboard = false, quickStart = false }: BringUpOptions = {},
 ): Promise<RunningSystem> {
   const { paths, chain } = workspace;
   const processes: DstackProcess[] = chain === undefined ? [] : [chain.node];
   const start = (name: string, command: string, config: string): DstackProcess => {
     say(`starting the ${name} …`);
-    const process = startDstack(name, [command, '--config', config], log, workspace.directory);
+    const process = startDstack(name, [command, '--config', config], log, workspace.directory, quickStart);
     processes.push(process);
     return process;
   };
@@ -104,6 +112,7 @@ function kmsCaOf({ paths }: Workspace): string {
 }
 
 async function kmsUp(workspace: Workspace, kms: DstackProcess): Promise<void> {
+  await opened(kms, { host: '127.0.0.1', port: workspace.kmsPort });
   await answered(kms, () => {
     // A starting KMS may renew its root certificate.
     copyFileSync(firstRootFile(workspace), kmsCaOf(workspace));
@@ -154,6 +163,7 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
 
 async function agentUp(workspace: Workspace, agent: DstackProcess): Promise<void> {
   const client = unixClient(workspace.paths.agentSocket);
+  await opened(agent, { path: workspace.paths.agentSocket });
   await answered(agent, () => client.post('/Info', {}));
   await client.close();
 }

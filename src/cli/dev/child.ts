@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { STARTED_BY_DEV } from '../../lib/crypto/secp256k1-choice.js';
+import { quickLaunch } from './quick-loading.js';
 
 const BUNDLED = new URL('dstack.js', import.meta.url);
 /** The running program: beside this file in a bundle, else among the compiled files. */
@@ -27,16 +28,20 @@ export interface DstackProcess {
  * Starts `dstack <args>`. Its standard error goes to ours, or to the descriptor given. Signals of the terminal do
  * not reach it; it ends with this process at the latest.
  * @param cwd a service also reads the configuration files of its working directory
+ * @param quickStart saves time in ways that a service in production does not
  */
 export function startDstack(
   name: string,
   args: readonly string[],
   log: number | 'inherit' = 'inherit',
   cwd = process.cwd(),
+  quickStart = false,
 ): DstackProcess {
-  const child = spawn(process.execPath, ['--import', PRELUDE, DSTACK, ...args], {
+  const { options, env } = quickStart ? quickLaunch() : { options: [], env: process.env };
+  const child = spawn(process.execPath, ['--import', PRELUDE, ...options, DSTACK, ...args], {
     stdio: ['pipe', 'ignore', log],
     cwd,
+    env,
     detached: true,
   });
   return supervise(name, child);

@@ -123,7 +123,7 @@ export class ComposeAgents {
     await running.register(app);
     this.#ended.signal.throwIfAborted();
     const args = ['agent', '--config', join(app.folder, 'dstack.toml')];
-    const process = startDstack(`guest agent of ${app.name}`, args, log, app.folder);
+    const process = startDstack(`guest agent of ${app.name}`, args, log, app.folder, true);
     process.failed.catch((error: unknown) => this.#ended.abort(error));
     this.#agents.set(app.file, { app, port, process });
     this.#publish(app);

@@ -72,6 +72,7 @@ export function devCommand(): Command {
       if (options.up && options.compose === undefined) dev.error('error: --up needs --compose');
       if (options.secrets !== undefined && !options.up) dev.error('error: --secrets needs --up');
       if (options.once && dev.argv.length > 0) dev.error('error: --once runs its own checks, and no program');
+      (await import('./quick-loading.js')).loadQuickly();
       const { runDev } = await import('./run.js');
       await runDev(options, dev.argv, homeDirectory(options));
     });

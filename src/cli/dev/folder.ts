@@ -24,6 +24,8 @@ const manifestSchema = z.object({
   version: z.literal(VERSION),
   /** Keys derive from the id, so it outlives changes of the compose file, as a deployed application's does. */
   appId: z.string().optional(),
+  /** SHA-256 of the root certificates as they were written, and of what they follow from. */
+  roots: z.string().optional(),
   /** Those of `--compose`, by the path of their file, with every version that was run. */
   applications: z
     .record(z.string(), z.object({ name: z.string(), appId: z.string(), composeHashes: z.array(z.string()) }))

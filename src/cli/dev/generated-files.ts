@@ -35,7 +35,8 @@ export function updateFile(directory: string, path: string, content: string): vo
   const manifest = readManifest(directory);
   const name = relative(directory, path);
   const recorded = manifest.hashes[name];
-  if (recorded !== undefined && existsSync(path) && hashOf(path) !== recorded) return;
+  const isKnown = recorded !== undefined && existsSync(path);
+  if (isKnown && (hashOf(path) !== recorded || readFileSync(path, 'utf8') === content)) return;
   replaceFile(path, content, 0o644);
   writeManifest(directory, { ...manifest, hashes: { ...manifest.hashes, [name]: hashOf(path) } });
 }

@@ -1,7 +1,9 @@
+// On Node's own client: loading undici would take a fifth of this process's start.
 import { readFileSync } from 'node:fs';
-import { Agent, type buildConnector, request } from 'undici';
+import { Agent, type IncomingMessage, request } from 'node:http';
+import { Agent as TlsAgent } from 'node:https';
+import { buffer } from 'node:stream/consumers';
 import { SESSION_EXPORTER } from '../../lib/crypto/session-report-data.js';
-import { raTlsConnect } from '../../client/ra-tls-connect.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 
 /** The complete response to a request. */
@@ -20,14 +22,18 @@ export interface Client {
   close(): Promise<void>;
 }
 
+/** An idle connection is closed here before a server closes it under a new request. */
+const KEEP_ALIVE = { keepAlive: true, timeout: 4_000 };
+const ANSWER_MS = 20_000;
+
 /** Talks to a unix socket. */
 export function unixClient(socketPath: string): Client {
-  return clientOf('http://localhost', new Agent({ connect: { socketPath } }));
+  return clientOf('http://localhost', new Agent(KEEP_ALIVE), socketPath);
 }
 
 /** Plain HTTP, like `curl`. */
 export function httpClient(origin: string): Client {
-  return clientOf(origin, new Agent());
+  return clientOf(origin, new Agent(KEEP_ALIVE));
 }
 
 /** TLS that trusts only `caFile`, with an RA-TLS client certificate if given. */
@@ -37,7 +43,10 @@ export function tlsClient(
   pair: { readonly cert: string; readonly key: string } | null,
 ): Client {
   const client = pair === null ? {} : { cert: readFileSync(pair.cert), key: readFileSync(pair.key) };
-  return clientOf(origin, new Agent({ connect: { ca: readFileSync(caFile), rejectUnauthorized: true, ...client } }));
+  return clientOf(
+    origin,
+    new TlsAgent({ ...KEEP_ALIVE, ca: readFileSync(caFile), rejectUnauthorized: true, ...client }),
+  );
 }
 
 /** A client on one TLS connection, with the values that evidence for that connection is bound to. */
@@ -56,6 +65,7 @@ export async function sessionClient(
 ): Promise<SessionClient> {
   const { hostname, port } = new URL(origin);
   const trust = { rootPem: readFileSync(caFile, 'utf8'), check: async () => null };
+  const { raTlsConnect } = await import('../../client/ra-tls-connect.js');
   const { socket } = await raTlsConnect({
     host: hostname,
     port: Number(port),
@@ -65,16 +75,14 @@ export async function sessionClient(
     signal: AbortSignal.timeout(60_000),
   });
   let used = false;
-  const connect: buildConnector.connector = (_options, callback) => {
-    // undici needs the callback only after this function has returned.
-    const again = used;
+  const agent = new TlsAgent({ keepAlive: true, maxSockets: 1 });
+  agent.createConnection = () => {
+    if (used) throw new Error('the connection of the session is closed');
     used = true;
-    queueMicrotask(() =>
-      again ? callback(new Error('the connection of the session is closed'), null) : callback(null, socket),
-    );
+    return socket;
   };
   return {
-    ...clientOf(origin, new Agent({ connect, connections: 1 })),
+    ...clientOf(origin, agent),
     exporter: Uint8Array.from(
       socket.exportKeyingMaterial(SESSION_EXPORTER.length, SESSION_EXPORTER.label, Buffer.alloc(0)),
     ),
@@ -82,29 +90,25 @@ export async function sessionClient(
   };
 }
 
-function clientOf(origin: string, dispatcher: Agent): Client {
+function clientOf(origin: string, agent: Agent, socketPath?: string): Client {
   const call = async (
     method: 'GET' | 'POST',
     path: string,
     body: string | null,
     headers: Readonly<Record<string, string>>,
   ): Promise<CompleteResponse> => {
-    const response = await request(`${origin}${path}`, {
-      method,
-      body,
-      headers,
-      dispatcher,
-      headersTimeout: 20_000,
-      bodyTimeout: 20_000,
+    const response = await new Promise<IncomingMessage>((resolve, reject) => {
+      const options = { method, headers, agent, socketPath, signal: AbortSignal.timeout(ANSWER_MS) };
+      request(`${origin}${path}`, options, resolve).on('error', reject).end(body);
     });
-    const bytes = Buffer.from(await response.body.arrayBuffer());
+    const bytes = await buffer(response);
     const text = bytes.toString('utf8');
-    return { status: response.statusCode, text, bytes, json: () => JSON.parse(text) as Record<string, unknown> };
+    return { status: response.statusCode ?? 0, text, bytes, json: () => JSON.parse(text) as Record<string, unknown> };
   };
   return {
     get: (path, headers = {}) => call('GET', path, null, headers),
     post: (path, body, headers = {}) =>
       call('POST', path, JSON.stringify(body), { 'content-type': 'application/json', ...headers }),
-    close: () => dispatcher.close(),
+    close: async () => agent.destroy(),
   };
 }

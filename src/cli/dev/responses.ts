@@ -1,3 +1,5 @@
+import { once } from 'node:events';
+import { connect, type NetConnectOpts } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { DstackProcess } from './child.js';
 import type { CompleteResponse } from './http.js';
@@ -20,6 +22,24 @@ export async function answered(process: DstackProcess, request: () => Promise<Co
     await Promise.race([delay(50), process.failed]);
   }
   throw new Error(`${process.name} did not answer in ${START_MS} ms`, { cause: last });
+}
+
+/** Waits until the process takes connections or the time is up. An attempt costs much less than a request that fails. */
+export async function opened(process: DstackProcess, address: NetConnectOpts): Promise<void> {
+  const deadline = performance.now() + START_MS;
+  while (performance.now() < deadline && !(await listens(address))) await Promise.race([delay(30), process.failed]);
+}
+
+export async function listens(address: NetConnectOpts): Promise<boolean> {
+  const socket = connect(address);
+  try {
+    await once(socket, 'connect');
+    return true;
+  } catch {
+    return false;
+  } finally {
+    socket.destroy();
+  }
 }
 
 /** @throws Error for any status but 200 */

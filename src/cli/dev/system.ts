@@ -1,21 +1,17 @@
-import { once } from 'node:events';
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
-import { connect } from 'node:net';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
-import { readComposeFile } from '../init/read-application.js';
 import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
 import { hasRootKeys } from './bootstrap.js';
-import { bringUp } from './bring-up.js';
-import { ComposeAgents } from './compose-agents.js';
-import { findEngine } from './containers/engine.js';
-import { readPlainSecrets } from './containers/secrets.js';
+import { bringUp, type System } from './bring-up.js';
+import type { ComposeContext } from './compose-agents.js';
 import { KEYS, openFolder, readManifest } from './folder.js';
 import { freePort } from './free-port.js';
 import { editedFiles, readSettings, updateFile } from './generated-files.js';
 import { valueAt } from './merge-edits.js';
 import { composeLines, newcomerLines } from './next-steps.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
+import { listens } from './responses.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
 import type { UserCommand } from './user-command.js';
 import { createWorkspace, type SystemChain, type Workspace } from './workspace.js';
@@ -66,43 +62,41 @@ export interface DevelopmentRun {
  * @throws Error when it cannot start, or a process of it ends
  */
 export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Promise<number | null> {
-  const { directory, say, composeFiles = [], command, secretsFile } = run;
-  // A configuration error is reported before anything starts.
-  for (const file of composeFiles) readComposeFile(file, '');
-  if (secretsFile !== undefined) readPlainSecrets(secretsFile);
-  const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
-  if (run.withContainers && directory.includes(':'))
-    throw new Error(`Docker cannot mount from ${typed(directory)}, which has a colon: give --dir another folder`);
-  const isTemporary = Boolean(run.isTemporary || run.startsAnew);
-  const rehearsal = run.withContainers ? { engine: await findEngine(), secretsFile, isTemporary } : undefined;
+  const { directory, say, command } = run;
+  const compose = await prepareCompose(run);
   const workspace = await prepare(run);
   const logFile = join(directory, 'services.log');
   const log = openSync(logFile, 'w', 0o600);
   let containersFailed = false;
   try {
-    const withAgent = files.length === 0;
-    const running = await Promise.race([bringUp(workspace, say, log, { withAgent, onboard: run.onboard }), stopped]);
+    const withAgent = compose === null;
+    const running = await Promise.race([
+      bringUp(workspace, say, log, { withAgent, onboard: run.onboard, quickStart: true }),
+      stopped,
+    ]);
     if (running === undefined) return null;
-    const agents = new ComposeAgents({ workspace, running, say, log, rehearsal });
+    const agents = compose?.agentsOf({ workspace, running, say, log });
+    const system = (): System => agents?.system() ?? running.system;
+    const watch = (): Promise<never> => agents?.watch() ?? new Promise(() => undefined);
     const serve = async (): Promise<number> => {
       if (withAgent) updateFile(directory, environmentFile(directory), shellEnvironment(running.system));
-      await agents.start(files);
+      await agents?.start(compose?.files ?? []);
       if (command !== undefined) {
-        await agents.settled().catch((error: unknown) => {
+        await agents?.settled().catch((error: unknown) => {
           containersFailed = true;
           throw error;
         });
-        return Promise.race([command.run(agents.system(), say), agents.watch()]);
+        return Promise.race([command.run(system(), say), watch()]);
       }
       const lines = withAgent ? newcomerLines : composeLines;
-      for (const line of [...lines(running.system, workspace, logFile, rehearsal), 'ready']) say(line);
-      return agents.watch();
+      for (const line of [...lines(running.system, workspace, logFile, compose?.rehearsal), 'ready']) say(line);
+      return watch();
     };
     try {
       return await Promise.race([stopped.then(() => null), serve(), ...running.processes.map(({ failed }) => failed)]);
     } finally {
       await command?.stop();
-      await agents.stop().finally(running.stop);
+      await Promise.resolve(agents?.stop()).finally(running.stop);
     }
   } catch (cause) {
     const logs = run.isTemporary ? '' : ` (logs: ${typed(logFile)})`;
@@ -112,6 +106,26 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   } finally {
     closeSync(log);
   }
+}
+
+/** Loads the code for `--compose`, which other starts do not need, and reports mistakes before anything starts. */
+async function prepareCompose(run: DevelopmentRun) {
+  const { directory, composeFiles = [], secretsFile } = run;
+  if (composeFiles.length === 0) return null;
+  const [{ ComposeAgents }, { readComposeFile }, { findEngine }, { readPlainSecrets }] = await Promise.all([
+    import('./compose-agents.js'),
+    import('../init/read-application.js'),
+    import('./containers/engine.js'),
+    import('./containers/secrets.js'),
+  ]);
+  for (const file of composeFiles) readComposeFile(file, '');
+  if (secretsFile !== undefined) readPlainSecrets(secretsFile);
+  const files = [...new Set(composeFiles.map((file) => realpathSync(file)))];
+  if (run.withContainers && directory.includes(':'))
+    throw new Error(`Docker cannot mount from ${typed(directory)}, which has a colon: give --dir another folder`);
+  const isTemporary = Boolean(run.isTemporary || run.startsAnew);
+  const rehearsal = run.withContainers ? { engine: await findEngine(), secretsFile, isTemporary } : undefined;
+  return { files, rehearsal, agentsOf: (context: ComposeContext) => new ComposeAgents({ ...context, rehearsal }) };
 }
 
 function copyLog(logFile: string): Promise<unknown> {
@@ -128,7 +142,7 @@ export async function exerciseSystem(run: DevelopmentRun): Promise<void> {
   const logFile = join(run.directory, 'services.log');
   const log = openSync(logFile, 'w', 0o600);
   try {
-    const running = await bringUp(workspace, run.say, log, { onboard: run.onboard });
+    const running = await bringUp(workspace, run.say, log, { onboard: run.onboard, quickStart: true });
     // Loaded only here: the checks need half as much again as the system itself.
     const { exercise } = await import('./exercise.js');
     await exercise(running.system, workspace, run.say).finally(running.stop);
@@ -190,19 +204,7 @@ async function isRunning(directory: string): Promise<boolean> {
   ];
   // A KMS in Onboard mode has no agent yet.
   const sockets = [join(directory, KEYS, 'admin.sock'), ...folders.map((folder) => join(folder, 'dstack.sock'))];
-  return (await Promise.all(sockets.map(listens))).includes(true);
-}
-
-async function listens(socketPath: string): Promise<boolean> {
-  const socket = connect(socketPath);
-  try {
-    await once(socket, 'connect');
-    return true;
-  } catch {
-    return false;
-  } finally {
-    socket.destroy();
-  }
+  return (await Promise.all(sockets.map((path) => listens({ path })))).includes(true);
 }
 
 /** @throws Error for an edit that contradicts the options of this start */

@@ -3,8 +3,10 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { DEVELOPMENT_KMS_IMAGE } from '../../app/kms/simulated-evidence.js';
 import type { GpuRoots } from '../../attestation/roots/nvidia-roots.js';
-import { parseAgentConfig } from '../../guest-agent/config/agent-config.js';
+import { parseConfig } from '../../lib/config/load-file.js';
+import { hexTextOrBlank } from '../../lib/config/values.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { buildVersion } from '../../lib/files/build-version.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
 import { createDevelopmentGpus } from '../../simulator/gpus.js';
 import { DEVELOPMENT_ROOT_FILES, type DevelopmentRootKey, writeDevelopmentRoots } from '../../simulator/roots.js';
@@ -15,6 +17,7 @@ import type { Anvil } from './chain/anvil.js';
 import { KEYS, openFolder, readManifest, replaceFile, writeManifest } from './folder.js';
 import { readSettings, updateFile, updateSettings } from './generated-files.js';
 import type { KmsMeasurement } from './kms-measurement.js';
+import { valueAt } from './merge-edits.js';
 import { type DevelopmentPlatform, type ImageChoice, imageOf, MACHINE_KINDS } from './platforms.js';
 
 /** The certificates of both services hold for these, whatever domain Bootstrap was given. */
@@ -87,7 +90,7 @@ export function createWorkspace(
   const { paths, seed } = workspace;
   for (const folder of [paths.clients, join(root, 'agent')]) mkdirSync(folder, { recursive: true, mode: 0o700 });
   if (!existsSync(join(root, 'seed'))) replaceFile(join(root, 'seed'), hex(seed), 0o600);
-  writeDevelopmentRoots(root, seed);
+  writeRoots(workspace);
   writeCollateral(workspace, now);
   updateSettings(root, join(root, 'images.json'), knownImages(workspace));
   updateSettings(root, join(root, 'agent', 'sys-config.json'), systemConfig(workspace));
@@ -117,8 +120,24 @@ export function writeApplication(workspace: Workspace, keyProviderId: string): A
   const manifest = readManifest(directory);
   if (manifest.appId === undefined) writeManifest(directory, { ...manifest, appId: defaultId });
   updateSettings(directory, paths.agentConfig, agentConfig(workspace), 0o600);
-  const { appId } = parseAgentConfig(readSettings(paths.agentConfig), paths.agentConfig).core.provisioning;
+  // The agent checks the rest of its file: its schema would load most of its code here.
+  const key = 'default.core.provisioning.app_id';
+  const given = valueAt(readSettings(paths.agentConfig), key.split('.')) ?? '';
+  const appId = parseConfig(hexTextOrBlank(20), given, `${paths.agentConfig}: ${key}`);
   return { composeHash, appId: appId || defaultId };
+}
+
+/** Signing them is slow, so those that this build has written for this seed stay. */
+function writeRoots({ directory, seed, paths }: Workspace): void {
+  const digest = (): string => {
+    const hash = createHash('sha256').update(seed).update(JSON.stringify(buildVersion()));
+    for (const file of Object.values(paths.rootCa)) hash.update(existsSync(file) ? readFileSync(file) : 'missing');
+    return hash.digest('hex');
+  };
+  const manifest = readManifest(directory);
+  if (manifest.roots === digest()) return;
+  writeDevelopmentRoots(directory, seed);
+  writeManifest(directory, { ...manifest, roots: digest() });
 }
 
 function writeCollateral({ directory, seed, gpus: count, paths }: Workspace, now: number): void {

@@ -4,6 +4,7 @@ import { kmsAdminCommands } from './admin-definition.js';
 import { kmsBackupCommands } from './backup/definition.js';
 import type { IssuerOptions } from './issuer.js';
 import { limitKmsHeap } from '../../daemon/heap-limits.js';
+import { startsQuickly } from '../../lib/config/quick-start.js';
 import { terminalIo } from '../terminal-io.js';
 
 const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
@@ -24,7 +25,7 @@ export function kmsCommand(): Command {
       if (advice !== null) subcommand.showHelpAfterError(advice);
     })
     .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
-      await limitKmsHeap();
+      if (!startsQuickly()) await limitKmsHeap();
       const { runKms } = await import('./run.js');
       await runKms(config ?? null, logLevel);
     });

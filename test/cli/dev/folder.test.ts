@@ -1,4 +1,13 @@
-import { mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  utimesSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
@@ -135,4 +144,18 @@ it.each([
 
 it.each(['agent', 'device'])('a KMS with evidence from its %s cannot share its domain', (source) => {
   expect(() => kmsEvidenceTable.parse({ source, insecure_share_domain: true })).toThrow('needs core.evidence.source');
+});
+
+it('signs the root certificates again only if one of them or the seed has changed', () => {
+  start();
+  const [path, root] = [join(folder, 'tdx-root.pem'), read('tdx-root.pem')];
+  utimesSync(path, 0, 0);
+  start();
+  expect(statSync(path).mtimeMs).toBe(0);
+  write('tdx-root.pem', 'damaged');
+  start();
+  expect(read('tdx-root.pem')).toBe(root);
+  write('seed', 'ab'.repeat(32));
+  start();
+  expect(read('tdx-root.pem')).not.toBe(root);
 });

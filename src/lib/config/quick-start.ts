@@ -1,0 +1,7 @@
+/**
+ * The global by which `dstack dev` asks a service to start quickly. It then keeps Node's default heap, and loads libraries
+ * at their first use, although that call has to wait for them.
+ */
+export const QUICK_START = 'dstackQuickStart';
+
+export const startsQuickly = (): boolean => QUICK_START in globalThis;
