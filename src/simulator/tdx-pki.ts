@@ -39,15 +39,17 @@ const made = new WeakMap<Uint8Array, DevelopmentTdxPki>();
 
 /**
  * The TDX PKI of a seed: byte-identical in every process, so that a verifier can be given the root once.
+ * @param fmspc another model of processor under the same root
  * @throws TypeError unless `seed` is 32 bytes
  */
-export function createDevelopmentTdxPki(seed: Uint8Array): DevelopmentTdxPki {
+export function createDevelopmentTdxPki(seed: Uint8Array, fmspc?: Uint8Array): DevelopmentTdxPki {
+  if (fmspc !== undefined) return makePki(seed, fmspc);
   const pki = made.get(seed) ?? makePki(seed);
   made.set(seed, pki);
   return pki;
 }
 
-function makePki(seed: Uint8Array): DevelopmentTdxPki {
+function makePki(seed: Uint8Array, fmspc?: Uint8Array): DevelopmentTdxPki {
   const keys = {
     root: seededKey(seed, 'p256', 'tdx-root'),
     pckCa: seededKey(seed, 'p256', 'tdx-pck-ca'),
@@ -62,7 +64,7 @@ function makePki(seed: Uint8Array): DevelopmentTdxPki {
     key: keys.pck,
     serial: SERIALS.pck,
     isCa: false,
-    extensions: [pckExtension(ppid)],
+    extensions: [pckExtension(ppid, fmspc)],
   };
   const tcbSigner = {
     commonName: 'Development TDX TCB Signing',

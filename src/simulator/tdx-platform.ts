@@ -26,6 +26,8 @@ export interface DevelopmentTdxOptions extends TrustDomainOptions {
   readonly eventVersion?: 1 | 2;
   /** Milliseconds a quote takes, 0 by default; real hardware needs about a second. */
   readonly quoteDelayMs?: number;
+  /** Another model of processor, 6 bytes, for which there is no collateral. */
+  readonly fmspc?: Uint8Array;
   /** `v4` by default. */
   readonly tdxQuoteFormat?: TdxQuoteFormat;
   /** TCB status and revocations in the platform's own collateral; up to date by default. */
@@ -46,7 +48,7 @@ export interface DevelopmentTdx extends EvidenceSource {
 /** @throws TypeError for a seed, image hash or identity of the wrong length. */
 export function createDevelopmentTdx(options: DevelopmentTdxOptions): DevelopmentTdx {
   const version = options.eventVersion ?? 1;
-  const pki = createDevelopmentTdxPki(options.seed);
+  const pki = createDevelopmentTdxPki(options.seed, options.fmspc);
   const domain = new DevelopmentTrustDomain(
     createDevelopmentQuoter(options.seed, pki, options.tdxQuoteFormat),
     options,

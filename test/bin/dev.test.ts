@@ -20,13 +20,26 @@ test('dstack dev prints a page of commands that work as pasted, and has the same
   expect(first.lines.filter((line) => line.startsWith('{'))).toEqual([]);
 
   const commands = commandsOf(first.lines);
-  const [byCurl, , , info, verdict, fromKms, byClient] = paste(home, commands);
+  const [byCurl, , , info, verdict, fromKms] = paste(home, commands);
   const key = jsonKey(byCurl);
   expect(key).toMatch(/^[0-9a-f]{64}$/);
   expect(info).toContain('development-app');
   expect(verdict).toMatch(/^SIMULATED/);
   expect(jsonKey(fromKms)).toBe(key);
-  expect(jsonKey(byClient?.slice(byClient.indexOf('{')))).toBe(key);
+  expect(first.lines.filter((line) => line.length > 120)).toEqual([]);
+
+  const clients = ['anonymous', 'unlisted', 'declared', 'no-collateral'];
+  const refusals = paste(
+    home,
+    clients.map((name) => String(commands.at(-1)).replace('app.curl', `${name}.curl`)),
+  );
+  expect(refusals.map((answer) => (JSON.parse(answer) as { code: string }).code)).toEqual([
+    'UNAUTHORIZED',
+    'MEASUREMENT_NOT_FOUND',
+    'KEY_NOT_FOUND',
+    'INTERNAL_ERROR',
+  ]);
+  expect(jsonKey(paste(home, commands.slice(-1))[0])).toBe(key);
 
   first.process.kill('SIGINT');
   expect(await first.ended).toEqual([0, null]);

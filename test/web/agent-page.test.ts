@@ -1,4 +1,4 @@
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { sha256 } from '../../src/lib/crypto/sha256.js';
@@ -39,7 +39,9 @@ test('the page of the agent says which application this is, and how to check it'
     await shows(page, 'Verify this yourself');
     const { json } = await call(null, `${pageOf(agent)}/status.json`);
     expect(json).toMatchObject({ development: true, shows_measurements: true });
-    expect(await copied(page, 'command')).toBe(`dstack verify ${pageOf(agent)} --expect expect.json --strict --dev`);
+    expect(await copied(page, 'command')).toBe(
+      `dstack verify ${pageOf(agent)} --expect "$DSTACK_DEV_DIR/clients/expect.json" --strict --dev`,
+    );
     expect(await text(page, 'values')).toMatch(/local key provider; its measurement ends in (c5){8}\n/);
     const badges =
       "[...document.querySelectorAll('#containers .badge')].map((it) => `${it.className}: ${it.innerText}`)";
@@ -71,13 +73,14 @@ test('its command works as shown on every platform, and refuses another applicat
         public_tcbinfo: platform !== 'nitro',
       });
       const folder = agentDirectory().path;
+      mkdirSync(join(folder, 'clients'));
       const save = (name: string, json: unknown): void => writeFileSync(join(folder, name), JSON.stringify(json));
       const unused = { directory: '', agentSocket: '', kmsUrl: '', kmsRoot: '', policyFile: '', osImage, gpus: 0 };
       save('system.json', { ...unused, verification: trust });
       await navigate(page, url);
       await shows(page, 'dstack verify');
       const verified = async (published: object): Promise<string> => {
-        save('expect.json', { version: 1, ...published });
+        save('clients/expect.json', { version: 1, ...published });
         return runShown(await copied(page, 'command'), folder, { DSTACK_DEV_DIR: folder });
       };
       const compose = platform === 'nitro' ? {} : { composeHashes: [hex(sha256(readFileSync(composeFile)))] };

@@ -68,7 +68,8 @@ function sentences({ platform, development, unhealthy }) {
 function showCommand({ platform, development, shows_measurements }) {
   const [option, why] =
     development && platform === 'AMD SEV-SNP' ? SIMULATED_SNP : (STRICT_NEEDS[platform] ?? ['', '']);
-  const words = ['dstack verify', shellWord(location.origin), '--expect expect.json --strict', option];
+  const file = development ? '"$DSTACK_DEV_DIR/clients/expect.json"' : 'expect.json';
+  const words = ['dstack verify', shellWord(location.origin), `--expect ${file}`, '--strict', option];
   showWords('command', [...words, development ? '--dev' : '']);
   show('about-platform', why);
   element('about-dev').hidden = !development;

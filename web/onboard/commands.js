@@ -3,7 +3,7 @@
 import { element, shellWord, show, showWords } from './parts.js';
 
 /** The files that `dstack dev` writes into its folder. */
-const SIMULATOR = ['--collateral collateral.json', '--root tdx-root.pem'];
+const SIMULATOR = ['--collateral "${DSTACK_DEV_DIR:-.}/collateral.json"', '--root "${DSTACK_DEV_DIR:-.}/tdx-root.pem"'];
 const SNP_MINIMUM = '--sev-snp-tcb-requirements minimum.json';
 /** @type {Record<string, string>} */
 const STRICT_NEEDS = { 'dstack-amd-sev-snp': SNP_MINIMUM, 'dstack-aws-nitro-tpm': '--accept nitro-tpm' };

@@ -107,7 +107,6 @@ function showServing(headline, reason) {
   const port = status?.kms_port ?? (location.port || 80);
   const origin = `https://${name.includes(':') ? `[${name}]` : name}:${port}`;
   say(headline, reason);
-  element('address').href = origin;
   show('address', origin);
   show('commands', ['health', 'prpc/GetMeta'].map((path) => `curl -k ${shellWord(`${origin}/${path}`)}`).join('\n'));
   element('up').hidden = false;

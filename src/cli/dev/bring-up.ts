@@ -6,8 +6,9 @@ import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
 import { withEditLock } from '../policy/edit-lock.js';
 import { answered, ok, opened } from './responses.js';
 import { awaitOnboarding, bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
-import { type ClientPair, OTHER_APPS, writeClient } from './clients.js';
+import { type ClientPair, kmsCaOf, OTHER_APPS, writeClients } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
+import { writeExpectFile } from './expectations.js';
 import { readManifest } from './folder.js';
 import { updateSettings } from './generated-files.js';
 import { tlsClient, unixClient } from './http.js';
@@ -33,7 +34,7 @@ export interface System extends Pick<DevelopmentSystem, 'kmsRoot' | 'osImage' | 
   /** With `--chain`: the JSON-RPC endpoint. The policy file is then not used. */
   readonly chainUrl?: string | undefined;
   readonly kmsKeys: string;
-  readonly clients: Readonly<Record<'app' | keyof typeof OTHER_APPS, ClientPair>>;
+  readonly clients: Readonly<Record<'app' | 'noCollateral' | keyof typeof OTHER_APPS, ClientPair>>;
 }
 
 export interface RunningSystem {
@@ -97,6 +98,7 @@ export async function bringUp(
     await kmsUp(workspace, kms);
     const agent = withAgent ? start('guest agent', 'agent', paths.agentConfig) : null;
     const [system] = await Promise.all([describeSystem(workspace, app), agent && agentUp(workspace, agent)]);
+    writeExpectFile(workspace, [app]);
     writeFileSync(paths.system, JSON.stringify(system, null, 2));
     // The policy file gets those applications from the manifest.
     return { system, processes, stop, register: (other) => allow(chain === undefined ? app : other) };
@@ -104,11 +106,6 @@ export async function bringUp(
     await stop();
     throw error;
   }
-}
-
-/** Path of the CA file for clients. */
-function kmsCaOf({ paths }: Workspace): string {
-  return join(paths.clients, 'kms-ca.pem');
 }
 
 async function kmsUp(workspace: Workspace, kms: DstackProcess): Promise<void> {
@@ -152,12 +149,7 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
     policyFile: paths.policy,
     chainUrl: workspace.chain?.node.url,
     kmsKeys: paths.keys,
-    clients: {
-      app: await writeClient(workspace, 'app', app, tempCa),
-      otherApp: await writeClient(workspace, 'other-app', OTHER_APPS.otherApp, tempCa),
-      unlisted: await writeClient(workspace, 'unlisted', OTHER_APPS.unlisted, tempCa),
-      declared: await writeClient(workspace, 'declared', OTHER_APPS.declared, tempCa),
-    },
+    clients: await writeClients(workspace, app, tempCa),
   };
 }
 

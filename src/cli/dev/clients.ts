@@ -13,6 +13,7 @@ import { certificatePem } from '../../lib/x509/pem.js';
 import { issueRaClient } from '../../lib/x509/profiles.js';
 import { defaultValidity } from '../../lib/x509/validity.js';
 import { createMachine } from '../../simulator/machines.js';
+import { createDevelopmentTdx } from '../../simulator/tdx-platform.js';
 import { MACHINE_KINDS } from './platforms.js';
 import type { Application, Workspace } from './workspace.js';
 
@@ -69,19 +70,44 @@ export async function attestedPair(machine: Pick<EvidenceSource, 'attest'>, temp
   return { cert: certificatePem(certificate), key: p256KeyToPem(key), spki: key.spki };
 }
 
-/** Writes the certificate and key of a client on a machine that runs `app`. */
-export async function writeClient(
-  workspace: Workspace,
-  name: string,
-  app: Application,
-  tempCa: TempCaPair,
-): Promise<ClientPair> {
-  const { cert, key } = await attestedPair(machineOf(workspace, app), tempCa);
-  const pair = {
-    cert: join(workspace.paths.clients, `${name}.pem`),
-    key: join(workspace.paths.clients, `${name}.key`),
+/** Path of the CA file for clients. */
+export const kmsCaOf = ({ paths }: Workspace): string => join(paths.clients, 'kms-ca.pem');
+
+/** For `curl -K`: the options with which it calls the KMS as that client. */
+export const curlOptionsFile = ({ paths }: Workspace, name: string): string => join(paths.clients, `${name}.curl`);
+
+/** Writes a client for each answer of the KMS's GetKey. */
+export async function writeClients(workspace: Workspace, app: Application, tempCa: TempCaPair) {
+  const write = async (name: string, machine: EvidenceSource): Promise<ClientPair> => {
+    const { cert, key } = await attestedPair(machine, tempCa);
+    const path = join(workspace.paths.clients, name);
+    const pair = { cert: `${path}.pem`, key: `${path}.key` };
+    writeFileSync(pair.cert, cert);
+    writeFileSync(pair.key, key, { mode: 0o600 });
+    // In `cert`, curl takes a colon for the start of a password.
+    writeCurlOptions(workspace, name, { ...pair, cert: pair.cert.replaceAll(/[\\:]/g, '\\$&') });
+    return pair;
   };
-  writeFileSync(pair.cert, cert);
-  writeFileSync(pair.key, key, { mode: 0o600 });
-  return pair;
+  writeCurlOptions(workspace, 'anonymous', {});
+  const unknownModel = createDevelopmentTdx({
+    seed: workspace.seed,
+    clock: () => Date.now() / 1000,
+    imageHash: workspace.image,
+    vmConfig: null,
+    app: { events: [] },
+    fmspc: new Uint8Array(6).fill(0xee),
+  });
+  return {
+    app: await write('app', machineOf(workspace, app)),
+    otherApp: await write('other-app', machineOf(workspace, OTHER_APPS.otherApp)),
+    unlisted: await write('unlisted', machineOf(workspace, OTHER_APPS.unlisted)),
+    declared: await write('declared', machineOf(workspace, OTHER_APPS.declared)),
+    noCollateral: await write('no-collateral', unknownModel),
+  };
+}
+
+function writeCurlOptions(workspace: Workspace, name: string, pair: Partial<ClientPair>): void {
+  const options = Object.entries({ cacert: kmsCaOf(workspace), ...pair });
+  const lines = options.map(([option, path]) => `${option} = ${JSON.stringify(path)}\n`);
+  writeFileSync(curlOptionsFile(workspace, name), lines.join(''));
 }

@@ -10,12 +10,13 @@ import { type DstackProcess, startDstack } from './child.js';
 import { type ComposeApplication, deploy } from './compose-application.js';
 import { ComposeProject, type Rehearsal } from './containers/compose-project.js';
 import { secretFiles } from './containers/secrets.js';
+import { writeExpectFile } from './expectations.js';
 import { replaceFile } from './folder.js';
 import { freePort } from './free-port.js';
 import { updateFile } from './generated-files.js';
 import { unixClient } from './http.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
-import type { Workspace } from './workspace.js';
+import type { Application, Workspace } from './workspace.js';
 
 export interface ComposeContext {
   readonly workspace: Workspace;
@@ -66,7 +67,7 @@ export class ComposeAgents {
   }
 
   /** The system with its first application in place of the built-in one. */
-  system(): System & { readonly applications: readonly object[] } {
+  system(): System & { readonly applications: readonly Application[] } {
     const applications = [...this.#agents.values()].map(({ app }) => described(app));
     return { ...this.#context.running.system, ...applications[0], applications };
   }
@@ -133,7 +134,7 @@ export class ComposeAgents {
     say(`  compose hash    ${app.composeHash}`);
     say(`  socket          ${typed(app.agentSocket)}`);
     say(`  shell           . ${typed(environmentFile(app.folder))}`);
-    say(`  page            ${app.agentUrl}/`);
+    say(`  page            http://127.0.0.1:${port}/`);
     this.#failures.delete(app.file);
     if (rehearsal !== undefined) await this.#startContainers(app, rehearsal, refusal === null);
     else if (refusal !== null) this.#failures.set(app.file, new Error(`${app.name} has no keys`));
@@ -166,6 +167,7 @@ export class ComposeAgents {
   #publish(app: ComposeApplication): void {
     const { directory, paths } = this.#context.workspace;
     const system = this.system();
+    writeExpectFile(this.#context.workspace, system.applications);
     replaceFile(paths.system, JSON.stringify(system, null, 2), 0o644);
     updateFile(directory, environmentFile(directory), shellEnvironment(system));
     updateFile(directory, environmentFile(app.folder), shellEnvironment({ ...system, ...app }));

@@ -2,6 +2,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { developmentPlatform } from './platforms.js';
+import { progressOn } from './progress.js';
 import { exerciseSystem, runSystem } from './system.js';
 import { environmentFile, typed } from './shell.js';
 import { statusOfSignal, UserCommand } from './user-command.js';
@@ -34,7 +35,7 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
   const command = program === undefined ? undefined : new UserCommand([program, ...args]);
   // Standard output belongs to the command.
   const output = command === undefined ? process.stdout : process.stderr;
-  const say = (line: string): void => void output.write(`${line}\n`);
+  const { say, started } = progressOn(output);
   // The reader of the output may leave; the system keeps running.
   output.on('error', () => undefined);
   let stoppedBy: NodeJS.Signals = 'SIGTERM';
@@ -66,6 +67,7 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
     kmsPort: options.kmsPort ?? ports.kms,
     agentPort: options.agentPort ?? ports.agent,
     say,
+    started,
   };
   let status = 0;
   try {

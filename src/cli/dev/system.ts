@@ -11,9 +11,11 @@ import { editedFiles, readSettings, updateFile } from './generated-files.js';
 import { valueAt } from './merge-edits.js';
 import { composeLines, newcomerLines } from './next-steps.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
+import type { Progress } from './progress.js';
 import { listens } from './responses.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
 import type { UserCommand } from './user-command.js';
+import { serveVerifierPage } from './verifier-page.js';
 import { createWorkspace, type SystemChain, type Workspace } from './workspace.js';
 
 /** Settings by which `dstack dev` finds and registers its services, with the option that chooses each. */
@@ -28,7 +30,7 @@ const FIXED_SETTINGS: Readonly<Record<string, Readonly<Record<string, string>>>>
   },
 };
 
-export interface DevelopmentRun {
+export interface DevelopmentRun extends Progress {
   readonly directory: string;
   /** The folder is removed afterwards, with its logs. */
   readonly isTemporary?: boolean;
@@ -52,7 +54,6 @@ export interface DevelopmentRun {
   /** 0 takes a free port. */
   readonly kmsPort: number;
   readonly agentPort: number;
-  readonly say: (line: string) => void;
 }
 
 /**
@@ -86,10 +87,20 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
           containersFailed = true;
           throw error;
         });
+        run.started();
         return Promise.race([command.run(system(), say), watch()]);
       }
-      const lines = withAgent ? newcomerLines : composeLines;
-      for (const line of [...lines(running.system, workspace, logFile, compose?.rehearsal), 'ready']) say(line);
+      const page = await serveVerifierPage(running.system, workspace);
+      run.started();
+      const { startsAnew = false } = run;
+      const steps = withAgent
+        ? newcomerLines(system(), workspace, startsAnew)
+        : composeLines(workspace, compose.rehearsal);
+      for (const line of steps) say(line);
+      if (page !== null) say(`Verify the application in a browser: ${page}`);
+      const keys = startsAnew ? 'the next --onboard replaces its keys' : `its keys stay in ${typed(directory)}`;
+      say(`Logs are in ${typed(logFile)}. Ctrl-C stops the system; ${keys}.`);
+      say('ready');
       return watch();
     };
     try {
@@ -168,7 +179,8 @@ async function prepare({
   say,
 }: DevelopmentRun): Promise<Workspace> {
   assertNoTeeDevice();
-  if (await isRunning(directory)) throw new Error(`a development system is already running in ${typed(directory)}`);
+  if (await isRunning(directory))
+    throw new Error(`a development system is already running in ${typed(directory)}: use it, or stop it with Ctrl-C`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
   if (startsAnew) {
