@@ -1,6 +1,6 @@
 import { Command } from 'commander';
 import { limitAgentHeap } from '../../daemon/heap-limits.js';
-import { startsQuickly } from '../../lib/config/quick-start.js';
+import { startsQuickly, turnToStart } from '../../lib/config/quick-start.js';
 
 export function agentCommand(): Command {
   return new Command('agent')
@@ -10,6 +10,7 @@ export function agentCommand(): Command {
     .action(async ({ config, watchdog }: { config?: string; watchdog: boolean }) => {
       if (!startsQuickly()) await limitAgentHeap();
       const { runAgent } = await import('./run.js');
+      await turnToStart();
       await runAgent({ file: config ?? null, watchdog });
     });
 }

@@ -69,9 +69,8 @@ export async function bringUp(
 ): Promise<RunningSystem> {
   const { paths, chain } = workspace;
   const processes: DstackProcess[] = chain === undefined ? [] : [chain.node];
-  const start = (name: string, command: string, config: string): DstackProcess => {
-    say(`starting the ${name} …`);
-    const process = startDstack(name, [command, '--config', config], log, workspace.directory, quickStart);
+  const start = (name: string, command: string, config: string, turn?: Promise<void>): DstackProcess => {
+    const process = startDstack(name, [command, '--config', config], log, workspace.directory, quickStart, turn);
     processes.push(process);
     return process;
   };
@@ -89,14 +88,22 @@ export async function bringUp(
     };
     let app = hasRootKeys(workspace.directory) ? await register() : null;
     if (app === null) await allow(null);
+    say('starting the KMS …');
     const kms = start('KMS', 'kms', paths.kmsConfig);
+    let giveTurn = (): void => undefined;
+    const turn = new Promise<void>((resolve) => (giveTurn = resolve));
+    const startAgent = (): DstackProcess | null =>
+      withAgent ? start('guest agent', 'agent', paths.agentConfig, turn) : null;
+    const early = quickStart ? startAgent() : null;
     if (app === null) {
       if (!onboard) say('making its root keys …');
       await (onboard ? awaitOnboarding(workspace, kms, say) : bootstrap(workspace, kms, computed));
       app = await register();
     }
     await kmsUp(workspace, kms);
-    const agent = withAgent ? start('guest agent', 'agent', paths.agentConfig) : null;
+    if (withAgent) say('starting the guest agent …');
+    giveTurn();
+    const agent = early ?? startAgent();
     const [system] = await Promise.all([describeSystem(workspace, app), agent && agentUp(workspace, agent)]);
     writeExpectFile(workspace, [app]);
     writeFileSync(paths.system, JSON.stringify(system, null, 2));

@@ -29,6 +29,7 @@ export interface DstackProcess {
  * not reach it; it ends with this process at the latest.
  * @param cwd a service also reads the configuration files of its working directory
  * @param quickStart saves time in ways that a service in production does not
+ * @param turn with `quickStart`, an agent only loads its code until this resolves
  */
 export function startDstack(
   name: string,
@@ -36,14 +37,17 @@ export function startDstack(
   log: number | 'inherit' = 'inherit',
   cwd = process.cwd(),
   quickStart = false,
+  turn: Promise<unknown> = Promise.resolve(),
 ): DstackProcess {
-  const { options, env } = quickStart ? quickLaunch() : { options: [], env: process.env };
-  const child = spawn(process.execPath, ['--import', PRELUDE, ...options, DSTACK, ...args], {
+  const { code, env } = quickStart ? quickLaunch() : { code: '', env: process.env };
+  const child = spawn(process.execPath, ['--import', `${PRELUDE}; ${encodeURIComponent(code)}`, DSTACK, ...args], {
     stdio: ['pipe', 'ignore', log],
     cwd,
     env,
     detached: true,
   });
+  // `failed` reports a child that has ended meanwhile.
+  if (quickStart) void turn.then(() => child.stdin?.on('error', () => undefined).write('\n'));
   return supervise(name, child);
 }
 

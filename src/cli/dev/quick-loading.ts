@@ -25,11 +25,12 @@ export function loadQuickly(): void {
   });
 }
 
-/** Node's options and the environment for a service that starts quickly. */
-export function quickLaunch(): { readonly options: readonly string[]; readonly env: NodeJS.ProcessEnv } {
+/** The first code and the environment for a service that starts quickly. A byte on its standard input gives it its turn. */
+export function quickLaunch(): { readonly code: string; readonly env: NodeJS.ProcessEnv } {
+  const turn = "new Promise((go) => process.stdin.ref().once('data', () => go(process.stdin.unref())))";
   const loading = isCheckout ? `(await import(${JSON.stringify(import.meta.url)})).loadQuickly()` : '';
   return {
-    options: ['--import', `data:text/javascript,globalThis.${QUICK_START} = true; ${encodeURIComponent(loading)}`],
+    code: `globalThis.${QUICK_START} = ${turn}; ${loading}`,
     env: { ...process.env, NODE_COMPILE_CACHE: cacheFolder() },
   };
 }

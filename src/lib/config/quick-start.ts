@@ -5,3 +5,6 @@
 export const QUICK_START = 'dstackQuickStart';
 
 export const startsQuickly = (): boolean => QUICK_START in globalThis;
+
+/** An agent of `dstack dev` loads its code while its KMS starts. The global's value resolves once it may go on. */
+export const turnToStart = async (): Promise<unknown> => Reflect.get(globalThis, QUICK_START);
