@@ -21,6 +21,9 @@ containerPort: 8000
 # rpc.health_port in kms.toml, which is 8003 in the shipped one. 0 sends the probes to containerPort over HTTPS, which
 # works with every image, but not behind the PROXY protocol.
 healthPort: 0
+# core.admin.port in kms.toml, or 0 for none. Only that file opens the port, and it has the hash of the token. No Service
+# leads to this port, since a command is for one replica.
+adminPort: 0
 
 service:
   type: ClusterIP
@@ -28,6 +31,24 @@ service:
   annotations: {}
   # For NodePort and LoadBalancer: Local keeps the addresses of clients, which Cluster replaces by those of nodes.
   externalTrafficPolicy: ""
+
+# Who may connect to the pods. Each list has entries of a NetworkPolicy's `from`, and an empty one admits nobody.
+networkPolicy:
+  enabled: false
+  # To containerPort, beside the replicas themselves. The default is every pod of this namespace.
+  clients: [{ podSelector: {} }]
+  # To containerPort too: Prometheus. Required with podMonitor.
+  monitors: []
+  # To adminPort.
+  administrators: []
+
+# For the Prometheus operator.
+podMonitor:
+  enabled: false
+  # Required: a ConfigMap in this namespace with the KMS's root-ca.crt.
+  rootCaConfigMap: ""
+  # Those by which your Prometheus selects its monitors.
+  labels: {}
 
 # How long a terminating pod keeps serving, while balancers stop sending to it.
 preStopSeconds: 5

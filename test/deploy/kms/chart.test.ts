@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs';
 import { parse } from 'smol-toml';
 import { expect, test } from 'vitest';
-import { parseAllDocuments } from 'yaml';
+import { parseAllDocuments, parse as parseYaml } from 'yaml';
 import { valueAt } from '../../../src/lib/config/merge.js';
 import { inRepository, run } from '../../support/cluster/programs.js';
+import { blocksOf } from '../../support/page.js';
 
 const CHART = inRepository('deploy/kms/chart');
 const DIGEST = `sha256:${'ab'.repeat(32)}`;
@@ -66,7 +67,54 @@ test('the Service has an external traffic policy only if one is given', async ()
   expect(rendered['Service/kms']).toMatchObject({ spec: { type: 'LoadBalancer', externalTrafficPolicy: 'Local' } });
 });
 
+test('values without the optional tables, as `helm upgrade --reuse-values` has them from 0.3, render the same', async () => {
+  expect(await render('--set=adminPort=null,networkPolicy=null,podMonitor=null')).toEqual(await render());
+});
+
+test('the admin port is in no Service', async () => {
+  const { 'Deployment/kms': deployment, ...others } = await render('--set=adminPort=8001,service.type=LoadBalancer');
+  expect(JSON.stringify(deployment)).toContain('{"name":"admin","containerPort":8001}');
+  expect(JSON.stringify(others)).not.toMatch(/admin|8001/);
+});
+
+test('the network policy admits replicas, probes and whom it lists, and limits no outgoing call', async () => {
+  const specOf = async (lists: object): Promise<unknown> => {
+    const policy = `--set-json=networkPolicy=${JSON.stringify({ enabled: true, ...lists })}`;
+    return valueAt((await render('--set=healthPort=8003,adminPort=8001', policy))['NetworkPolicy/kms'], 'spec');
+  };
+  const podSelector = valueAt((await render())['Deployment/kms'], 'spec.selector');
+  const main = (...peers: unknown[]): object => ({ ports: [{ port: 8000 }], from: [{ podSelector }, ...peers] });
+  const health = { ports: [{ port: 8003 }] };
+  const [client, monitor, admin] = [1, 2, 3].map((n) => ({ ipBlock: { cidr: `192.0.2.${n}/32` } }));
+  for (const [lists, ingress] of [
+    [{}, [main({ podSelector: {} }), health]],
+    [{ clients: [] }, [main(), health]],
+    [
+      { clients: [client], monitors: [monitor], administrators: [admin] },
+      [main(client, monitor), health, { ports: [{ port: 8001 }], from: [admin] }],
+    ],
+  ] as const)
+    expect(await specOf(lists)).toEqual({ podSelector, policyTypes: ['Ingress'], ingress });
+});
+
+test("the guide's values give a monitor that checks the certificate", async () => {
+  const values = parseYaml(
+    blocksOf('docs/guides/kms-in-containers.md', 'Network policy, monitor and admin port')[0]!.text,
+  );
+  const tlsConfig = { serverName: 'kms.keys.svc', ca: { configMap: { name: 'kms-root', key: 'root-ca.crt' } } };
+  expect((await render('--namespace=keys', `--set-json=${JSON.stringify(values)}`))['PodMonitor/kms']).toMatchObject({
+    metadata: { namespace: 'keys', labels: { release: 'prometheus' } },
+    spec: { podMetricsEndpoints: [{ port: 'ra-tls', scheme: 'https', tlsConfig }] },
+  });
+});
+
 test.each([
+  ['adminPort=8000', 'must differ'],
+  ['adminPort=8003,healthPort=8003', 'must differ'],
+  ['podMonitor.enabled=true', 'rootCaConfigMap'],
+  ['podMonitor.enabled=true,podMonitor.rootCaConfigMap=root,networkPolicy.enabled=true', 'networkPolicy.monitors'],
+  ['networkPolicy.enabled=true,networkPolicy.administrators[0].ipBlock.cidr=192.0.2.0/24', 'needs adminPort'],
+  ['networkPolicy.clients[0].podSelector.matchLabel.app=a', 'matchLabel'],
   ['service.externalTrafficPolicy=Local', 'needs service.type'],
   ['service.type=NodePort,service.externalTrafficPolicy=local', 'externalTrafficPolicy'],
   ['image.digest=latest', 'digest'],

@@ -50,6 +50,12 @@ spec:
             {{- with .Values.healthPort }}
             - { name: health, containerPort: {{ . }} }
             {{- end }}
+            {{- with .Values.adminPort }}
+            {{- if has (int .) (list (int $.Values.containerPort) (int $.Values.healthPort)) }}
+            {{- fail "adminPort must differ from containerPort and healthPort" }}
+            {{- end }}
+            - { name: admin, containerPort: {{ . }} }
+            {{- end }}
           # Over HTTPS no probe succeeds until the pod has its keys. It then has an hour to find a source.
           startupProbe:
             httpGet: { path: /health, {{ $probed }} }
