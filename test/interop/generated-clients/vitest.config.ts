@@ -2,5 +2,5 @@
 import { defineConfig } from 'vitest/config';
 
 export default defineConfig({
-  test: { include: ['test/interop/generated-clients/*.test.ts'], testTimeout: 600_000, hookTimeout: 120_000 },
+  test: { include: ['test/interop/{generated-clients,cluster}/*.test.ts'], testTimeout: 600_000, hookTimeout: 120_000 },
 });

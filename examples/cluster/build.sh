@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# Copies both services to build/cluster-example in the current folder, generates their gRPC code, and builds them there.
+set -euo pipefail
+example=$(cd "$(dirname "$0")" && pwd)
+python=${PYTHON:-python3}
+if ! command -v go >/dev/null || ! "$python" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then
+  echo 'This example needs Go 1.26, and Python 3.11 or later with venv (on Debian: python3-venv).' >&2
+  exit 1
+fi
+
+mkdir -p build/cluster-example/dstack
+cd build/cluster-example
+cp -R "$example"/{payments,orders,stamp.proto,../../proto} .
+
+echo 'installing the packages of orders …' >&2
+[ -x venv/bin/pip ] || "$python" -m venv venv
+venv/bin/python -m pip install --quiet --disable-pip-version-check --requirement orders/requirements.txt grpcio-tools==1.85.1
+
+echo 'generating the gRPC code …' >&2
+printf 'module dstack\ngo 1.26.0\n' >dstack/go.mod
+GOBIN="$PWD/bin" go -C payments install tool
+PATH="$PWD/bin:$PATH" venv/bin/python -m grpc_tools.protoc -I proto -I . \
+  --go_out=. --go-grpc_out=. --python_out=orders --grpc_python_out=orders \
+  stamp.proto dstack/guestagent/v1/guest_agent.proto dstack/options/v1/options.proto
+
+echo 'compiling payments …' >&2
+# Without cgo, the program needs no library in its image.
+CGO_ENABLED=${CGO_ENABLED:-0} go -C payments build -buildvcs=false
