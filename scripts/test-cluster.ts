@@ -1,4 +1,4 @@
-// `npm run test:cluster`: installs the Helm chart on a Kubernetes node in private namespaces. Needs root and Debian.
+// `npm run test:cluster`: runs the KMS's chart and examples/cluster on a node in private namespaces. Needs root and Debian.
 // `npm run test:interop -- balancer` (--no-node): replicas behind HAProxy, and the chart as helm renders it.
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -76,6 +76,8 @@ if (values['no-node'] === true) {
     runc: 'runc',
     ip: 'iproute2',
     openssl: 'openssl',
+    prometheus: 'prometheus',
+    '/var/lib/dpkg/info/python3-venv.list': 'python3-venv',
     '/usr/lib/cni/bridge': 'containernetworking-plugins',
     '/var/lib/dpkg/info/busybox-static.list': 'busybox-static',
   });
@@ -85,7 +87,9 @@ if (values['no-node'] === true) {
     ['etcd', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler', 'kubelet', 'kubectl'],
     ['etcd', 'kubernetes-server=1.34.3', 'kubernetes-client=1.34.3'],
   );
-  // Not --lean: the pods have no agent, and make their evidence with the simulator.
+  // Debian's Python, because the image is made of it.
+  run('env', '-C', work, 'PYTHON=/usr/bin/python3', resolve('examples/cluster/build.sh'));
+  // Not --lean: the pods need the simulator, and those of the example the agent.
   run(process.execPath, 'scripts/container.mjs', join(work, 'kms.tar'));
   await besideNode(process.execPath, ...VITEST, 'kubernetes.test');
 }

@@ -1,5 +1,4 @@
 import { spawn } from 'node:child_process';
-import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -41,7 +40,6 @@ export function repeat(name: string, call: () => Promise<void>): Load {
 
 /** Boots an agent with one KMS URL, and asks it for certificates, each of which the KMS signs. */
 export async function agentLoad(url: string, root: Root, { workspace }: Replica): Promise<Load> {
-  const pin = new X509Certificate(root.pem).publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
   const core = {
     simulator: { mock_attestation_seed: SEED.toString('hex') },
     insecure_allow_external_trust_anchors: true,
@@ -51,7 +49,7 @@ export async function agentLoad(url: string, root: Root, { workspace }: Replica)
     {
       kmsUrls: [url],
       withKeys: false,
-      compose: { key_provider: 'kms', key_provider_id: pin },
+      compose: { key_provider: 'kms', key_provider_id: root.pin },
       sysConfig: { vm_config: JSON.stringify({ os_image_hash: IMAGE.toString('hex') }) },
     },
     { default: { core }, external: { enabled: false }, 'guest-api': { enabled: false } },

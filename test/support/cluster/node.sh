@@ -106,5 +106,5 @@ popd >/dev/null
 status=0
 "$@" || status=$?
 kubectl describe pods >"$logs/pods.log"
-kubectl logs --prefix --tail 200 --selector app.kubernetes.io/name >>"$logs/pods.log" || true
+kubectl logs --all-containers --ignore-errors --prefix --tail 200 --selector app.kubernetes.io/name >>"$logs/pods.log" || true
 exit $status

@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
@@ -48,6 +49,8 @@ export async function startReplica(settings: Record<string, unknown>): Promise<R
 export interface Root {
   readonly publicKey: string;
   readonly pem: string;
+  /** The public key of that certificate, hex. */
+  readonly pin: string;
   /** Key and RA-TLS certificate of an application. */
   readonly client: { readonly key: string; readonly cert: string };
   /** That application's key named `load`, hex. */
@@ -66,5 +69,7 @@ export async function rootOf({ workspace }: Replica, port: number): Promise<Root
   const publicKey = await field('GetMeta', {}, 'k256_pubkey');
   const key = await field('GetKey', { name: 'load' }, 'key');
   connection.close();
-  return { publicKey, key, client, pem: readFileSync(join(workspace.keys, 'root-ca.crt'), 'utf8') };
+  const pem = readFileSync(join(workspace.keys, 'root-ca.crt'), 'utf8');
+  const pin = new X509Certificate(pem).publicKey.export({ type: 'spki', format: 'der' }).toString('hex');
+  return { publicKey, key, client, pem, pin };
 }
