@@ -42,10 +42,10 @@ function start([program = '', ...args], app, peer) {
   return async (/** @type {string} */ beginning) => {
     for (let tries = 0; tries < 600 && child.stdout.readable; tries++) {
       const found = [...lines].find((line) => line.startsWith(beginning));
-      if (found !== undefined) return console.log(app.name.padEnd(9), found);
+      if (found !== undefined) return process.stdout.write(`${app.name.padEnd(9)} ${found}\n`);
       await sleep(100);
     }
-    console.error([`${app.name} did not say "${beginning}", but:`, ...lines].join('\n'));
+    process.stderr.write([`${app.name} did not say "${beginning}", but:`, ...lines, ''].join('\n'));
     return process.exit(1);
   };
 }
@@ -53,13 +53,13 @@ function start([program = '', ...args], app, peer) {
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(signal, () => process.exit(1));
 [payments.address, orders.address] = await Promise.all([freeAddress(), freeAddress()]);
 
-console.error();
-console.log('payments (Go) and orders (Python) call each other:');
+process.stderr.write('\n');
+process.stdout.write('payments (Go) and orders (Python) call each other:\n');
 const services = [start(GO, payments, orders), start(PYTHON, orders, payments)];
 for (const show of services) await show('serves as');
 for (const show of services) await show('got the stamp');
 
-console.log('\nA third application of the same KMS calls both, with copies of their programs:');
+process.stdout.write('\nA third application of the same KMS calls both, with copies of their programs:\n');
 start(PYTHON, stranger, payments);
 await start(GO, stranger, orders)('serves as');
 for (const show of services) await show('refused');
