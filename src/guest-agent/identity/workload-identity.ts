@@ -114,7 +114,7 @@ export class WorkloadIdentity implements Omit<IdentitySource, 'getToken'> {
       await this.#refresh(signal);
       const due = timing.now() + this.#renewal.pause(timing.random()) * 1000;
       while (!signal.aborted && !this.#renewal.hasJumped && timing.now() < due)
-        await timing.sleep(Math.min(TICK_MS, due - timing.now()), signal).catch(() => undefined);
+        await timing.sleep(Math.min(TICK_MS, Math.max(0, due - timing.now())), signal).catch(() => undefined);
     }
   }
 
