@@ -15,7 +15,8 @@ const root = join(import.meta.dirname, '..');
 const PAGE = 'docs/reference/api.md';
 const INTRODUCTION = `# API reference
 
-Generated from the [protos](../../proto) by \`npm run gen\`.
+[The public API](../api.md) shows the main calls with their responses. This page has every method, and is generated from the
+[protos](../../proto) by \`npm run gen\`.
 
 Connect, gRPC and gRPC-Web serve each method at \`/<package>.<Service>/<Method>\`, with server reflection. For the prpc paths, see
 [Calling with curl](../guides/calling-with-curl.md) and each listener's [\`/openapi.json\`](../../openapi). See also

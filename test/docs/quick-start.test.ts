@@ -34,5 +34,5 @@ it('leads from a Compose file to a verified application with its key and secret'
 it('takes six commands, which the README repeats', () => {
   const path = commandsOf(PAGE).slice(0, 6);
   expect(path.at(-1)).toMatch(/^dstack verify/);
-  expect(commandsOf('README.md').join('\n')).toContain(path.join('\n'));
+  expect(commandsOf('README.md').join('\n').replaceAll('npm start --', 'dstack dev')).toContain(path.join('\n'));
 });

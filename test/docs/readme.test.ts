@@ -6,11 +6,11 @@ import { follow } from '../support/page.js';
 
 const checkout = join(import.meta.dirname, '../..');
 
-it('the README leads to a key with curl and with the generated client', async () => {
+it('the README leads to a quote with curl, a key with the SDK, and the checks', async () => {
   // Imports resolve here as in a clone, and the example is not written into the checkout.
   const folder = await scratch();
   copyFileSync(join(checkout, 'package.json'), join(folder, 'package.json'));
   for (const name of ['dist', 'node_modules']) symlinkSync(join(checkout, name), join(folder, name));
-  const own = { 'npm start': `npm --prefix ${checkout} start -- --kms-port 0 --agent-port 0` };
+  const own = { '-- --once': '--once', 'npm start': `npm --prefix ${checkout} start -- --kms-port 0 --agent-port 0` };
   onTestFinished(await follow('README.md', { folder, env: { HOME: folder }, own }));
 }, 180_000);

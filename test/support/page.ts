@@ -56,10 +56,15 @@ export interface Reader {
   /** What the reader puts in place of names and values of the page; functions are called when a block needs them. */
   readonly own?: Readonly<Record<string, string | (() => string)>>;
   readonly env?: Readonly<Record<string, string>>;
+  /** The reader ends a command that stays before starting the next. */
+  readonly restarts?: boolean;
 }
 
 /** Does what a page says, from its first block to its last. Returns a function that ends the commands that stay. */
-export async function follow(path: string, { folder, own = {}, env = {} }: Reader): Promise<() => Promise<void>> {
+export async function follow(
+  path: string,
+  { folder, own = {}, env = {}, restarts }: Reader,
+): Promise<() => Promise<void>> {
   expect(blocksOf(path).some(isFollowed), `${path} has commands to run`).toBe(true);
   const replaced = (text: string): string =>
     Object.entries(own).reduce(
@@ -89,6 +94,7 @@ export async function follow(path: string, { folder, own = {}, env = {} }: Reade
         output: replaced(example.output),
       }))) {
         if (block.mark === 'stays') {
+          if (restarts) await staying.pop()?.end();
           const started = new Staying(command, options);
           staying.push(started);
           await started.says(output);

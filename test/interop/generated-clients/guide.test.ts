@@ -25,7 +25,7 @@ it('Python 3.13 accepts the KMS, and applications as server and client, with its
   });
 });
 
-it('the Python, Go and Java clients of the guide generate, and reach agent and KMS', async () => {
+it('the clients of the guide generate, and reach agent and KMS', async () => {
   const own = {
     'PACKAGE="$PWD"': `PACKAGE='${root}'`,
     '$(mktemp -d)': folder,
@@ -34,6 +34,9 @@ it('the Python, Go and Java clients of the guide generate, and reach agent and K
   };
   const stop = await follow('docs/guides/generated-clients.md', { folder, own });
   await stop();
+  const node = [process.execPath, '--input-type=module', '-e', readFileSync(join(folder, 'connect.mjs'), 'utf8')];
+  const { output } = await collect(['env', `DSTACK_SIMULATOR_ENDPOINT=${agentSocket}`, ...node], { cwd: root });
+  expect(output).toMatch(/^[0-9a-f]{64}\n$/);
   expect(await collect(['go', 'vet', '.', 'dstack/...'], { cwd: join(folder, 'go') })).toMatchObject({ ended: 0 });
   expect(await collect(['go', 'build', 'dstack/verifier/v1'], { cwd: join(folder, 'go') })).toMatchObject({ ended: 0 });
   const stub = ['venv/bin/python', '-c', 'from dstack.verifier.v1.verifier_pb2_grpc import VerifierStub'];
