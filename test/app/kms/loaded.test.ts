@@ -14,9 +14,9 @@ function loadedWith(module: string): readonly string[] {
   return stdout.split('\n').flatMap((url) => (url.startsWith(SOURCES) ? [url.slice(SOURCES.length)] : []));
 }
 
-/** Of src/attester it needs only the queue in front of its evidence. */
+/** Of src/attester it needs only the queue in front of its evidence, and of src/cli its words for people. */
 const OF_THE_KMS =
-  /^((app\/kms|attestation|client|daemon|http|kms|lib|native|onboard|verifier)\/|(app\/[\w-]+|attester\/quote-\w+|cli\/kms\/run)\.js$)/;
+  /^((app\/kms|attestation|client|daemon|http|kms|lib|native|onboard|verifier)\/|(app\/[\w-]+|attester\/quote-\w+|cli\/(kms\/(run|announcement|chosen-config)|announcement|shell-word|dev\/system-file))\.js$)/;
 
 it('the KMS loads no device driver, agent code or simulator before its configuration asks for one', () => {
   const loaded = loadedWith('cli/kms/run.js');
