@@ -55,6 +55,8 @@ it("the agent's socket names the right path, in the caller's version of the API"
     ['POST /GetKey/', 404, 'Here, use POST /GetKey.'],
     ['PUT /GetKey', 404, 'Here, use POST /GetKey.'],
     ['POST /DstackGuest.GetKey', 400, 'Here, use POST /GetKey.'],
+    ['POST /v1.GetKey', 400, 'Here, use POST /v1/GetKey.'],
+    ['POST /DstackGuestV1.GetKey', 400, 'Here, use POST /v1/GetKey.'],
     ['POST /v1/getkey', 404, 'Here, use POST /v1/GetKey.'],
     ['POST /prpc/v1/GetKey', 404, 'Here, use POST /v1/GetKey.'],
     ['POST /v0/GetToken', 404, 'Here, use POST /GetToken.'],
@@ -119,6 +121,7 @@ it('the KMS tells its state, before and after onboarding', async () => {
   const baseUrl = `http://127.0.0.1:${port}`;
   await check(baseUrl, [
     ['POST /prpc/GetMeta', 400, 'waits in Onboard mode. POST /prpc/GetMeta is on the HTTPS port'],
+    ['POST /v1/GetKey', 404, `Onboard mode. POST /v1/GetKey ${ON_SOCKET}\n`],
     ['POST /dstack.kms.v1.KMS/GetKey', 404, 'Finish the setup'],
     ['POST /Bootstrap', 404, 'Here, use POST /prpc/Bootstrap.'],
     ['POST /finish', 404, 'Here, use GET /finish or POST /prpc/Finish.'],

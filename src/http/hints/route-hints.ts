@@ -7,6 +7,9 @@ const MAX_PATH = 256;
 /** How many other listeners a hint names. */
 const MAX_OTHERS = 2;
 
+/** The `v1` in other package names is not that version of the guest API. */
+const NAMES_V1 = /(\/|guest\.?)v1[/.]/i;
+
 const DESCRIPTIONS: Readonly<Record<ListenerName, string>> = {
   'guest-agent': "the guest agent's socket dstack.sock",
   limited: 'a socket of the guest agent with fewer rights',
@@ -74,7 +77,10 @@ export class RouteHints {
     const segments = path.length > MAX_PATH ? [] : path.toLowerCase().split('/').filter(Boolean);
     const words = segments.flatMap((segment) => segment.split('.'));
     const { own, byName } = this.#index;
-    const found = byName.get(folded(segments.at(-1))) ?? byName.get(folded(words.at(-1))) ?? [];
+    const named = byName.get(folded(segments.at(-1))) ?? byName.get(folded(words.at(-1))) ?? [];
+    // No other API derives the keys of /v1, on any listener.
+    const ofV1 = named.filter(({ service }) => service?.startsWith('dstack.guest.v1.'));
+    const found = ofV1.length > 0 && NAMES_V1.test(path) ? ofV1 : named;
     const intro = `This is ${DESCRIPTIONS[here]}.`;
     if (found.length === 0) return { text: `${intro} It serves ${overview(own, generated)}.`, known: false };
 
