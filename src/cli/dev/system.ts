@@ -1,4 +1,7 @@
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
 import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
@@ -179,7 +182,7 @@ async function prepare({
   say,
 }: DevelopmentRun): Promise<Workspace> {
   assertNoTeeDevice();
-  if (await isRunning(directory))
+  if (!(await claim(directory)) || (await isRunning(directory)))
     throw new Error(`a development system is already running in ${typed(directory)}: use it, or stop it with Ctrl-C`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
@@ -206,6 +209,17 @@ async function startChain(directory: string, say: DevelopmentRun['say']): Promis
   openFolder(directory);
   const { startSystemChain } = await import('./chain/system-chain.js');
   return startSystemChain(directory);
+}
+
+/** False if another start has the folder, even one without sockets yet. An abstract socket ends with its process. */
+async function claim(directory: string): Promise<boolean> {
+  if (process.platform !== 'linux') return true;
+  const name = `\0dstack-dev-${createHash('sha256').update(directory).digest('hex')}`;
+  const lock = createServer((socket) => socket.destroy()).unref();
+  return once(lock.listen(name), 'listening').then(
+    () => true,
+    ({ code }: NodeJS.ErrnoException) => code !== 'EADDRINUSE',
+  );
 }
 
 async function isRunning(directory: string): Promise<boolean> {

@@ -38,6 +38,13 @@ test('--onboard starts anew each time, and goes on to an agent whatever the doma
   expect(readdirSync(home)).not.toContain('.dstack-dev');
 });
 
+test('of two starts at once, one gets the folder', async () => {
+  const home = homeFolder();
+  const starts = [1, 2].map(() => spawnDev(home, ['--onboard']).until('waiting for Bootstrap …'));
+  const failures = (await Promise.allSettled(starts)).flatMap((one) => ('reason' in one ? [String(one.reason)] : []));
+  expect(failures).toEqual([expect.stringContaining('already running')]);
+});
+
 test('a folder of --dir keeps the keys of its Bootstrap, even without /finish', async () => {
   const home = homeFolder();
   const folder = join(home, 'mine');
