@@ -6,6 +6,9 @@
 {{- if and $policy.administrators (not .Values.adminPort) }}
 {{- fail "networkPolicy.administrators needs adminPort" }}
 {{- end }}
+{{- if eq (int .Values.healthPort) (int .Values.containerPort) }}
+{{- fail "healthPort must differ from containerPort, because networkPolicy opens it to everybody" }}
+{{- end }}
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
