@@ -21,14 +21,16 @@ export function sendNotFound(responder: Responder, exchange: Exchange, hints: Ro
     headerValue(request, 'connect-protocol-version') !== null ||
     (isProcedure && (path.includes('.') || /^application\/grpc/i.test(headerValue(request, 'content-type') ?? '')));
   const hint = hints?.find(path, generated).text;
+  const wantsJson = prefersJson(headerValue(request, 'accept'));
+  // Connect allows no other members in an error, so only a client that asks for JSON gets `error`.
   const sendJson = (more: object): void =>
-    responder.send(exchange, 404, 'application/json', JSON.stringify({ error: NOT_FOUND, ...more }));
+    responder.send(exchange, 404, 'application/json', JSON.stringify(wantsJson ? { error: NOT_FOUND, ...more } : more));
   if (generated) {
     const missing = `this listener has no ${isProcedure ? `method ${path.slice(1)}` : 'such method'}`;
     const message = hint === undefined ? missing : `${missing}. ${hint}`;
     if (!isProcedure || !refuseOverGrpc(responder, exchange, new ServiceError('NOT_FOUND', message)))
       sendJson({ code: 'unimplemented', message });
-  } else if (prefersJson(headerValue(request, 'accept'))) sendJson({ hint });
+  } else if (wantsJson) sendJson({ hint });
   else responder.send(exchange, 404, 'text/html; charset=utf-8', page(hint));
 }
 
