@@ -140,7 +140,7 @@ export function openStandardError(): number {
   }
 }
 
-/** Whether standard error is the controlling terminal. That one opens after `su` too, when another user owns it. */
+/** True if standard error is the controlling terminal, which /dev/tty opens even if another user owns the device. */
 function isOwnTerminal(): boolean {
   const { rdev } = fstatSync(2);
   return rdev !== 0 && readFileSync('/proc/self/stat', 'utf8').split(') ').at(-1)?.split(' ')[4] === String(rdev);

@@ -19,7 +19,7 @@ const SIMULATION =
 const SIMULATED =
   'unsafe: simulated hardware is allowed, so evidence proves nothing; use this for nothing real (simulated-evidence)';
 
-/** Whether a person reads standard error. A machine's console is a terminal too, but its host collects it as a log. */
+/** True if standard error is a pseudo-terminal. A VM's console does not count, because the host collects it as a log. */
 export function isReadByPerson(): boolean {
   if (!isatty(2)) return false;
   // Linux gives pseudo-terminals the major numbers 136 to 143.

@@ -3,7 +3,7 @@ import { curl } from '../support/curl.js';
 import { follow } from '../support/page.js';
 import { startAgent } from '../support/running-agent.js';
 
-/** What follows the host in a curl command, the status, and the text of the answer. */
+/** Each row has the path and options for curl, the expected HTTP status, and text that the response must contain. */
 const MISTAKES = [
   ['/GetKey -d \'{"path":"my-api-key"}\'', 200, '"key":'],
   ['/getKey -d \'{"path":"my-api-key"}\'', 200, '"key":'],

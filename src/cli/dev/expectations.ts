@@ -1,4 +1,4 @@
-// What a strict verdict on the development system needs.
+// `dstack verify --strict` needs an expect file and a list of accepted weaknesses for the development system.
 import { join } from 'node:path';
 import { replaceFile } from './folder.js';
 import { type DevelopmentPlatform, imageOf } from './platforms.js';

@@ -12,7 +12,7 @@ export const DSTACK = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', i
 
 export interface DevSystem {
   readonly process: ChildProcess;
-  /** What it has printed. */
+  /** The lines that `dstack dev` has printed so far. */
   readonly lines: readonly string[];
   /** Exit status and signal. */
   readonly ended: Promise<unknown[]>;
