@@ -9,9 +9,12 @@ const BUNDLED = new URL('dstack.js', import.meta.url);
 /** The running program: beside this file in a bundle, else among the compiled files. */
 export const DSTACK = fileURLToPath(existsSync(BUNDLED) ? BUNDLED : new URL('../../bin/dstack.js', import.meta.url));
 
-/** Ends a child when its standard input closes: the kernel does that however this process ends, also by SIGKILL. */
+/**
+ * Ends a child when its standard input closes: the kernel does that however this process ends, also by SIGKILL.
+ * `process.exit` would keep the child's sockets open for as long as Node writes its compile cache.
+ */
 const END_WITH_PARENT =
-  "process.stdin.on('end', () => process.exit()).on('error', () => process.exit()).resume().unref()";
+  "const end = () => process.kill(process.pid, 'SIGKILL'); process.stdin.on('end', end).on('error', end).resume().unref()";
 const PRELUDE = `data:text/javascript,globalThis.${STARTED_BY_DEV} = true; ${END_WITH_PARENT}`;
 
 /** A process of the development system. */
@@ -22,6 +25,14 @@ export interface DstackProcess {
   readonly failed: Promise<never>;
   /** SIGTERM, then SIGKILL after `graceMs`. */
   stop(graceMs: number): Promise<void>;
+}
+
+const alive = new Set<DstackProcess>();
+
+/** Ends what an interrupted start has left, so that the next one finds its ports and its folder free. */
+export async function endChildren(): Promise<void> {
+  // That start goes on meanwhile, and may add one.
+  while (alive.size > 0) await Promise.all([...alive].map((child) => child.stop(0).finally(() => alive.delete(child))));
 }
 
 /**
@@ -48,7 +59,10 @@ export function startDstack(
   });
   // `failed` reports a child that has ended meanwhile.
   if (quickStart) void turn.then(() => child.stdin?.on('error', () => undefined).write('\n'));
-  return supervise(name, child);
+  const supervised = supervise(name, child);
+  alive.add(supervised);
+  child.once('close', () => alive.delete(supervised));
+  return supervised;
 }
 
 export function supervise(name: string, child: ChildProcess): DstackProcess {

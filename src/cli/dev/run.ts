@@ -1,6 +1,7 @@
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { endChildren } from './child.js';
 import { developmentPlatform } from './platforms.js';
 import { progressOn } from './progress.js';
 import { exerciseSystem, runSystem } from './system.js';
@@ -75,10 +76,10 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
     // A command that never ran has not passed.
     if (command !== undefined) status = ended ?? statusOfSignal(stoppedBy);
   } catch (error) {
-    const isFull = (error as NodeJS.ErrnoException).code === 'ENOSPC';
-    say(`FAILED  ${isFull ? `the disk of ${typed(run.directory)} is full` : messageChain(error)}`);
+    say(`FAILED  ${failureText(error, run.directory)}`);
     status = command === undefined ? 1 : SYSTEM_FAILED;
   }
+  await endChildren();
   try {
     if (temporary !== null) rmSync(temporary, { recursive: true, force: true });
   } catch (error) {
@@ -86,6 +87,15 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
     say(`${temporary} was not removed: ${messageChain(error)}`);
   }
   process.exit(status);
+}
+
+function failureText(error: unknown, directory: string): string {
+  const { code, path } = error as NodeJS.ErrnoException;
+  if (code === 'ENOSPC') return `the disk of ${typed(directory)} is full`;
+  const isOfFolder = path !== undefined && (path.startsWith(directory) || directory.startsWith(path));
+  if (isOfFolder && (code === 'EROFS' || code === 'EACCES'))
+    return `${typed(directory)} cannot be written: give --dir another folder (${messageChain(error)})`;
+  return messageChain(error);
 }
 
 export function printEnvironment(directory: string): void {

@@ -16,14 +16,26 @@ async function bootstrapped(home: string, domain: string, options: readonly stri
   return { ...dev, finish, root: (JSON.parse(answer) as { ca_pubkey: string }).ca_pubkey };
 }
 
+function parentOf(pid: string): number | null {
+  try {
+    return Number(/^PPid:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
+  } catch {
+    return null;
+  }
+}
+
 const systemIn = (folder: string): System => JSON.parse(readFileSync(join(folder, 'system.json'), 'utf8')) as System;
 
 test('--onboard starts anew each time, and goes on to an agent whatever the domain', async () => {
   const home = homeFolder();
   const first = await bootstrapped(home, 'localhost');
   await expect(spawnDev(home, ['--onboard']).until('ready')).rejects.toThrow('already running in ~/.dstack-onboard');
+  const { pid } = first.process;
+  const children = readdirSync('/proc').filter((other) => /^\d+$/.test(other) && parentOf(other) === pid);
+  expect(children).toHaveLength(2);
   first.process.kill('SIGINT');
   expect(await first.ended).toEqual([0, null]);
+  expect(children.map(parentOf)).toEqual([null, null]);
 
   const second = await bootstrapped(home, 'kms.example.com');
   paste(home, [second.finish]);
