@@ -4,7 +4,7 @@ import type { DevelopmentSystem } from './system-file.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { developmentGcpPcr0 } from '../../simulator/gcp-firmware.js';
 import { withEditLock } from '../policy/edit-lock.js';
-import { answered, ok, opened } from './responses.js';
+import { answered, ok, opened, refusalOf } from './responses.js';
 import { awaitOnboarding, bootstrap, caPublicKey, firstRootFile, hasRootKeys } from './bootstrap.js';
 import { type ClientPair, kmsCaOf, OTHER_APPS, writeClients } from './clients.js';
 import { type DstackProcess, startDstack } from './child.js';
@@ -160,9 +160,14 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
   };
 }
 
-async function agentUp(workspace: Workspace, agent: DstackProcess): Promise<void> {
-  const client = unixClient(workspace.paths.agentSocket);
-  await opened(agent, { path: workspace.paths.agentSocket });
+async function agentUp({ paths, chain }: Workspace, agent: DstackProcess): Promise<void> {
+  await opened(agent, { path: paths.agentSocket });
+  const refusal = await refusalOf(paths, agent);
+  if (refusal === null) return;
+  if (chain === undefined && refusal.includes('Boot denied'))
+    throw new Error(`${refusal}. Undo your edit of ${paths.policy}, or delete that file to reset it`);
+  // Other failures may pass.
+  const client = unixClient(paths.agentSocket);
   await answered(agent, () => client.post('/Info', {}));
   await client.close();
 }

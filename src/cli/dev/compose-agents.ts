@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { readSettings, SETTINGS } from '../init/settings.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { versionOf } from '../../lib/files/bounded-file.js';
-import { answered } from './responses.js';
+import { refusalOf } from './responses.js';
 import type { RunningSystem, System } from './bring-up.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { type ComposeApplication, deploy } from './compose-application.js';
@@ -14,7 +14,6 @@ import { writeExpectFile } from './expectations.js';
 import { replaceFile } from './folder.js';
 import { freePort } from './free-port.js';
 import { updateFile } from './generated-files.js';
-import { unixClient } from './http.js';
 import { environmentFile, shellEnvironment, typed } from './shell.js';
 import type { Application, Workspace } from './workspace.js';
 
@@ -210,16 +209,4 @@ function settingsFiles(file: string): readonly string[] {
 
 function described({ compose: _compose, ...facts }: ComposeApplication): Omit<ComposeApplication, 'compose'> {
   return facts;
-}
-
-/** Waits for the agent's first attempt to get keys. Null if it has them. */
-async function refusalOf({ agentSocket }: ComposeApplication, process: DstackProcess): Promise<string | null> {
-  const client = unixClient(agentSocket);
-  try {
-    await answered(process, () => client.post('/Version', {}));
-    const response = await client.post('/Info', {});
-    return response.status === 200 ? null : String(response.json()['error']);
-  } finally {
-    await client.close();
-  }
 }

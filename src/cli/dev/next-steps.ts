@@ -1,3 +1,5 @@
+import { existsSync } from 'node:fs';
+import { dirname, join } from 'node:path';
 import type { System } from './bring-up.js';
 import { curlOptionsFile } from './clients.js';
 import type { Rehearsal } from './containers/compose-project.js';
@@ -38,15 +40,20 @@ export function newcomerLines(
 }
 
 /** The same with `--compose`. */
-export function composeLines(workspace: Workspace, rehearsal: Rehearsal | undefined): string[] {
+export function composeLines(
+  workspace: Workspace,
+  [file = '']: readonly string[],
+  rehearsal: Rehearsal | undefined,
+): string[] {
   const { platform, directory, kmsPort } = workspace;
-  const run = '  dstack run --key MY_KEY=my-key --sealed-env .sealed-env -- <your program>';
+  const secrets = rehearsal?.secretsFile === undefined ? secretsBeside(file) : undefined;
+  const run = `  dstack run --key MY_KEY=my-key${secrets === undefined ? '' : ' --sealed-env .sealed-env'} -- printenv MY_KEY`;
   return [
     '',
     'In a second terminal, beside the Compose file:',
     `  . ${typed(environmentFile(directory))}`,
     '  dstack init',
-    ...(rehearsal?.secretsFile === undefined ? ['  dstack env seal .env'] : []),
+    ...(secrets === undefined ? [] : [`  dstack env seal ${secrets}`]),
     ...(rehearsal === undefined ? [run] : []),
     // An enclave measures its image, and nothing else that `dstack init` expects.
     verifyCommand(workspace, platform === 'nitro' ? typed(expectFileOf(workspace)) : 'expect.json'),
@@ -56,4 +63,9 @@ export function composeLines(workspace: Workspace, rehearsal: Rehearsal | undefi
       : 'Saving a Compose file or its secrets boots its application again, with the same id, keys and volumes.',
     `The KMS is on port ${kmsPort}.`,
   ];
+}
+
+/** Other names, such as `prod.env`, may hold real secrets, which a simulated KMS does not protect. */
+function secretsBeside(composeFile: string): string | undefined {
+  return ['.env', 'example.env'].find((name) => existsSync(join(dirname(composeFile), name)));
 }

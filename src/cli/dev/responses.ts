@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, type NetConnectOpts } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { DstackProcess } from './child.js';
-import type { CompleteResponse } from './http.js';
+import { type CompleteResponse, unixClient } from './http.js';
 
 /** Milliseconds a process may take to answer its first request. */
 const START_MS = 20_000;
@@ -21,7 +21,7 @@ export async function answered(process: DstackProcess, request: () => Promise<Co
     }
     await Promise.race([delay(50), process.failed]);
   }
-  throw new Error(`${process.name} did not answer in ${START_MS} ms`, { cause: last });
+  throw new Error(`${process.name} was not ready after ${START_MS / 1000} s`, { cause: last });
 }
 
 /** Waits until the process takes connections or the time is up. An attempt costs much less than a request that fails. */
@@ -46,4 +46,19 @@ export async function listens(address: NetConnectOpts): Promise<boolean> {
 export function ok(response: CompleteResponse): CompleteResponse {
   if (response.status !== 200) throw new Error(`status ${response.status}: ${response.text}`);
   return response;
+}
+
+/** Waits for the agent's first attempt to get keys. Null if it has them. */
+export async function refusalOf(
+  { agentSocket }: { readonly agentSocket: string },
+  process: DstackProcess,
+): Promise<string | null> {
+  const client = unixClient(agentSocket);
+  try {
+    await answered(process, () => client.post('/Version', {}));
+    const response = await client.post('/Info', {});
+    return response.status === 200 ? null : String(response.json()['error']);
+  } finally {
+    await client.close();
+  }
 }

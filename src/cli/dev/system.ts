@@ -98,7 +98,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
       const { startsAnew = false } = run;
       const steps = withAgent
         ? newcomerLines(system(), workspace, startsAnew)
-        : composeLines(workspace, compose.rehearsal);
+        : composeLines(workspace, compose.files, compose.rehearsal);
       for (const line of steps) say(line);
       if (page !== null) say(`Verify the application in a browser: ${page}`);
       const keys = startsAnew ? 'the next --onboard replaces its keys' : `its keys stay in ${typed(directory)}`;

@@ -1,6 +1,9 @@
+import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
 import { freePort } from '../../../src/cli/dev/free-port.js';
 import { progressOn } from '../../../src/cli/dev/progress.js';
+import { commandsOf, homeFolder, paste, spawnDev, startDev } from '../../support/bin/dev.js';
 import { serve } from '../../support/chromium.js';
 
 test.each([
@@ -31,4 +34,33 @@ test.each([
     vi.advanceTimersByTime(7_000);
   }
   expect(text).toBe(expected);
+});
+
+test.each([[[]], [['example.env']]])(
+  'the steps of --compose work as printed beside %j',
+  { timeout: 180_000 },
+  async (more) => {
+    const home = homeFolder();
+    const project = join(home, 'project');
+    mkdirSync(project);
+    for (const name of ['docker-compose.yaml', ...more])
+      copyFileSync(join('examples/hello', name), join(project, name));
+    const dev = spawnDev(home, ['--compose', join(project, 'docker-compose.yaml')]);
+    await dev.until('ready');
+    const steps = commandsOf(dev.lines.slice(dev.lines.findIndex((line) => line.startsWith('In a second terminal'))));
+    expect(steps.filter((step) => step.includes('env seal'))).toHaveLength(more.length);
+    expect(paste(home, ['cd ../project', ...steps])).toContainEqual(expect.stringMatching(/^[0-9a-f]{64}\n$/));
+  },
+);
+
+test('a policy that refuses the application is named, with a step that works', { timeout: 180_000 }, async () => {
+  const home = homeFolder();
+  const first = await startDev(home);
+  first.process.kill();
+  await first.ended;
+  const policy = join(home, '.dstack-dev/policy.json');
+  writeFileSync(policy, JSON.stringify({ ...JSON.parse(readFileSync(policy, 'utf8')), apps: {} }));
+  await expect(startDev(home)).rejects.toThrow(/app not registered.*\/.dstack-dev\/policy.json, or delete that file/);
+  rmSync(policy);
+  await startDev(home);
 });
