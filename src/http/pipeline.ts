@@ -7,6 +7,7 @@ import { withContext } from '../lib/errors/with-context.js';
 import { REQUEST_ID, withTrace } from '../lib/log/trace.js';
 import type { AccessTable } from './access.js';
 import { Call } from './call.js';
+import { REFLECTION_PROCEDURES } from './connect/own-procedures.js';
 import type { Connection, HttpResponse } from './connection.js';
 import { toWireError } from './error-map.js';
 import type { WireError } from './error-map.js';
@@ -64,7 +65,8 @@ export class Pipeline {
 
   #judge(call: Call, caller: Caller, proceed: () => void, refuse: (error: unknown, stage: RefusalStage) => void): void {
     call.caller = caller;
-    if (caller.evidence.status === 'refused') {
+    // The schema is public. A client that cannot read it reports a missing service, and never sees this refusal.
+    if (caller.evidence.status === 'refused' && !REFLECTION_PROCEDURES.includes(call.procedure)) {
       refuse(withContext(caller.evidence.error, 'invalid quote'), 'evidence');
       return;
     }
