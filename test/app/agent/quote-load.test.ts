@@ -168,7 +168,10 @@ describe('a storm of GetQuote', () => {
   });
 
   it('of identical requests takes the device one quote', async () => {
-    const agent = await start();
+    let deviceMs = 0;
+    const agent = await start(() => deviceMs);
+    // All ten must arrive while the device is busy, also on a loaded machine.
+    deviceMs = 1_500;
     const answers = await Promise.all(Array.from({ length: 10 }, () => quote(agent, 7)));
     expect(new Set(answers.map(({ json }) => json['quote'])).size).toBe(1);
     expect(agent.asked.length).toBe(1);

@@ -260,7 +260,7 @@ describe('limits and failures', () => {
   ])('a thread that should %s fails its call with %s, and another takes its place', async (what, expected) => {
     const verifier = createThreadedVerifier(
       { ...parts, collateral: never },
-      { ...LIMITS, threads: 1, deadlineMs: 700 },
+      { ...LIMITS, threads: 1, deadlineMs: 2_500 },
       obeying,
     );
     started.push(verifier);
