@@ -1,4 +1,5 @@
 import { constants, fstatSync, openSync, readFileSync, writeSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 
 /** Bytes buffered while writing fails. */
 const MAX_KEPT = 512 * 1024;
@@ -6,24 +7,25 @@ const MAX_KEPT = 512 * 1024;
 const AGAIN_MS = 20;
 /** Milliseconds a slow reader has to take the last lines when the process ends. */
 const END_MS = 1_000;
+/** Milliseconds a reader has to take a record. */
+const RECORD_MS = 2_000;
 
 type Format = (entry: { readonly level: number; readonly time: number; readonly msg: string }) => string;
 
 /**
  * Writes log lines synchronously, so that the last ones are out however the process ends. While writing fails (no
- * reader, full disk) the newest lines are buffered, and dropped ones are counted. Never waits or throws: a log must not
- * stop the service.
+ * reader, full disk) the newest lines are buffered, and dropped ones are counted. Writing never waits or throws: a
+ * log must not stop the service.
  */
 export class LogDestination {
   readonly #fd: number;
   readonly #format: Format;
+  /** Written first and never dropped: the line that is being written, and records. */
+  readonly #due: Buffer[] = [];
+  /** How many of those must be written for the last record to be out. */
+  #untilRecorded = 0;
   readonly #kept: Buffer[] = [];
   #keptBytes = 0;
-  /**
-   * True when the first buffered entry must not be dropped: the rest of a partly written line, or the notice about
-   * dropped ones.
-   */
-  #firstStays = false;
   #isWaiting = false;
   /** Lines dropped since the last notice. */
   #gap = 0;
@@ -51,6 +53,23 @@ export class LogDestination {
     else this.#writeOrWait();
   }
 
+  /** Writes a line that must not be dropped. To bound the buffer, the caller awaits `recorded` before its next batch. */
+  record(line: string): void {
+    this.#untilRecorded = this.#due.push(Buffer.from(line, 'utf8'));
+    if (!this.#isWaiting) this.#writeOrWait();
+  }
+
+  /** Resolves once all records have left this process. If it rejects, they still go out when the reader returns. */
+  async recorded(): Promise<void> {
+    const until = performance.now() + RECORD_MS;
+    while (this.#untilRecorded > 0) {
+      if (performance.now() > until)
+        throw new Error('standard error takes no more lines: its reader is stalled or gone, or its disk is full');
+      await delay(2);
+      this.#writeKept();
+    }
+  }
+
   /** Last attempt before the process ends: gives a slow reader up to a second to take everything. */
   end(): void {
     const until = performance.now() + END_MS;
@@ -63,25 +82,22 @@ export class LogDestination {
     if (this.#isWaiting) setTimeout(this.#writeOrWait, AGAIN_MS).unref();
   };
 
-  /** Returns true when the buffer is empty. */
+  /** Returns true when nothing is left. */
   #writeKept(): boolean {
     for (;;) {
-      if (this.#gap > 0 && !this.#firstStays) this.#tellGap();
-      const [first] = this.#kept;
+      const first = this.#due.shift() ?? this.#gapNotice() ?? this.#takeOldest();
       if (first === undefined) return true;
       const written = writeWhatFits(this.#fd, first);
-      this.#keptBytes -= written;
       if (written < first.length) {
-        this.#firstStays ||= written > 0;
-        this.#kept[0] = first.subarray(written);
+        this.#due.unshift(first.subarray(written));
         return false;
       }
-      this.#kept.shift();
-      this.#firstStays = false;
+      if (this.#untilRecorded > 0) this.#untilRecorded--;
     }
   }
 
-  #tellGap(): void {
+  #gapNotice(): Buffer | undefined {
+    if (this.#gap === 0) return undefined;
     const line = {
       level: 40,
       time: Date.now(),
@@ -89,17 +105,19 @@ export class LogDestination {
       dropped: this.#gap,
       msg: `${this.#gap} lines of the log were dropped: they could not be written`,
     };
-    const bytes = Buffer.from(`${this.#format(line)}\n`, 'utf8');
-    this.#kept.unshift(bytes);
-    this.#keptBytes += bytes.length;
-    this.#firstStays = true;
     this.#gap = 0;
+    return Buffer.from(`${this.#format(line)}\n`, 'utf8');
+  }
+
+  #takeOldest(): Buffer | undefined {
+    const line = this.#kept.shift();
+    this.#keptBytes -= line?.length ?? 0;
+    return line;
   }
 
   #makeRoom(): void {
-    const oldest = this.#firstStays ? 1 : 0;
-    while (this.#keptBytes > MAX_KEPT && this.#kept.length > oldest) {
-      for (const line of this.#kept.splice(oldest, 1)) this.#keptBytes -= line.length;
+    while (this.#keptBytes > MAX_KEPT) {
+      this.#takeOldest();
       this.#gap++;
       this.#dropped++;
     }

@@ -1,9 +1,10 @@
 import inspector from 'node:inspector';
 import { type DestinationStream, type Logger, pino } from 'pino';
+import { printable } from '../lib/encoding/printable.js';
 import { messageChain } from '../lib/errors/base.js';
 import type { Metric } from '../lib/metrics/metric.js';
 import { loadNative } from '../native/loader.js';
-import type { Log } from '../lib/log/log.js';
+import type { Log, RecordLog } from '../lib/log/log.js';
 import { revealingOptions } from './config/node-options.js';
 import { LogDestination, openStandardError } from './log-destination.js';
 import { findServiceManager, type ServiceManager } from './service-manager.js';
@@ -13,6 +14,7 @@ import { eventLine, isReadByPerson, TerminalLog } from './terminal-log.js';
 /** The process of a service that holds keys. */
 export interface ServiceProcess {
   readonly log: Logger;
+  readonly records: RecordLog;
   /** Tells a person at a terminal what runs where, and what to do next. Other readers get nothing. */
   readonly announce: (lines: readonly string[]) => void;
   readonly errors: UncaughtErrors;
@@ -47,7 +49,15 @@ export function becomeService(logLevel: string): ServiceProcess {
   process.removeAllListeners('warning').on('warning', ({ name, message }) => log.warn({ name }, message));
   const errors = new UncaughtErrors(log);
   const manager = findServiceManager(process.env, log);
-  return { log, announce, errors, manager, metrics: () => processMetrics(destination, errors) };
+  const records = recordLog(destination, inWords);
+  return { log, records, announce, errors, manager, metrics: () => processMetrics(destination, errors) };
+}
+
+/** Records stay JSON on a terminal, because `dstack audit` may have no other copy to read. */
+export function recordLog(destination: LogDestination, isTerminal: boolean): RecordLog {
+  const write = (line: string): void => destination.record(isTerminal ? `${printable(line.trimEnd())}\n` : line);
+  const log = pino({}, { write });
+  return { info: (fields, message) => log.info(fields, message), flushed: () => destination.recorded() };
 }
 
 function forbidDumps(log: Log): void {

@@ -41,10 +41,8 @@ export class TerminalLog {
   }
 
   write(json: string): void {
-    const entry = JSON.parse(json) as Entry;
-    // This may be the only copy of an audit record, and `dstack audit` reads it as JSON. It finds records by their
-    // member, so a caller's text must not be able to put that into another line.
-    const line = entry.msg === 'audit' ? json.trimEnd() : this.#words(entry)?.replaceAll('"record":', '"record" :');
+    // `dstack audit` finds records by their member, so a caller's text must not be able to put that into another line.
+    const line = this.#words(JSON.parse(json) as Entry)?.replaceAll('"record":', '"record" :');
     if (line !== undefined) this.#write(`${printable(line)}\n`);
   }
 

@@ -4,10 +4,12 @@ import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { expect, onTestFinished, test } from 'vitest';
+import { expect, onTestFinished, test, vi } from 'vitest';
+import { readProcessLogs } from '../../src/kms/audit/process-logs.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { startKms } from '../support/bin/kms.js';
 import { type LogLine, startService } from '../support/bin/service.js';
+import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
 
 /** Both ends of a pipe, which only the test reads. */
 function pipe(): { readonly reader: number; readonly writer: number } {
@@ -80,6 +82,59 @@ test('a log on a full disk ends neither an anonymous call nor the KMS', async ()
     (await kms.client.send('POST', '/dstack.kms.v1.KMS/GetMeta', '{}', { 'Content-Type': 'application/json' })).status,
   ).toBe(200);
   expect((await kms.client.get('/metrics')).status).toBe(200);
+  kms.child.kill('SIGTERM');
+  expect(await kms.ended).toBe(0);
+});
+
+/** A KMS whose only audit log is this descriptor. */
+async function recordingTo(stderr: number) {
+  const kms = await startKms({ stderr }, undefined, { audit: { directory: '' } });
+  closeSync(stderr);
+  const client = await attestedClient(kms.port, machineOf(testApp('caller')));
+  onTestFinished(() => client.close());
+  const getKey = async () => (await client.call('GetKey', { name: 'a' })).json()['code'] ?? 'OK';
+  const untilRefused = async (): Promise<number> => {
+    let keys = 0;
+    while (keys < 2_000 && (await getKey()) === 'OK') keys++;
+    expect([await getKey(), (await kms.client.get('/ready')).status]).toEqual(['NOT_READY', 503]);
+    return keys;
+  };
+  return { ...kms, getKey, untilRefused };
+}
+
+async function auditReports(text: Promise<string>) {
+  const logs = await readProcessLogs([Buffer.from(await text)]);
+  return logs.map((log) => log.verify({ root: null, checkpoints: [], isPartial: false }));
+}
+
+test('no key leaves before its record has left the process', async () => {
+  const { reader, writer } = pipe();
+  onTestFinished(() => closeSync(reader));
+  const kms = await recordingTo(writer);
+  const keys = await kms.untilRefused();
+  kms.child.kill('SIGKILL');
+  await kms.ended;
+  expect(keys).toBeGreaterThan(0);
+  expect(await auditReports(readAll(reader))).toMatchObject([{ releases: keys }]);
+});
+
+test('when a stalled reader returns, keys leave again, and the audit log is whole among dropped lines', async () => {
+  const { reader, writer } = pipe();
+  onTestFinished(() => closeSync(reader));
+  const kms = await recordingTo(writer);
+  const keys = await kms.untilRefused();
+  while ((await kms.client.get('/metrics')).body.includes('\ndstack_log_lines_dropped_total 0\n'))
+    for (let call = 0; call < 200; call++) await kms.client.call('GetKey');
+  const read = readAll(reader);
+  await vi.waitFor(async () => expect(await kms.getKey()).toBe('OK'), 20_000);
+  kms.child.kill('SIGTERM');
+  // One more is the call that was refused while its record waited.
+  expect(await auditReports(read)).toMatchObject([{ releases: keys + 2, problems: [] }]);
+});
+
+test('no key leaves when the records cannot be written at all', async () => {
+  const kms = await recordingTo(openSync('/dev/full', 'w'));
+  expect(await kms.untilRefused()).toBe(0);
   kms.child.kill('SIGTERM');
   expect(await kms.ended).toBe(0);
 });

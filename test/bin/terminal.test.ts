@@ -11,6 +11,8 @@ import { createWorkspace } from '../support/development-kms.js';
 import { root } from '../support/packed-package.js';
 import { sparePort } from '../support/spare-port.js';
 import { CTRL_C, CTRL_Q, CTRL_S, spawnOnTerminal } from '../support/terminal.js';
+import { LogDestination } from '../../src/daemon/log-destination.js';
+import { recordLog } from '../../src/daemon/service-process.js';
 import { auditLines } from '../../src/kms/audit/process-log-lines.js';
 
 const dstack = (...words: string[]): string =>
@@ -112,16 +114,15 @@ function shown(entries: readonly object[], showsAll = false): string[] {
 
 test("a stranger's text stays on its line, without control characters", () => {
   const text = 'a\x1b[2J\r\n\x9b\u202eb';
-  const entries = [
-    { msg: text },
-    { msg: 'call', peer: text },
-    { [text]: [{ text }] },
-    { weakness: text },
-    { msg: 'audit', record: text },
-  ];
+  const entries = [{ msg: text }, { msg: 'call', peer: text }, { [text]: [{ text }] }, { weakness: text }];
   const lines = shown(entries);
   expect(lines).toEqual(entries.map(() => expect.stringMatching(/^[ -~]+\n$/)));
-  expect(JSON.parse(lines.at(-1) ?? '')).toMatchObject({ record: text });
+
+  const destination = new LogDestination(-1);
+  const record = vi.spyOn(destination, 'record').mockReturnValue();
+  recordLog(destination, true).info({ record: text }, 'audit');
+  expect(record.mock.calls).toEqual([[expect.stringMatching(/^[ -~]+\n$/)]]);
+  expect(JSON.parse(record.mock.calls[0]?.[0] ?? '')).toMatchObject({ record: text });
 });
 
 test("a stranger's text passes neither for an audit record nor for a damaged one", async () => {

@@ -26,7 +26,7 @@ import { openKeyStore } from '../../kms/store/open-key-store.js';
 import { createKmsPolicy, type KmsPolicy } from '../../kms/policy/kms-policy.js';
 import { createRefusals } from '../../kms/refusals/report.js';
 import { logSettings } from './start-log.js';
-import { type Log, SILENT } from '../../lib/log/log.js';
+import { type Log, type RecordLog, SILENT } from '../../lib/log/log.js';
 import { createThreadedVerifier, type ThreadedVerifier } from '../../verifier/pool/threaded-verifier.js';
 import { logEnvironmentProxy } from '../../http/client/route.js';
 import type { Timing } from '../../lib/async/timing.js';
@@ -43,8 +43,8 @@ import type { ListenAddress } from '../../http/listen/listener.js';
 /** Replacements for real parts, for tests and other compositions. */
 export interface KmsOverrides {
   readonly log?: Log;
-  /** Takes the audit records of a KMS without a disk for them. The log level must not apply: no record, no key. */
-  readonly records?: Pick<Log, 'info'>;
+  /** Takes the audit records of a KMS without a disk for them. */
+  readonly records?: RecordLog;
   /** `process.env` of the process; device locations are read from it. */
   readonly environment?: Readonly<Record<string, string | undefined>>;
   /** Metrics of the process itself. */
@@ -72,7 +72,7 @@ export interface KmsServices {
   readonly config: KmsConfig;
   readonly weaknesses: readonly Weakness[];
   readonly log: Log;
-  readonly records: Pick<Log, 'info'>;
+  readonly records: RecordLog;
   readonly build: BuildVersion;
   readonly clock: () => number;
   readonly random: (length: number) => Uint8Array;

@@ -24,7 +24,7 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
     );
   useNativeP256();
   const service = becomeService(logLevel);
-  const { log, metrics: processMetrics } = service;
+  const { log, records, metrics: processMetrics } = service;
   const read = (): ConfigDocument => readKmsConfig(file);
   const check = (document: ConfigDocument) => parseKmsConfig(document.value, sourceOf(document), process.env);
   const started = read();
@@ -35,7 +35,7 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
   for (const mistake of kmsConfigErrors(config, started)) log.warn({}, `mistake in the configuration: ${mistake}`);
   const app = createKmsApp(config, {
     log,
-    records: log.child({}, { level: 'info' }),
+    records,
     processMetrics,
     environment: process.env,
     reloadConfig,

@@ -196,6 +196,7 @@ export class AuditLog implements ReleaseLog {
     if (isFull) void this.#prepareNext();
     this.#end = batch.end;
     this.#start = null;
+    await store.flushed?.();
     if (batch.checkpoint !== null) {
       this.#checkpoint = batch.checkpoint;
       this.#signedAt = performance.now();

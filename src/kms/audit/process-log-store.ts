@@ -1,4 +1,4 @@
-import type { ProcessLog } from './audit-log.js';
+import type { RecordLog } from '../../lib/log/log.js';
 import { NO_RECORDS } from './chain.js';
 import type { RecordStore } from './record-store.js';
 
@@ -6,7 +6,7 @@ import type { RecordStore } from './record-store.js';
  * For a KMS without a disk of its own: every record becomes a line of the process's log, in a chain that begins anew
  * with the process. Whether the lines are kept is up to whoever collects that log.
  */
-export function processLogStore(log: Pick<ProcessLog, 'info'>): RecordStore {
+export function processLogStore(log: RecordLog): RecordStore {
   let isFresh = true;
   const nothing = async (): Promise<void> => undefined;
   return {
@@ -17,9 +17,11 @@ export function processLogStore(log: Pick<ProcessLog, 'info'>): RecordStore {
     open: async () => ({ log: null, end: NO_RECORDS, cut: 0, isDamaged: false }),
     keepDamaged: async () => '',
     write: async (records) => {
+      await log.flushed?.();
       for (const record of records.toString('utf8').trimEnd().split('\n')) log.info({ record }, 'audit');
       isFresh = false;
     },
+    flushed: log.flushed ?? nothing,
     startNext: nothing,
     prepareNext: nothing,
     close: nothing,

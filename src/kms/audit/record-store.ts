@@ -23,6 +23,11 @@ export interface RecordStore {
   keepDamaged(): Promise<string>;
   /** Appends whole lines. Resolves when they are on the disk; after an error none of them counts as written. */
   write(records: Buffer): Promise<void>;
+  /**
+   * For a stream, which cannot take back what `write` gave it. Resolves when that has left the process. After an error
+   * the lines still count as written, but nothing may rely on them yet.
+   */
+  flushed?(): Promise<void>;
   /** Begins another file. @param end of the chain so far */
   startNext(end: ChainEnd): Promise<void>;
   /** Allocates that file ahead, unless that is done. */

@@ -21,3 +21,9 @@ export function reasonOf(error: Error): string | null {
   while (at instanceof ServiceError) at = at.cause;
   return at instanceof DstackError ? at.code : null;
 }
+
+/** Takes lines that neither a log level nor a slow reader may drop. */
+export interface RecordLog extends Pick<Log, 'info'> {
+  /** Resolves once the lines have left this process, and rejects if that takes long. Missing where nothing is buffered. */
+  readonly flushed?: () => Promise<void>;
+}

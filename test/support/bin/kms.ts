@@ -19,6 +19,7 @@ export interface RunningKms extends RunningService {
 export async function startKms(
   options: ServiceOptions = {},
   authApi: Readonly<Record<string, unknown>> = { type: 'dev' },
+  more: Readonly<Record<string, unknown>> = {},
 ): Promise<RunningKms> {
   const workspace = createWorkspace();
   const configFile = join(workspace.directory, 'kms.json');
@@ -28,6 +29,7 @@ export async function startKms(
     auth_api: { ...(workspace.core['auth_api'] as object), ...authApi },
     enforce_self_authorization: false,
     onboard: { auto_bootstrap_domain: 'localhost' },
+    ...more,
   };
   writeFileSync(configFile, JSON.stringify({ rpc: { address: '127.0.0.1', port }, core }));
   const service = startService(['kms', '-c', configFile], options);
