@@ -24,6 +24,7 @@ import type { OpenTransport } from '../http/client/transport.js';
 import type { Log } from '../lib/log/log.js';
 import type { SiteServices } from '../guest-agent/provisioning/site-services.js';
 import { NewestLists } from '../verifier/collateral/newest-lists.js';
+import { StoredRevocations } from '../verifier/collateral/stored-revocations.js';
 import { VerificationClock } from '../verifier/collateral/verification-clock.js';
 
 /** Sources of the collateral and certificates that verification needs besides the evidence. */
@@ -103,9 +104,12 @@ export function createCollateralSources(
   const metrics = new CollateralMetrics();
   const certificateMetrics = new CertificateMetrics();
   const rules = { root: roots.tdx, maxAgeSeconds: collateralCache.maxAgeSeconds, signed: time.advance };
-  const accept = acceptanceOf({ ...rules, clock: time.now });
-  const acceptStored = acceptanceAtOwnDate(rules);
-  /** The date of each set in the file counts, also of one that no machine asks for. */
+  const warn = (message: string, key: string, error: unknown): void =>
+    log.warn({ collateral: key, error: messageChain(error) }, message);
+  const revocations = new StoredRevocations(roots.tdx, recorded === null ? directory : null, warn);
+  const accept = revocations.accepting(acceptanceOf({ ...rules, clock: time.now }));
+  const acceptStored = revocations.accepting(acceptanceAtOwnDate(rules));
+  /** The date and the revocations of each set in the file count, also of one that no machine asks for. */
   const readDatesOfFile = async (): Promise<void> => {
     const sets = (await recorded?.sets()) ?? [];
     await Promise.allSettled(sets.map(async ([wanted, collateral]) => acceptStored(collateral, wanted)));
@@ -127,7 +131,8 @@ export function createCollateralSources(
     clock,
     random: Math.random,
     refreshSeconds: collateralCache.refreshSeconds,
-    warn: (message, key, error) => log.warn({ collateral: key, error: messageChain(error) }, message),
+    revocations,
+    warn,
   });
   // A client of their own: a rate limit that made-up quotes provoke must not pause the requests for collateral.
   const pckHttp = new HttpClient(openTransport);

@@ -9,6 +9,7 @@ import { type AcceptCollateral, acceptanceAtOwnDate, acceptanceOf } from '../ver
 import { createPccs, RATE_LIMIT_MS } from '../verifier/collateral/pccs.js';
 import { createPckSource, pckAcceptance } from '../verifier/collateral/pck-source.js';
 import { CertificateCache } from '../verifier/collateral/certificate-cache.js';
+import { Revocations } from '../verifier/collateral/revocations.js';
 import { asFetch } from '../client/as-fetch.js';
 import { HttpClient } from '../http/client/client.js';
 
@@ -31,6 +32,8 @@ export interface OnlineContext {
   readonly tdxRoots: readonly Uint8Array[];
   /** Unix seconds. */
   readonly clock: () => number;
+  /** Learns of the revocations that the services send. */
+  readonly revocations?: Revocations;
   /** In place of a client of their own; the signal aborts its requests. */
   readonly network?: { readonly http: HttpClient; readonly signal: AbortSignal };
 }
@@ -38,9 +41,9 @@ export interface OnlineContext {
 /** Sources that use the network and cache nothing. */
 export function createOnlineSources(
   { pccsUrls, certificateHosts, gpus }: OnlinePlaces,
-  { tdxRoots, clock, network }: OnlineContext,
+  { tdxRoots, clock, network, revocations = new Revocations(tdxRoots) }: OnlineContext,
 ): { readonly collateral: CollateralGetter; readonly certificates: CertificateFetcher; readonly gpus: GpuAnswers } {
-  const accept = acceptUnderAny(tdxRoots, clock);
+  const accept = revocations.accepting(acceptUnderAny(tdxRoots, clock));
   const service = { urls: pccsUrls.length === 0 ? [DEFAULT_PCCS_URL] : pccsUrls, http: new HttpClient(), ...network };
   const pccs = createPccs({ ...service, accept });
   return {

@@ -5,6 +5,7 @@ import type { Sources } from '../attestation/sources.js';
 import type { TrustRoots } from '../attestation/trust-roots.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { type AcceptCollateral, acceptanceAtOwnDate } from '../verifier/collateral/collateral-source.js';
+import { Revocations } from '../verifier/collateral/revocations.js';
 import { VerificationClock } from '../verifier/collateral/verification-clock.js';
 
 /**
@@ -17,10 +18,11 @@ export function createKmsVerifier(sources: Sources, roots: TrustRoots, clock: ()
     warn: (_, message) => process.emitWarning(message, { code: 'DSTACK_WRONG_CLOCK' }),
   });
   const readDate = acceptanceAtOwnDate({ root: roots.tdx, maxAgeSeconds: null, signed: time.advance });
+  const collateral = new Revocations([roots.tdx]).over(sources.collateral);
   const shared = { ...sources, roots, clock: time.now, cache: new VerifierCache() };
   return {
     verify(evidence) {
-      const verifier = createAttestationVerifier({ ...shared, collateral: dated(sources.collateral, readDate) });
+      const verifier = createAttestationVerifier({ ...shared, collateral: dated(collateral, readDate) });
       return time.judging(() => verifier.verify(evidence));
     },
   };

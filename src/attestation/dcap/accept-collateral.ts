@@ -97,7 +97,7 @@ export function statedDate(collateral: QuoteCollateral): number {
 /** The list must be signed by a CA that the root certified, and still be valid. */
 export function checkPckCrl(
   { pckCrl, pckCrlIssuerChain }: Pick<QuoteCollateral, 'pckCrl' | 'pckCrlIssuerChain'>,
-  { certificate: root }: CheckedAnchor,
+  { certificate: root }: Pick<CheckedAnchor, 'certificate'>,
   now: number,
 ): RevocationList {
   const list = parseCrl(pckCrl);

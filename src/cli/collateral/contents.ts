@@ -20,6 +20,8 @@ import {
 } from '../../verifier/collateral/certificate-store.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { GPUS_FILE, loadGpuResponses } from '../../verifier/collateral/gpu-store.js';
+import { readRevocationFiles } from '../../verifier/collateral/revocation-files.js';
+import { Revocations } from '../../verifier/collateral/revocations.js';
 import { readInputText } from '../command-io.js';
 import type { CollateralCommandIo } from './command.js';
 import { publishedInRecording } from './published.js';
@@ -67,17 +69,27 @@ export async function contentsOfText(text: string): Promise<Contents> {
   };
 }
 
-/** Reads a cache directory. */
-export async function contentsOfDirectory(path: string, io: Pick<CollateralCommandIo, 'err'>): Promise<Contents> {
+/**
+ * Reads a cache directory. Each set has every revocation that the directory knows of.
+ * @param roots DER of Intel's trust anchors
+ */
+export async function contentsOfDirectory(
+  path: string,
+  roots: readonly Uint8Array[],
+  io: Pick<CollateralCommandIo, 'err'>,
+): Promise<Contents & { readonly revocations: Revocations }> {
   const directory = createCollateralDirectory(path);
   let unreadable = 0;
+  const skip = (name: string, error: unknown): void => {
+    if (!(error instanceof CollateralError)) throw error;
+    unreadable++;
+    io.err(`${join(path, name)}: ${messageChain(error)}`);
+  };
   const orNothing = async <T>(name: string, load: () => Promise<readonly T[]>): Promise<readonly T[]> => {
     try {
       return await load();
     } catch (error) {
-      if (!(error instanceof CollateralError)) throw error;
-      unreadable++;
-      io.err(`${join(path, name)}: ${messageChain(error)}`);
+      skip(name, error);
       return [];
     }
   };
@@ -92,5 +104,9 @@ export async function contentsOfDirectory(path: string, io: Pick<CollateralComma
     published.push(...(await orNothing(name, () => createCertificateStore(path, name).load())));
   const gpus = await orNothing(GPUS_FILE, () => loadGpuResponses(path));
   const chains = await orNothing(PCK_DIRECTORY, () => new PckDirectory(path).read());
-  return { sets, chains, published, gpus, unreadable };
+  const revocations = new Revocations(roots);
+  for (const list of await readRevocationFiles(path, skip)) revocations.add(list);
+  for (const [, set] of sets) revocations.learn(set);
+  const current = sets.map(([wanted, set]) => [wanted, revocations.applyTo(set)] as const);
+  return { sets: current, chains, published, gpus, unreadable, revocations };
 }

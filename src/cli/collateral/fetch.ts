@@ -14,25 +14,26 @@ import type { CollateralError } from '../../lib/errors/collateral-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { createPccs } from '../../verifier/collateral/pccs.js';
+import { Revocations } from '../../verifier/collateral/revocations.js';
 import { readInputText } from '../command-io.js';
-import { createOnlineSources, type OnlinePlaces } from '../online-sources.js';
+import { acceptUnderAny, createOnlineSources, type OnlinePlaces } from '../online-sources.js';
 import { regularFile, replaceUserFile } from '../replace-file.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
-import {
-  acceptanceUnder,
-  type CollateralCommandIo,
-  type CollateralExitCode,
-  explicitRoots,
-  read,
-  reported,
-} from './command.js';
+import { type CollateralCommandIo, type CollateralExitCode, explicitRoots, read, reported } from './command.js';
 import { contentsOfText } from './contents.js';
 import { describeCollateral } from './describe.js';
 import { type GpuRecording, gpuRootsAmong, recordGpuAnswers } from './gpus.js';
-import { importContents } from './import.js';
+import { importContents, importRevocations } from './import.js';
 import { refuseOlderSet } from './keep-newer.js';
-import { addToRecording, type Answer, recordAnswers, recordChip, refuseOlderAnswers } from './record.js';
+import {
+  addToRecording,
+  type Answer,
+  recordAnswers,
+  recordChip,
+  refuseOlderAnswers,
+  withRevocations,
+} from './record.js';
 import { quoteIn, wantedByName, wantedChip, type WantedChip } from './request.js';
 
 export interface FetchOptions {
@@ -66,9 +67,11 @@ export function runCollateralFetch(options: FetchOptions, io: CollateralCommandI
     const { out, cacheDir, recording, places, roots } = options;
     if (out === null && cacheDir === null && recording === null)
       throw new VerifyInputError('USAGE', 'one of --out, --cache-dir and --recording is needed');
-    const wanted = { ...options, evidence: options.evidence === null ? null : await read(options.evidence, io) };
+    const evidence = options.evidence === null ? null : await read(options.evidence, io);
+    const anchors = tdxRoots(await explicitRoots(roots, io));
+    const wanted = { ...options, evidence, anchors, revocations: new Revocations(anchors) };
     const gpus = gpusWanted(wanted, io);
-    const answers = gpus.isAll ? [] : await answersOf(wanted, io);
+    const answers = gpus.isAll ? [] : await answersOf(wanted, io).finally(() => keepRevocations(wanted, io));
     const ofGpus = await answersAboutGpus(gpus.bundles, wanted, io);
     const all = [...answers, ...ofGpus.answers];
     if (recording !== null) await record(recording, all, roots, io);
@@ -83,8 +86,34 @@ export function runCollateralFetch(options: FetchOptions, io: CollateralCommandI
   });
 }
 
-/** The options with the content of the evidence, which is read once: it may come through a pipe. */
-type Wanted = Omit<FetchOptions, 'evidence'> & { readonly evidence: Uint8Array | null };
+interface Wanted extends Omit<FetchOptions, 'evidence'> {
+  /** Read once, since it may come through a pipe. */
+  readonly evidence: Uint8Array | null;
+  /** Intel's trust anchors, DER. */
+  readonly anchors: readonly Uint8Array[];
+  /** Those that the services have sent. */
+  readonly revocations: Revocations;
+}
+
+/** Runs after a failure too. Otherwise the places would go on accepting what this command knows to be revoked. */
+async function keepRevocations(
+  { revocations, anchors, cacheDir, out, recording, places }: Wanted,
+  io: CollateralCommandIo,
+): Promise<void> {
+  if (revocations.lists.length === 0) return;
+  if (cacheDir !== null) await importRevocations(revocations, cacheDir, anchors, io);
+  for (const path of [out, recording]) {
+    if (path === null || !isFile(path)) continue;
+    const before = await readInputText(path, io);
+    const after = await withRevocations(before, revocations, pccsBase(places.pccsUrls[0] ?? DEFAULT_PCCS_URL));
+    if (after === before) continue;
+    await replaceFile(path, after);
+    io.err(`added new revocations to ${path}`);
+  }
+}
+
+/** Reading a pipe or a terminal would wait for ever. Writing refuses them. */
+const isFile = (path: string): boolean => statSync(path, { throwIfNoEntry: false })?.isFile() === true;
 
 interface GpusWanted {
   readonly bundles: readonly Uint8Array[];
@@ -127,7 +156,7 @@ async function answersOf(options: Wanted, io: CollateralCommandIo): Promise<read
     );
   const set = out !== null || (evidence === null && chip === null) ? await fetchSet(options, io) : [];
   if (cacheDir === null && recording === null) return set;
-  const context = { explicit: await explicitRoots(roots, io), places };
+  const context = { explicit: await explicitRoots(roots, io), places, revocations: options.revocations };
   if (chip !== null) return recordChip(chip, context, io);
   return evidence === null ? set : recordAnswers(evidence, context, io);
 }
@@ -149,14 +178,12 @@ async function fetchSet(options: Wanted, io: CollateralCommandIo): Promise<reado
   const observe = (endpoint: number, error: CollateralError | null): void => {
     if (error !== null) io.err(`${urls[endpoint]}: ${error.code}: ${messageChain(error)}`);
   };
-  const accept = await acceptanceUnder(roots, io);
-  const set = await createPccs({ urls, accept, observe }).fetch(wanted);
-  const { collateral } = set;
+  const accept = options.revocations.accepting(acceptUnderAny(options.anchors, io.now));
+  const { collateral } = await createPccs({ urls, accept, observe }).fetch(wanted);
   if (out !== null) {
-    // Reading a pipe or a terminal would wait for ever.
-    if (statSync(out, { throwIfNoEntry: false })?.isFile() === true)
+    if (isFile(out))
       await refuseOlderSet(
-        [wanted, set],
+        [wanted, collateral],
         async () => parseCollateralJson(await readInputText(out, io)),
         { explicit: await explicitRoots(roots, io), now: io.now() },
         out,
@@ -182,8 +209,7 @@ async function record(
 
 /** Text of a recording; null if there is none yet. */
 async function present(path: string, io: CollateralCommandIo): Promise<string | null> {
-  // Reading a pipe or a terminal would wait for ever. Writing refuses them.
-  if (statSync(path, { throwIfNoEntry: false })?.isFile() !== true) return null;
+  if (!isFile(path)) return null;
   const text = await readInputText(path, io);
   try {
     parseRecording(text);
@@ -195,7 +221,7 @@ async function present(path: string, io: CollateralCommandIo): Promise<string | 
 
 /** The collateral to fetch, and the PCK chain of a quote that carries none. A quote's own chain is not verified here. */
 async function wantedBy(
-  { fmspc, ca, tee, evidence, places, roots }: Wanted,
+  { fmspc, ca, tee, evidence, places, anchors }: Wanted,
   io: CollateralCommandIo,
 ): Promise<{ readonly wanted: CollateralRequest; readonly chain: string | null }> {
   if (evidence === null) {
@@ -206,7 +232,7 @@ async function wantedBy(
   if (fmspc !== null || ca !== null) throw new VerifyInputError('USAGE', '--evidence says both --fmspc and --ca');
   const quote = quoteIn(evidence);
   if (!lacksPckChain(quote)) return { wanted: collateralRequestOf(quote), chain: null };
-  const online = createOnlineSources(places, { tdxRoots: tdxRoots(await explicitRoots(roots, io)), clock: io.now });
+  const online = createOnlineSources(places, { tdxRoots: anchors, clock: io.now });
   const request = pckChainRequestOf(quote);
   const chain = ownChain(request, (await online.collateral.getPckChain?.(request)) ?? null);
   return { wanted: collateralRequestOf(withPckChain(quote, chain)), chain };

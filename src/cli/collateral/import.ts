@@ -1,7 +1,9 @@
-import { collateralKey } from '../../attestation/collateral.js';
+import { collateralKey, type QuoteCollateral } from '../../attestation/collateral.js';
 import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
 import { PckDirectory } from '../../verifier/collateral/pck-directory.js';
 import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
+import { writeRevocationFile } from '../../verifier/collateral/revocation-files.js';
+import { Revocations } from '../../verifier/collateral/revocations.js';
 import { tdxRoots } from '../../attestation/roots/given-roots.js';
 import {
   acceptanceUnder,
@@ -10,7 +12,7 @@ import {
   explicitRoots,
   reported,
 } from './command.js';
-import { type Contents, contentsOfFile } from './contents.js';
+import { type Contents, contentsOfDirectory, contentsOfFile } from './contents.js';
 import { gpuRootsAmong } from './gpus.js';
 import { importableGpuAnswers } from './import-gpus.js';
 import { importablePublished } from './import-published.js';
@@ -34,7 +36,7 @@ export function runCollateralImport(options: ImportOptions, io: CollateralComman
 }
 
 /**
- * Imports everything, or nothing unless all of it verifies and none is older than what is present.
+ * Imports everything, or only Intel's revocations unless all of it verifies and none is older than what is present.
  * @throws CollateralError COLLATERAL_REJECTED, COLLATERAL_ANSWER_INVALID; VerifyInputError for roots that cannot be
  *   read
  */
@@ -45,10 +47,18 @@ export async function importContents(
 ): Promise<void> {
   const accept = await acceptanceUnder(roots, io);
   const directory = createCollateralDirectory(cacheDir);
-  const accepted = sets.map(([wanted, collateral]) => [wanted, accept(collateral, wanted)] as const);
   const explicit = await explicitRoots(roots, io);
-  for (const set of accepted)
-    await refuseOlderSet(set, () => directory.read(collateralKey(set[0])), { explicit, now: io.now() }, cacheDir);
+  const seen = new Revocations(tdxRoots(explicit));
+  for (const [, set] of sets) seen.learn(set);
+  const known = await importRevocations(seen, cacheDir, tdxRoots(explicit), io);
+  const accepted = sets.map(([wanted, set]) => [wanted, accept(known.applyTo(set), wanted)] as const);
+  for (const set of sets) {
+    const present = async (): Promise<QuoteCollateral | null> => {
+      const stored = await directory.read(collateralKey(set[0]));
+      return stored && known.applyTo(stored);
+    };
+    await refuseOlderSet(set, present, { explicit, now: io.now() }, cacheDir);
+  }
   const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
   for (const { pem } of chains) acceptChain(pem);
   const saveGpus = await importableGpuAnswers(gpus, { cacheDir, extraRoots: gpuRootsAmong(explicit) }, io);
@@ -68,4 +78,19 @@ export async function importContents(
     );
   await savePublished();
   await saveGpus();
+}
+
+/** Returns all that the directory then knows of. */
+export async function importRevocations(
+  seen: Revocations,
+  cacheDir: string,
+  roots: readonly Uint8Array[],
+  io: CollateralCommandIo,
+): Promise<Revocations> {
+  const { sets, revocations } = await contentsOfDirectory(cacheDir, roots, { err: () => undefined });
+  for (const list of seen.lists) revocations.add(list);
+  // Earlier releases kept revocations only in the sets, which an import replaces.
+  for (const list of revocations.lists) await writeRevocationFile(cacheDir, list);
+  if (sets.some(([, set]) => revocations.applyTo(set) !== set)) io.err(`added new revocations to ${cacheDir}`);
+  return revocations;
 }

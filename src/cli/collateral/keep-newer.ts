@@ -2,40 +2,36 @@
 // is verified at its own date, so that this does not depend on the clock.
 import { isRevocationList } from '../../attestation/certificate-fetcher.js';
 import { collateralKey, type CollateralRequest, type QuoteCollateral } from '../../attestation/collateral.js';
-import { type CollateralParts, isOlder, isOlderList } from '../../attestation/dcap/accept-collateral.js';
+import { isOlder, partsOf } from '../../attestation/dcap/accept-collateral.js';
 import { addressOf } from '../../http/client/failures.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
-import { parseCrl } from '../../lib/x509/crl.js';
-import { refusedIn } from '../../verifier/collateral/collateral-source.js';
+import { Revocations } from '../../verifier/collateral/revocations.js';
 import { cacheKeyOf } from '../../verifier/collateral/certificate-store.js';
 import { type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
 import { acceptUnderAny } from '../online-sources.js';
 import type { PublishedVerdict } from './published.js';
 
-const LISTS = ['rootCaCrl', 'pckCrl'] as const;
-
 /**
  * @param load reads the set that would be replaced; one that is unreadable or does not verify is no loss,
- *   except for the lists of one whose signer is revoked
+ *   except for its revocations
  * @param path of the file or directory, for the message
  * @throws CollateralError COLLATERAL_REJECTED
  */
 export async function refuseOlderSet(
-  [wanted, set]: readonly [CollateralRequest, CollateralParts],
+  [wanted, set]: readonly [CollateralRequest, QuoteCollateral],
   load: () => Promise<QuoteCollateral | null>,
   { explicit, now }: { readonly explicit: readonly ExplicitRoot[]; readonly now: number },
   path: string,
 ): Promise<void> {
-  const accept = acceptUnderAny(tdxRoots(explicit), 'own date');
-  try {
-    const present = await load();
-    if (present === null || !isOlder(set, accept(present, wanted), now)) return;
-  } catch (error) {
-    if (!(error instanceof DstackError)) throw error;
-    const revoked = error instanceof CollateralError && error.revokedBy !== null ? refusedIn(error) : null;
-    if (revoked === null || !LISTS.some((list) => isOlderList(set[list], parseCrl(revoked[list])))) return;
-  }
+  const roots = tdxRoots(explicit);
+  const revocations = new Revocations(roots);
+  const accept = revocations.accepting(acceptUnderAny(roots, 'own date'));
+  revocations.learn(set);
+  const hasOlderPart = await load()
+    .then((present) => present !== null && isOlder(partsOf(set), accept(present, wanted), now))
+    .catch((error: unknown) => (error instanceof DstackError ? false : Promise.reject(error as Error)));
+  if (!hasOlderPart && revocations.applyTo(set) === set) return;
   throw new CollateralError(
     'COLLATERAL_REJECTED',
     `${path} holds newer collateral than this for ${collateralKey(wanted)}`,

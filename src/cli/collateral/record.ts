@@ -1,12 +1,12 @@
 import type { CertificateFetcher } from '../../attestation/certificate-fetcher.js';
 import type { CollateralGetter } from '../../attestation/collateral.js';
-import { recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
+import { answersOfCollateral, recordingCollateral } from '../../attestation/dcap/answers-of-collateral.js';
+import { collateralJson } from '../../attestation/dcap/collateral-format.js';
 import { pccsBase } from '../../attestation/dcap/pccs-answers.js';
 import { recordedAnswers } from '../../attestation/dcap/recorded-answers.js';
-import { partsOf } from '../../attestation/dcap/accept-collateral.js';
 import { recordedSets } from '../../attestation/dcap/recorded-sets.js';
 import { VerifierCache } from '../../attestation/evidence/verifier-cache.js';
-import { parseRecording, recordingJson, type RecordedAnswer } from '../../attestation/recording.js';
+import { isRecordingText, parseRecording, recordingJson, type RecordedAnswer } from '../../attestation/recording.js';
 import { KeyService } from '../../attestation/sev-snp/key-service.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
 import { DEFAULT_PCCS_URL } from '../../attestation/dcap/ask-pccs.js';
@@ -15,6 +15,7 @@ import { examine } from '../../attestation/verdict/examine.js';
 import { VerifyInputError } from '../../lib/errors/verify-input-error.js';
 import { readEvidence } from '../../attestation/forms/read-evidence.js';
 import { candidateRoots, type ExplicitRoot, tdxRoots } from '../../attestation/roots/given-roots.js';
+import type { Revocations } from '../../verifier/collateral/revocations.js';
 import type { CollateralCommandIo } from './command.js';
 import { contentsOfText } from './contents.js';
 import { refuseOlderLists, refuseOlderSet } from './keep-newer.js';
@@ -24,6 +25,7 @@ import type { WantedChip } from './request.js';
 export interface RecordContext {
   readonly explicit: readonly ExplicitRoot[];
   readonly places: OnlinePlaces;
+  readonly revocations: Revocations;
 }
 
 export type Answer = Omit<RecordedAnswer, 'target'>;
@@ -36,10 +38,10 @@ export type Answer = Omit<RecordedAnswer, 'target'>;
  */
 export async function recordAnswers(
   evidence: Uint8Array,
-  { explicit, places }: RecordContext,
+  { explicit, places, revocations }: RecordContext,
   io: CollateralCommandIo,
 ): Promise<readonly Answer[]> {
-  const { answers, collateral, certificates } = recordingSources({ explicit, places }, io);
+  const { answers, collateral, certificates } = recordingSources({ explicit, places, revocations }, io);
   const examination = examine(readEvidence(evidence));
   let reason: unknown = null;
   for (const roots of candidateRoots(examination.anchors, explicit)) {
@@ -68,10 +70,10 @@ export async function recordAnswers(
  */
 export async function recordChip(
   { product, chipId, reportedTcb }: WantedChip,
-  { explicit, places }: RecordContext,
+  { explicit, places, revocations }: RecordContext,
   io: CollateralCommandIo,
 ): Promise<readonly Answer[]> {
-  const { answers, certificates } = recordingSources({ explicit, places }, io);
+  const { answers, certificates } = recordingSources({ explicit, places, revocations }, io);
   const service = new KeyService(places.amdKdsUrl, certificates);
   await service.chipCertificate(product, { chipId, reportedTcb });
   const intermediate = await service.intermediate(product, 'vcek');
@@ -88,7 +90,7 @@ export async function recordChip(
 
 /** Sources that use the network and record every answer. */
 function recordingSources(
-  { explicit, places }: RecordContext,
+  { explicit, places, revocations }: RecordContext,
   io: CollateralCommandIo,
 ): {
   readonly answers: ReadonlyMap<string, Answer>;
@@ -96,7 +98,7 @@ function recordingSources(
   readonly certificates: CertificateFetcher;
 } {
   const answers = new Map<string, Answer>();
-  const online = createOnlineSources(places, { tdxRoots: tdxRoots(explicit), clock: io.now });
+  const online = createOnlineSources(places, { tdxRoots: tdxRoots(explicit), clock: io.now, revocations });
   const base = pccsBase(places.pccsUrls[0] ?? DEFAULT_PCCS_URL);
   const collateral = recordingCollateral(online.collateral, base, (answer) => answers.set(answer.url, answer));
   const certificates: CertificateFetcher = {
@@ -126,6 +128,18 @@ export function addToRecording(before: string | null, answers: readonly Answer[]
   return recordingJson([...kept, ...answers]);
 }
 
+/** The text of a recording or of one set, with the lists that it lacks. Any other text stays as it is. */
+export async function withRevocations(text: string, revocations: Revocations, base: string): Promise<string> {
+  const { sets } = await contentsOfText(text).catch(() => ({ sets: [] }));
+  return sets.reduce((before, [wanted, set]) => {
+    const current = revocations.applyTo(set);
+    if (current === set) return before;
+    return isRecordingText(text)
+      ? addToRecording(before, answersOfCollateral(current, wanted, base))
+      : `${collateralJson(current)}\n`;
+  }, text);
+}
+
 /**
  * Refuses answers that would replace newer ones in a recording. Platforms share some answers, so each is compared by
  * itself. Answers about GPUs are compared when they are fetched.
@@ -146,7 +160,7 @@ export async function refuseOlderAnswers(
   const accept = acceptUnderAny(tdxRoots(explicit), io.now);
   const judging = { explicit, now: io.now() };
   for (const [wanted, collateral] of sets) {
-    const set = accept(collateral, wanted);
+    const set = accept(collateral, wanted).collateral;
     for (const answer of replaced) {
       const withIt = recordedAnswers(recordingJson([answer, ...answers]));
       await refuseOlderSet([wanted, set], () => withIt.getCollateral(wanted), judging, path);
@@ -155,7 +169,7 @@ export async function refuseOlderAnswers(
   // Answers whose dates are far apart are never valid together, so each stored set is also compared with what it becomes.
   const after = recordedAnswers(addToRecording(before, answers));
   for (const [wanted, stored] of await recordedSets(before, recordedAnswers(before)).catch(() => []))
-    await refuseOlderSet([wanted, partsOf(await after.getCollateral(wanted))], async () => stored, judging, path);
+    await refuseOlderSet([wanted, await after.getCollateral(wanted)], async () => stored, judging, path);
   const present = published.flatMap(({ url, kind }) =>
     replaced.filter((answer) => resourceOf(answer.url) === resourceOf(url)).map(({ body }) => ({ url, kind, body })),
   );

@@ -36,7 +36,11 @@ export function runCollateralShow(
     if ((file === null) === (cacheDir === null))
       throw new VerifyInputError('USAGE', 'either a file or --cache-dir is needed');
     const accept = await acceptanceUnder(roots, io);
-    const contents = file === null ? await contentsOfDirectory(cacheDir ?? '', io) : await contentsOfFile(file, io);
+    const explicit = await explicitRoots(roots, io);
+    const contents =
+      file === null
+        ? await contentsOfDirectory(cacheDir ?? '', tdxRoots(explicit), io)
+        : await contentsOfFile(file, io);
     const verdicts = contents.sets.map(([wanted, collateral]) =>
       show(
         io,
@@ -44,7 +48,6 @@ export function runCollateralShow(
         () => accept(collateral, wanted).validUntil,
       ),
     );
-    const explicit = await explicitRoots(roots, io);
     const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
     for (const { qeId, pem } of contents.chains)
       verdicts.push(

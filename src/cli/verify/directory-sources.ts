@@ -8,20 +8,28 @@ import type { Sources } from '../../attestation/sources.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
 import { validityOf } from '../../verifier/collateral/certificate-validity.js';
+import type { Revocations } from '../../verifier/collateral/revocations.js';
 import { contentsOfDirectory } from '../collateral/contents.js';
 import type { CommandIo } from '../command-io.js';
+
+export type DirectorySources = Sources & { readonly revocations: Revocations };
 
 export async function isDirectory(path: string): Promise<boolean> {
   return (await stat(path).catch(() => null))?.isDirectory() ?? false;
 }
 
 /** Collateral from a cache directory, which a service or `dstack collateral` has filled. */
-export async function directorySources(path: string, io: Pick<CommandIo, 'err'>): Promise<Sources> {
-  const { sets, chains, published, gpus } = await contentsOfDirectory(path, io);
+export async function directorySources(
+  path: string,
+  roots: readonly Uint8Array[],
+  io: Pick<CommandIo, 'err'>,
+): Promise<DirectorySources> {
+  const { sets, chains, published, gpus, revocations } = await contentsOfDirectory(path, roots, io);
   const byKey = new Map(sets.map(([wanted, collateral]) => [collateralKey(wanted), collateral]));
   // A revocation list may be there twice, fetched and imported. The first in a recording counts.
   const newestFirst = published.toSorted((a, b) => issuedAt(b) - issuedAt(a));
   return {
+    revocations,
     collateral: {
       async getCollateral(wanted) {
         const found = byKey.get(collateralKey(wanted));

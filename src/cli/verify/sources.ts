@@ -24,7 +24,8 @@ export async function sourcesOf(
 ): Promise<Sources> {
   if (collateral !== null && online !== null)
     throw new VerifyInputError('USAGE', '--collateral and --online are two answers to one question');
-  if (collateral !== null && (await isDirectory(collateral))) return directorySources(collateral, io);
+  if (collateral !== null && (await isDirectory(collateral)))
+    return directorySources(collateral, tdxRoots(explicit), io);
   if (collateral !== null) return parseSources(await readInput(collateral, io), collateral);
   if (online === null) return NOTHING;
   return {

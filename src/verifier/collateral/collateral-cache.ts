@@ -5,13 +5,13 @@ import {
   type CollateralRequest,
   type QuoteCollateral,
 } from '../../attestation/collateral.js';
-import { type AcceptedCollateral, isOlder, partsOf } from '../../attestation/dcap/accept-collateral.js';
-import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { type AcceptedCollateral, isOlder } from '../../attestation/dcap/accept-collateral.js';
 import { type Renewable, RenewingCache } from '../../lib/async/renewing-cache.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { type CollateralSource, refusedIn } from './collateral-source.js';
 import { type Merging, withNewerParts, withoutOlderParts } from './newest-parts.js';
 import { StoredCollateral, type StoredCollateralOptions } from './stored-collateral.js';
+import type { StoredRevocations } from './stored-revocations.js';
 import { backoff, type BackoffRange } from '../../lib/async/timing.js';
 
 /** Kinds of platform kept. Anybody who has a genuine quote can add one. */
@@ -28,6 +28,8 @@ const RETRY: BackoffRange = { first: 60, most: 3_600 };
 export interface CollateralCacheOptions extends StoredCollateralOptions {
   /** Delivers only what it has checked. */
   readonly source: CollateralSource;
+  /** Both `source` and `accept` must judge through its `accepting`. */
+  readonly revocations: StoredRevocations;
   /** Unix seconds. */
   readonly clock: () => number;
   /** At least 0, less than 1. */
@@ -56,8 +58,6 @@ export class CollateralCache implements CollateralGetter {
   readonly #options: CollateralCacheOptions;
   readonly #cache: RenewingCache<AcceptedCollateral>;
   readonly #stored: StoredCollateral;
-  /** Sets whose signer was revoked. They verify nothing, but their lists keep older ones out. */
-  readonly #revoked = new BoundedMap<QuoteCollateral>(KEPT);
   #timer: NodeJS.Timeout | null = null;
   #refreshing: Promise<void> | null = null;
 
@@ -71,22 +71,25 @@ export class CollateralCache implements CollateralGetter {
   /** @throws CollateralError, and whatever `genuine` throws */
   async getCollateral(wanted: CollateralRequest, genuine?: () => void): Promise<QuoteCollateral> {
     const key = collateralKey(wanted);
-    const known = this.#cache.get(key);
+    const known = this.#entry(key, wanted);
     if (known?.isValid === true) return known.value.collateral;
     genuine?.();
     const found = await this.#lookUp(key, async () => {
+      await this.#options.revocations.load();
       const stored = await this.#stored.read(key, wanted);
-      return this.#fromDisk(key, stored) ?? this.#fetch(key, wanted, stored);
+      return this.#fromDisk(key, wanted, stored) ?? this.#fetch(key, wanted, stored);
     });
     return found.collateral;
   }
 
   /** Loads collateral from disk and starts to refresh it regularly, until `close`. */
   async start(): Promise<void> {
+    await this.#options.revocations.load();
     for (const key of await this.#stored.keys()) {
       const wanted = collateralRequestFromKey(key);
-      const stored = wanted === null ? null : await this.#stored.read(key, wanted);
-      if (stored !== null && this.#fromDisk(key, stored) === null)
+      if (wanted === null) continue;
+      const stored = await this.#stored.read(key, wanted);
+      if (stored !== null && this.#fromDisk(key, wanted, stored) === null)
         this.#options.warn(
           'collateral on disk is not used',
           key,
@@ -100,6 +103,7 @@ export class CollateralCache implements CollateralGetter {
   async close(): Promise<void> {
     if (this.#timer !== null) clearInterval(this.#timer);
     await this.#stored.close();
+    await this.#options.revocations.close();
   }
 
   /** Fetches whatever is due, one after another. Never rejects. */
@@ -116,9 +120,11 @@ export class CollateralCache implements CollateralGetter {
   }
 
   async #refresh(): Promise<void> {
+    await this.#options.revocations.load();
     for (const [key, entry] of this.#cache.entries()) {
       const wanted = collateralRequestFromKey(key);
-      if (wanted === null || !entry.isDue) continue;
+      // A revocation makes an entry due: its successor is needed.
+      if (wanted === null || (!entry.isDue && this.#entry(key, wanted) === entry)) continue;
       await this.#lookUp(key, async () => this.#fetch(key, wanted, await this.#stored.read(key, wanted))).catch(
         (error: unknown) => this.#refreshFailed(key, wanted, entry, error),
       );
@@ -160,11 +166,13 @@ export class CollateralCache implements CollateralGetter {
    */
   async #fetch(key: string, wanted: CollateralRequest, stored: AcceptedCollateral | null): Promise<AcceptedCollateral> {
     const { source, warn } = this.#options;
-    const known = this.#cache.get(key)?.value ?? null;
-    const onDisk = stored === null || this.#predatesRevocation(key, stored) ? null : stored;
-    const newest = known === null || (onDisk !== null && this.#replaces(onDisk, known)) ? onDisk : known;
-    const refused = this.#revoked.get(key) ?? (newest === null ? await this.#stored.readRefused(key, wanted) : null);
+    const refused = stored === null ? await this.#stored.readRefused(key, wanted) : null;
+    let newest: AcceptedCollateral | null = null;
     const kept = await source.fetch(wanted, (fetched) => {
+      // The answer may have revoked the signer of either.
+      const known = this.#entry(key, wanted)?.value ?? null;
+      const onDisk = this.#withRevocations(stored, wanted);
+      newest = known === null || (onDisk !== null && this.#replaces(onDisk, known)) ? onDisk : known;
       const merging = this.#merging(wanted);
       const arriving = refused === null ? fetched : withNewerParts(fetched, refused, merging);
       const best = newest === null ? arriving : withoutOlderParts(arriving, newest, merging);
@@ -180,27 +188,42 @@ export class CollateralCache implements CollateralGetter {
         );
       return best;
     });
-    this.#revoked.delete(key);
     this.#cache.set(key, kept, this.#interval(kept));
     if (kept !== newest) this.#stored.write(key, wanted, kept);
     return kept;
   }
 
   /** Takes collateral from disk into use; null when there is none, it has ended, or the entry is not older. */
-  #fromDisk(key: string, stored: AcceptedCollateral | null): AcceptedCollateral | null {
+  #fromDisk(key: string, wanted: CollateralRequest, stored: AcceptedCollateral | null): AcceptedCollateral | null {
     const { judgedAt, random } = this.#options;
-    const known = this.#cache.get(key)?.value;
+    const known = this.#entry(key, wanted)?.value;
     if (stored === null || judgedAt() > stored.validUntil) return null;
     if (known !== undefined && !this.#replaces(stored, known)) return null;
-    if (this.#predatesRevocation(key, stored)) return null;
     this.#cache.set(key, stored, AFTER_DISK_SECONDS * random());
     return stored;
   }
 
-  /** Such a file stays when the disk cannot be written. */
-  #predatesRevocation(key: string, { rootCaCrl }: AcceptedCollateral): boolean {
-    const revoked = this.#revoked.get(key);
-    return revoked !== undefined && rootCaCrl.thisUpdate < partsOf(revoked).rootCaCrl.thisUpdate;
+  /** The entry, with every revocation that is known by now. It is dropped if that leaves it without a signer. */
+  #entry(key: string, wanted: CollateralRequest): Renewable<AcceptedCollateral> | undefined {
+    const entry = this.#cache.get(key);
+    const set = this.#withRevocations(entry?.value ?? null, wanted);
+    if (entry === undefined || set === entry.value) return entry;
+    if (set === null) this.#cache.delete(key);
+    else this.#cache.set(key, set, RETRY.first);
+    return this.#cache.get(key);
+  }
+
+  /** null for a set that does not verify with them. */
+  #withRevocations(set: AcceptedCollateral | null, wanted: CollateralRequest): AcceptedCollateral | null {
+    const { revocations, accept, warn } = this.#options;
+    if (set === null || revocations.applyTo(set.collateral) === set.collateral) return set;
+    try {
+      return accept(set.collateral, wanted);
+    } catch (error) {
+      if (!(error instanceof CollateralError)) throw error;
+      warn('collateral is no longer used', collateralKey(wanted), error);
+      return null;
+    }
   }
 
   #merging(wanted: CollateralRequest): Merging {
@@ -231,28 +254,12 @@ export class CollateralCache implements CollateralGetter {
     entry.failures++;
     entry.renewIn(backoff(entry.failures, RETRY, this.#options.random));
     // On a site without a network, an operator may have put newer collateral on disk.
-    const held = this.#fromDisk(key, await this.#stored.read(key, wanted)) ?? this.#cache.get(key)?.value;
-    const refused = refusedIn(error);
-    if (held !== undefined && refused !== null) await this.#takeGenuineParts(key, wanted, held, refused);
-  }
-
-  async #takeGenuineParts(
-    key: string,
-    wanted: CollateralRequest,
-    held: AcceptedCollateral,
-    refused: QuoteCollateral,
-  ): Promise<void> {
-    try {
-      const best = withNewerParts(held, refused, this.#merging(wanted));
-      if (best === held) return;
-      this.#cache.set(key, best, RETRY.first);
-      this.#stored.write(key, wanted, best);
-    } catch (error) {
-      const revoked = refusedIn(error);
-      if (revoked === null) throw error;
-      this.#revoked.set(key, revoked);
-      this.#cache.delete(key);
-      await this.#stored.writeRevoked(key, revoked);
-    }
+    this.#fromDisk(key, wanted, await this.#stored.read(key, wanted));
+    const [held, refused] = [this.#entry(key, wanted)?.value, refusedIn(error)];
+    if (held === undefined || refused === null) return;
+    const best = withNewerParts(held, refused, this.#merging(wanted));
+    if (best === held) return;
+    this.#cache.set(key, best, RETRY.first);
+    this.#stored.write(key, wanted, best);
   }
 }

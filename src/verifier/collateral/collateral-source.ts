@@ -84,7 +84,11 @@ function checked<T>(collateral: QuoteCollateral, check: () => T): T {
     if (!(cause instanceof VerificationError)) throw cause;
     // The signature of the list was verified before its entries were used.
     const revokedBy = cause.code === 'CERTIFICATE_REVOKED' ? collateral.rootCaCrl : null;
-    const refusal = new CollateralError('COLLATERAL_REJECTED', 'the collateral does not verify', { cause, revokedBy });
+    const why = revokedBy === null ? '' : ', because its signer is no longer trusted';
+    const refusal = new CollateralError('COLLATERAL_REJECTED', `the collateral does not verify${why}`, {
+      cause,
+      revokedBy,
+    });
     refusedSets.set(refusal, collateral);
     throw refusal;
   }

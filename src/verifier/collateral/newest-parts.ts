@@ -49,7 +49,6 @@ export function withoutOlderParts(
 /**
  * `set`, with each part of `refused` that is not older, verifies in its place and has not ended.
  * @param refused does not verify as a whole
- * @throws CollateralError with `revokedBy` if the root's list in `refused` revokes a signer of `set`
  */
 export function withNewerParts(
   set: AcceptedCollateral,
@@ -65,8 +64,7 @@ export function withNewerParts(
       const accepted = accept(candidate);
       if (now <= accepted.validUntil) best = accepted;
     } catch (error) {
-      if (error instanceof VerificationError) continue;
-      if (!(error instanceof CollateralError) || (part === 'rootCaCrl' && error.revokedBy !== null)) throw error;
+      if (!(error instanceof VerificationError || error instanceof CollateralError)) throw error;
     }
   }
   return best;

@@ -51,16 +51,9 @@ export class StoredCollateral {
     });
   }
 
-  /** The file's content if it does not verify as a whole, such as that of `writeRevoked`. */
+  /** The file's content if it does not verify as a whole, such as one whose signer is revoked. */
   readRefused(key: string, wanted: CollateralRequest): Promise<QuoteCollateral | null> {
     return this.#accepted(key, wanted).then(() => null, refusedIn);
-  }
-
-  /** Stores a set whose own list revokes its signer. A failure is not repeated: that could replace a later import. */
-  writeRevoked(key: string, revoked: QuoteCollateral): Promise<void> {
-    return this.#change(key, (directory) =>
-      directory.write(key, revoked).catch((error: unknown) => this.#warn(key, error)),
-    );
   }
 
   /** Resolves when every change so far is on disk, or has failed once more. */

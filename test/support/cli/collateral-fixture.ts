@@ -52,7 +52,9 @@ export async function pccs(collateral: QuoteCollateral): Promise<string> {
   const fake = await startFakeServer();
   fakes.push(fake);
   fake.respond = ({ url = '' }, response) => {
-    const { status, headers, body } = pccsAnswer(collateral, url);
+    // The simulator answers only for its own kind of platform.
+    const own = /"fmspc":"(\w+)"/.exec(collateral.tcbInfo)?.[1] ?? FMSPC;
+    const { status, headers, body } = pccsAnswer(collateral, url.replace(own, FMSPC));
     response.writeHead(status, headers).end(body);
   };
   return fake.url;

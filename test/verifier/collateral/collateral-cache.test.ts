@@ -12,6 +12,7 @@ import {
   acceptanceOf,
   checkedSource,
 } from '../../../src/verifier/collateral/collateral-source.js';
+import { StoredRevocations } from '../../../src/verifier/collateral/stored-revocations.js';
 import { DAY, forged, NOW, pki, signedByAnother, datedCollateral, WANTED } from '../../support/signed-collateral.js';
 
 const HOUR = 3_600;
@@ -28,7 +29,8 @@ function setUp(directory: string | null = null) {
     next: null as QuoteCollateral | CollateralError | null,
   };
   const clock = (): number => state.now;
-  const accept = acceptanceOf({ root: pki.root, clock, maxAgeSeconds: null });
+  const revocations = new StoredRevocations(pki.root, directory, (message) => state.warnings.push(message));
+  const accept = revocations.accepting(acceptanceOf({ root: pki.root, clock, maxAgeSeconds: null }));
   const getCollateral = async (): Promise<QuoteCollateral> => {
     state.fetched++;
     await new Promise((resolve) => setImmediate(resolve));
@@ -37,7 +39,8 @@ function setUp(directory: string | null = null) {
   };
   const cache = new CollateralCache({
     source: checkedSource({ getCollateral }, accept),
-    accept: acceptanceAtOwnDate({ root: pki.root, maxAgeSeconds: null }),
+    accept: revocations.accepting(acceptanceAtOwnDate({ root: pki.root, maxAgeSeconds: null })),
+    revocations,
     judgedAt: clock,
     directory: directory === null ? null : createCollateralDirectory(directory),
     clock,
@@ -209,6 +212,7 @@ describe('the collateral cache', () => {
     await cache.refreshDue();
     await expect(get()).rejects.toMatchObject({ code: 'COLLATERAL_REJECTED', cause: { code: 'CERTIFICATE_REVOKED' } });
     // The revocation keeps the signer's earlier collateral out, also after a restart, and lets its successor in.
+    await cache.close();
     const successor = signedByAnother(state.next);
     const services = [setUp(directory), { state, get }];
     for (const service of services) {
@@ -216,7 +220,7 @@ describe('the collateral cache', () => {
       await expect(service.get()).rejects.toMatchObject({ cause: { code: 'CERTIFICATE_REVOKED' } });
     }
     for (const service of services) {
-      service.state.next = { ...successor, pckCrl: before.pckCrl };
+      service.state.next = { ...successor, rootCaCrl: before.rootCaCrl };
       expect(collateralJson(await service.get())).toBe(collateralJson(successor));
     }
   });
@@ -244,7 +248,8 @@ describe('the collateral cache', () => {
     state.next = datedCollateral(state.now, {}, 'tcb-signer');
     await cache.refreshDue();
     expect(await get()).toEqual({ ...first, rootCaCrl: state.next.rootCaCrl, pckCrl: state.next.pckCrl });
-    expect({ fetched: state.fetched, files: readdirSync(directory) }).toEqual({ fetched: 2, files: [`${KEY}.json`] });
+    expect(state.fetched).toBe(2);
+    expect(readdirSync(directory)).toContain(`${KEY}.json`);
   });
 
   it('refreshes although the clock was ahead once', async () => {

@@ -6,6 +6,7 @@ import { collateralKey } from '../../../src/attestation/collateral.js';
 import { pckChainRequestOf } from '../../../src/attestation/dcap/missing-chain.js';
 import { parseQuote } from '../../../src/attestation/tdx/quote.js';
 import { createCertificateStore, PUBLISHED_FILE } from '../../../src/verifier/collateral/certificate-store.js';
+import { StoredRevocations } from '../../../src/verifier/collateral/stored-revocations.js';
 import { CollateralCache } from '../../../src/verifier/collateral/collateral-cache.js';
 import { createCollateralDirectory } from '../../../src/verifier/collateral/collateral-directory.js';
 import { acceptanceOf, checkedSource } from '../../../src/verifier/collateral/collateral-source.js';
@@ -36,6 +37,7 @@ async function cacheAfterFailure() {
   const cache = new CollateralCache({
     source: checkedSource({ getCollateral: async () => signedCollateral(NOW - DAY) }, accept),
     accept,
+    revocations: new StoredRevocations(pki.root, null, () => undefined),
     judgedAt: clock,
     directory,
     clock,

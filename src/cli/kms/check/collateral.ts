@@ -54,7 +54,7 @@ export function tryCollateralCache({ attestation }: KmsConfig): readonly Promise
     const time = new VerificationClock(() => Date.now() / 1000, SILENT);
     const root = trustRoots(attestation.rootCa, SILENT, true).tdx;
     const accept = acceptanceOf({ root, clock: time.now, maxAgeSeconds: null, signed: time.advance });
-    const { sets } = await contentsOfDirectory(directory, { err: () => undefined });
+    const { sets } = await contentsOfDirectory(directory, [root], { err: () => undefined });
     // The KMS passes over what has expired or is damaged.
     await Promise.allSettled(sets.map(async ([wanted, collateral]) => accept(collateral, wanted)));
     return (

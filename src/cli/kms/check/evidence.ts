@@ -95,11 +95,12 @@ async function verify(evidence: Attestation, { attestation }: KmsConfig): Promis
   const { amdKdsUrl } = attestation;
   const under = (sources: Pick<Sources, 'collateral' | 'certificates'>): Promise<VerifiedAttestation> =>
     time.guarding(createAttestationVerifier({ ...sources, roots, amdKdsUrl, clock: time.now })).verify(evidence);
+  const cache = await cachedSources(attestation);
   try {
-    return { verified: await under({ collateral, certificates }), usedCache: false };
+    const fetched = cache?.revocations.over(collateral) ?? collateral;
+    return { verified: await under({ collateral: fetched, certificates }), usedCache: false };
   } catch (error) {
-    const cache = isCollateralMissing(error) ? await cachedSources(attestation) : null;
-    if (cache === null) throw error;
+    if (cache === null || !isCollateralMissing(error)) throw error;
     const { maxAgeSeconds } = attestation.collateralCache;
     const accept = acceptanceOf({ root: roots.tdx, clock: time.now, maxAgeSeconds, signed: time.advance });
     const getCollateral: CollateralGetter['getCollateral'] = async (wanted, genuine) => {

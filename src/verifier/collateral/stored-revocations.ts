@@ -1,0 +1,48 @@
+import { hex } from '../../lib/encoding/hex.js';
+import { DiskWrites } from './disk-writes.js';
+import { readRevocationFiles, writeRevocationFile } from './revocation-files.js';
+import { type GenuineList, Revocations } from './revocations.js';
+import type { QuoteCollateral } from '../../attestation/collateral.js';
+
+type Warn = (message: string, key: string, error: unknown) => void;
+
+/** The revocations of a service, which outlast it in its cache directory. Errors of the disk are warnings. */
+export class StoredRevocations extends Revocations {
+  readonly #directory: string | null;
+  readonly #warn: Warn;
+  readonly #writes = new DiskWrites();
+  readonly #warnedOf = new Set<string>();
+
+  constructor(root: Uint8Array, directory: string | null, warn: Warn) {
+    super([root]);
+    this.#directory = directory;
+    this.#warn = warn;
+  }
+
+  override learn(set: QuoteCollateral): readonly GenuineList[] {
+    const [news, directory] = [super.learn(set), this.#directory];
+    if (directory === null) return news;
+    for (const list of news)
+      void this.#writes.add(
+        hex(list.issuer.spki).slice(-64),
+        () => writeRevocationFile(directory, list),
+        (error) => this.#warn('the collateral directory cannot be written', 'revocations', error),
+      );
+    return news;
+  }
+
+  /** Reads what this process or another has stored. Never rejects. */
+  async load(): Promise<void> {
+    if (this.#directory === null) return;
+    const skipped = (name: string, error: unknown): void => {
+      if (!this.#warnedOf.has(name)) this.#warn('revocations on disk are not used', name, error);
+      this.#warnedOf.add(name);
+    };
+    const lists = await readRevocationFiles(this.#directory, skipped).catch((error: unknown) => skipped('', error));
+    for (const list of lists ?? []) this.add(list);
+  }
+
+  close(): Promise<void> {
+    return this.#writes.close();
+  }
+}
