@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import { afterEach, describe, expect, it, vi } from 'vitest';
+import { explainFailure } from '../../sdk/typescript/src/agent-address.js';
 import { DerivedKey, DstackClient, DstackClientV1, TlsKey, Token } from '../../sdk/typescript/src/index.js';
 import { cleanups } from '../support/cleanups.js';
 import { OTHER_PROTOCOL } from '../support/http/other-protocol.js';
@@ -89,15 +90,22 @@ describe('DstackClient', () => {
 describe('DstackClient says what to do', () => {
   it('without a socket', async () => {
     await expect(new DstackClient('/nowhere').getKey()).rejects.toThrow(
-      /^no socket at \/nowhere: mount it into the container .*, or set DSTACK_SIMULATOR_ENDPOINT/,
+      /^no socket at \/nowhere: mount it into the container .*, or correct the path/,
     );
+  });
+
+  it('in a shell that has not loaded the env file', () => {
+    const socketPath = '/var/run/dstack.sock';
+    const advice = explainFailure({ socketPath }, 'ENOENT');
+    expect(advice).toContain('that it prints in this shell (without --onboard or --dir: `. ~/.dstack-dev/env`)');
+    expect(explainFailure({ socketPath }, 'ENOENT', true)).toContain('correct the path');
   });
 
   it.each(['agent', 'apps/agent'])('when `dstack dev` has left its socket in %s', async (below) => {
     const folder = join(scratch(), 'my dev');
     const socket = join(folder, below, 'dstack.sock');
     const key = (): Promise<unknown> => new DstackClient(socket).getKey();
-    const step = `${socket}: start \`dstack dev\` if it has stopped, and when it is ready, run \`. '${folder}/env'\``;
+    const step = `${socket}: start \`dstack dev\` if it has stopped, and when it is ready, load the env file that it prints in this shell (last time: \`. '${folder}/env'\`)`;
     await expect(key()).rejects.toThrow('mount it');
     vi.stubEnv('DSTACK_DEV_DIR', folder);
     await expect(key()).rejects.toThrow(`no socket at ${step}`);

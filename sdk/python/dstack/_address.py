@@ -11,6 +11,8 @@ SOCKETS = ("/var/run/dstack.sock", "/run/dstack.sock", "/var/run/dstack/dstack.s
 
 USE_SOCKET = "Use the path of dstack.sock: /var/run/dstack.sock, or the one that `dstack dev` prints"
 
+_LOAD_ENV = "when it is ready, load the env file that it prints in this shell"
+
 
 def agent_address(endpoint: Optional[str]) -> str:
     """An http(s) URL or the path of a unix socket: the one given, else that of the environment, else the usual one."""
@@ -54,13 +56,17 @@ def explain_failure(address: str, cause: Exception) -> str:
     if environment is not None and isinstance(cause, (FileNotFoundError, ConnectionRefusedError)):
         return (
             f"{'no socket' if isinstance(cause, FileNotFoundError) else 'nothing listens'} at {address}: start "
-            f"`dstack dev` if it has stopped, and when it is ready, run `. {shlex.quote(environment)}` in this shell"
+            f"`dstack dev` if it has stopped, and {_LOAD_ENV} (last time: `. {shlex.quote(environment)}`)"
         )
     if isinstance(cause, FileNotFoundError):
+        otherwise = (
+            f". Without a TEE, start `dstack dev`, and {_LOAD_ENV} (without --onboard or --dir: `. ~/.dstack-dev/env`)"
+            if address in SOCKETS
+            else f", or correct the path. {USE_SOCKET}"
+        )
         return (
             f"no socket at {address}: mount it into the container "
-            '(in the Compose file, volumes: ["/var/run/dstack.sock:/var/run/dstack.sock"]), '
-            "or set DSTACK_SIMULATOR_ENDPOINT to the socket of a development system"
+            f'(in the Compose file, volumes: ["/var/run/dstack.sock:/var/run/dstack.sock"]){otherwise}'
         )
     if isinstance(cause, PermissionError):
         return f"no permission to use the socket {address}: run as a user who may write to it"

@@ -11,6 +11,10 @@ const SOCKETS: [&str; 4] =
 pub(crate) const USE_SOCKET: &str =
     "Use the path of dstack.sock: /var/run/dstack.sock, or the one that `dstack dev` prints";
 
+const LOAD_ENV: &str = "when it is ready, load the env file that it prints in this shell";
+const MOUNT: &str =
+    "mount it into the container (in the Compose file, volumes: [\"/var/run/dstack.sock:/var/run/dstack.sock\"])";
+
 #[derive(Debug, PartialEq)]
 pub(crate) enum Address {
     Unix(String),
@@ -71,15 +75,15 @@ impl Address {
         if let Some((gone, environment)) = gone.zip(development_environment(path)) {
             return format!(
                 "{gone} at {path}: start `dstack dev` if it has stopped, \
-                 and when it is ready, run `. {environment}` in this shell"
+                 and {LOAD_ENV} (last time: `. {environment}`)"
             );
         }
         match cause.kind() {
-            io::ErrorKind::NotFound => format!(
-                "no socket at {path}: mount it into the container \
-                 (in the Compose file, volumes: [\"/var/run/dstack.sock:/var/run/dstack.sock\"]), \
-                 or set DSTACK_SIMULATOR_ENDPOINT to the socket of a development system"
+            io::ErrorKind::NotFound if SOCKETS.contains(&path.as_str()) => format!(
+                "no socket at {path}: {MOUNT}. Without a TEE, start `dstack dev`, \
+                 and {LOAD_ENV} (without --onboard or --dir: `. ~/.dstack-dev/env`)"
             ),
+            io::ErrorKind::NotFound => format!("no socket at {path}: {MOUNT}, or correct the path. {USE_SOCKET}"),
             io::ErrorKind::PermissionDenied => {
                 format!("no permission to use the socket {path}: run as a user who may write to it")
             }
@@ -144,10 +148,16 @@ mod tests {
         std::fs::create_dir(&folder).unwrap();
         assert!(advice("agent", io::ErrorKind::NotFound).contains("mount it"));
         std::fs::write(folder.join("env"), "").unwrap();
-        let step = format!("run `. '{}/env'` in this shell", folder.display());
+        let step = format!("(last time: `. '{}/env'`)", folder.display());
         assert!(advice("agent", io::ErrorKind::NotFound).ends_with(&step));
         assert!(advice("apps/agent", io::ErrorKind::ConnectionRefused).ends_with(&step));
         std::fs::remove_dir_all(&folder).unwrap();
+    }
+
+    #[test]
+    fn names_the_env_file_where_the_usual_socket_is_missing() {
+        let advice = Address::Unix(SOCKETS[0].to_owned()).explain(&io::ErrorKind::NotFound.into());
+        assert!(advice.ends_with("(without --onboard or --dir: `. ~/.dstack-dev/env`)"));
     }
 
     #[test]

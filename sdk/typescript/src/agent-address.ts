@@ -11,6 +11,8 @@ const SOCKETS = [
 
 export const USE_SOCKET = 'Use the path of dstack.sock: /var/run/dstack.sock, or the one that `dstack dev` prints';
 
+const LOAD_ENV = 'when it is ready, load the env file that it prints in this shell';
+
 /** An http(s) URL, or the path of a unix socket. */
 export type AgentAddress = { readonly url: URL } | { readonly socketPath: string };
 
@@ -56,8 +58,11 @@ function developmentEnvironment(socketPath: string): string | null {
   return /^[\w./-]+$/.test(file) ? file : `'${file.replaceAll("'", "'\\''")}'`;
 }
 
-/** Says what to do about a failed connection. */
-export function explainFailure(address: AgentAddress, code: string | undefined): string {
+/**
+ * Says what to do about a failed connection.
+ * @param ignoresEnvironment no variable can replace this address
+ */
+export function explainFailure(address: AgentAddress, code: string | undefined, ignoresEnvironment = false): string {
   if ('url' in address)
     return `no guest agent at ${address.url.href}: ${code ?? 'the connection broke'}. ${USE_SOCKET}`;
   const { socketPath } = address;
@@ -68,14 +73,18 @@ export function explainFailure(address: AgentAddress, code: string | undefined):
   if (environment !== null) {
     return (
       `${code === 'ENOENT' ? 'no socket' : 'nothing listens'} at ${socketPath}: ` +
-      `start \`dstack dev\` if it has stopped, and when it is ready, run \`. ${environment}\` in this shell`
+      `start \`dstack dev\` if it has stopped, and ${LOAD_ENV} (last time: \`. ${environment}\`)`
     );
   }
   if (code === 'ENOENT') {
+    const otherwise =
+      ignoresEnvironment || !SOCKETS.some((usual) => usual === socketPath)
+        ? `, or correct the path. ${USE_SOCKET}`
+        : `. Without a TEE, start \`dstack dev\`, and ${LOAD_ENV} (without --onboard or --dir: \`. ~/.dstack-dev/env\`)`;
     return (
       `no socket at ${socketPath}: mount it into the container ` +
-      '(in the Compose file, volumes: ["/var/run/dstack.sock:/var/run/dstack.sock"]), ' +
-      'or set DSTACK_SIMULATOR_ENDPOINT to the socket of a development system'
+      '(in the Compose file, volumes: ["/var/run/dstack.sock:/var/run/dstack.sock"])' +
+      otherwise
     );
   }
   if (ofFolder !== null) return `${socketPath} is a directory: ${ofFolder.cause}. ${ofFolder.remedy}`;

@@ -18,6 +18,7 @@ from importlib.metadata import distributions, requires
 from pathlib import Path
 
 from dstack import DstackClient, DstackClientV1, DstackError
+from dstack._address import SOCKETS, explain_failure
 
 from check import check, equal, raises, true
 
@@ -189,6 +190,8 @@ def _failures(system: dict) -> None:
         equal((refusal.code, str(refusal)), ("INVALID_ARGUMENT", "Report data is too long"))
         missing = raises(DstackError, lambda: DstackClient("/nowhere").get_key("a"))
         true("mount it into the container" in str(missing) and missing.code == "UNREACHABLE", str(missing))
+        said = explain_failure(SOCKETS[0], FileNotFoundError())
+        true(said.endswith("(without --onboard or --dir: `. ~/.dstack-dev/env`)"), said)
     with check("dstack-node: a wrong or earlier socket is named as such"):
         for kind in (DstackClient, DstackClientV1):
             said = str(raises(DstackError, kind(system["tappdSocket"]).info))
