@@ -19,6 +19,8 @@ export interface CallOptions {
   readonly socket?: string | null;
   /** With one, the request goes only to an https server that it has certified. */
   readonly authority?: ServerAuthority | null;
+  /** What to say of a server that answers an https request in plain text. */
+  readonly withoutTls?: string;
   /** Milliseconds for the whole exchange. */
   readonly timeoutMs: number;
   /** Bytes. */
@@ -37,6 +39,7 @@ export async function callUrl(
     headers: more = {},
     socket: socketPath = null,
     authority = null,
+    withoutTls = SPEAKS_NO_TLS,
     timeoutMs,
     maxAnswer,
   }: CallOptions,
@@ -53,14 +56,16 @@ export async function callUrl(
     return { ...answer, body: Uint8Array.from(answer.body) };
   } catch (cause) {
     if (cause instanceof ServerNotTrusted) throw cause;
-    const why = signal.aborted ? `does not answer within ${timeoutMs / 1000} s` : `gives no answer: ${reasonOf(cause)}`;
+    const why = signal.aborted
+      ? `does not answer within ${timeoutMs / 1000} s`
+      : `gives no answer: ${reasonOf(cause, withoutTls)}`;
     throw new CommandError('UNAVAILABLE', `${socketPath ?? url.origin} ${why}`);
   }
 }
 
 /** Node puts the useful part into the code, and for several addresses nothing into the message. */
-function reasonOf(error: unknown): string {
+function reasonOf(error: unknown, withoutTls: string): string {
   if (!(error instanceof Error)) return String(error);
-  if (speaksNoTls(error)) return SPEAKS_NO_TLS;
+  if (speaksNoTls(error)) return withoutTls;
   return 'code' in error && typeof error.code === 'string' ? error.code : messageChain(error);
 }

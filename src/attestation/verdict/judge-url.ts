@@ -58,15 +58,22 @@ export async function judgeUrl(
         throw new VerifyInputError(cause.code, `${page} has a path, so /attestation was not added to it`, { cause });
       },
     );
-  if (status !== 404 || certificate === null)
-    throw new VerifyInputError('UNAVAILABLE', `${page} gives no evidence: ${refusalOf(response)}`);
+  const refusal = `${page} gives no evidence: ${refusalOf(response)}`;
+  if (status !== 404) throw new VerifyInputError('UNAVAILABLE', refusal);
+  const step = page.endsWith('/attestation') ? ASK_AGENT : `Give ${url.origin} without a path`;
+  if (certificate === null) throw new VerifyInputError('UNAVAILABLE', `${refusal.replace(/\.$/, '')}. ${step}`);
   const withoutChallenge = `${page} answers 404: this is the evidence in the server's certificate, made earlier`;
   return judgeAnswer(certificate, seen, { ...origin, withoutChallenge }).catch((cause: unknown) => {
     if (!(cause instanceof VerifyInputError)) throw cause;
-    throw new VerifyInputError(cause.code, `${page} answers 404, so the server's certificate was tried`, { cause });
+    const advice = cause.code === 'INPUT_UNREADABLE' ? `${step}. ` : '';
+    throw new VerifyInputError(cause.code, `${page} answers 404. ${advice}The server's certificate was tried`, {
+      cause,
+    });
   });
 }
 
+const ASK_AGENT =
+  'If the application does not serve /attestation, give the address of its guest agent, usually on port 8090';
 const PLAIN_HTTP = 'plain HTTP: anybody on the way may have answered';
 const NOT_SHOWN = "this client does not see the server's TLS key: evidence of another machine may have been passed on";
 

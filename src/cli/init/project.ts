@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { dirname, join, resolve } from 'node:path';
 import { type ExpectFile, parseExpectFile } from '../../attestation/verdict/expect-file.js';
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -20,8 +20,16 @@ export const plainHex = (text: string): string => hex(readHex(text));
 export const firstAppId = (composeHash: string): string => composeHash.slice(0, 40);
 
 export function readAppCompose(path: string): AppCompose {
-  if (/\.ya?ml$/i.test(path) || !existsSync(path))
-    throw new CommandError('USAGE', `there is no ${APP_COMPOSE} at ${path}: \`dstack init\` makes one`);
+  if (/\.ya?ml$/i.test(path))
+    throw new CommandError(
+      'USAGE',
+      `${path} names a Compose file: give the ${APP_COMPOSE} that \`dstack init\` makes from it`,
+    );
+  if (!existsSync(path))
+    throw new CommandError(
+      'USAGE',
+      `${resolve(path)} does not exist: \`dstack init\` makes ${APP_COMPOSE} beside your Compose file`,
+    );
   return parseAppCompose(readWholeFileSync(path, MAX_COMPOSE_BYTES));
 }
 

@@ -1,7 +1,9 @@
+import { agentAddress, explainFailure } from '../../../sdk/typescript/src/agent-address.js';
 import { assignRoots, readRoot } from '../../attestation/roots/given-roots.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import type { DstackKmsOptions } from '../../client/index.js';
 import { CommandError } from '../../lib/errors/command-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
 import { createAgentEvidence } from '../../kms/agent-evidence.js';
 import { createAgentCall } from '../../kms/agent-http.js';
 import { type CommandIo, readInput } from '../command-io.js';
@@ -33,10 +35,15 @@ export async function evidenceOptions(
 }
 
 function attestBy(endpoint: string): NonNullable<DstackKmsOptions['attest']> {
+  const advise = (error: unknown): never => {
+    if (!(error instanceof EvidenceSourceError) || error.code !== 'DEVICE_ABSENT') throw error;
+    const code = (error.cause as NodeJS.ErrnoException | undefined)?.code;
+    throw new EvidenceSourceError(error.code, explainFailure(agentAddress(endpoint), code, true));
+  };
   try {
     const agent = createAgentEvidence(createAgentCall(/^\w+:/.test(endpoint) ? endpoint : `unix:${endpoint}`));
     return async (reportData, signal) =>
-      encodeAttestation(await agent.attest(reportData, signal === undefined ? {} : { signal }));
+      encodeAttestation(await agent.attest(reportData, signal === undefined ? {} : { signal }).catch(advise));
   } catch (cause) {
     throw new CommandError('USAGE', '--agent is neither a unix socket nor an http URL', { cause });
   }

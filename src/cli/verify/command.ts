@@ -1,4 +1,5 @@
 import { existsSync } from 'node:fs';
+import { explainFailure } from '../../../sdk/typescript/src/agent-address.js';
 import { ANY_TCB } from '../../attestation/appraisal/policy.js';
 import { assignRoots, readRoot, replacementWarnings } from '../../attestation/roots/given-roots.js';
 import { MAX_INPUT_BYTES } from '../../attestation/forms/read-evidence.js';
@@ -154,13 +155,19 @@ async function judge(file: string, options: AnswerOptions, io: CommandIo): Promi
   if (options.expected?.connection === true) throw new CommandError('USAGE', '--connection needs the URL of a server');
   if (isServer) return judgeSocket(file, options);
   const evidence = await readInput(file, io, MAX_INPUT_BYTES).catch((error: unknown) => {
+    if (file.endsWith('.sock') && messageChain(error).includes('ENOENT'))
+      throw new VerifyInputError('INPUT_UNREADABLE', explainFailure({ socketPath: file }, 'ENOENT', true));
     if (!ADDRESS.test(file) || FILE_EXTENSION.test(file) || existsSync(file)) throw error;
-    throw new VerifyInputError('INPUT_UNREADABLE', `there is no file ${file}; for a server, write https://${file}`);
+    throw new VerifyInputError(
+      'INPUT_UNREADABLE',
+      `there is no file ${file}; for a server, write https://${file}, or http://${file} if it has no TLS`,
+    );
   });
   return judgeAnswer(evidence, options);
 }
 
-const get: Get = (url) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_INPUT_BYTES });
+const USE_HTTP = 'it speaks no TLS. Write http:// in place of https://, which leaves the connection unchecked';
+const get: Get = (url) => callUrl(url, { timeoutMs: ANSWER_MS, maxAnswer: MAX_INPUT_BYTES, withoutTls: USE_HTTP });
 
 /** A host with a dot or a port, and perhaps a path. */
 const ADDRESS = /^(localhost|\[[\da-f:]+\]|[\w-]+(\.[\w-]+)+|[\w-]+(?=:))(:\d+)?(\/|$)/i;

@@ -88,6 +88,12 @@ it.each([
   expect(verdict.tlsKey !== null).toBe(seen === ATTESTED);
 });
 
+it.each([null, ORDINARY])('names the next step after a 404 (%#)', async (seen) => {
+  const at = (address: string) => ask(async () => response(404, { certificate: seen }), {}, address);
+  await expect(at('https://app.invalid')).rejects.toThrow('give the address of its guest agent');
+  await expect(at('https://app.invalid/sign')).rejects.toThrow('Give https://app.invalid without a path');
+});
+
 it("judges the server's certificate only after a 404, and never as fresh", async () => {
   const given = (status: number, seen: Uint8Array | null) => ask(async () => response(status, { certificate: seen }));
   expect(rowOf(await given(404, ATTESTED), 'challenge')).toMatch(/^not checked: .*\/attestation answers 404/);
