@@ -2,6 +2,8 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, readFileSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { expect, it, onTestFinished, vi } from 'vitest';
@@ -60,6 +62,21 @@ it('leads out of each mistake', async () => {
   for (const command of ['get-key "a b"', 'get-keys', 'kms', 'kms issuer', 'chain check'])
     await type(stepsIn(await type(`dstack ${command}`, 2))[0]);
 
+  // Addresses that lead to no evidence.
+  const plain = createServer((_, response) => void response.writeHead(404).end()).listen(0, '127.0.0.1');
+  onTestFinished(() => void plain.close());
+  await once(plain, 'listening');
+  const host = `127.0.0.1:${(plain.address() as AddressInfo).port}`;
+  expect(await type(`dstack verify ${host}`, 2)).toContain(`https://${host}, or http://${host} if it has no TLS`);
+  expect(await type(`dstack verify https://${host}`, 3)).toContain('Write http:// in place of https://');
+  const [getKeys] = stepsIn(await type('dstack get-keys', 2));
+  expect(await type(`${getKeys} --agent ~/no.sock`, 3)).toMatch(/no socket at .*correct the path/);
+  expect(await type('dstack verify ~/no.sock', 2)).toMatch(/no socket at .*correct the path/);
+
+  // Before `dstack init`.
+  expect(await type('dstack env seal example.env', 2)).toContain('my app/app-compose.json does not exist');
+  expect(await type('dstack policy allow docker-compose.yaml', 2)).toContain('give the app-compose.json that');
+
   // A project, while the system runs without --compose.
   const steps = stepsIn(await type('dstack init')).slice(-2);
   expect(stepsIn(await type('dstack env seal example.env'))).toEqual(steps);
@@ -84,5 +101,16 @@ it('leads out of each mistake', async () => {
   );
   expect(list.match(/^Application \w{40}: built into dstack dev/gm)).toHaveLength(3);
   expect(list).toMatch(/^Application \w{40}: \S+ \(.*my app\/docker-compose.yaml\)\s+composeHashes +\w{64}/m);
-  expect(await type('dstack policy list')).toMatch(/^(\S+( \S+)?\n)+$/);
+  expect(await type('(dstack policy list 2>/dev/null)')).toMatch(/^(\S+( \S+)?\n)+$/);
+
+  // Nobody may take the development policy for that of production, even when there is nothing to revoke.
+  expect(list).not.toContain('DEVELOPMENT');
+  for (const [verb, status] of [
+    ['revoke', 0],
+    ['revoke', 1],
+    ['allow', 0],
+  ] as const)
+    expect(await type(`(dstack policy ${verb} app-compose.json >/dev/null)`, status)).toMatch(
+      /^Using the DEVELOPMENT policy.*\nProduction is neither read nor changed.*--policy/,
+    );
 }, 400_000);

@@ -1,5 +1,6 @@
 import { isSilentAboutDevices } from '../../kms/policy/file/file-denial-reasons.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { printable } from '../../lib/encoding/printable.js';
 import { decodeText } from '../../lib/encoding/text.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import { readWholeFileSync } from '../../lib/files/read-file.js';
@@ -130,10 +131,18 @@ function versionOf(file: string | undefined, { composeHash }: PolicyOptions): st
   return file === undefined ? composeHash : hex(readAppCompose(file).hash);
 }
 
+/** Says when it takes the development policy, lest somebody believe that a revocation has reached production. */
 function pathOf({ policy }: PolicyOptions): string {
   if (policy !== undefined) return policy;
   const { policyFile, chainUrl } = selectedSystem('--policy');
-  if (chainUrl !== undefined) throw usage('this development system has its policy on a chain, not in a file');
+  if (chainUrl !== undefined)
+    throw usage(
+      'this development system has its policy on a chain, not in a file. For production, give --policy <file>',
+    );
+  process.stderr.write(
+    `Using the DEVELOPMENT policy of dstack dev: ${printable(policyFile)}\n` +
+      'Production is neither read nor changed. For production, repeat this command with --policy <file>.\n',
+  );
   return policyFile;
 }
 
