@@ -1,4 +1,4 @@
-import { cpSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { scratch } from '../support/native/addon.js';
@@ -23,6 +23,12 @@ it('leads from a Compose file to a verified application with its key and secret'
     ':3000': `:${port}`,
   };
   onTestFinished(await follow(PAGE, { folder, env: { HOME: folder, PORT: port }, own }));
+
+  // The README has these commands run inside the clone. The folder is also the home of this test.
+  const given = [...readdirSync(join(root, 'examples/hello')), '.dstack-dev', '.cache'];
+  const made = readdirSync(folder).filter((name) => !given.includes(name));
+  const ignored = readFileSync(join(root, '.gitignore'), 'utf8').split('\n');
+  expect(made.filter((name) => !ignored.includes(`/examples/*/${name}`))).toEqual([]);
 
   // A verifier page on another site can read evidence and its errors, and nothing else.
   const allowed = async (path: string): Promise<string | null> =>
