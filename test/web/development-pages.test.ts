@@ -20,8 +20,11 @@ test('the links of `dstack dev` lead from Onboard to a verdict', async (context)
     await shows(page, 'Your policy knows this machine');
     await click(page, 'make');
     await shows(page, 'Root public key');
+    await shows(page, 'first press Start the KMS below. Then run this');
+    await expectAccessible(page, 'onboard-development');
     await click(page, 'finish');
     await dev.until('ready');
+    await shows(page, 'Load the env file that dstack dev prints. Then run this');
     const [, agent = '', verifier = '', ...others] = links();
     expect(others).toEqual([]);
 
@@ -34,6 +37,11 @@ test('the links of `dstack dev` lead from Onboard to a verdict', async (context)
     expect(await text(page, 'headline')).toBe('Simulated hardware: this proves nothing');
     expect(await text(page, 'summary')).toContain('application and operating system as expected');
     await expectAccessible(page, 'verifier-development');
+    await enter(page, 'url', agent);
+    await click(page, 'verify');
+    await shows(page, 'For the guest agent of dstack dev, enter');
+    await expectAccessible(page, 'verifier-development-agent');
+    await enter(page, 'url', await text(page, 'own-address'));
     await enter(page, 'app-id', '00'.repeat(20));
     expect((await pressVerify(page)).headline).toBe('Refused: another application');
 

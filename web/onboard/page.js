@@ -109,8 +109,8 @@ function showServing(headline, reason) {
   say(headline, reason);
   show('address', origin);
   show('commands', ['health', 'prpc/GetMeta'].map((path) => `curl -k ${shellWord(`${origin}/${path}`)}`).join('\n'));
-  element('up').hidden = false;
-  for (const id of ['machine', 'choice', 'switch']) element(id).hidden = true;
+  for (const id of ['up', 'after-start']) element(id).hidden = false;
+  for (const id of ['machine', 'choice', 'switch', 'before-start']) element(id).hidden = true;
   element('keep').classList.add('done');
 }
 

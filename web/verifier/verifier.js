@@ -70,6 +70,11 @@ async function verify() {
     .catch((error) => ({ headline: 'No verdict: this page failed', state: 'refused', summary: messageChain(error) }));
   if (signal.aborted) return;
   if (shown.requestByHand) return offerRequestByHand(shown.requestByHand);
+  // The copy of `dstack dev` begins with a verdict on its own address, where it passes on the agent's evidence.
+  if (shown.verdict && value('url') === location.origin && ['127.0.0.1', 'localhost'].includes(location.hostname)) {
+    show('own-address', location.origin);
+    element('own-agent').hidden = false;
+  }
   if (shown.verdict && !byHand.isAnswered) forgetRequestByHand();
   showResult(shown);
   element('verdict').scrollIntoView();
