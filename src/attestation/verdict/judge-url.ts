@@ -59,9 +59,12 @@ export async function judgeUrl(
       },
     );
   const refusal = `${page} gives no evidence: ${refusalOf(response)}`;
-  if (status !== 404) throw new VerifyInputError('UNAVAILABLE', refusal);
-  const step = page.endsWith('/attestation') ? ASK_AGENT : `Give ${url.origin} without a path`;
-  if (certificate === null) throw new VerifyInputError('UNAVAILABLE', `${refusal.replace(/\.$/, '')}. ${step}`);
+  const isUsualPage = page.endsWith('/attestation');
+  if (status !== 404 && (isUsualPage || !WRONG_PAGE.includes(status)))
+    throw new VerifyInputError('UNAVAILABLE', refusal);
+  const step = isUsualPage ? ASK_AGENT : `Give ${url.origin} without a path`;
+  if (status !== 404 || certificate === null)
+    throw new VerifyInputError('UNAVAILABLE', `${refusal.replace(/\.$/, '')}. ${step}`);
   const withoutChallenge = `${page} answers 404: this is the evidence in the server's certificate, made earlier`;
   return judgeAnswer(certificate, seen, { ...origin, withoutChallenge }).catch((cause: unknown) => {
     if (!(cause instanceof VerifyInputError)) throw cause;
@@ -72,6 +75,8 @@ export async function judgeUrl(
   });
 }
 
+/** What an application's other pages answer to such a request. */
+const WRONG_PAGE = [400, 401, 403, 405];
 const ASK_AGENT =
   'If the application does not serve /attestation, give the address of its guest agent, usually on port 8090';
 const PLAIN_HTTP = 'plain HTTP: anybody on the way may have answered';

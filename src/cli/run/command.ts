@@ -1,5 +1,6 @@
 import { printable } from '../../lib/encoding/printable.js';
 import { ExecError, findProgram, protectMemory, replaceProcess } from '../../daemon/exec.js';
+import { BUILD_HELP } from '../../native/addon-path.js';
 import { runCommand } from '../run-command.js';
 import { fetchVariables, type RunOptions } from './environment.js';
 
@@ -10,7 +11,8 @@ export async function runWithSecrets(argv: readonly [string, ...string[]], optio
   try {
     // Before the secrets are opened, so that a sealed PATH cannot choose the program.
     const path = findProgram(argv[0], process.env['PATH']);
-    if (!protectMemory()) complain('warning: without the native addon, a core file could hold the secrets');
+    if (!protectMemory())
+      complain(`warning: without the native addon, a core file could hold the secrets: ${BUILD_HELP}`);
     replaceProcess(path, argv, await fetchVariables(options, complain));
   } catch (error) {
     if (!(error instanceof ExecError)) return runCommand(false, () => Promise.reject(error));

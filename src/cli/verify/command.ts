@@ -73,8 +73,8 @@ export async function runVerify(options: VerifyCommandOptions, io: CommandIo): P
     );
     const { verdict } = judgement;
     const hint = composeHint(verdict, compose);
-    const isOnline = (options.online ?? null) !== null;
-    for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint, isOnline))
+    const asked = { isOnline: (options.online ?? null) !== null, source: options.file };
+    for (const line of options.json ? [verdictJson(judgement, hint)] : verdictText(judgement, hint, asked))
       io.out(line);
     if (verdict.accepted) return 0;
     return isUndecided(verdict) ? 3 : 1;

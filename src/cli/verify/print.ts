@@ -34,12 +34,18 @@ function checkJson({ name, tier, value }: Check): object {
   return typeof value === 'boolean' ? { name, tier } : { name, tier, value };
 }
 
+interface Asked {
+  readonly isOnline: boolean;
+  /** The file or address that the user gave. */
+  readonly source: string;
+}
+
 /** The answer, every check, and for accepted evidence what it is of. */
-export function verdictText({ verdict }: DetailedVerdict, hint: string | null, isOnline: boolean): readonly string[] {
+export function verdictText({ verdict }: DetailedVerdict, hint: string | null, asked: Asked): readonly string[] {
   const { summary, rows } = verdict;
   const reason = verdict.refusal === null ? null : messageChain(verdict.refusal);
   const facts = verdict.accepted ? factsOf(verdict) : [];
-  const advice = hint ?? adviceOn(verdict, isOnline);
+  const advice = hint ?? adviceOn(verdict, asked);
   return [
     summary,
     '',
@@ -51,7 +57,7 @@ export function verdictText({ verdict }: DetailedVerdict, hint: string | null, i
 }
 
 /** The check that failed says more than the code, where one code has several causes. */
-function adviceOn({ checks, refusal }: EvidenceVerdict, isOnline: boolean): string | undefined {
+function adviceOn({ checks, refusal }: EvidenceVerdict, { isOnline, source }: Asked): string | undefined {
   const failed = checks.find((check) => check.refusal === refusal);
   if (failed === undefined || refusal === null) {
     const { tier, value } = checkOf(checks, 'gpus');
@@ -69,8 +75,17 @@ function adviceOn({ checks, refusal }: EvidenceVerdict, isOnline: boolean): stri
   if (refusal.code === 'GPU_NOT_ATTESTED' && refusal.message.includes('nothing in the evidence binds'))
     return 'To accept such GPUs, add --gpu-tolerate unbound.';
   if (messageChain(refusal).includes('not signed under the trusted root'))
-    return 'Evidence of `dstack dev` needs --dev, and that of real hardware needs neither --dev nor --root.';
+    return 'Evidence of `dstack dev` needs --dev, in a shell that has loaded the env file of that very system (after --onboard: `. ~/.dstack-onboard/env`). That of real hardware needs neither --dev nor --root.';
+  if (refusal.code === 'EXPECTATION_MISSING' && failed.name === 'report-data' && /^https:\/\//i.test(source))
+    return withoutChallenge(new URL(source));
   return refusal.code === 'EXPECTATION_MISSING' ? MISSING[failed.name] : ADVICE[refusal.code];
+}
+
+/** A server always gets a challenge, so this one answered 404 and was judged by its certificate. */
+function withoutChallenge({ origin, pathname }: URL): string {
+  return ['/', '/attestation'].includes(pathname)
+    ? 'This server has no /attestation. For an application, give the address of its guest agent, usually on port 8090.'
+    : `This server has no such page. Give ${origin} without a path.`;
 }
 
 const MISSING: Readonly<Record<string, string>> = {

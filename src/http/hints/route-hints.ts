@@ -24,7 +24,7 @@ const DESCRIPTIONS: Readonly<Record<ListenerName, string>> = {
   verifier: 'the Verifier',
 };
 
-const TRY_ONBOARD = 'To try Onboard on a new KMS, run `dstack dev --onboard`.';
+const TRY_ONBOARD = 'To try Onboard on a new KMS, stop any development system, and run `dstack dev --onboard`.';
 
 /** For every request without TLS on the port that Onboard had. */
 export const ONBOARDING_IS_OVER = `This KMS has finished onboarding, so Onboard.Bootstrap and /finish are gone. ${TRY_ONBOARD}`;

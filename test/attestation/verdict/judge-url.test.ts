@@ -94,6 +94,15 @@ it.each([null, ORDINARY])('names the next step after a 404 (%#)', async (seen) =
   await expect(at('https://app.invalid/sign')).rejects.toThrow('Give https://app.invalid without a path');
 });
 
+it.each([
+  [403, '/sign', /without a path$/],
+  [403, '', /status 403$/],
+  [500, '/sign', /status 500$/],
+])('after status %i at "%s", says %s', async (status, path, words) => {
+  const get = async () => response(status, { certificate: ATTESTED });
+  await expect(ask(get, {}, `https://app.invalid${path}`)).rejects.toThrow(words);
+});
+
 it("judges the server's certificate only after a 404, and never as fresh", async () => {
   const given = (status: number, seen: Uint8Array | null) => ask(async () => response(status, { certificate: seen }));
   expect(rowOf(await given(404, ATTESTED), 'challenge')).toMatch(/^not checked: .*\/attestation answers 404/);
