@@ -39,5 +39,9 @@ export const AREAS: Readonly<Record<string, Area>> = {
       'test/app/wrong-clock.test.ts',
     ],
   },
+  "Intel's revocations": {
+    sources: ['src/verifier/collateral/revocations.ts'],
+    tests: ['test/{verifier,cli}/collateral/revocations.test.ts'],
+  },
   weaknesses: { sources: ['src/**/*weakness*.ts'], tests: ['test/app/weaknesses.test.ts'] },
 };

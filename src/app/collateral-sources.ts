@@ -27,6 +27,9 @@ import { NewestLists } from '../verifier/collateral/newest-lists.js';
 import { StoredRevocations } from '../verifier/collateral/stored-revocations.js';
 import { VerificationClock } from '../verifier/collateral/verification-clock.js';
 
+/** Milliseconds between looks at `collateral_file`. */
+const FILE_MS = 1_000;
+
 /** Sources of the collateral and certificates that verification needs besides the evidence. */
 export interface CollateralSources {
   readonly collateral: CollateralGetter;
@@ -165,16 +168,21 @@ export function createCollateralSources(
     peerShare,
     warn: (error) => log.warn({ error: messageChain(error) }, 'published certificates on disk are not used'),
   });
+  const following = recorded && followingFile(recorded, cache, () => readDatesOfFile().then(() => cache.refreshAll()));
+  let timer: NodeJS.Timeout | undefined;
   return {
-    collateral:
-      recorded === null
-        ? fetched
-        : followingFile(recorded, cache, () => readDatesOfFile().then(() => cache.refreshAll())),
+    collateral: following ?? fetched,
     early: recorded === null ? { ...earlyCollateral(service), getPckChain } : null,
     certificates: recorded?.certificates ?? published,
     time,
-    start: async () => void (await Promise.all([cache.start(), published.start(), readDatesOfFile()])),
+    async start() {
+      // An idle service must see each version of the file too. A lookup reports what fails here.
+      if (following !== null)
+        timer = setInterval(() => void following.follow().catch(() => undefined), FILE_MS).unref();
+      await Promise.all([cache.start(), published.start(), readDatesOfFile()]);
+    },
     async close() {
+      clearInterval(timer);
       ending.abort();
       await Promise.all([cache.close(), published.close(), chains.close()]);
       await Promise.all([http.close(), pckHttp.close()]);

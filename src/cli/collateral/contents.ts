@@ -69,6 +69,12 @@ export async function contentsOfText(text: string): Promise<Contents> {
   };
 }
 
+export interface CacheContents extends Contents {
+  readonly revocations: Revocations;
+  /** Why a file of revocations cannot be read, so that any set may lack one; null if all can. */
+  readonly lostRevocations: string | null;
+}
+
 /**
  * Reads a cache directory. Each set has every revocation that the directory knows of.
  * @param roots DER of Intel's trust anchors
@@ -77,19 +83,16 @@ export async function contentsOfDirectory(
   path: string,
   roots: readonly Uint8Array[],
   io: Pick<CollateralCommandIo, 'err'>,
-): Promise<Contents & { readonly revocations: Revocations }> {
+): Promise<CacheContents> {
   const directory = createCollateralDirectory(path);
   let unreadable = 0;
-  const skip = (name: string, error: unknown): void => {
-    if (!(error instanceof CollateralError)) throw error;
-    unreadable++;
-    io.err(`${join(path, name)}: ${messageChain(error)}`);
-  };
   const orNothing = async <T>(name: string, load: () => Promise<readonly T[]>): Promise<readonly T[]> => {
     try {
       return await load();
     } catch (error) {
-      skip(name, error);
+      if (!(error instanceof CollateralError)) throw error;
+      unreadable++;
+      io.err(`${join(path, name)}: ${messageChain(error)}`);
       return [];
     }
   };
@@ -105,8 +108,13 @@ export async function contentsOfDirectory(
   const gpus = await orNothing(GPUS_FILE, () => loadGpuResponses(path));
   const chains = await orNothing(PCK_DIRECTORY, () => new PckDirectory(path).read());
   const revocations = new Revocations(roots);
-  for (const list of await readRevocationFiles(path, skip)) revocations.add(list);
+  let lostRevocations: string | null = null;
+  const lists = await readRevocationFiles(path, (name, error) => {
+    unreadable++;
+    io.err((lostRevocations = `${join(path, name)}: ${messageChain(error)}`));
+  });
+  for (const list of lists) revocations.add(list);
   for (const [, set] of sets) revocations.learn(set);
   const current = sets.map(([wanted, set]) => [wanted, revocations.applyTo(set)] as const);
-  return { sets: current, chains, published, gpus, unreadable, revocations };
+  return { sets: current, chains, published, gpus, unreadable, revocations, lostRevocations };
 }

@@ -1,4 +1,4 @@
-import { collateralKey, type QuoteCollateral } from '../../attestation/collateral.js';
+import { collateralKey } from '../../attestation/collateral.js';
 import { createCollateralDirectory } from '../../verifier/collateral/collateral-directory.js';
 import { PckDirectory } from '../../verifier/collateral/pck-directory.js';
 import { pckAcceptance } from '../../verifier/collateral/pck-source.js';
@@ -52,13 +52,13 @@ export async function importContents(
   for (const [, set] of sets) seen.learn(set);
   const known = await importRevocations(seen, cacheDir, tdxRoots(explicit), io);
   const accepted = sets.map(([wanted, set]) => [wanted, accept(known.applyTo(set), wanted)] as const);
-  for (const set of sets) {
-    const present = async (): Promise<QuoteCollateral | null> => {
-      const stored = await directory.read(collateralKey(set[0]));
-      return stored && known.applyTo(stored);
-    };
-    await refuseOlderSet(set, present, { explicit, now: io.now() }, cacheDir);
-  }
+  for (const [wanted, { collateral }] of accepted)
+    await refuseOlderSet(
+      [wanted, collateral],
+      () => directory.read(collateralKey(wanted)),
+      { explicit, now: io.now() },
+      cacheDir,
+    );
   const acceptChain = pckAcceptance(tdxRoots(explicit), io.now);
   for (const { pem } of chains) acceptChain(pem);
   const saveGpus = await importableGpuAnswers(gpus, { cacheDir, extraRoots: gpuRootsAmong(explicit) }, io);

@@ -24,7 +24,7 @@ export async function directorySources(
   roots: readonly Uint8Array[],
   io: Pick<CommandIo, 'err'>,
 ): Promise<DirectorySources> {
-  const { sets, chains, published, gpus, revocations } = await contentsOfDirectory(path, roots, io);
+  const { sets, chains, published, gpus, revocations, lostRevocations } = await contentsOfDirectory(path, roots, io);
   const byKey = new Map(sets.map(([wanted, collateral]) => [collateralKey(wanted), collateral]));
   // A revocation list may be there twice, fetched and imported. The first in a recording counts.
   const newestFirst = published.toSorted((a, b) => issuedAt(b) - issuedAt(a));
@@ -32,6 +32,7 @@ export async function directorySources(
     revocations,
     collateral: {
       async getCollateral(wanted) {
+        if (lostRevocations !== null) throw new CollateralError('COLLATERAL_UNAVAILABLE', lostRevocations);
         const found = byKey.get(collateralKey(wanted));
         if (found !== undefined) return found;
         throw new CollateralError('COLLATERAL_UNAVAILABLE', `${path} has no collateral for ${collateralKey(wanted)}`);

@@ -22,8 +22,10 @@ export function isTemporary(name: string): boolean {
 /** File operations that are on the disk when they return, each reported to `observe`. */
 export class DurableFiles {
   readonly #observe: StepObserver;
+  readonly #ignoresUmask: boolean;
 
-  constructor(observe: StepObserver = () => undefined) {
+  constructor(observe: StepObserver = () => undefined, { ignoresUmask = false } = {}) {
+    this.#ignoresUmask = ignoresUmask;
     this.#observe = observe;
   }
 
@@ -39,7 +41,8 @@ export class DurableFiles {
     );
     try {
       if (owner !== undefined) await file.chown(owner.uid, owner.gid);
-      // No chmod is needed: the umask can remove bits of the mode but never add any.
+      // The umask can remove bits of the mode but never add any. Some file systems refuse every chmod.
+      if (this.#ignoresUmask) await file.chmod(mode).catch(() => undefined);
       this.#observe(`write ${path}`);
       await file.writeFile(content);
       this.#observe(`sync ${path}`);

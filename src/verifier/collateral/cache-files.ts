@@ -2,7 +2,7 @@
 import { readdir, stat, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isAbsent } from '../../lib/files/bounded-file.js';
-import { isTemporary } from '../../lib/files/durable-files.js';
+import { DurableFiles, isTemporary, type StepObserver } from '../../lib/files/durable-files.js';
 
 /** Milliseconds after which a temporary file counts as left by a crashed process. */
 const ABANDONED_MS = 600_000;
@@ -12,6 +12,11 @@ export async function namesIn(directory: string, most: number): Promise<readonly
   return (
     await readdir(directory).catch((error: unknown) => (isAbsent(error) ? [] : Promise.reject(error as Error)))
   ).slice(0, most);
+}
+
+/** Collateral is public, and a service must be able to read what another user has imported. */
+export function writeCacheFile(path: string, content: string, observe?: StepObserver): Promise<void> {
+  return new DurableFiles(observe, { ignoresUmask: true }).replace(path, content, 0o644);
 }
 
 export async function removeAbandoned(directory: string, names: readonly string[]): Promise<void> {

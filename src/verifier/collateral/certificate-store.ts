@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { isOfKeyService, type CertificateSourceKind } from '../../attestation/certificate-fetcher.js';
 import { MAX_RECORDING_LENGTH, parseRecording, recordingJson, targetOf } from '../../attestation/recording.js';
 import { fileVersion, readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
+import { writeCacheFile } from './cache-files.js';
 
 export interface StoredResponse {
   readonly url: string;
@@ -75,7 +75,7 @@ export function createCertificateStore(
         headers: { [KIND_HEADER]: kind },
         body,
       }));
-      await new DurableFiles().replace(path, recordingJson(recorded), 0o644);
+      await writeCacheFile(path, recordingJson(recorded));
     },
   };
 }

@@ -4,8 +4,8 @@ import { collateralRequestFromKey, type QuoteCollateral, sharedCollateral } from
 import { parseCollateralJson } from '../../attestation/dcap/collateral-format.js';
 import { collateralJson } from '../../attestation/dcap/collateral-format.js';
 import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles, type StepObserver } from '../../lib/files/durable-files.js';
-import { dropOldest, namesIn, removeAbandoned } from './cache-files.js';
+import type { StepObserver } from '../../lib/files/durable-files.js';
+import { dropOldest, namesIn, removeAbandoned, writeCacheFile } from './cache-files.js';
 
 /** Files kept; the oldest are removed first. */
 const MAX_FILES = 64;
@@ -29,7 +29,6 @@ export interface CollateralDirectory {
 
 /** @param observe called before and after every step of a write */
 export function createCollateralDirectory(directory: string, observe?: StepObserver): CollateralDirectory {
-  const files = new DurableFiles(observe);
   return {
     async keys() {
       const names = await namesIn(directory, MAX_NAMES);
@@ -39,7 +38,7 @@ export function createCollateralDirectory(directory: string, observe?: StepObser
     read: (key) => readCollateral(join(directory, key + SUFFIX)),
     async write(key, collateral) {
       await mkdir(directory, { recursive: true, mode: 0o700 });
-      await files.replace(join(directory, key + SUFFIX), `${collateralJson(sharedCollateral(collateral))}\n`, 0o644);
+      await writeCacheFile(join(directory, key + SUFFIX), `${collateralJson(sharedCollateral(collateral))}\n`, observe);
       const names = (await namesIn(directory, MAX_NAMES)).filter((name) => keyOf(name).length > 0);
       await dropOldest(directory, names, MAX_FILES);
     },

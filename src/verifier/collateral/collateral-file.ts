@@ -106,21 +106,26 @@ function publishedIn(recording: string): readonly StoredResponse[] {
 
 /**
  * Wraps the cache `kept`. When the file has changed, everything cached is fetched anew before the next lookup returns.
+ * `follow` does that without a lookup.
  * @param refresh resolves when everything was fetched anew; never rejects
  */
 export function followingFile(
   file: CollateralFile,
   kept: CollateralGetter,
   refresh: () => Promise<void>,
-): CollateralGetter {
+): CollateralGetter & { follow(): Promise<void> } {
   let seen = file.edition;
   let refreshed = Promise.resolve();
+  const follow = async (): Promise<void> => {
+    const { edition } = file;
+    if (edition !== seen) refreshed = refresh();
+    seen = edition;
+    await refreshed;
+  };
   return {
+    follow,
     async getCollateral(wanted, genuine) {
-      const { edition } = file;
-      if (edition !== seen) refreshed = refresh();
-      seen = edition;
-      await refreshed;
+      await follow();
       return kept.getCollateral(wanted, genuine);
     },
     getPckChain: (wanted) => file.collateral.getPckChain(wanted),

@@ -7,7 +7,7 @@ import {
   recordingJson,
 } from '../../attestation/recording.js';
 import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
+import { writeCacheFile } from './cache-files.js';
 
 /** Recording in a cache directory with NVIDIA's responses about GPUs. Whoever reads it must verify it. */
 export const GPUS_FILE = 'gpus.json';
@@ -21,5 +21,5 @@ export async function loadGpuResponses(directory: string): Promise<readonly Reco
 /** Replaces the file atomically. */
 export async function saveGpuResponses(directory: string, responses: readonly RecordedAnswer[]): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
-  await new DurableFiles().replace(join(directory, GPUS_FILE), recordingJson(responses), 0o644);
+  await writeCacheFile(join(directory, GPUS_FILE), recordingJson(responses));
 }

@@ -1,11 +1,10 @@
 import { createHash } from 'node:crypto';
-import { mkdir } from 'node:fs/promises';
+import { constants, mkdir, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MAX_CHAIN_LENGTH, MAX_CHAINS_OF_HOST } from '../../attestation/dcap/missing-chain.js';
 import type { HostChain } from '../../attestation/dcap/pck-answers.js';
 import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { dropOldest, namesIn, removeAbandoned } from './cache-files.js';
+import { dropOldest, namesIn, removeAbandoned, writeCacheFile } from './cache-files.js';
 
 /** Its name inside the cache directory. */
 export const PCK_DIRECTORY = 'pck';
@@ -37,8 +36,9 @@ export class PckDirectory {
   /** The file is on disk when this resolves. */
   async write({ qeId, pem }: HostChain): Promise<void> {
     const digest = createHash('sha256').update(pem).digest('hex').slice(0, 32);
-    await mkdir(this.#path, { recursive: true, mode: 0o700 });
-    await new DurableFiles().replace(join(this.#path, `${qeId}-${digest}.pem`), pem, 0o644);
+    if ((await mkdir(this.#path, { recursive: true, mode: 0o700 })) !== undefined)
+      await this.#openToReaders().catch(() => undefined);
+    await writeCacheFile(join(this.#path, `${qeId}-${digest}.pem`), pem);
     const names = await this.#names();
     await removeAbandoned(this.#path, names);
     const chains = names.filter((name) => NAME.test(name));
@@ -46,6 +46,12 @@ export class PckDirectory {
     await (ofHost.length > MAX_CHAINS_OF_HOST
       ? dropOldest(this.#path, ofHost, MAX_CHAINS_OF_HOST)
       : dropOldest(this.#path, chains, MAX_FILES));
+  }
+
+  /** As `writeCacheFile` does for files. Not by path: the cache's owner could put a link there for root to follow. */
+  async #openToReaders(): Promise<void> {
+    const folder = await open(this.#path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
+    await folder.chmod(0o755).finally(() => folder.close());
   }
 
   #names(): Promise<readonly string[]> {

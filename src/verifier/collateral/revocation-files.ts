@@ -7,8 +7,7 @@ import { z } from 'zod';
 import { hex } from '../../lib/encoding/hex.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { readFileBounded } from '../../lib/files/bounded-file.js';
-import { DurableFiles } from '../../lib/files/durable-files.js';
-import { namesIn } from './cache-files.js';
+import { namesIn, writeCacheFile } from './cache-files.js';
 import type { GenuineList, SignedList } from './revocations.js';
 
 /** The issuer, the date of issue, and a digest of the list. */
@@ -50,7 +49,10 @@ function parseList(file: Buffer, name: string): SignedList {
   } catch {
     // The parser's words would not help.
   }
-  throw new CollateralError('COLLATERAL_ANSWER_INVALID', 'it is damaged: delete it, and fetch collateral again');
+  throw new CollateralError(
+    'COLLATERAL_ANSWER_INVALID',
+    'these revocations are damaged: fetch or import current collateral, and delete this file if it stays so',
+  );
 }
 
 export async function writeRevocationFile(
@@ -61,7 +63,7 @@ export async function writeRevocationFile(
   const name = `${prefix}${String(list.thisUpdate).padStart(12, '0')}-${digest(crl)}.json`;
   const content = JSON.stringify({ version: 1, crl: hex(crl), issuer_chain: issuerChain });
   await mkdir(directory, { recursive: true, mode: 0o700 });
-  await new DurableFiles().replace(join(directory, name), `${content}\n`, 0o644);
+  await writeCacheFile(join(directory, name), `${content}\n`);
   const ofIssuer = (await listNames(directory)).filter((other) => other.startsWith(prefix));
   for (const older of ofIssuer.slice(0, -KEPT)) if (older !== name) await rm(join(directory, older), { force: true });
 }

@@ -31,7 +31,7 @@ export class Revocations {
   /** The newest list of each issuer. */
   #lists: readonly GenuineList[] = [];
   /** Sets that lack nothing of those lists. */
-  #complete = new WeakSet<QuoteCollateral>();
+  #complete = new WeakSet<object>();
 
   /** @param roots DER of the trust anchors */
   constructor(roots: readonly Uint8Array[]) {
@@ -66,7 +66,7 @@ export class Revocations {
   }
 
   /** The set with the newest list in the place of each that lacks a revocation; the same object if none does. */
-  applyTo(set: QuoteCollateral): QuoteCollateral {
+  applyTo<Parts extends Pick<QuoteCollateral, 'rootCaCrl' | 'pckCrl'>>(set: Parts): Parts {
     if (this.#lists.length === 0 || this.#complete.has(set)) return set;
     const [rootCaCrl, pckCrl] = [this.#inPlaceOf(set.rootCaCrl), this.#inPlaceOf(set.pckCrl)];
     if (rootCaCrl !== set.rootCaCrl || pckCrl !== set.pckCrl) return { ...set, rootCaCrl, pckCrl };

@@ -1,5 +1,5 @@
 // However a revocation of Intel's arrives, nothing that comes before or after it may undo it.
-import { readdirSync, writeFileSync } from 'node:fs';
+import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { createCollateralSources, type SourcePlaces } from '../../../src/app/collateral-sources.js';
@@ -155,5 +155,28 @@ it("keeps an issuer's two newest lists, and one serves if the other is damaged",
   const names = readdirSync(cache()).toSorted();
   expect(names.map((name) => Number(name.split('-')[2]))).toEqual([NOW - 4 * DAY, NOW - 3 * DAY]);
   writeFileSync(join(cache(), names[1] ?? ''), '{');
+  expect(await verdict((await directorySources(cache(), [pki.root], io())).collateral)).toContain('are damaged');
   expect(await verdict((await service([OLD])).collateral)).toBe('revoked');
+});
+
+it("a renewal is imported, also twice, although its list lags behind another platform's", async () => {
+  const renewal = datedCollateral(NOW - 2 * DAY);
+  for (const set of [OLD, datedCollateral(NOW, OTHER, 'pck'), renewal, renewal]) expect(await imported(set)).toBe(0);
+  expect(await fetched(renewal)).toBe(0);
+  expect(await verdict((await directorySources(cache(), [pki.root], io())).collateral)).toBe('revoked');
+});
+
+it('a service of another user can read an import, whatever the umask', async () => {
+  const umask = process.umask(0o077);
+  await imported(MACHINE).finally(() => process.umask(umask));
+  expect(readdirSync(cache()).map((name) => statSync(join(cache(), name)).mode & 0o777)).toEqual([0o644, 0o644]);
+});
+
+it('an idle service sees a revocation that is in its collateral_file for a while only', async () => {
+  const { collateral, time } = await service([OLD], { collateralFile: file('given.json', collateralJson(OLD)) });
+  const { signedAt } = time;
+  file('given.json', collateralJson(MACHINE));
+  await vi.waitFor(() => expect(time.signedAt).toBeGreaterThan(signedAt), 10_000);
+  file('given.json', collateralJson(OLD));
+  expect(await verdict(collateral)).toBe('revoked');
 });

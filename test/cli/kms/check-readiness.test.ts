@@ -122,6 +122,14 @@ it.each([
   );
 });
 
+it('fails for damaged revocations in the cache', async () => {
+  const { at, write, check, attestation } = operator();
+  mkdirSync(at('cache'));
+  write(`cache/revoked-${'0'.repeat(16)}-${'0'.repeat(12)}-${'0'.repeat(16)}.json`, '{');
+  const online = { collateral_file: null, collateral_cache_dir: at('cache'), urls: { pccs: await vendors(NOW) } };
+  expect(await check({ attestation: { ...attestation, ...online } })).toMatch(/^1 Failed: collateral cache\./);
+});
+
 it('warns of an image server that is away', async () => {
   const { check } = operator();
   const asking = (server: string) => check({ image: { download_url: `${server}/{OS_IMAGE_HASH}` } });

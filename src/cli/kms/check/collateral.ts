@@ -16,6 +16,7 @@ import { HttpClient } from '../../../http/client/client.js';
 import { addressOf } from '../../../http/client/failures.js';
 import { contentsOfDirectory } from '../../collateral/contents.js';
 import { VerificationClock } from '../../../verifier/collateral/verification-clock.js';
+import { cachedSources } from './cache.js';
 import { judgeFile, wrongClock } from './collateral-file.js';
 import type { OwnMachine } from './evidence.js';
 import { fault, type Outcome, PATIENCE_MS, type Trial, trial } from './trial.js';
@@ -54,7 +55,8 @@ export function tryCollateralCache({ attestation }: KmsConfig): readonly Promise
     const time = new VerificationClock(() => Date.now() / 1000, SILENT);
     const root = trustRoots(attestation.rootCa, SILENT, true).tdx;
     const accept = acceptanceOf({ root, clock: time.now, maxAgeSeconds: null, signed: time.advance });
-    const { sets } = await contentsOfDirectory(directory, [root], { err: () => undefined });
+    const { sets, lostRevocations } = await contentsOfDirectory(directory, [root], { err: () => undefined });
+    if (lostRevocations !== null) return { status: 'failed', says: `may accept a revoked machine: ${lostRevocations}` };
     // The KMS passes over what has expired or is damaged.
     await Promise.allSettled(sets.map(async ([wanted, collateral]) => accept(collateral, wanted)));
     return (
@@ -72,16 +74,15 @@ export function tryCollateralCache({ attestation }: KmsConfig): readonly Promise
   return [trial('collateral cache', directory, () => judge().catch(unread))];
 }
 
-async function judgeService(
-  url: string,
-  { rootCa, collateralCache: { maxAgeSeconds } }: KmsConfig['attestation'],
-): Promise<Outcome> {
+async function judgeService(url: string, attestation: KmsConfig['attestation']): Promise<Outcome> {
+  const { maxAgeSeconds } = attestation.collateralCache;
   const http = new HttpClient();
   const get = pccsGetter(http, url, { timeoutMs: PATIENCE_MS, rateLimit: { waitMs: PATIENCE_MS } });
-  const parts = await requestCommonParts(url, get).finally(() => http.close());
+  const sent = await requestCommonParts(url, get).finally(() => http.close());
+  const parts = (await cachedSources(attestation))?.revocations.applyTo(sent) ?? sent;
   const { id, issueDate } = parseQeIdentity(parts.qeIdentity);
   const now = Math.max(Date.now() / 1000, issueDate);
-  const anchor = checkAnchor(trustRoots(rootCa, SILENT, true).tdx, parts, now);
+  const anchor = checkAnchor(trustRoots(attestation.rootCa, SILENT, true).tdx, parts, now);
   checkQeIdentity(parts, anchor, now);
   checkPckCrl(parts, anchor, now);
   if (id !== 'TD_QE') return { status: 'failed', says: 'delivers a QE identity that is not for TDX' };
