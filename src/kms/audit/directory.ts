@@ -23,7 +23,8 @@ export async function auditDirectory(
     // It may be there from a time when the key directory could be written.
     await access(usual, constants.W_OK);
   } catch (error) {
-    if (!isReadOnly(error)) return usual;
+    // On a read-only file system, Node's recursive mkdir reports ENOENT.
+    if (!isReadOnly(error) && (await whyUnwritable(usual)) === null) return usual;
     log.warn(
       { directory: usual },
       `${usual} cannot be written, so what is released is recorded in this log only: name a directory for it in core.audit.directory`,

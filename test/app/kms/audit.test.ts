@@ -126,31 +126,32 @@ it('no record, no key: the rest goes on, and so do releases once the log can be 
   expect(await verify(join(blocked, 'audit'))).toMatchObject({ problems: [], releases: 1 });
 });
 
-it('a key directory that can no longer be written costs nobody a key: the records go to the log', async ({
-  task,
-  skip,
-}) => {
-  task.meta.exercises = 'a key directory that is read-only';
-  const missing = spawnSync('unshare', ['--mount', 'mount', '--make-rprivate', '/']).status !== 0;
-  if (missing && process.env['REQUIRE_DEVICES'] === '1') throw new Error('needs root');
-  skip(missing, 'needs root');
-  const workspace = workspaceOfCaller();
-  await (await start(workspace)).stop();
-  const { keys } = workspace;
-  expect(existsSync(join(keys, 'audit'))).toBe(true);
-  const readOnly = 'mount --bind "$0" "$0" && mount -o remount,bind,ro "$0" && exec "$@"';
-  const kms = await startKms(workspace, {
-    core: own,
-    program: ['unshare', '--mount', 'bash', '-c', readOnly, keys, ...DSTACK],
-  });
-  onTestFinished(() => kms.kill('SIGKILL'));
-  const client = await attestedClient(kms.port ?? 0, machineOf(caller));
-  onTestFinished(() => client.close());
-  expect((await client.call('GetAppKey')).json()).toMatchObject({ k256_key: expect.any(String) });
-  const records = kms.log.filter(({ msg }) => msg === 'audit').map(({ record }) => String(record));
-  expect(records).toContainEqual(expect.stringContaining('"release":"GetAppKey"'));
-  expect(kms.log).toContainEqual(expect.objectContaining({ weakness: 'unsynced-audit-log' }));
-});
+it.for(['with', 'without'])(
+  'a read-only key directory %s an audit folder costs nobody a key: the records go to the log',
+  async (folder, { task, skip }) => {
+    task.meta.exercises = 'a key directory that is read-only';
+    const missing = spawnSync('unshare', ['--mount', 'mount', '--make-rprivate', '/']).status !== 0;
+    if (missing && process.env['REQUIRE_DEVICES'] === '1') throw new Error('needs root');
+    skip(missing, 'needs root');
+    const workspace = workspaceOfCaller();
+    await (await start(workspace)).stop();
+    const { keys } = workspace;
+    expect(existsSync(join(keys, 'audit'))).toBe(true);
+    if (folder === 'without') rmSync(join(keys, 'audit'), { recursive: true });
+    const readOnly = 'mount --bind "$0" "$0" && mount -o remount,bind,ro "$0" && exec "$@"';
+    const kms = await startKms(workspace, {
+      core: own,
+      program: ['unshare', '--mount', 'bash', '-c', readOnly, keys, ...DSTACK],
+    });
+    onTestFinished(() => kms.kill('SIGKILL'));
+    const client = await attestedClient(kms.port ?? 0, machineOf(caller));
+    onTestFinished(() => client.close());
+    expect((await client.call('GetAppKey')).json()).toMatchObject({ k256_key: expect.any(String) });
+    const records = kms.log.filter(({ msg }) => msg === 'audit').map(({ record }) => String(record));
+    expect(records).toContainEqual(expect.stringContaining('"release":"GetAppKey"'));
+    expect(kms.log).toContainEqual(expect.objectContaining({ weakness: 'unsynced-audit-log' }));
+  },
+);
 
 it('records that go to the log of the process are there whatever its level', async () => {
   const workspace = workspaceOfCaller();
