@@ -160,12 +160,11 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
   };
 }
 
-async function agentUp({ paths, chain }: Workspace, agent: DstackProcess): Promise<void> {
+async function agentUp({ paths }: Workspace, agent: DstackProcess): Promise<void> {
   await opened(agent, { path: paths.agentSocket });
   const refusal = await refusalOf(paths, agent);
   if (refusal === null) return;
-  if (chain === undefined && refusal.includes('Boot denied'))
-    throw new Error(`${refusal}. Undo your edit of ${paths.policy}, or delete that file to reset it`);
+  if (refusal.includes('Boot denied')) throw new Error(refusal);
   // Other failures may pass.
   const client = unixClient(paths.agentSocket);
   await answered(agent, () => client.post('/Info', {}));

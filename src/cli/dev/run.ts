@@ -72,9 +72,9 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
   };
   let status = 0;
   try {
-    const ended = await (once ? Promise.race([exerciseSystem(run), stopped]) : runSystem(run, stopped));
-    // A command that never ran has not passed.
-    if (command !== undefined) status = ended ?? statusOfSignal(stoppedBy);
+    const ended = await (once ? Promise.race([exerciseSystem(run).then(() => 0), stopped]) : runSystem(run, stopped));
+    // Checks that were interrupted have not passed, nor has a command that never ran.
+    if (isBrief) status = ended ?? statusOfSignal(stoppedBy);
   } catch (error) {
     say(`FAILED  ${failureText(error, run.directory)}`);
     status = command === undefined ? 1 : SYSTEM_FAILED;
@@ -91,7 +91,7 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
 
 function failureText(error: unknown, directory: string): string {
   const { code, path } = error as NodeJS.ErrnoException;
-  if (code === 'ENOSPC') return `the disk of ${typed(directory)} is full`;
+  if (code === 'ENOSPC' || messageChain(error).includes('ENOSPC')) return `the disk of ${typed(directory)} is full`;
   const isOfFolder = path !== undefined && (path.startsWith(directory) || directory.startsWith(path));
   if (isOfFolder && (code === 'EROFS' || code === 'EACCES'))
     return `${typed(directory)} cannot be written: give --dir another folder (${messageChain(error)})`;

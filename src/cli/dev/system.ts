@@ -4,6 +4,7 @@ import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSyn
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
+import { messageChain } from '../../lib/errors/base.js';
 import { assertNoTeeDevice } from '../../simulator/refuse-real-tee.js';
 import { hasRootKeys } from './bootstrap.js';
 import { bringUp, type System } from './bring-up.js';
@@ -72,6 +73,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   const logFile = join(directory, 'services.log');
   const log = openSync(logFile, 'w', 0o600);
   let containersFailed = false;
+  let isUp = false;
   try {
     const withAgent = compose === null;
     const running = await Promise.race([
@@ -79,6 +81,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
       stopped,
     ]);
     if (running === undefined) return null;
+    isUp = true;
     const agents = compose?.agentsOf({ workspace, running, say, log });
     const system = (): System => agents?.system() ?? running.system;
     const watch = (): Promise<never> => agents?.watch() ?? new Promise(() => undefined);
@@ -116,10 +119,20 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
     const logs = run.isTemporary ? '' : ` (logs: ${typed(logFile)})`;
     // The services' log would bury the containers' last lines.
     if (run.isTemporary && !containersFailed) await copyLog(logFile);
-    throw new Error(`${lastWords(logFile) ?? 'the system failed'}${logs}`, { cause });
+    const failure = new Error(`${lastWords(logFile) ?? 'the system failed'}${logs}`, { cause });
+    throw isUp ? failure : withEdits(failure, directory);
   } finally {
     closeSync(log);
   }
+}
+
+/** What `dstack dev` generates starts, so an edit is the likely cause of a failed start. */
+function withEdits(failure: Error, directory: string): Error {
+  const edited = editedFiles(directory).map((name) => typed(join(directory, name)));
+  if (edited.length === 0) return failure;
+  return new Error(
+    `${messageChain(failure)}\nUndo your edit of ${edited.join(' or ')}, or delete that file to reset it.`,
+  );
 }
 
 /** Loads the code for `--compose`, which other starts do not need, and reports mistakes before anything starts. */

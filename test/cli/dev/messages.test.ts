@@ -60,7 +60,14 @@ test('a policy that refuses the application is named, with a step that works', {
   await first.ended;
   const policy = join(home, '.dstack-dev/policy.json');
   writeFileSync(policy, JSON.stringify({ ...JSON.parse(readFileSync(policy, 'utf8')), apps: {} }));
-  await expect(startDev(home)).rejects.toThrow(/app not registered.*\/.dstack-dev\/policy.json, or delete that file/);
+  await expect(startDev(home)).rejects.toThrow(/app not registered.*\/.dstack-dev\/policy.json, or delete that file/s);
   rmSync(policy);
   await startDev(home);
+});
+
+test('an interrupted --once has not passed', { timeout: 180_000 }, async () => {
+  const dev = spawnDev(homeFolder(), ['--once']);
+  await dev.until('starting the KMS …');
+  dev.process.kill('SIGINT');
+  expect(await dev.ended).toEqual([130, null]);
 });
