@@ -55,6 +55,8 @@ it('leads out of each mistake', async () => {
   await type('. ~/.dstack-dev/env');
   const beside = `(cd ~ && echo 'core.cert_dir = "real"' > kms.toml && dstack kms status)`;
   expect(await type(beside, 3)).toContain('real/admin.sock');
+  for (const command of ['drain', 'epochs list'])
+    expect(await type(`dstack kms --config ~/kms.toml ${command}`, 3)).toContain('real/admin.sock');
 
   // Commands that want a KMS.
   for (const command of ['kms status', 'kms check', 'config check kms'])

@@ -24,6 +24,12 @@ export function kmsCommand(): Command {
       const advice = (await import('./issuer.js')).developmentAdvice();
       if (advice !== null) subcommand.showHelpAfterError(advice);
     })
+    .hook('preAction', (kms, action) => {
+      // Otherwise `dstack kms --config <file> drain` would drain the default KMS.
+      const config: unknown = kms.getOptionValue('config');
+      if (config !== undefined && action.getOptionValue('config') === undefined)
+        action.setOptionValue('config', config);
+    })
     .action(async ({ config, logLevel }: { config?: string; logLevel: string }) => {
       if (!startsQuickly()) await limitKmsHeap();
       const { runKms } = await import('./run.js');
