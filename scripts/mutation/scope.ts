@@ -35,7 +35,7 @@ export const AREAS: Readonly<Record<string, Area>> = {
   'time and older collateral': {
     sources: ['src/verifier/collateral/{newest-*,verification-clock,certificate-validity}.ts'],
     tests: [
-      'test/verifier/collateral/{newest-*,verification-clock,certificate-validity}.test.ts',
+      'test/verifier/collateral/{newest-*,verification-clock,certificate-validity,collateral-cache}.test.ts',
       'test/app/wrong-clock.test.ts',
     ],
   },
