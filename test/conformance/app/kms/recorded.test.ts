@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
 import { parsePemChain } from '../../../../src/lib/x509/pem.js';
 import { capture, capturePath, captureText } from '../../../support/conformance.js';
@@ -103,12 +103,15 @@ describe('a KMS on the key directory of an existing one', () => {
     });
   });
 
-  it('leaves keys and lasting certificates of the directory as they were', () => {
-    for (const name of readdirSync(directory).filter((file) => !['.lock', 'admin.sock', 'audit'].includes(file))) {
-      const now = readFileSync(join(directory, name), 'latin1');
-      if (name === 'rpc.crt') expect(now).not.toBe(captureText(`kms/dir/${name}`));
-      else expect(Buffer.from(now, 'latin1').equals(capture(`kms/dir/${name}`))).toBe(true);
-    }
+  it('leaves keys and lasting certificates of the directory as they were', async () => {
+    // The running KMS may be writing its renewed certificate.
+    await vi.waitFor(() => {
+      for (const name of readdirSync(directory).filter((file) => !['.lock', 'admin.sock', 'audit'].includes(file))) {
+        const now = readFileSync(join(directory, name), 'latin1');
+        if (name === 'rpc.crt') expect(now).not.toBe(captureText(`kms/dir/${name}`));
+        else expect(Buffer.from(now, 'latin1').equals(capture(`kms/dir/${name}`))).toBe(true);
+      }
+    }, 10_000);
   });
 });
 
