@@ -19,7 +19,7 @@ export interface CallOptions {
   readonly socket?: string | null;
   /** With one, the request goes only to an https server that it has certified. */
   readonly authority?: ServerAuthority | null;
-  /** What to say of a server that answers an https request in plain text. */
+  /** The error text for a server that answers an https request without TLS. */
   readonly withoutTls?: string;
   /** Milliseconds for the whole exchange. */
   readonly timeoutMs: number;

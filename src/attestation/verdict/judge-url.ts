@@ -75,7 +75,7 @@ export async function judgeUrl(
   });
 }
 
-/** What an application's other pages answer to such a request. */
+/** An application's other routes refuse a request for evidence with these statuses. */
 const WRONG_PAGE = [400, 401, 403, 405];
 const ASK_AGENT =
   'If the application does not serve /attestation, give the address of its guest agent, usually on port 8090';

@@ -31,7 +31,7 @@ const alive = new Set<DstackProcess>();
 
 /** Ends what an interrupted start has left, so that the next one finds its ports and its folder free. */
 export async function endChildren(): Promise<void> {
-  // That start goes on meanwhile, and may add one.
+  // The interrupted start is still running, and may spawn another child.
   while (alive.size > 0) await Promise.all([...alive].map((child) => child.stop(0).finally(() => alive.delete(child))));
 }
 

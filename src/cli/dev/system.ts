@@ -126,7 +126,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   }
 }
 
-/** What `dstack dev` generates starts, so an edit is the likely cause of a failed start. */
+/** Names the files that the user has edited, since they are the likely cause of a failed start. */
 function withEdits(failure: Error, directory: string): Error {
   const edited = editedFiles(directory).map((name) => typed(join(directory, name)));
   if (edited.length === 0) return failure;

@@ -23,7 +23,7 @@ export interface GenuineList extends SignedList {
 }
 
 /**
- * What Intel's root and PCK CAs are known to have revoked. A revocation belongs to its issuer. So it counts whatever the
+ * Keeps the newest CRLs of Intel's root and PCK CAs. A revocation belongs to its issuer. So it counts whatever the
  * clock says, for every kind of platform, and even if the rest of the set that brought it is worthless.
  */
 export class Revocations {

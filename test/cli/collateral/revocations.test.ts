@@ -38,7 +38,7 @@ const MACHINE = datedCollateral(NOW - DAY, {}, 'pck');
 const cache = (): string => join(directory, 'cache');
 const wantedBy = (set: QuoteCollateral) => ({ ...WANTED, fmspc: parseTcbInfo(set.tcbInfo).fmspc });
 
-/** What the collateral of this source says of the simulated machine. */
+/** Judges the simulated machine by this source's collateral: good, revoked, or an error's text. */
 async function verdict(source: CollateralGetter): Promise<string> {
   try {
     const set = acceptCollateral(await source.getCollateral(WANTED), WANTED, { root: pki.root, now: NOW });
