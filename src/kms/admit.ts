@@ -5,7 +5,6 @@ import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
-import { invalidArgument } from '../lib/errors/service-error.js';
 import type {
   AppAuthorizer,
   AppOperation,
@@ -18,6 +17,8 @@ import { productOf } from '../attestation/sev-snp/product.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { callerBootInfo } from './caller-boot-info.js';
 import { denialInContext, isDenial } from './denial.js';
+import { grantEpochs } from './epochs/grant-epochs.js';
+import type { ReleasePolicy } from './epochs/release-policy.js';
 import type { ImageRules } from '../attestation/appraisal/known-images.js';
 import type { Unchecked } from '../attestation/launch/tdx-launch.js';
 import { withGpuBootRecord } from './gpu-boot-record.js';
@@ -42,6 +43,10 @@ export interface AdmissionRules extends ReleaseGates {
   readonly accepted?: (verified: VerifiedAttestation) => void;
   /** Told about each genuine machine that is refused. */
   readonly refused?: (request: AdmissionRequest, info: BootInfo, why: AppraisalError | PolicyError) => void;
+}
+
+export interface ReleaseRules extends AdmissionRules {
+  readonly authorizer: ReleasePolicy;
 }
 
 export interface AdmissionRequest {
@@ -74,12 +79,29 @@ export interface Admission extends Authorization {
 
 /**
  * Runs the checks of every release in order (spec/kms.md section 13): BootInfo → appraisal of the evidence → platform
- * gate → policy → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
+ * gate → policy → epochs → image. Returns only when all have passed. The platform gate needs no network, so the policy is never
  * asked about a caller it stops.
  * @throws AppraisalError, PolicyError; VerificationError as `bootInfo` (of the evidence);
  *   ServiceError INVALID_ARGUMENT (VM configuration, ticket, boot record or epochs of the request)
  */
-export async function admit(given: AdmissionRequest, rules: AdmissionRules): Promise<Admission> {
+export function admit(request: AdmissionRequest, rules: ReleaseRules): Promise<Admission> {
+  const ofApp: Grant = (info, decision) => grantEpochs(request, info, decision, rules.authorizer.grantRules);
+  return admitWith(request, rules, isOfApp(request.operation) ? ofApp : ofKms);
+}
+
+/** The same checks for a KMS that this one takes roots from. Nothing is released, so the bare policy decides. */
+export function admitSource(
+  request: AdmissionRequest & { readonly operation: 'kms_export_keys' },
+  rules: AdmissionRules,
+): Promise<Admission> {
+  return admitWith(request, rules, ofKms);
+}
+
+type Grant = (info: BootInfo, decision: Authorization) => KeyEpochs;
+
+const ofKms: Grant = (_info, { epochs }) => ({ rootEpoch: epochs?.rootEpoch ?? 0, appEpoch: 0 });
+
+async function admitWith(given: AdmissionRequest, rules: AdmissionRules, grant: Grant): Promise<Admission> {
   const request = rules.sevSnpKeyRelease
     ? { ...given, verified: await againstSnpMinimum(given.verified, rules.authorizer) }
     : given;
@@ -87,14 +109,19 @@ export async function admit(given: AdmissionRequest, rules: AdmissionRules): Pro
   const measured = withGpuBootRecord(callerBootInfo(verified, vmConfig, view), verified, gpuBootRecord);
   const info = withLaunchTicket(measured, launchTicket, subjectOf(operation));
   try {
-    return await check(request, info, rules);
+    return await check(request, info, rules, grant);
   } catch (error) {
     if (isDenial(error)) rules.refused?.(request, info, error);
     throw error;
   }
 }
 
-async function check(request: AdmissionRequest, info: BootInfo, rules: AdmissionRules): Promise<Admission> {
+async function check(
+  request: AdmissionRequest,
+  info: BootInfo,
+  rules: AdmissionRules,
+  grant: Grant,
+): Promise<Admission> {
   const { verified, vmConfig } = request;
   assertAcceptable(verified, rules.appraisal, vmConfig);
   assertGateOpen(verified.variant, rules);
@@ -107,7 +134,7 @@ async function check(request: AdmissionRequest, info: BootInfo, rules: Admission
   const authorization = await decide(rules.authorizer, request, info);
   assertBound(request, authorization);
   assertAudiences(request, authorization);
-  const keyEpochs = choose(request, authorization.epochs);
+  const keyEpochs = grant(info, authorization);
   const config = vmConfig === '' ? verified.attestation.stack.config : vmConfig;
   const image = { hash: info.osImageHash, vmConfig: config };
   const unchecked = rules.images === null ? [] : await verifyImage(verified, image, rules.images);
@@ -153,23 +180,6 @@ function isOfApp(operation: AppOperation | KmsOperation): operation is AppOperat
   return operation === 'app_get_key' || operation === 'app_get_cert';
 }
 
-/**
- * Earlier keys open what was encrypted with them. Later ones do not exist yet (spec/epochs.md section 6.2).
- * @param current missing where the policy knows the first epochs only
- */
-function choose(
-  { operation, epochs: wanted }: AdmissionRequest,
-  current: KeyEpochs = { rootEpoch: 0, appEpoch: 0 },
-): KeyEpochs {
-  if (!isOfApp(operation)) return { rootEpoch: current.rootEpoch, appEpoch: 0 };
-  const rootEpoch = wanted?.rootEpoch ?? current.rootEpoch;
-  const appEpoch = wanted?.appEpoch ?? current.appEpoch;
-  if (rootEpoch > current.rootEpoch)
-    throw invalidArgument(`root epoch ${rootEpoch} is not active; the current one is ${current.rootEpoch}`);
-  if (appEpoch > current.appEpoch) throw invalidArgument('requested app epoch is not active');
-  return { rootEpoch, appEpoch };
-}
-
 async function decide(
   authorizer: AppAuthorizer,
   { operation, epochs }: AdmissionRequest,
@@ -180,7 +190,7 @@ async function decide(
       ? authorizer.authorizeApp(info, operation, epochs)
       : authorizer.authorizeKms(info, operation, epochs));
   } catch (error) {
-    const context = isDenial(error) && (await authorizer.hasEpochs?.()) ? 'Authorization denied' : 'Boot denied';
+    const context = isDenial(error) && (await authorizer.hasEpochs()) ? 'Authorization denied' : 'Boot denied';
     throw denialInContext(explainMissingTicket(error, info, subjectOf(operation)), context);
   }
 }

@@ -75,6 +75,27 @@ export interface PolicyAdvice {
   readonly allowsImage: boolean;
 }
 
+/** How a KMS learns the epochs of a policy, and whether they can go back. */
+export type EpochSource =
+  | {
+      /** A file, of which each replica has a copy. */
+      readonly kind: 'listed';
+      /** The current epoch of each application, by its id; undefined while the file is unusable. */
+      appEpochs(): ReadonlyMap<string, number> | undefined;
+    }
+  | {
+      /** A service, which answers about one application at a time. */
+      readonly kind: 'asked';
+      /** True when it does not know the application. `appEpoch` is then 0. */
+      hasDropped(appId: string): Promise<boolean>;
+    }
+  | {
+      /** A contract, which all replicas share and which cannot go back. Each question costs its providers. */
+      readonly kind: 'monotonic';
+      /** `currentRoot` by the newest block, whose entries may not be confirmed yet. */
+      unconfirmedRoot(): Promise<CurrentRoot | undefined>;
+    };
+
 /**
  * Port: decides whether a measured machine may have keys. Every method throws unless the answer is a clear yes:
  * PolicyError NOT_REGISTERED (a clear no), PolicyError BACKEND_… (no answer), AppraisalError (unacceptable TCB). The
@@ -83,6 +104,7 @@ export interface PolicyAdvice {
 export interface AppAuthorizer {
   /** True only in development mode, which allows every genuine machine; published in GetMeta. */
   readonly development: boolean;
+  readonly epochSource: EpochSource;
   authorizeApp(bootInfo: BootInfo, operation: AppOperation, wanted?: WantedEpochs): Promise<Authorization>;
   authorizeKms(bootInfo: BootInfo, operation: KmsOperation, wanted?: WantedEpochs): Promise<Authorization>;
   /**
@@ -91,39 +113,31 @@ export interface AppAuthorizer {
    * @throws ServiceError RESOURCE_EXHAUSTED, too
    */
   appEpoch(appId: string, sender: string): Promise<number>;
-  /** Asks about no machine. Missing, or undefined, where the policy knows no epochs. */
-  currentRoot?(): Promise<CurrentRoot | undefined>;
-  /** The same by the newest block of a chain, whose entries may not be confirmed yet. Missing for other policies. */
-  unconfirmedRoot?(): Promise<CurrentRoot | undefined>;
-  /** The current epoch of each listed application, by its id. Only a policy file knows them all. Never throws. */
-  listedAppEpochs?(): ReadonlyMap<string, number> | undefined;
-  /** True when a policy service says that it does not know the application. `appEpoch` is then 0. */
-  hasDropped?(appId: string): Promise<boolean>;
+  /** Asks about no machine; undefined where the policy knows no epochs. */
+  currentRoot(): Promise<CurrentRoot | undefined>;
   /** True when the policy decides by the calls of dstack 0.6.4, which word a denial differently. Never throws. */
-  hasEpochs?(): Promise<boolean>;
-  /** The minimum firmware of SEV-SNP machines, which the KMS applies itself. Missing where the policy cannot have one. */
-  sevSnpTcbRequirements?(): Promise<SnpTcbRequirements>;
+  hasEpochs(): Promise<boolean>;
+  /** The minimum firmware of SEV-SNP machines, which the KMS applies itself. */
+  sevSnpTcbRequirements(): Promise<SnpTcbRequirements>;
   /** True when the policy is asked with `BootInfo.legacyDeviceId` in place of the device id. Never throws. */
-  usesLegacyDeviceIds?(): Promise<boolean>;
+  usesLegacyDeviceIds(): Promise<boolean>;
   info(): Promise<AuthorizerInfo>;
   /** @param refusal why the machine was refused, by this policy or by an earlier check */
   advise(as: 'app' | 'kms', bootInfo: BootInfo, refusal: Error): PolicyAdvice;
 }
 
 /** The same policy as a plain object, for wrappers that replace some of its methods. */
-export function forwardingTo(authorizer: AppAuthorizer): Required<AppAuthorizer> {
+export function forwardingTo(authorizer: AppAuthorizer): AppAuthorizer {
   return {
     development: authorizer.development,
+    epochSource: authorizer.epochSource,
     authorizeApp: (...question) => authorizer.authorizeApp(...question),
     authorizeKms: (...question) => authorizer.authorizeKms(...question),
     appEpoch: (...question) => authorizer.appEpoch(...question),
-    currentRoot: async () => authorizer.currentRoot?.(),
-    unconfirmedRoot: async () => authorizer.unconfirmedRoot?.(),
-    listedAppEpochs: () => authorizer.listedAppEpochs?.(),
-    hasDropped: async (appId) => (await authorizer.hasDropped?.(appId)) ?? false,
-    hasEpochs: async () => (await authorizer.hasEpochs?.()) ?? false,
-    sevSnpTcbRequirements: async () => (await authorizer.sevSnpTcbRequirements?.()) ?? null,
-    usesLegacyDeviceIds: async () => (await authorizer.usesLegacyDeviceIds?.()) ?? false,
+    currentRoot: () => authorizer.currentRoot(),
+    hasEpochs: () => authorizer.hasEpochs(),
+    sevSnpTcbRequirements: () => authorizer.sevSnpTcbRequirements(),
+    usesLegacyDeviceIds: () => authorizer.usesLegacyDeviceIds(),
     info: () => authorizer.info(),
     advise: (...refusal) => authorizer.advise(...refusal),
   };

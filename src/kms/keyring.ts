@@ -1,13 +1,7 @@
 import { keccak_256 } from '@noble/hashes/sha3.js';
 import { hex } from '../lib/encoding/hex.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
-import {
-  type AppAuthorizer,
-  type Authorization,
-  type CurrentEpochs,
-  type CurrentRoot,
-  forwardingTo,
-} from './app-authorizer.js';
+import type { AppAuthorizer, CurrentEpochs, CurrentRoot } from './app-authorizer.js';
 import { AppKeyDeriver } from './derive-app-keys.js';
 import type { RootEpoch } from './root-keys.js';
 
@@ -147,7 +141,7 @@ export async function currentRootEpoch(
 ): Promise<number> {
   // Starts without its policy service, as long as there is no choice.
   if (roots.length === 1) return 0;
-  const wanted = await authorizer.currentRoot?.();
+  const wanted = await authorizer.currentRoot();
   if (wanted === undefined) throw notHeld(`${UNKNOWN}. ${GIVING_UP}`);
   const { rootEpoch, rootEpochHash: hash } = wanted;
   return chainHashes(roots)[rootEpoch] === hash ? rootEpoch : Math.max(0, Math.min(rootEpoch - 1, roots.length - 2));
@@ -171,33 +165,6 @@ export function assertRegistered(roots: readonly PublicRoots[], registered: Curr
   throw notHeld(
     `the source has root keys up to epoch ${newest}, which are not the registered ones: epoch ${rootEpoch} is current, ${latestRootEpoch} the latest`,
   );
-}
-
-/**
- * The same policy, which allows nothing while it wants other keys than those of `keyring`.
- * @param observe told what each answer says of the roots. The refusal waits for it, so that a retry finds a new root active
- */
-export function onlyCurrentKeys(
-  authorizer: AppAuthorizer,
-  keyring: Keyring,
-  observe: (registry: CurrentRoot | undefined) => Promise<void> | void,
-): AppAuthorizer {
-  const check = async (wanted: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {
-    await observe(wanted);
-    keyring.assertCurrent(wanted);
-    return wanted;
-  };
-  const checked = async (answer: Promise<Authorization>): Promise<Authorization> => {
-    const authorization = await answer;
-    await check(authorization.epochs);
-    return authorization;
-  };
-  return {
-    ...forwardingTo(authorizer),
-    authorizeApp: (...question) => checked(authorizer.authorizeApp(...question)),
-    authorizeKms: (...question) => checked(authorizer.authorizeKms(...question)),
-    currentRoot: async () => check(await authorizer.currentRoot?.()),
-  };
 }
 
 function notHeld(message: string): PolicyError {

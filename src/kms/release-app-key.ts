@@ -2,7 +2,7 @@ import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { withContext } from '../lib/errors/with-context.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
-import { admit, type AdmissionRules } from './admit.js';
+import { admit, type ReleaseRules } from './admit.js';
 import type { KeyEpochs, WantedEpochs } from './app-authorizer.js';
 import type { Keyring } from './keyring.js';
 import type { ReleaseLog } from './release-log.js';
@@ -42,7 +42,7 @@ export interface AppKeyRequest {
 
 export interface ReleaseDependencies {
   readonly self: SelfAuthorization;
-  readonly rules: AdmissionRules;
+  readonly rules: ReleaseRules;
   readonly keyring: Keyring;
   readonly releases: ReleaseLog;
 }

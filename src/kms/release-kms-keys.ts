@@ -3,7 +3,7 @@ import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
 import { invalidArgument } from '../lib/errors/service-error.js';
-import { admit, type Admission, type AdmissionRules } from './admit.js';
+import { admit, type Admission, type ReleaseRules } from './admit.js';
 import type { Handover } from './handover.js';
 import type { Keyring } from './keyring.js';
 import type { AppKeyRequest } from './release-app-key.js';
@@ -38,7 +38,7 @@ const MAX_EVIDENCE = 1024 * 1024;
 
 export interface KmsKeyDependencies {
   readonly self: SelfAuthorization;
-  readonly rules: AdmissionRules;
+  readonly rules: ReleaseRules;
   readonly keyring: Keyring;
   /** Public by design, as in `RootKeys`. */
   readonly tmpCaKey: P256Key;

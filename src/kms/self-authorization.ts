@@ -43,10 +43,10 @@ export const NO_SELF_AUTHORIZATION: SelfAuthorization = {
  * For `enforce_self_authorization = false`. The policy still decides about every export: a backup needs its consent to
  * this KMS, and a handover its consent to the recipient. A release learns of a retired root from the decision about its
  * caller. Public keys have no such decision, so `checkRecent` asks.
- * @param authorizer one that throws for another root than the served one: see `onlyCurrentKeys`
+ * @param authorizer one that throws for another root than the served one: see `guardedPolicy`
  */
 export function backupsOnly(full: SelfAuthorization, authorizer: AppAuthorizer): SelfAuthorization {
-  const recent = new Recent(async () => void (await authorizer.currentRoot?.()), { maxAgeMs: PUBLIC_ANSWER_MS });
+  const recent = new Recent(async () => void (await authorizer.currentRoot()), { maxAgeMs: PUBLIC_ANSWER_MS });
   return {
     ...NO_SELF_AUTHORIZATION,
     check: async (operation = 'kms_serve') => (operation === 'kms_serve' ? undefined : full.check(operation)),

@@ -20,7 +20,7 @@ import { certificatePem } from '../lib/x509/pem.js';
 import { issueAppCa, issueAppLeaf } from '../lib/x509/profiles.js';
 import { defaultValidity, LAST_SECOND, type Validity } from '../lib/x509/validity.js';
 import { verifyCsr } from '../lib/x509/verify-csr.js';
-import { admit, type AdmissionRules } from './admit.js';
+import { admit, type ReleaseRules } from './admit.js';
 import type { ReservedNames } from './certificate-names.js';
 import type { Keyring } from './keyring.js';
 import type { IssuedCertificate, ReleaseLog } from './release-log.js';
@@ -50,7 +50,7 @@ export interface SignCertificateRequest {
 export interface SignCertificateDependencies {
   readonly self: SelfAuthorization;
   readonly verifier: AttestationVerifier;
-  readonly rules: AdmissionRules;
+  readonly rules: ReleaseRules;
   readonly keyring: Keyring;
   /** Unix seconds. */
   readonly clock: () => number;

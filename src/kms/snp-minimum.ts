@@ -18,7 +18,7 @@ export async function againstSnpMinimum(
 ): Promise<VerifiedAttestation> {
   const { platform } = verified;
   if (platform.kind !== 'sev-snp') return verified;
-  const { tcbStatus, tcbProblem } = judgeFirmware(platform.report, (await policy.sevSnpTcbRequirements?.()) ?? null);
+  const { tcbStatus, tcbProblem } = judgeFirmware(platform.report, await policy.sevSnpTcbRequirements());
   return { ...verified, tcbStatus, platform: { ...platform, tcbProblem } };
 }
 
@@ -37,7 +37,7 @@ export function withLocalSnpMinimum(
   return {
     ...forwardingTo(authorizer),
     async sevSnpTcbRequirements() {
-      const published = (await authorizer.sevSnpTcbRequirements?.()) ?? null;
+      const published = await authorizer.sevSnpTcbRequirements();
       // The first entry for a CPU decides.
       const all =
         published === null

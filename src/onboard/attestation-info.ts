@@ -54,7 +54,7 @@ export async function describeMachine(
   const info = { ...shownBootInfo(verified, OWN_VIEW), tcbStatus };
   // The operator registers what is shown here, so it must be the id that the policy is asked with.
   const legacy = rawLegacyDeviceId(verified.platform);
-  const isLegacy = legacy !== undefined && (await authorizer.usesLegacyDeviceIds?.()) === true;
+  const isLegacy = legacy !== undefined && (await authorizer.usesLegacyDeviceIds()) === true;
   return {
     bootInfo: isLegacy ? withLegacyDeviceId(info) : info,
     rawDeviceId: isLegacy ? legacy : rawDeviceId(verified.platform),

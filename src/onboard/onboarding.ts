@@ -203,7 +203,7 @@ export class Onboarding {
     if (this.#made === null) return false;
     const { store, authorizer } = this.#options;
     try {
-      const [roots, wanted] = [loadRoots(await store.load()), await authorizer.currentRoot?.()];
+      const [roots, wanted] = [loadRoots(await store.load()), await authorizer.currentRoot()];
       if (wanted === undefined) return roots.length === 1;
       return rootEpochHash(roots.slice(0, wanted.rootEpoch + 1)) === wanted.rootEpochHash;
     } catch {

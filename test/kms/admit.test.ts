@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { admit, type AdmissionRequest, type AdmissionRules } from '../../src/kms/admit.js';
+import { admit, type AdmissionRequest, type ReleaseRules } from '../../src/kms/admit.js';
 import type { Authorization } from '../../src/kms/app-authorizer.js';
 import { IMAGE } from '../support/development-kms.js';
 import {
@@ -100,7 +100,7 @@ describe('who may have keys', () => {
 describe('an admission', async () => {
   const caller = { verified: await verified(tdx()), vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
   const { rules } = rulesOf({});
-  const answering = (decision: Partial<Authorization>): AdmissionRules => {
+  const answering = (decision: Partial<Authorization>): ReleaseRules => {
     const authorize = async () => ({ gatewayAppId: '', ...decision });
     return { ...rules, authorizer: { ...rules.authorizer, authorizeApp: authorize, authorizeKms: authorize } };
   };

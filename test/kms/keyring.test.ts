@@ -2,11 +2,14 @@ import { describe, expect, it } from 'vitest';
 import type { BootInfo } from '../../src/attestation/evidence/boot-info.js';
 import { P256Key } from '../../src/lib/crypto/p256.js';
 import { K256Key } from '../../src/lib/crypto/sign-message.js';
-import type { CurrentEpochs } from '../../src/kms/app-authorizer.js';
-import { assertRegistered, currentRootEpoch, Keyring, onlyCurrentKeys, rootEpochHash } from '../../src/kms/keyring.js';
+import type { AppAuthorizer, CurrentEpochs } from '../../src/kms/app-authorizer.js';
+import { assertRegistered, currentRootEpoch, Keyring, rootEpochHash } from '../../src/kms/keyring.js';
 import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
-import { registryOf, rootsOf } from '../support/kms/held-roots.js';
+import { registryOf, rootsOf, servedOf } from '../support/kms/held-roots.js';
 import { keys as first } from '../support/kms/root-keys.js';
+import { guardedPolicy, type Guards } from '../../src/kms/epochs/release-policy.js';
+import { EpochGuard } from '../../src/kms/epochs/epoch-guard.js';
+import { SILENT } from '../../src/lib/log/log.js';
 
 const second = {
   ...first,
@@ -28,6 +31,11 @@ const registry = (rootEpoch: 0 | 1, appEpoch = 0): CurrentEpochs => ({
   appEpoch,
 });
 
+function guarded(policy: AppAuthorizer, keyring: Keyring, observe: Guards['observe']) {
+  const { served } = servedOf('');
+  return guardedPolicy(policy, keyring, { served, guard: new EpochGuard(served, policy, SILENT, undefined), observe });
+}
+
 it('the registered hash of root keys is that of the specification', () => {
   expect(rootEpochHash([first])).toBe(HASHES[0]);
   expect(rootEpochHash([first, second])).toBe(HASHES[1]);
@@ -37,7 +45,7 @@ describe('a policy that allows everybody', () => {
   const decide = async (keyring: Keyring, epochs?: CurrentEpochs): Promise<unknown> => {
     const authorize = async () => ({ gatewayAppId: '', ...(epochs === undefined ? {} : { epochs }) });
     const policy = { ...createDevPolicy(''), authorizeApp: authorize, authorizeKms: authorize };
-    const { authorizeApp, authorizeKms } = onlyCurrentKeys(policy, keyring, () => undefined);
+    const { authorizeApp, authorizeKms } = guarded(policy, keyring, () => undefined);
     await authorizeApp({} as BootInfo, 'app_get_key');
     return authorizeKms({} as BootInfo, 'kms_serve');
   };
@@ -74,7 +82,7 @@ it.each([
   const authorize = async () => ({ gatewayAppId: '', epochs: registry(1) });
   const policy = { ...createDevPolicy(''), authorizeApp: authorize };
   const keyring = new Keyring(roots, 0);
-  const checked = onlyCurrentKeys(policy, keyring, (wanted) => void (told += Number(keyring.isOutdated(wanted))));
+  const checked = guarded(policy, keyring, (wanted) => void (told += Number(keyring.isOutdated(wanted))));
   await expect(checked.authorizeApp({} as BootInfo, 'app_get_key')).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
   expect(told).toBe(calls);
 });
@@ -119,7 +127,6 @@ describe('a KMS that starts', () => {
 
   it('does not guess', async () => {
     await expect(currentRootEpoch(saying(null), [first, second])).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
-    await expect(currentRootEpoch({}, [first, second])).rejects.toMatchObject({ code: 'EPOCH_NOT_HELD' });
   });
 });
 

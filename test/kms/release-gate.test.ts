@@ -1,12 +1,13 @@
 import { expect, expectTypeOf, it } from 'vitest';
 import { admit, type AdmissionRules } from '../../src/kms/admit.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
-import type { GuardOptions } from '../../src/kms/epochs/epoch-guard.js';
+import type { Guards } from '../../src/kms/epochs/release-policy.js';
 import type { KmsDependencies } from '../../src/kms/handlers/kms.js';
 import { assertGateOpen, releaseGatesOf } from '../../src/kms/release-gate.js';
 import type { SessionBindingOptions } from '../../src/kms/session-binding.js';
 import type { OnboardingOptions } from '../../src/onboard/onboarding.js';
 import { nitro, nitroTpm, outcomeOf, rulesOf, verified, selfOn } from '../support/kms/callers.js';
+import type { Epochs } from '../../src/kms/epochs/epochs.js';
 
 const CLOSED = 'AppraisalError RELEASE_GATE_CLOSED';
 
@@ -53,5 +54,12 @@ it('the wiring of the decisions can leave out nothing but observers', () => {
   expectTypeOf<Optional<KmsDependencies>>().toBeNever();
   expectTypeOf<Optional<KmsDependencies['release']>>().toBeNever();
   expectTypeOf<Optional<SessionBindingOptions>>().toBeNever();
-  expectTypeOf<Optional<GuardOptions>>().toBeNever();
+  expectTypeOf<Optional<Guards>>().toBeNever();
+});
+
+it('a release compiles only with the guarded policy', () => {
+  type Demanded = KmsDependencies['release']['rules']['authorizer'];
+  expectTypeOf<ReturnType<Epochs['releasePolicy']>>().toExtend<Demanded>();
+  expectTypeOf<ReturnType<Epochs['publicPolicy']>>().not.toExtend<Demanded>();
+  expectTypeOf<AdmissionRules['authorizer']>().not.toExtend<Demanded>();
 });

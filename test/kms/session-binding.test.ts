@@ -53,7 +53,7 @@ const bindings = (required = true, appraisal = STRICT_POLICY): SessionBindings =
     evidence: { attest: own.attest },
     verifier,
     appraisal,
-    authorizer: {},
+    authorizer: { sevSnpTcbRequirements: async () => null },
     required,
     maxAgeSeconds: 600,
     clock,

@@ -30,6 +30,8 @@ import { IMAGE } from '../support/development-kms.js';
 import { tdx, verified, verifierOf } from '../support/kms/callers.js';
 import { DEFAULT_GATES } from '../support/kms/gates.js';
 import { readAppInfo } from '../support/x509/app-extensions.js';
+import { unguarded } from '../support/kms/unguarded.js';
+import { createDevPolicy } from '../../src/kms/policy/kms-policy.js';
 
 const NOW = 1_800_000_000;
 const clock = (): number => NOW;
@@ -61,14 +63,7 @@ const dependencies: Parameters<typeof signCertificate>[1] = {
     clock,
   }),
   rules: {
-    authorizer: {
-      development: true,
-      authorizeApp: async () => ({ gatewayAppId: '' }),
-      authorizeKms: async () => ({ gatewayAppId: '' }),
-      appEpoch: async () => 0,
-      info: () => Promise.reject(new Error('not asked here')),
-      advise: () => ({ reasons: [], changes: [], allowsImage: true }),
-    },
+    authorizer: unguarded(createDevPolicy('')),
     appraisal: STRICT_POLICY,
     images: null,
     ...DEFAULT_GATES,

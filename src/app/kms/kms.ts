@@ -96,9 +96,9 @@ class KmsProcess implements KmsApp {
   }
 
   /** Closes what both lives use. */
-  async #closeShared({ sources }: KmsServices): Promise<void> {
+  async #closeShared(services: KmsServices): Promise<void> {
     await this.#adminListeners?.stop(ADMIN_GRACE_MS);
-    await sources.close();
+    await services.close();
   }
 
   async #begin(services: KmsServices): Promise<void> {

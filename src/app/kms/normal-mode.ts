@@ -10,7 +10,7 @@ import { createBackup } from '../../kms/backup/create-backup.js';
 import { ReservedNames } from '../../kms/certificate-names.js';
 import { EnvEncryptKeys } from '../../kms/env-encrypt-key.js';
 import { createMeta } from '../../kms/meta.js';
-import { bindingOwnApplication } from '../../kms/own-application.js';
+import type { Epochs } from '../../kms/epochs/epochs.js';
 import { OwnVerdict } from '../../kms/own-verdict.js';
 import { backupsOnly, createSelfAuthorization } from '../../kms/self-authorization.js';
 import { SessionBindings } from '../../kms/session-binding.js';
@@ -21,10 +21,10 @@ import { certificateEnds, CertificateRenewal, type ServingListener } from '../..
 import { callerIdentification } from '../../http/caller/identify-caller.js';
 import type { AdminListeners } from './admin-listeners.js';
 import type { KmsAudit } from './audit.js';
-import { type KmsEpochs, openEpochs } from './epochs.js';
+import { openEpochs } from './epochs.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
-import type { Waiting } from '../../kms/policy/await-root-epoch.js';
+import type { Waiting } from '../../kms/epochs/await-root-epoch.js';
 import { weaknessGauge } from '../weaknesses.js';
 import { REPORT_DATA_LENGTH } from '../../lib/crypto/report-data.js';
 import { startsQuickly } from '../../lib/config/quick-start.js';
@@ -67,8 +67,11 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
   const all = await services.store.load();
   if (signsInJavaScript())
     assertOwnSimulatedKeys(all.bootstrapInfo, await services.evidence.attest(new Uint8Array(REPORT_DATA_LENGTH)));
-  const epochs = await openEpochs(services, all, waiting, { serve, record: (act) => audit.log.appendSigned(act) });
-  const { first, live, rotation, follower, audits } = epochs;
+  const { epochs, first, audits } = await openEpochs(services, all, waiting, {
+    serve,
+    record: (act) => audit.log.appendSigned(act),
+  });
+  const { live, rotation, follower } = epochs;
   const handler = new LateHandler();
   const resume = acrossActivation();
   const shown = new Map<string, string>();
@@ -165,17 +168,17 @@ function handlerOf(
 
 function dependencies(
   services: KmsServices,
-  { keys, keyring, links, stored, rpcCert }: ServedRoots,
-  epochs: KmsEpochs,
+  roots: ServedRoots,
+  epochs: Epochs,
   audit: KmsAudit,
   verdict: OwnVerdict,
 ): KmsDependencies {
   const { config, evidence, verifier, policy, clock, random, readiness, handover } = services;
   const { names } = policy;
-  const binding = bindingOwnApplication(policy.authorizer, keyring.currentEpoch, [stored.rpcCert, rpcCert]);
-  const authorizer = epochs.guarded(binding, keyring);
+  const { keys, keyring, links, stored } = roots;
+  const authorizer = epochs.releasePolicy(roots);
   const rules = { ...services.rules, authorizer };
-  const forAnybody = policy.forAnybody === undefined ? authorizer : epochs.guarded(policy.forAnybody, keyring);
+  const forAnybody = epochs.publicPolicy(keyring);
   const full = createSelfAuthorization({ ...rules, forAnybody, verdict });
   const self = config.enforceSelfAuthorization ? full : backupsOnly(full, forAnybody);
   const domains = [config.onboard.autoBootstrapDomain, stored.rpcDomain ?? '', ...config.rpc.altNames];

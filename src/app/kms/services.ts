@@ -29,7 +29,7 @@ import { logSettings } from './start-log.js';
 import { type Log, type RecordLog, SILENT } from '../../lib/log/log.js';
 import { createThreadedVerifier, type ThreadedVerifier } from '../../verifier/pool/threaded-verifier.js';
 import { logEnvironmentProxy } from '../../http/client/route.js';
-import type { Timing } from '../../lib/async/timing.js';
+import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
 import { Readiness } from '../../kms/readiness/readiness.js';
 import { trustRoots } from '../../verifier/config/trust.js';
 import { TrustDomain } from '../../kms/identity/trust-domain.js';
@@ -59,6 +59,8 @@ export interface KmsOverrides {
   readonly random?: (length: number) => Uint8Array;
   /** For the wait for the policy service at start. */
   readonly timing?: Timing;
+  /** For the timers of rotation. */
+  readonly rotationTiming?: Timing;
   readonly keyStore?: KeyStore;
   /** Milliseconds to wait for another process to release the key directory. */
   readonly keyDirectoryWaitMs?: number;
@@ -76,9 +78,10 @@ export interface KmsServices {
   readonly build: BuildVersion;
   readonly clock: () => number;
   readonly random: (length: number) => Uint8Array;
+  readonly rotationTiming: Timing;
   readonly store: KeyStore;
   readonly evidence: OwnEvidence;
-  /** Sources of the verifier; started and closed by the KMS process. */
+  /** Sources of the verifier; started by the KMS process. */
   readonly sources: CollateralSources;
   readonly server: ServerMetrics;
   readonly quoteMetrics: QuoteMetrics;
@@ -87,7 +90,8 @@ export interface KmsServices {
   readonly policy: KmsPolicy;
   readonly rules: AdmissionRules;
   readonly refusals: RefusalList;
-  /** Adds something to be closed with the sources. */
+  readonly close: () => Promise<void>;
+  /** Adds something for `close` to close. */
   readonly closeToo: (close: () => Promise<void>) => void;
   /** The checks behind `/ready`; every part adds its own. */
   readonly readiness: Readiness;
@@ -166,6 +170,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     build,
     clock,
     random,
+    rotationTiming: overrides.rotationTiming ?? SYSTEM_TIMING,
     store,
     evidence: queued,
     server: new ServerMetrics('kms', build),
@@ -174,13 +179,13 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     sources: {
       ...sources,
       metrics: () => [...sources.metrics(), ...forecast.metrics()],
-      close: async () => {
-        policy.close();
-        forecast.close();
-        // In turn: an activation in progress adds its audit log to the list.
-        for (const close of more) await close();
-        await Promise.all([verifier.close(), sources.close(), store.close()]);
-      },
+    },
+    close: async () => {
+      policy.close();
+      forecast.close();
+      // In turn: an activation in progress adds its audit log to the list.
+      for (const close of more) await close();
+      await Promise.all([verifier.close(), sources.close(), store.close()]);
     },
     closeToo: (close) => void more.push(close),
     verifier,

@@ -44,7 +44,7 @@ export async function authorizeRestore({ roots }: BackupHeader, rules: RestoreRu
 
 async function askPolicy(rules: RestoreRules): Promise<CurrentRoot | undefined> {
   const { evidence, verifier, appraisal, authorizer } = rules;
-  if (!rules.enforceSelfAuthorization) return authorizer.currentRoot?.();
+  if (!rules.enforceSelfAuthorization) return authorizer.currentRoot();
   const own = await ownBootInfo(await verifyOwnEvidence(evidence, verifier), appraisal, authorizer);
   return (await authorizer.authorizeKms(own, 'kms_serve')).epochs;
 }

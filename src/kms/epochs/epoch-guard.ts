@@ -1,6 +1,6 @@
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import type { Log } from '../../lib/log/log.js';
-import { type AppAuthorizer, type Authorization, forwardingTo } from '../app-authorizer.js';
+import type { AppAuthorizer, Authorization, EpochSource } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { ServedEpochs } from './served-epochs.js';
 
@@ -40,26 +40,22 @@ export interface EpochWitnesses {
   highest(appId: string): Promise<number>;
 }
 
-export interface GuardOptions {
-  /** A contract does not go back, and each question costs its providers. */
-  readonly isChain: boolean;
-  /** For a policy service, which lists nothing: only the replica that an application calls sees its epoch. */
-  readonly witnesses: EpochWitnesses | undefined;
-}
-
 /** Holds every decision of the policy against the epochs that were served, and records later ones. */
 export class EpochGuard {
   readonly #served: ServedEpochs;
   readonly #policy: AppAuthorizer;
   readonly #log: Log;
-  readonly #options: GuardOptions;
+  readonly #source: EpochSource;
+  readonly #witnesses: EpochWitnesses | undefined;
   /** The epoch in the last decision about each application. */
   readonly #named = new Map<string, number>();
   /** The version of a policy file whose epochs are on record. */
   #recorded: ReadonlyMap<string, number> | undefined;
 
-  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, options: GuardOptions) {
-    this.#options = options;
+  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, peers: EpochWitnesses | undefined) {
+    this.#source = policy.epochSource;
+    // A service lists nothing, so only the replica that an application calls sees its epoch.
+    this.#witnesses = this.#source.kind === 'asked' ? peers : undefined;
     this.#served = served;
     this.#policy = policy;
     this.#log = log;
@@ -67,13 +63,13 @@ export class EpochGuard {
 
   /** Those that were allowed since the start, and those on record, unless a policy file has dropped them. */
   get appIds(): ReadonlySet<string> {
-    const listed = this.#policy.listedAppEpochs?.();
+    const listed = this.#listed;
     return new Set([...this.#named.keys(), ...this.#served.appEpochs.keys()].filter((id) => listed?.has(id) ?? true));
   }
 
   /** A policy file is compared as a whole. Of other policies only the last decisions are known. */
   setbacks(): readonly AppSetback[] {
-    return setbacksIn(this.#served, this.#policy.listedAppEpochs?.() ?? this.#named);
+    return setbacksIn(this.#served, this.#listed ?? this.#named);
   }
 
   /**
@@ -81,12 +77,12 @@ export class EpochGuard {
    * that knows nothing of its epoch when the file goes back. Never rejects: `ServedEpochs.problem` tells of a failure.
    */
   async recordListed(keyring: Keyring): Promise<void> {
-    if (this.#policy.listedAppEpochs?.() === this.#recorded) return;
+    if (this.#listed === this.#recorded) return;
     try {
-      const registry = await this.#policy.currentRoot?.();
+      const registry = await this.#policy.currentRoot();
       // Under a file without these roots, no application gets a key of a later epoch.
       if (registry === undefined || keyring.hashAt(registry.rootEpoch) !== registry.rootEpochHash) return;
-      const listed = this.#policy.listedAppEpochs?.();
+      const listed = this.#listed;
       const raised = [...(listed ?? [])].filter(([, epoch]) => epoch > 0);
       await this.#served.rememberApps(keyring, raised);
       this.#recorded = listed;
@@ -97,56 +93,49 @@ export class EpochGuard {
 
   /** Asks again about the applications that went back, since they may not call again. Never rejects. */
   async refresh(): Promise<void> {
-    if (this.#policy.listedAppEpochs?.() !== undefined) return;
+    if (this.#source.kind === 'listed') return;
     for (const { appId } of this.setbacks()) await this.#askAgain(appId, 'admin');
   }
 
   /** As `refresh`, and asks a policy service about the first applications on record too. */
   async review(): Promise<void> {
     await this.refresh();
-    if (this.#policy.listedAppEpochs?.() !== undefined || this.#options.isChain) return;
+    if (this.#source.kind !== 'asked') return;
     for (const appId of [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS))
       await this.#askAgain(appId, 'report');
   }
 
   /**
-   * The same policy, whose yes comes only when its epochs are on record.
-   * @param authorizer one that allows only the current root of `keyring`: see `onlyCurrentKeys`
+   * The decision about an application, once its epoch is on record.
+   * @throws PolicyError EPOCH_NOT_HELD when that epoch went back; ServiceError NOT_READY; what `ask` throws
    */
-  around(authorizer: AppAuthorizer, keyring: Keyring): AppAuthorizer {
+  async decision(keyring: Keyring, appId: string, ask: () => Promise<Authorization>): Promise<Authorization> {
+    const decision = await this.#forwards(appId, ask);
+    const isLater = appEpochOf(decision) > (this.#served.appEpochs.get(appId) ?? 0);
+    await this.#served.rememberApp(keyring, appId, appEpochOf(decision));
+    if (isLater) void this.#witnesses?.mention(appId);
+    return decision;
+  }
+
+  /** The app epoch to seal to. It is never a retired one, whether the policy went back or its answer is a second old. */
+  async published(keyring: Keyring, appId: string, named: number): Promise<number> {
     const served = this.#served;
-    const recorded = async <T>(answer: T | Promise<T>): Promise<T> => {
-      const result = await answer;
-      await served.rememberRoot(keyring);
-      return result;
-    };
-    return {
-      ...forwardingTo(authorizer),
-      authorizeApp: async (info, ...question) => {
-        const decision = await recorded(this.#forwards(info.appId, () => authorizer.authorizeApp(info, ...question)));
-        const isLater = appEpochOf(decision) > (served.appEpochs.get(info.appId) ?? 0);
-        await served.rememberApp(keyring, info.appId, appEpochOf(decision));
-        if (isLater) void this.#options.witnesses?.mention(info.appId);
-        return decision;
-      },
-      authorizeKms: (...question) => recorded(authorizer.authorizeKms(...question)),
-      currentRoot: () => recorded(authorizer.currentRoot?.()),
-      // Nobody seals a secret to a retired key, whether the policy went back or its answer is a second old.
-      appEpoch: async (appId, sender) => {
-        const named = await authorizer.appEpoch(appId, sender);
-        // Peers ask about the applications that they serve.
-        if (this.#options.isChain !== true && served.appEpochs.size < MAX_ASKED_APPS)
-          await served.rememberApp(keyring, appId, named).catch(() => undefined);
-        return Math.max(named, served.appEpochs.get(appId) ?? 0);
-      },
-    };
+    // Peers ask about the applications that they serve.
+    if (this.#source.kind !== 'monotonic' && served.appEpochs.size < MAX_ASKED_APPS)
+      await served.rememberApp(keyring, appId, named).catch(() => undefined);
+    return Math.max(named, served.appEpochs.get(appId) ?? 0);
+  }
+
+  get #listed(): ReadonlyMap<string, number> | undefined {
+    return this.#source.kind === 'listed' ? this.#source.appEpochs() : undefined;
   }
 
   /** An application that the policy has dropped has not gone back, and stays on record. */
   async #askAgain(appId: string, sender: string): Promise<void> {
     try {
       const named = await this.#policy.appEpoch(appId, sender);
-      if (named === 0 && (await this.#policy.hasDropped?.(appId)) === true) this.#named.delete(appId);
+      if (named === 0 && this.#source.kind === 'asked' && (await this.#source.hasDropped(appId)))
+        this.#named.delete(appId);
       else this.#named.set(appId, named);
     } catch {
       // Its last answer stands.
@@ -157,7 +146,7 @@ export class EpochGuard {
   async #forwards(appId: string, decide: () => Promise<Authorization>): Promise<Authorization> {
     const served = (): number => this.#served.appEpochs.get(appId) ?? 0;
     let decision = await decide();
-    const elsewhere = (decision.epochs && (await this.#options.witnesses?.highest(appId))) ?? 0;
+    const elsewhere = (decision.epochs && (await this.#witnesses?.highest(appId))) ?? 0;
     // While the epoch is raised, a later answer can overtake this one.
     if (appEpochOf(decision) < Math.max(served(), elsewhere)) decision = await decide();
     const [named, before] = [appEpochOf(decision), this.#named.get(appId)];

@@ -84,9 +84,9 @@ export class RootRotation {
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */
   async fileSetbacks(): Promise<readonly string[]> {
     const { rules, served, guard } = this.#services;
-    if (rules.authorizer.listedAppEpochs?.() === undefined) return [];
+    if (rules.authorizer.epochSource.kind !== 'listed') return [];
     await guard.recordListed(this.#live.keyring);
-    const registry = await rules.authorizer.currentRoot?.().catch(() => null);
+    const registry = await rules.authorizer.currentRoot().catch(() => null);
     const isBack = registry !== null && (registry?.rootEpoch ?? 0) < served.rootEpoch;
     const root = isBack ? registryProblem(this.#live.keyring, registry, served) : null;
     return [...(root === null ? [] : [root]), ...this.appSetbacks()];
@@ -208,13 +208,14 @@ export class RootRotation {
   }
 
   async #head(): Promise<CurrentRoot | undefined> {
-    return this.#services.rules.authorizer.unconfirmedRoot?.();
+    const { epochSource } = this.#services.rules.authorizer;
+    return epochSource.kind === 'monotonic' ? epochSource.unconfirmedRoot() : undefined;
   }
 
   async #ask(operation: KmsOperation, wanted?: WantedEpochs): Promise<CurrentRoot | undefined> {
     const { config, evidence, verifier, rules } = this.#services;
     const { authorizer, appraisal } = rules;
-    if (!config.enforceSelfAuthorization) return authorizer.currentRoot?.();
+    if (!config.enforceSelfAuthorization) return authorizer.currentRoot();
     const info = await ownBootInfo(await verifyOwnEvidence(evidence, verifier), appraisal, authorizer);
     return (await authorizer.authorizeKms(info, operation, wanted)).epochs;
   }

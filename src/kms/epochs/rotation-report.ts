@@ -56,7 +56,7 @@ export async function reportOf(
     ],
     notes: [
       ...(await next.notes(keyring)),
-      ...(registry === undefined && rules.authorizer.listedAppEpochs?.() === undefined ? [NO_EPOCHS] : []),
+      ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
       ...peers.silent.map((url) => `${url} gave no answer, so its epochs were not compared with these.`),
       ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
     ],

@@ -88,8 +88,7 @@ export function createKmsPolicy(
   const reload = (): readonly FileNews[] => files.map((file) => file.news());
   reload();
   // Asking logs the warning about a missing minimum. A policy service is asked with the first such machine.
-  if (sevSnpKeyRelease && authApi.type !== 'webhook')
-    policy.authorizer.sevSnpTcbRequirements?.().catch(() => undefined);
+  if (sevSnpKeyRelease && authApi.type !== 'webhook') policy.authorizer.sevSnpTcbRequirements().catch(() => undefined);
   const timer = setInterval(() => files.forEach((file) => file.check()), LOOK_MS).unref();
   return {
     ...policy,
@@ -186,7 +185,12 @@ export function createDevPolicy(gatewayAppId: string): AppAuthorizer {
     development: true,
     authorizeApp: authorize,
     authorizeKms: authorize,
+    epochSource: { kind: 'monotonic', unconfirmedRoot: async () => undefined },
     appEpoch: async () => 0,
+    currentRoot: async () => undefined,
+    hasEpochs: async () => false,
+    sevSnpTcbRequirements: async () => null,
+    usesLegacyDeviceIds: async () => false,
     advise: () => ({ reasons: [], changes: [], allowsImage: true }),
     info: async () => ({
       gatewayAppId,

@@ -13,7 +13,7 @@ import { withContext } from '../../lib/errors/with-context.js';
 import { loadCertificateAuthority } from '../../lib/x509/certificate-authority.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
-import { admit, type Admission, type AdmissionRules } from '../admit.js';
+import { admitSource, type Admission, type AdmissionRules } from '../admit.js';
 import { isDenial } from '../denial.js';
 import { NOTHING_SERVED, type ServedRecord } from '../epochs/served-epochs.js';
 import { assertRegistered } from '../keyring.js';
@@ -60,7 +60,7 @@ export async function receiveRootKeys(
 ): Promise<ReceivedKeys> {
   const judge = (verified: VerifiedAttestation, rootEpoch: number | null): Promise<Admission> => {
     const wanted = { epochs: { rootEpoch }, operation: 'kms_export_keys' } as const;
-    return admit({ verified, vmConfig: '', view: 'runtime', ...wanted }, rules).catch(refuseSource);
+    return admitSource({ verified, vmConfig: '', view: 'runtime', ...wanted }, rules).catch(refuseSource);
   };
   const judged: VerifiedAttestation[] = [];
   const target: KeySourceTarget = {

@@ -22,6 +22,7 @@ import { everyPlatform } from '../../support/any-platform.js';
 import { attestedClient, clock, configOf, createWorkspace, IMAGE, SEED } from '../../support/development-kms.js';
 import { app, outcomeOf, rulesOf, snp, verified, selfOn } from '../../support/kms/callers.js';
 import { portOf } from '../../support/recorded-kms.js';
+import { unguarded } from '../../support/kms/unguarded.js';
 
 const MET = { cpuid: '00a10f11', bootloader: 10, tee: 2, snp: 23, microcode: 84 };
 const MISSED = { ...MET, microcode: 85 };
@@ -96,7 +97,7 @@ it('the minimum of a policy service is kept for a second, and no failure lifts i
     now: () => time,
   });
   const { rules } = rulesOf({ sevSnpKeyRelease: true });
-  const authorizer = { ...service, authorizeApp: rules.authorizer.authorizeApp };
+  const authorizer = unguarded({ ...service, authorizeApp: rules.authorizer.authorizeApp });
   const request = { verified: await verified(snp()), vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
   const after = (ms: number, answer: number, list: unknown) => {
     [status, requirements, time] = [answer, JSON.stringify(list), time + ms];
@@ -139,11 +140,11 @@ it("a development policy, which allows every machine, does not trust AMD's built
   const workspace = createWorkspace();
   const base = configOf(workspace, { ...everyPlatform(workspace), auth_api: { type: 'dev' } });
   const rootCa = { ...base.attestation.rootCa, sevSnpGenoa: null, sevSnpMilan: null, sevSnpTurin: null };
-  const { verifier, sources } = await createKmsServices(
+  const { verifier, close } = await createKmsServices(
     { ...base, attestation: { ...base.attestation, rootCa } },
     { clock },
   );
-  onTestFinished(() => sources.close());
+  onTestFinished(() => close());
   await expect(verifier.verify(await snp().attest(new Uint8Array(64)))).rejects.toMatchObject({
     code: 'SNP_ROOT_NOT_CONFIGURED',
   });
@@ -161,12 +162,12 @@ it('under the strict profile, the policy can only raise the minimum, and the rev
     const others = Object.keys(KMS_WEAKNESSES).filter((id) => !id.startsWith('snp-'));
     const profile = { isStrict: true, accepted: [...others, ...accepted] };
     const config = { ...base, profile, attestation: { ...base.attestation, sevSnpTcbRequirements } };
-    const { rules, sources } = await createKmsServices(config, { clock });
+    const { rules, close } = await createKmsServices(config, { clock });
     const given = { ...machine, platform: { ...machine.platform, revocationChecked } };
     const request = { verified: given, vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
-    return admit(request, rules)
+    return admit(request, { ...rules, authorizer: unguarded(rules.authorizer) })
       .then(() => 'admitted', String)
-      .finally(() => sources.close());
+      .finally(() => close());
   };
   expect(await outcome(MET, MET, true)).toBe('admitted');
   expect(await outcome(MET, MISSED, true)).toContain('microcode 84 < 85');

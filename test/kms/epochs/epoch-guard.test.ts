@@ -5,16 +5,27 @@ import { Keyring } from '../../../src/kms/keyring.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { MACHINE } from '../../support/chain/machines.js';
-import { registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+import { AS_SERVICE, asFile, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
+import { guardedPolicy } from '../../../src/kms/epochs/release-policy.js';
 
 /** A KMS that has served epoch 2 of `app`. Its policy names the app epochs of `answers` in turn, and then the last. */
 function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false, witnesses?: EpochWitnesses) {
   const { served, disk } = servedOf('A', { app: 2 });
   const appEpoch = async () => (answers.length > 1 ? answers.shift() : answers[0]) as number;
   const authorizeApp = async () => ({ gatewayAppId: '', epochs: registryOf('AB', await appEpoch()) });
-  const policy = { ...createDevPolicy(''), authorizeApp, appEpoch, ...more };
-  const guard = new EpochGuard(served, policy, SILENT, { isChain, witnesses });
-  const around = guard.around(policy, new Keyring(rootsOf('AB'), 1));
+  const currentRoot = async () => registryOf('AB');
+  const authorizeKms = async () => ({ gatewayAppId: '', epochs: registryOf('AB') });
+  const policy = {
+    ...createDevPolicy(''),
+    ...(!isChain && AS_SERVICE),
+    currentRoot,
+    authorizeKms,
+    authorizeApp,
+    appEpoch,
+    ...more,
+  };
+  const guard = new EpochGuard(served, policy, SILENT, witnesses);
+  const around = guardedPolicy(policy, new Keyring(rootsOf('AB'), 1), { served, guard, observe() {} });
   const ask = async (appId = 'app') =>
     (await around.authorizeApp({ ...MACHINE, appId }, 'app_get_key')).epochs?.appEpoch;
   return { guard, around, ask, disk, served };
@@ -23,7 +34,7 @@ function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain =
 it.each<[string, (policy: AppAuthorizer) => unknown]>([
   ['an application', (policy) => policy.authorizeApp(MACHINE, 'app_get_key')],
   ['a KMS', (policy) => policy.authorizeKms(MACHINE, 'kms_serve')],
-  ['the current root', (policy) => policy.currentRoot?.()],
+  ['the current root', (policy) => policy.currentRoot()],
 ])('no answer about %s comes before the root is on record', async (_subject, question) => {
   const { around, disk } = guarded([0]);
   disk.isFull = true;
@@ -86,7 +97,7 @@ it.each([
     ['other', 1],
     ['third', 0],
   ]);
-  const { guard, disk } = guarded([0], { listedAppEpochs: () => listed, currentRoot: async () => registryOf(roots) });
+  const { guard, disk } = guarded([0], { ...asFile(listed), currentRoot: async () => registryOf(roots) });
   for (let round = 0; round < 2; round++) await guard.recordListed(new Keyring(rootsOf('AB'), 1));
   expect(disk.saved).toMatchObject(saved);
 });
@@ -128,5 +139,5 @@ it.each<[string, Partial<AppAuthorizer>, isChain: boolean, setbacks: number]>([
 );
 
 it('compares no application with the peers that a policy file has dropped', () => {
-  expect([...guarded([0], { listedAppEpochs: () => new Map() }).guard.appIds]).toEqual([]);
+  expect([...guarded([0], asFile(new Map())).guard.appIds]).toEqual([]);
 });

@@ -9,7 +9,17 @@ import { RootRotation } from '../../../src/kms/epochs/root-rotation.js';
 import { storedRoot } from '../../../src/kms/roots/generate-keys.js';
 import type { KeySource } from '../../../src/kms/roots/key-source.js';
 import { rulesOf, tdx, verified } from '../../support/kms/callers.js';
-import { hashOf, holding, lettersOf, registryOf, rootOf, rootsOf } from '../../support/kms/held-roots.js';
+import {
+  AS_SERVICE,
+  asChain,
+  asFile,
+  hashOf,
+  holding,
+  lettersOf,
+  registryOf,
+  rootOf,
+  rootsOf,
+} from '../../support/kms/held-roots.js';
 
 /** Roots are written as in `holding`. */
 interface Situation {
@@ -41,7 +51,7 @@ async function rotating(given: Situation) {
     ...rules.authorizer,
     authorizeKms: async () => ({ gatewayAppId: '', ...(epochs && { epochs }) }),
     ...(epochs && { currentRoot: async () => epochs }),
-    ...(head !== undefined && { unconfirmedRoot: async () => registryOf(head) }),
+    ...(head === undefined ? AS_SERVICE : asChain(async () => registryOf(head))),
     ...given.policy,
   };
   const keySource: KeySource = {
@@ -57,7 +67,7 @@ async function rotating(given: Situation) {
   const audit = { records: [] as RollbackRecord[], isFull: false };
   const rotation = new RootRotation(kms.live, {
     ...kms,
-    guard: new EpochGuard(kms.served, authorizer, kms.log, { isChain: false, witnesses: undefined }),
+    guard: new EpochGuard(kms.served, authorizer, kms.log, undefined),
     next: new NextActivation(kms.live, logs, kms.disk),
     peers: { look: nothing, problems: [], silent: [], nextEpochInUse: null },
     config: { enforceSelfAuthorization: true, persist: true, ...given.config },
@@ -183,7 +193,7 @@ it.each<[situation: Situation, after: string, ...problems: string[]]>([
   ],
   [{ held: 'A', policy: { authorizeKms: noExports } }, 'A'],
   [{ held: 'AB', served: 'AB', policy: refusing }, 'AB', 'does not allow this KMS'],
-  [{ held: 'A', policy: { unconfirmedRoot: away } }, 'A', 'the newest block of the chain cannot be read'],
+  [{ held: 'A', policy: asChain(away) }, 'A', 'the newest block of the chain cannot be read'],
   [{ held: 'A|B', policy: { authorizeKms: notInEpoch1 } }, 'A|B', 'is not allowed in root epoch 1'],
 ])('the report with %j leaves %s (%#)', async (situation, after, ...problems) => {
   const { rotation, holds } = await rotating(situation);
@@ -203,7 +213,7 @@ it.each<[Situation, string | null, number]>([
 });
 
 it('the report records the epochs of a policy file, and says so for as long as that fails', async () => {
-  const { rotation, disk } = await rotating({ held: 'A', policy: { listedAppEpochs: () => new Map([['app', 1]]) } });
+  const { rotation, disk } = await rotating({ held: 'A', policy: asFile(new Map([['app', 1]])) });
   disk.isFull = true;
   expect((await rotation.report()).problems).toEqual(['a new epoch cannot be recorded: the disk is full']);
   disk.isFull = false;
@@ -211,7 +221,7 @@ it('the report records the epochs of a policy file, and says so for as long as t
 });
 
 describe('a reload', () => {
-  const file = { listedAppEpochs: () => new Map([['app', 0]]) };
+  const file = asFile(new Map([['app', 0]]));
 
   it.each<[situation: Situation, ...setbacks: string[]]>([
     [{ held: 'AB', served: 'AB', registry: 'A', policy: file }, 'went back from root epoch 1 to 0'],
@@ -231,7 +241,7 @@ describe('a reload', () => {
   ])('says of %i applications in %i sentences that they went back', async (count, sentences, last) => {
     const ids = Array.from({ length: count }, (_, at) => `app${at}`);
     const servedApps = Object.fromEntries(ids.map((id) => [id, 1]));
-    const policy = { listedAppEpochs: () => new Map(ids.map((id) => [id, 0])) };
+    const policy = asFile(new Map(ids.map((id) => [id, 0])));
     const setbacks = (await rotating({ held: 'A', servedApps, policy })).rotation.appSetbacks();
     expect([setbacks.length, setbacks.at(-1)]).toEqual([sentences, expect.stringContaining(last)]);
   });

@@ -11,7 +11,7 @@ import { recordedCertificates } from '../../../src/attestation/recorded-certific
 import { recordingJson } from '../../../src/attestation/recording.js';
 import { DstackError } from '../../../src/lib/errors/base.js';
 import { PolicyError } from '../../../src/lib/errors/policy-error.js';
-import type { AdmissionRules } from '../../../src/kms/admit.js';
+import type { ReleaseRules } from '../../../src/kms/admit.js';
 import type { Authorization } from '../../../src/kms/app-authorizer.js';
 import { OwnVerdict } from '../../../src/kms/own-verdict.js';
 import { createSelfAuthorization, type SelfAuthorization } from '../../../src/kms/self-authorization.js';
@@ -38,6 +38,7 @@ import {
   testApp,
 } from '../development-kms.js';
 import { DEFAULT_GATES } from './gates.js';
+import { unguarded } from './unguarded.js';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 
@@ -103,7 +104,7 @@ export interface Operator {
 }
 
 /** The rules of a release, and who was asked while it was decided, in order. */
-export function rulesOf(operator: Operator): { readonly rules: AdmissionRules; readonly asked: string[] } {
+export function rulesOf(operator: Operator): { readonly rules: ReleaseRules; readonly asked: string[] } {
   const asked: string[] = [];
   const answer = async (subject: 'app' | 'kms'): Promise<Authorization> => {
     asked.push(subject === 'app' ? 'policy' : 'policy on kms');
@@ -122,12 +123,12 @@ export function rulesOf(operator: Operator): { readonly rules: AdmissionRules; r
     files: null,
     insecureAnyAcpiTables: new Set<string>(),
   };
-  const rules: AdmissionRules = {
-    authorizer: {
+  const rules: ReleaseRules = {
+    authorizer: unguarded({
       ...createDevPolicy('gateway'),
       authorizeApp: () => answer('app'),
       authorizeKms: () => answer('kms'),
-    },
+    }),
     appraisal: { ...STRICT_POLICY, ...operator.appraisal },
     images: operator.imagesUnverified === true ? null : images,
     ...DEFAULT_GATES,
@@ -137,7 +138,7 @@ export function rulesOf(operator: Operator): { readonly rules: AdmissionRules; r
 }
 
 /** The self-authorization of a KMS that runs on `machine`. */
-export function selfOn(machine: Machine, rules: AdmissionRules): SelfAuthorization {
+export function selfOn(machine: Machine, rules: ReleaseRules): SelfAuthorization {
   const verdict = new OwnVerdict({
     ...rules,
     evidence: machine,

@@ -98,3 +98,10 @@ export async function holding(held: string, before = '', appEpochs: Record<strin
   };
   return { ...services, live, first, published, holds };
 }
+
+/** The parts of a policy that make it a file, a service or a contract. */
+export const asFile = (appEpochs: ReadonlyMap<string, number>) =>
+  ({ epochSource: { kind: 'listed', appEpochs: () => appEpochs } }) as const;
+export const AS_SERVICE = { epochSource: { kind: 'asked', hasDropped: async () => false } } as const;
+export const asChain = (unconfirmedRoot: () => Promise<CurrentEpochs | undefined>) =>
+  ({ epochSource: { kind: 'monotonic', unconfirmedRoot } }) as const;

@@ -20,6 +20,7 @@ import { developmentRoots } from '../../../src/simulator/roots.js';
 import { signCsr } from '../../../src/lib/x509/csr.js';
 import { parsePemChain } from '../../../src/lib/x509/pem.js';
 import { DEFAULT_GATES } from '../kms/gates.js';
+import { unguarded } from '../kms/unguarded.js';
 
 /** When the KMS got its keys, Unix seconds. */
 export const CREATED = Date.UTC(2026, 0, 1) / 1000;
@@ -67,7 +68,7 @@ async function signCert(): Promise<readonly string[]> {
     {
       self: NO_SELF_AUTHORIZATION,
       verifier,
-      rules: { authorizer: createDevPolicy(''), appraisal: STRICT_POLICY, images: null, ...DEFAULT_GATES },
+      rules: { authorizer: unguarded(createDevPolicy('')), appraisal: STRICT_POLICY, images: null, ...DEFAULT_GATES },
       keyring,
       clock,
       reserved: new ReservedNames(['kms.example', '10.0.0.5']),

@@ -159,7 +159,7 @@ async function isSetAside(directory: string, earlier: readonly PublicRoots[], ha
 }
 
 async function registryOf({ authApi }: KmsConfig): Promise<Registry | null> {
-  const ask = async (policy: AppAuthorizer): Promise<Registry> => ({ roots: await policy.currentRoot?.() });
+  const ask = async (policy: AppAuthorizer): Promise<Registry> => ({ roots: await policy.currentRoot() });
   switch (authApi.type) {
     case 'dev':
       return { roots: undefined };

@@ -25,7 +25,7 @@ async function published(authApi: KmsConfig['authApi']): Promise<SnpTcbRequireme
   switch (authApi.type) {
     case 'chain': {
       const policy = createChainPolicy(authApi);
-      return (await policy.sevSnpTcbRequirements?.().finally(() => policy.close())) ?? null;
+      return (await policy.sevSnpTcbRequirements().finally(() => policy.close())) ?? null;
     }
     case 'dev':
       return null;
@@ -35,7 +35,7 @@ async function published(authApi: KmsConfig['authApi']): Promise<SnpTcbRequireme
           url: authApi.url,
           version: 'check',
           timeoutMs: PATIENCE_MS,
-        }).sevSnpTcbRequirements?.()) ?? null
+        }).sevSnpTcbRequirements()) ?? null
       );
     case 'file': {
       const { json, conflicts } = readJsonFile(authApi.path);

@@ -141,7 +141,10 @@ function decisions(
     authorizeApp: (info, operation, wanted) => authorize({ as: 'app', info, operation, wanted }),
     authorizeKms: (info, operation, wanted) => authorize({ as: 'kms', info, operation, wanted }),
     currentRoot: root,
-    unconfirmedRoot: () => ask('root at the head', ({ currentRoot }, view) => currentRoot(view, view.head)),
+    epochSource: {
+      kind: 'monotonic',
+      unconfirmedRoot: () => ask('root at the head', ({ currentRoot }, view) => currentRoot(view, view.head)),
+    },
     hasEpochs: () => root().then(Boolean, () => false),
     sevSnpTcbRequirements: () => ask('minimum', ({ snpMinimum }, view) => snpMinimum(view)),
     async usesLegacyDeviceIds() {

@@ -5,6 +5,7 @@ import type {
   AppAuthorizer,
   Authorization,
   CurrentRoot,
+  EpochSource,
   KeyNames,
   KmsOperation,
   PolicyAdvice,
@@ -22,6 +23,7 @@ import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
  */
 export class FilePolicy implements AppAuthorizer, KeyNames {
   readonly development = false;
+  readonly epochSource: EpochSource = { kind: 'listed', appEpochs: () => this.#appEpochs() };
   readonly #file: WatchedJsonFile<PolicyParts>;
 
   constructor(file: WatchedJsonFile<PolicyParts>) {
@@ -44,7 +46,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     return registeredRoots(this.#part('general'));
   }
 
-  listedAppEpochs(): ReadonlyMap<string, number> | undefined {
+  #appEpochs(): ReadonlyMap<string, number> | undefined {
     try {
       return appEpochsOf(this.#part('apps'));
     } catch {
@@ -55,6 +57,10 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
 
   hasEpochs(): Promise<boolean> {
     return this.currentRoot().then(Boolean, () => false);
+  }
+
+  async usesLegacyDeviceIds(): Promise<boolean> {
+    return false;
   }
 
   async sevSnpTcbRequirements(): Promise<SnpTcbRequirements> {

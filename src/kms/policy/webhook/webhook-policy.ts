@@ -121,7 +121,7 @@ export function createWebhookPolicy({
     authorizeApp: (...request) => decide('app', ...request),
     authorizeKms: (...request) => decide('kms', ...request),
     appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
-    hasDropped: async (appId) => (await askAbout(appId)).status === 404,
+    epochSource: { kind: 'asked', hasDropped: async (appId) => (await askAbout(appId)).status === 404 },
     currentRoot: async () =>
       (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootResponse),
     hasEpochs: async () => (calls === 'auto' ? generations.known : calls) === 'authorize',

@@ -16,6 +16,7 @@ import { capture, captureJson, capturePath } from '../../../support/conformance.
 import { configOf, createWorkspace } from '../../../support/development-kms.js';
 import { temporaryFolder } from '../../../support/images/small-image.js';
 import { unhex } from '../../../support/vectors.js';
+import { unguarded } from '../../../support/kms/unguarded.js';
 
 // A capture cannot open an RA-TLS connection: nobody has its key. It gets what follows the handshake, from the verifier
 // threads and the release checks of a configured KMS.
@@ -34,7 +35,7 @@ async function kmsAt(now: number, attestation: object): Promise<KmsServices> {
     attestation: { collateral_file: join(workspace.directory, 'collateral.json'), ...attestation },
   });
   const kms = await createKmsServices(config, { clock: () => now });
-  onTestFinished(() => kms.sources.close());
+  onTestFinished(() => kms.close());
   return kms;
 }
 
@@ -43,7 +44,7 @@ const trusting = (roots: object): object => ({ insecure_allow_external_trust_anc
 async function admitted({ verifier, rules }: KmsServices, evidence: Attestation, vmConfig = ''): Promise<Admission> {
   return admit(
     { verified: await verifier.verify(evidence), vmConfig, view: 'boot-time', operation: 'app_get_key' },
-    rules,
+    { ...rules, authorizer: unguarded(rules.authorizer) },
   );
 }
 

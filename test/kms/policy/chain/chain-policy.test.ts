@@ -109,7 +109,7 @@ it('does not let one endpoint move the confirmed block back while another is cut
 it('decides on the new block when its head was replaced', async () => {
   await mine(1);
   const policy = policyWith()();
-  await policy.currentRoot?.();
+  await policy.currentRoot();
   await node.chain.rpc('anvil_rollback', 1);
   await node.chain.send(APP_ID, 'removeComposeHash(bytes32)', COMPOSE);
   await expect(ask(policy)).rejects.toMatchObject(refused('Compose hash'));
@@ -129,7 +129,7 @@ it('does not decide on a replaced block that a node still has', async () => {
       : honest({ ...request, params: [request.params[0], { blockHash: parent }] });
   };
   const policy = (await behind([geth])).later();
-  await policy.currentRoot?.();
+  await policy.currentRoot();
   await node.chain.rpc('anvil_rollback', 1);
   await node.chain.send(APP_ID, 'removeComposeHash(bytes32)', COMPOSE);
   isReplaced = true;
@@ -250,10 +250,10 @@ it('names failing endpoints without their access keys', async () => {
 
 it('applies the stricter SEV-SNP minimum of both blocks', async () => {
   const later = policyWith({ confirmations: 1 });
-  expect(await later().sevSnpTcbRequirements?.()).toBeNull();
+  expect(await later().sevSnpTcbRequirements()).toBeNull();
   await upgrade();
   const minimum = (snp: number, microcode: number) => [{ cpuid: '00a00f11', bootloader: 1, tee: 0, snp, microcode }];
   for (const list of [minimum(9, 1), minimum(2, 7)])
     await node.chain.send(node.kms, 'setSevSnpTcbRequirements(string)', JSON.stringify(list));
-  expect(await later().sevSnpTcbRequirements?.()).toEqual(minimum(9, 7));
+  expect(await later().sevSnpTcbRequirements()).toEqual(minimum(9, 7));
 });

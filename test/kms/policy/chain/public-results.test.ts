@@ -118,28 +118,28 @@ it('public calls learn at once of a root that a release has seen', async () => {
   const { later } = await counted();
   await addRoot(node, 1);
   await listKms(1n);
-  expect(await later().forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 0 });
+  expect(await later().forAnybody.currentRoot()).toMatchObject({ rootEpoch: 0 });
   await activateRoot(node, 1);
   await later().authorizeKms(MACHINE, 'kms_serve');
-  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 1 });
+  expect(await later(0).forAnybody.currentRoot()).toMatchObject({ rootEpoch: 1 });
 });
 
 it('releases learn at once of a root that a public call has seen', async () => {
   const { later } = await counted();
   await addRoot(node, 2);
   await listKms(2n);
-  expect(await later().currentRoot?.()).toMatchObject({ rootEpoch: 1 });
+  expect(await later().currentRoot()).toMatchObject({ rootEpoch: 1 });
   await activateRoot(node, 2);
-  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 2 });
+  expect(await later(0).forAnybody.currentRoot()).toMatchObject({ rootEpoch: 2 });
   expect(await later(0).authorizeKms(MACHINE, 'kms_serve')).toMatchObject({ epochs: { rootEpoch: 2 } });
-  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 2 });
+  expect(await later(0).forAnybody.currentRoot()).toMatchObject({ rootEpoch: 2 });
 });
 
 it('a release that was under way at the activation does not take public calls back to the old root', async () => {
   const { proxy, later } = await counted();
   await addRoot(node, 3);
   await listKms(3n);
-  expect(await later().currentRoot?.()).toMatchObject({ rootEpoch: 2 });
+  expect(await later().currentRoot()).toMatchObject({ rootEpoch: 2 });
   await activateRoot(node, 3);
   const honest = proxy.behaviour;
   const held = new Promise<() => void>((asked) => {
@@ -150,8 +150,8 @@ it('a release that was under way at the activation does not take public calls ba
   });
   const release = later(0).authorizeKms(MACHINE, 'kms_serve');
   const resume = await held;
-  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 3 });
+  expect(await later(0).forAnybody.currentRoot()).toMatchObject({ rootEpoch: 3 });
   resume();
   expect(await release).toMatchObject({ epochs: { rootEpoch: 2 } });
-  expect(await later(0).forAnybody.currentRoot?.()).toMatchObject({ rootEpoch: 3 });
+  expect(await later(0).forAnybody.currentRoot()).toMatchObject({ rootEpoch: 3 });
 });

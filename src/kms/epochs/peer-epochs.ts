@@ -1,9 +1,10 @@
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
+import type { Timing } from '../../lib/async/timing.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import type { EpochWitnesses } from '../epochs/epoch-guard.js';
+import type { EpochWitnesses } from './epoch-guard.js';
 import type { Keyring } from '../keyring.js';
 import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
@@ -35,6 +36,7 @@ export interface PeerEpochsOptions {
   readonly appEpoch: (appId: string) => Promise<number>;
   /** Unix seconds. */
   readonly clock: () => number;
+  readonly timing: Pick<Timing, 'now'>;
   readonly log: Log;
 }
 
@@ -111,7 +113,7 @@ export class PeerEpochs implements EpochWitnesses {
   }
 
   highest(appId: string): Promise<number> {
-    const at = performance.now();
+    const at = this.#options.timing.now();
     const kept = this.#highest.get(appId);
     if (kept !== undefined && at - kept.at < RELEASE.reuse) return kept.epoch;
     // A peer that is gone must not slow every release.

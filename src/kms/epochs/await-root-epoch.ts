@@ -1,6 +1,6 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
+import type { ServedEpochs } from './served-epochs.js';
 import { currentRootEpoch, hashesOf, type PublicRoots } from '../keyring.js';
 import type { Readiness } from '../readiness/readiness.js';
 import { SYSTEM_TIMING, type Timing } from '../../lib/async/timing.js';
@@ -38,7 +38,7 @@ export async function awaitRootEpoch(
   for (let isFirst = true; ; isFirst = false, await timing.sleep(PAUSE_MS, signal)) {
     try {
       // Polling stays within the allowance of a chain's endpoints. What decides is a fresh response.
-      if (!isFirst) await policy.forAnybody?.currentRoot?.();
+      if (!isFirst) await policy.forAnybody?.currentRoot();
       const epoch = await currentRootEpoch(policy.authorizer, roots);
       signal.throwIfAborted();
       return possible(Math.max(epoch, served.rootEpoch));

@@ -1,19 +1,17 @@
 import type { KmsConfig } from '../config/kms-config.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { AppAuthorizer, CurrentRoot } from '../app-authorizer.js';
-import { registeredRival, registryProblem } from '../epochs/epoch-report.js';
-import type { LiveKeyring } from '../epochs/live-keyring.js';
-import type { RootRotation } from '../epochs/root-rotation.js';
-import type { ServedEpochs } from '../epochs/served-epochs.js';
+import { registeredRival, registryProblem } from './epoch-report.js';
+import type { LiveKeyring } from './live-keyring.js';
+import type { RootRotation } from './root-rotation.js';
+import type { ServedEpochs } from './served-epochs.js';
 import type { TrustDomain } from '../identity/trust-domain.js';
 import type { Problem, Readiness } from '../readiness/readiness.js';
 import type { Log } from '../../lib/log/log.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import { joinCredentials } from '../roots/join-credentials.js';
-import { backoff, SYSTEM_TIMING } from '../../lib/async/timing.js';
+import { backoff, type Timing } from '../../lib/async/timing.js';
 
-/** Milliseconds between requests to the policy during a rotation. At other times none are added. */
-const POLL_MS = 2_000;
 /** Milliseconds between two rounds through `core.join`. */
 const FETCH_PAUSE = { first: 2_000, most: 30_000 };
 
@@ -25,6 +23,7 @@ export interface FollowerServices {
   readonly trustDomain: TrustDomain;
   /** Unix seconds. */
   readonly clock: () => number;
+  readonly timing: Timing;
   readonly log: Log;
 }
 
@@ -34,7 +33,6 @@ export class RootFollower {
   readonly #rotation: RootRotation;
   readonly #services: FollowerServices;
   readonly #stopped = new AbortController();
-  #timer: NodeJS.Timeout | undefined;
   #registry: CurrentRoot | undefined;
   #hasResponse = false;
   /** Chain hash of the last root that was looked for in `replaced/`. */
@@ -53,11 +51,6 @@ export class RootFollower {
    */
   get registry(): CurrentRoot | undefined {
     return this.#registry;
-  }
-
-  /** An idle KMS must notice an activation too: clients of the new root cannot even connect to it before. */
-  start(): void {
-    this.#timer = setInterval(() => void this.#poll(), POLL_MS).unref();
   }
 
   /** Takes what a response of the policy says of the roots. Resolves when an activation that is due has been tried. */
@@ -95,17 +88,17 @@ export class RootFollower {
   }
 
   async close(): Promise<void> {
-    clearInterval(this.#timer);
     this.#stopped.abort();
     await this.#live.close();
   }
 
-  async #poll(): Promise<void> {
+  /** An idle KMS must notice an activation too: clients of the new root cannot even connect to it before. */
+  async poll(): Promise<void> {
     const { keyring } = this.#live;
     if (keyring.epochs.length === keyring.currentEpoch + 1 && this.#problem()?.status !== 'failed') return;
     // An outage of the policy has a readiness check of its own.
     const { policy, trustDomain, clock } = this.#services;
-    const registry = await policy.authorizer.currentRoot?.().catch(() => undefined);
+    const registry = await policy.authorizer.currentRoot().catch(() => undefined);
     if (registry?.rootEpochHash === keyring.hashAt(keyring.currentEpoch))
       trustDomain.confirm(keyring.currentEpoch, clock());
     // A policy service names only the current root here; what a decision said of later ones still holds.
@@ -117,7 +110,7 @@ export class RootFollower {
   }
 
   async #fetch(): Promise<void> {
-    const { config, log } = this.#services;
+    const { config, timing, log } = this.#services;
     const { signal } = this.#stopped;
     await this.#recover();
     for (let round = 1; config.join.length > 0; round++) {
@@ -135,7 +128,7 @@ export class RootFollower {
           log.warn({ sourceUrl, error: messageChain(error) }, `cannot fetch root epoch ${missing.epoch}`);
         }
       }
-      await SYSTEM_TIMING.sleep(backoff(round, FETCH_PAUSE, SYSTEM_TIMING.random), signal).catch(() => undefined);
+      await timing.sleep(backoff(round, FETCH_PAUSE, timing.random), signal).catch(() => undefined);
     }
   }
 

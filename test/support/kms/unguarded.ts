@@ -1,0 +1,12 @@
+import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
+import type { ReleasePolicy } from '../../../src/kms/epochs/release-policy.js';
+import { Keyring } from '../../../src/kms/keyring.js';
+import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
+import { randomBytes } from 'node:crypto';
+
+const keyring = new Keyring([generateRootKeys(randomBytes, 1_800_000_000)], 0);
+
+/** Lets a policy decide releases without the guards of rotation, for tests of the other checks. */
+export function unguarded(policy: AppAuthorizer): ReleasePolicy {
+  return { ...policy, grantRules: { keyring, isOwn: () => false } };
+}
