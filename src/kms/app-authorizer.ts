@@ -18,10 +18,17 @@ export interface CurrentEpochs extends KeyEpochs {
   /** The newest root keys that are registered; later than `rootEpoch` while a rotation is prepared. */
   readonly latestRootEpoch: number;
   readonly latestRootEpochHash: string;
+  /** The earliest root that an application stays on; missing where none stays. */
+  readonly oldestRootEpoch?: number | undefined;
 }
 
 export type CurrentRoot = Pick<CurrentEpochs, 'rootEpoch' | 'rootEpochHash'> &
-  Partial<Pick<CurrentEpochs, 'latestRootEpoch' | 'latestRootEpochHash'>>;
+  Partial<Pick<CurrentEpochs, 'latestRootEpoch' | 'latestRootEpochHash' | 'oldestRootEpoch'>>;
+
+/** The oldest root in use. */
+export function oldestRootOf({ rootEpoch, oldestRootEpoch = rootEpoch }: CurrentRoot): number {
+  return Math.min(rootEpoch, oldestRootEpoch);
+}
 
 /** The epochs that a machine asks for; null, or missing, for the current one. */
 export interface WantedEpochs {
@@ -37,6 +44,10 @@ export interface Authorization {
   readonly policyVersion?: string | undefined;
   /** Missing where the policy knows only one generation. */
   readonly epochs?: CurrentEpochs;
+  /** The root that the application stays on; missing where it follows the current one. */
+  readonly appRootEpoch?: number | undefined;
+  /** The application's keys up to this app epoch have leaked. */
+  readonly leakedAppEpoch?: number | undefined;
   /** The application gets keys and certificates on bound sessions only. */
   readonly requireSessionBinding?: boolean | undefined;
   /** Further DNS names for its SVIDs. */
@@ -82,6 +93,8 @@ export type EpochSource =
       readonly kind: 'listed';
       /** The current epoch of each application, by its id; undefined while the file is unusable. */
       appEpochs(): ReadonlyMap<string, number> | undefined;
+      /** The ids of the applications that have an allowed version. */
+      deployable(): readonly string[];
     }
   | {
       /** A service, which answers about one application at a time. */
@@ -113,6 +126,8 @@ export interface AppAuthorizer {
    * @throws ServiceError RESOURCE_EXHAUSTED, too
    */
   appEpoch(appId: string, sender: string): Promise<number>;
+  /** As in `Authorization`, and otherwise as `appEpoch`. */
+  appRootEpoch(appId: string, sender: string): Promise<number | undefined>;
   /** Asks about no machine; undefined where the policy knows no epochs. */
   currentRoot(): Promise<CurrentRoot | undefined>;
   /** True when the policy decides by the calls of dstack 0.6.4, which word a denial differently. Never throws. */
@@ -134,6 +149,7 @@ export function forwardingTo(authorizer: AppAuthorizer): AppAuthorizer {
     authorizeApp: (...question) => authorizer.authorizeApp(...question),
     authorizeKms: (...question) => authorizer.authorizeKms(...question),
     appEpoch: (...question) => authorizer.appEpoch(...question),
+    appRootEpoch: (...question) => authorizer.appRootEpoch(...question),
     currentRoot: () => authorizer.currentRoot(),
     hasEpochs: () => authorizer.hasEpochs(),
     sevSnpTcbRequirements: () => authorizer.sevSnpTcbRequirements(),

@@ -4,6 +4,8 @@ import { PolicyError } from '../lib/errors/policy-error.js';
 import type { AppAuthorizer, CurrentEpochs, CurrentRoot } from './app-authorizer.js';
 import { AppKeyDeriver } from './derive-app-keys.js';
 import type { RootEpoch } from './root-keys.js';
+import { hasLeakMark } from './epochs/leak-mark.js';
+import { equalBytes } from '../lib/encoding/bytes.js';
 
 /** Root keys of which only the public halves matter. */
 export interface PublicRoots {
@@ -24,6 +26,8 @@ export interface MissingRoot {
 
 export interface HeldEpoch extends RootEpoch {
   readonly deriver: AppKeyDeriver;
+  /** True for a root that marks all earlier ones as leaked. */
+  readonly followsLeak: boolean;
 }
 
 /** The root keys of a KMS by epoch: 0 are the first, and each rotation adds one (spec/epochs.md section 1). */
@@ -36,7 +40,11 @@ export class Keyring {
 
   /** @param epochs from epoch 0 on, without a gap. @throws PolicyError EPOCH_NOT_HELD */
   constructor(epochs: readonly RootEpoch[], currentEpoch: number) {
-    this.#epochs = epochs.map((keys) => ({ ...keys, deriver: new AppKeyDeriver(keys) }));
+    this.#epochs = epochs.map((keys) => ({
+      ...keys,
+      deriver: new AppKeyDeriver(keys),
+      followsLeak: hasLeakMark(keys.k256.scalar),
+    }));
     this.currentEpoch = currentEpoch;
     this.current = this.at(currentEpoch);
     this.#hashes = chainHashes(epochs);
@@ -51,6 +59,19 @@ export class Keyring {
     const held = this.#epochs[epoch];
     if (held === undefined) throw notHeld(`root epoch ${epoch} is not held by this KMS`);
     return held;
+  }
+
+  /** The first root after the last leak up to `epoch`; 0 without a leak. By default of all held roots. */
+  firstSafeEpoch(epoch = Infinity): number {
+    return Math.max(
+      0,
+      this.#epochs.findLastIndex(({ followsLeak }, at) => followsLeak && at <= epoch),
+    );
+  }
+
+  /** The epoch of a root CA, by its SubjectPublicKeyInfo; -1 for another key. */
+  epochOf(spki: Uint8Array): number {
+    return this.#epochs.findIndex(({ rootCaKey }) => equalBytes(rootCaKey.spki, spki));
   }
 
   /** True when later keys have become the current ones, and this KMS has them. */

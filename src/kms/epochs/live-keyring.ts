@@ -3,7 +3,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
-import type { CurrentRoot } from '../app-authorizer.js';
+import { type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
 import type { StoredKeySet } from '../key-store.js';
 import { hashesOf, Keyring, rootEpochHash } from '../keyring.js';
 import { loadRoot } from '../load-root-keys.js';
@@ -50,7 +50,7 @@ export class LiveKeyring {
       const { served } = this.#services;
       const objection = served.setback(wanted.rootEpoch) ?? served.rivalry(this.keyring, wanted.rootEpoch);
       if (objection !== null) throw invalidArgument(objection);
-      await this.#switchTo(wanted.rootEpoch);
+      await this.#switchTo(wanted.rootEpoch, oldestRootOf(wanted));
       this.#services.log.warn({ epoch: wanted.rootEpoch }, `activated root epoch ${wanted.rootEpoch}`);
     });
   }
@@ -135,11 +135,13 @@ export class LiveKeyring {
     return this.#alone(() => (this.#isClosed ? Promise.reject(invalidArgument('the KMS is stopping')) : task()));
   }
 
-  async #switchTo(epoch: number): Promise<void> {
+  async #switchTo(epoch: number, oldest?: number): Promise<void> {
     const { served, log } = this.#services;
     const next = await serveRoots(this.#stored, epoch, 'running', this.#services);
     // Every decision tries this again, and releases nothing before it succeeds.
-    await served.rememberRoot(next.keyring).catch((error: unknown) => log.error({ epoch }, messageChain(error)));
+    await served
+      .rememberRoot(next.keyring, oldest)
+      .catch((error: unknown) => log.error({ epoch }, messageChain(error)));
     await this.#publish(next);
   }
 

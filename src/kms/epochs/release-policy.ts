@@ -1,4 +1,10 @@
-import { type AppAuthorizer, type Authorization, type CurrentRoot, forwardingTo } from '../app-authorizer.js';
+import {
+  type AppAuthorizer,
+  type Authorization,
+  type CurrentRoot,
+  forwardingTo,
+  oldestRootOf,
+} from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { EpochGuard } from './epoch-guard.js';
 import type { GrantRules } from './grant-epochs.js';
@@ -34,7 +40,7 @@ export function guardedPolicy(policy: AppAuthorizer, keyring: Keyring, guards: G
   const follow = async (registry: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {
     await observe(registry);
     keyring.assertCurrent(registry);
-    await served.rememberRoot(keyring);
+    await served.rememberRoot(keyring, registry && oldestRootOf(registry));
     return registry;
   };
   const followed = async (answer: Promise<Authorization>): Promise<Authorization> => {

@@ -116,7 +116,7 @@ export class RootRotation {
    * Creates the next root, unless one is pending: a call whose answer was lost can be repeated.
    * @throws ServiceError INVALID_ARGUMENT; PolicyError, KeyStoreError, EvidenceSourceError
    */
-  create(replace: boolean): Promise<void> {
+  create(replace: boolean, afterLeak = false): Promise<void> {
     return this.#alone(async () => {
       const { config, served, peers, evidence, random, clock } = this.#services;
       const { confirmed, head } = await this.#catchUp();
@@ -125,13 +125,15 @@ export class RootRotation {
         (confirmed?.rootEpoch ?? 0) < served.rootEpoch ? registryProblem(keyring, confirmed, served) : null;
       if (setback !== null) throw invalidArgument(setback);
       keyring.assertCurrent(confirmed);
-      if (keyring.epochs.length > keyring.currentEpoch + 1 && !replace) return;
+      const isMarked = keyring.firstSafeEpoch() > keyring.currentEpoch;
+      // A root that was pending before the leak has leaked too.
+      if (keyring.epochs.length > keyring.currentEpoch + 1 && !replace && (isMarked || !afterLeak)) return;
       const epoch = nextEpoch(confirmed, config.persist);
       assertUnlisted(epoch, head);
       await peers.look();
       if (peers.nextEpochInUse !== null)
         throw invalidArgument(`root epoch ${epoch} is in use already: ${peers.nextEpochInUse}`);
-      await this.#live.add(epoch, await generateNextRoot(evidence, random, clock()));
+      await this.#live.add(epoch, await generateNextRoot(evidence, random, clock(), afterLeak || isMarked));
     });
   }
 

@@ -10,7 +10,9 @@ export interface ServedRecord {
   readonly rootHashes: readonly string[];
   /** No earlier root may become the current one. Only a rollback lowers it. */
   readonly rootEpoch: number;
-  /** The same for each application that has left epoch 0, by its id. */
+  /** The oldest root in use: no application may stay on an earlier one. Missing where it is `rootEpoch`. */
+  readonly oldestRootEpoch?: number | undefined;
+  /** As `rootEpoch`, for each application that has left epoch 0, by its id. */
   readonly appEpochs: ReadonlyMap<string, number>;
 }
 
@@ -37,21 +39,30 @@ export class ServedEpochs {
   readonly store: ServedRecordStore;
   #rootHashes: readonly string[];
   #rootEpoch: number;
+  #oldestRootEpoch: number;
   readonly #appEpochs: Map<string, number>;
   /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
   readonly #unsaved = new Map<string, symbol>();
   readonly #alone = oneAtATime();
   #failure: string | null = null;
 
-  constructor({ rootHashes, rootEpoch, appEpochs }: ServedRecord, store: ServedRecordStore) {
+  constructor(
+    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs }: ServedRecord,
+    store: ServedRecordStore,
+  ) {
     this.store = store;
     this.#rootHashes = rootHashes;
     this.#rootEpoch = rootEpoch;
+    this.#oldestRootEpoch = oldestRootEpoch;
     this.#appEpochs = new Map(appEpochs);
   }
 
   get rootEpoch(): number {
     return this.#rootEpoch;
+  }
+
+  get oldestRootEpoch(): number {
+    return this.#oldestRootEpoch;
   }
 
   get highestRootEpoch(): number {
@@ -100,13 +111,18 @@ export class ServedEpochs {
 
   /**
    * Resolves when the current root of `keyring` is on record. Epoch 0 needs none.
+   * @param oldest the oldest root in use by the policy; missing where it has not been asked
    * @throws PolicyError EPOCH_NOT_HELD if it must not be served; ServiceError NOT_READY
    */
-  async rememberRoot(keyring: Keyring): Promise<void> {
+  async rememberRoot(keyring: Keyring, oldest = 0): Promise<void> {
     const { currentEpoch } = keyring;
     const objection = this.setback(currentEpoch) ?? this.rivalry(keyring, currentEpoch);
     if (objection !== null) throw new PolicyError('EPOCH_NOT_HELD', objection);
     if (currentEpoch > this.#rootEpoch) this.#raiseRoot(keyring, currentEpoch);
+    if (oldest > this.#oldestRootEpoch) {
+      this.#oldestRootEpoch = oldest;
+      this.#unsaved.set(ROOT, Symbol());
+    }
     if (this.#unsaved.has(ROOT)) await this.#save(ROOT);
   }
 
@@ -124,9 +140,11 @@ export class ServedEpochs {
   }
 
   /** Takes effect when it is on the disk. @throws what the store throws */
-  lowerRoot(rootEpoch: number): Promise<void> {
+  lowerRoot(rootEpoch: number, oldest = rootEpoch): Promise<void> {
     return this.#alone(async () => {
-      await this.store.save({ ...this.#record, rootEpoch });
+      const oldestRootEpoch = Math.min(oldest, this.#oldestRootEpoch);
+      await this.store.save({ ...this.#record, rootEpoch, oldestRootEpoch });
+      this.#oldestRootEpoch = oldestRootEpoch;
       this.#rootEpoch = rootEpoch;
     });
   }
@@ -150,7 +168,12 @@ export class ServedEpochs {
   }
 
   get #record(): ServedRecord {
-    return { rootHashes: this.#rootHashes, rootEpoch: this.#rootEpoch, appEpochs: this.#appEpochs };
+    return {
+      rootHashes: this.#rootHashes,
+      rootEpoch: this.#rootEpoch,
+      oldestRootEpoch: this.#oldestRootEpoch,
+      appEpochs: this.#appEpochs,
+    };
   }
 
   #raiseRoot(roots: HeldHashes, epoch: number): void {

@@ -114,9 +114,9 @@ export function adminService({
       listRootEpochs: anonymous(() => serving().rotation.report()),
 
       createRootEpoch: anonymous(
-        async ({ replace }) => {
+        async ({ replace, leaked }) => {
           const { rotation } = serving();
-          await rotation.create(replace).catch(explainStore);
+          await rotation.create(replace, leaked).catch(explainStore);
           return rotation.report();
         },
         { postOnly: true },

@@ -11,15 +11,15 @@ const REQUESTS = 64;
  * @param now milliseconds
  * @returns a function that throws ServiceError RESOURCE_EXHAUSTED, and what `ask` throws
  */
-export function boundedAppEpochs(
-  ask: (appId: string) => Promise<number>,
+export function boundedAppEpochs<T>(
+  ask: (appId: string) => Promise<T>,
   peerShare: number,
   now: () => number = () => performance.now(),
-): (appId: string, sender: string) => Promise<number> {
+): (appId: string, sender: string) => Promise<T> {
   const begin = () => ({
     at: now(),
     shares: new Shares(REQUESTS, peerShare),
-    results: new Map<string, Promise<number>>(),
+    results: new Map<string, Promise<T>>(),
   });
   let second = begin();
   return async (appId, sender) => {

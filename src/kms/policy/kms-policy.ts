@@ -187,6 +187,7 @@ export function createDevPolicy(gatewayAppId: string): AppAuthorizer {
     authorizeKms: authorize,
     epochSource: { kind: 'monotonic', unconfirmedRoot: async () => undefined },
     appEpoch: async () => 0,
+    appRootEpoch: async () => undefined,
     currentRoot: async () => undefined,
     hasEpochs: async () => false,
     sevSnpTcbRequirements: async () => null,

@@ -14,6 +14,7 @@ import { defaultValidity } from '../../lib/x509/validity.js';
 import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { bootstrapReportData } from '../../lib/crypto/report-data.js';
 import { asNewest } from '../epochs/stored-roots.js';
+import { withLeakMark } from '../epochs/leak-mark.js';
 
 const MAX_DRAWS = 8;
 
@@ -52,8 +53,10 @@ export async function generateNextRoot(
   evidence: OwnEvidence,
   random: (length: number) => Uint8Array,
   now: number,
+  afterLeak = false,
 ): Promise<RootEpoch & { readonly attestation: Uint8Array }> {
-  const root = certifiedRoot({ rootCaKey: randomP256Key(random), k256: randomK256Key(random) }, now);
+  const draw = afterLeak ? (length: number) => withLeakMark(random(length)) : random;
+  const root = certifiedRoot({ rootCaKey: randomP256Key(random), k256: randomK256Key(draw) }, now);
   const reportData = bootstrapReportData(root.rootCaKey.spki, root.k256.publicKey);
   return { ...root, attestation: encodeAttestation(await evidence.attest(reportData)) };
 }

@@ -23,10 +23,13 @@ const content = z
   .object({
     revision: z.int().min(1),
     rootEpoch: epoch,
+    oldestRootEpoch: epoch.optional(),
     rootHashes: z.array(z.string().regex(/^[0-9a-f]{64}$/)).min(1),
     appEpochs: z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch),
   })
-  .refine(({ rootEpoch, rootHashes }) => rootEpoch < rootHashes.length);
+  .refine(
+    ({ rootEpoch, oldestRootEpoch = 0, rootHashes }) => oldestRootEpoch <= rootEpoch && rootEpoch < rootHashes.length,
+  );
 
 export type ServedLocations = Pick<KmsConfig, 'certDir' | 'keyringDir' | 'persist'> & {
   readonly audit: Pick<KmsConfig['audit'], 'directory'>;
@@ -75,8 +78,8 @@ async function read(path: string): Promise<FoundRecord | null> {
     throw unusable(`has format version ${version}, and this release reads only version ${VERSION}`);
   const { data } = content.safeParse(json);
   if (data === undefined || version === undefined) throw unusable('is damaged');
-  const { revision, rootEpoch, rootHashes, appEpochs } = data;
-  return { record: { rootEpoch, rootHashes, appEpochs: new Map(Object.entries(appEpochs)) }, revision, path };
+  const { revision, appEpochs, ...roots } = data;
+  return { record: { ...roots, appEpochs: new Map(Object.entries(appEpochs)) }, revision, path };
 }
 
 function isIoError(error: unknown): boolean {
@@ -122,11 +125,12 @@ function fileStore(folder: string, nextRevision: () => number, files: DurableFil
   const release = (): Promise<void> => rm(reserve, { force: true });
   return {
     path,
-    async save({ rootEpoch, rootHashes, appEpochs }) {
+    async save({ rootEpoch, oldestRootEpoch, rootHashes, appEpochs }) {
       const json = {
         version: VERSION,
         revision: nextRevision(),
         rootEpoch,
+        ...(oldestRootEpoch !== rootEpoch && { oldestRootEpoch }),
         rootHashes,
         appEpochs: Object.fromEntries(appEpochs),
       };

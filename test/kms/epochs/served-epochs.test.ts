@@ -5,6 +5,7 @@ import { hashOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 const serving = (letters: string) => new Keyring(rootsOf(letters), letters.length - 1);
 const recordOf = (rootEpoch: number, roots: string[], apps = {}) => ({
   rootEpoch,
+  oldestRootEpoch: 0,
   rootHashes: roots.map(hashOf),
   appEpochs: new Map(Object.entries(apps)),
 });

@@ -82,7 +82,7 @@ export function createChainPolicy(
     },
   };
   const advice = new WeakMap<Error, PolicyAdvice>();
-  const common: Pick<AppAuthorizer, 'development' | 'appEpoch' | 'info' | 'advise'> = {
+  const common: Pick<AppAuthorizer, 'development' | 'appEpoch' | 'appRootEpoch' | 'info' | 'advise'> = {
     development: false,
     appEpoch: (appId, sender) =>
       loaded.then(({ reader, publicResults }) =>
@@ -93,6 +93,7 @@ export function createChainPolicy(
           (view) => reader.appEpoch(view, appId),
         ),
       ),
+    appRootEpoch: async () => undefined,
     info: () => older.ask('info', ({ publicInfo }, view) => publicInfo(view)),
     advise: (_as, _info, refusal) => advice.get(refusal) ?? { reasons: [], changes: [], allowsImage: false },
   };
@@ -114,7 +115,7 @@ function decisions(
   config: ChainConfig,
   { ask, sawRoots }: Source,
   advice: WeakMap<Error, PolicyAdvice>,
-): Omit<AppAuthorizer, 'development' | 'appEpoch' | 'info' | 'advise'> {
+): Omit<AppAuthorizer, 'development' | 'appEpoch' | 'appRootEpoch' | 'info' | 'advise'> {
   const authorize = async (request: DecisionRequest): Promise<Authorization> => {
     const verdict = await ask(
       JSON.stringify(request),

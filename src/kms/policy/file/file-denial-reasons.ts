@@ -29,7 +29,9 @@ export function appDenialReasons(
   }
   // Whoever wants to start the application could present any ticket, so none is suggested for the list.
   if (!hasTicket(info, entry)) found.push(denied('Invalid launch ticket', undefined));
-  if (!entry.composeHashes.includes(composeHash)) {
+  if (entry.leak?.composeHashes.includes(composeHash) === true)
+    found.push(denied('compose hash not allowed: this version had keys that leaked', undefined));
+  else if (!entry.composeHashes.includes(composeHash)) {
     const change = addition(path, 'composeHashes', entry.composeHashes, composeHash);
     found.push(denied('compose hash not allowed', change));
   }

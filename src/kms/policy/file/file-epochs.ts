@@ -1,8 +1,9 @@
 import { perObject } from '../../../lib/async/per-object.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { CurrentEpochs, WantedEpochs } from '../../app-authorizer.js';
+import type { Authorization, CurrentEpochs, WantedEpochs } from '../../app-authorizer.js';
 import { rootEpochHash } from '../../keyring.js';
-import type { AppRules, GeneralRules } from './policy-format.js';
+import type { AppRules, GeneralRules, PolicyParts } from './policy-format.js';
+import { oldestStay } from './stays.js';
 
 type RootEpochs = Omit<CurrentEpochs, 'appEpoch'>;
 
@@ -39,9 +40,10 @@ export const appEpochsOf = perObject(
  */
 export function epochsOf(
   general: GeneralRules,
+  apps: PolicyParts['apps'],
   entry: AppRules | undefined,
   wanted: WantedEpochs,
-): { readonly epochs?: CurrentEpochs } {
+): Pick<Authorization, 'epochs' | 'appRootEpoch' | 'leakedAppEpoch'> {
   const roots = registeredRoots(general);
   const appEpoch = entry?.currentAppEpoch ?? 0;
   if (roots === undefined) {
@@ -51,5 +53,9 @@ export function epochsOf(
   // A KMS may take a pending root. Applications are held to the current one at admission.
   if (entry === undefined && (wanted.rootEpoch ?? 0) > roots.latestRootEpoch)
     throw new PolicyError('NOT_REGISTERED', 'Requested root epoch is not registered');
-  return { epochs: { ...roots, appEpoch } };
+  return {
+    epochs: { ...roots, ...oldestStay(apps), appEpoch },
+    appRootEpoch: entry?.rootEpoch,
+    leakedAppEpoch: entry?.leak?.appEpoch,
+  };
 }

@@ -16,6 +16,7 @@ import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-r
 import { uncontestedNames } from './identity-names.js';
 import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
 import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
+import { oldestStay } from './stays.js';
 
 /**
  * Release policy from a JSON file, read again whenever it changes. A refused caller gets the first reason, the operator
@@ -23,7 +24,17 @@ import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
  */
 export class FilePolicy implements AppAuthorizer, KeyNames {
   readonly development = false;
-  readonly epochSource: EpochSource = { kind: 'listed', appEpochs: () => this.#appEpochs() };
+  readonly epochSource: EpochSource = {
+    kind: 'listed',
+    appEpochs: () => {
+      const apps = this.#usableApps();
+      return apps && appEpochsOf(apps);
+    },
+    deployable: () =>
+      [...(this.#usableApps() ?? [])].flatMap(([id, entry]) =>
+        typeof entry !== 'string' && entry.composeHashes.length > 0 ? [id] : [],
+      ),
+  };
   readonly #file: WatchedJsonFile<PolicyParts>;
 
   constructor(file: WatchedJsonFile<PolicyParts>) {
@@ -42,13 +53,20 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     return wellFormed(this.#part('apps').get(appId))?.currentAppEpoch ?? 0;
   }
 
-  async currentRoot(): Promise<CurrentRoot | undefined> {
-    return registeredRoots(this.#part('general'));
+  async appRootEpoch(appId: string): Promise<number | undefined> {
+    return wellFormed(this.#part('apps').get(appId))?.rootEpoch;
   }
 
-  #appEpochs(): ReadonlyMap<string, number> | undefined {
+  async currentRoot(): Promise<CurrentRoot | undefined> {
+    const { general, apps } = this.#file.read();
+    if (general === null) throw this.#file.problem;
+    const roots = registeredRoots(general);
+    return roots && { ...roots, ...oldestStay(apps) };
+  }
+
+  #usableApps(): NonNullable<PolicyParts['apps']> | undefined {
     try {
-      return appEpochsOf(this.#part('apps'));
+      return this.#part('apps');
     } catch {
       // An unusable file has a readiness check of its own.
       return undefined;
@@ -102,7 +120,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
   }
 
   async #authorize(as: 'app' | 'kms', info: BootInfo, wanted: WantedEpochs = {}): Promise<Authorization> {
-    const { general, entry, denialReasons, identityNames = [] } = this.#judge(as, info);
+    const { general, apps, entry, denialReasons, identityNames = [] } = this.#judge(as, info);
     const [first] = denialReasons;
     if (first !== undefined) throw first.error;
     return {
@@ -111,7 +129,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       ...(entry?.requireSessionBinding === true ? { requireSessionBinding: true } : {}),
       ...(identityNames.length === 0 ? {} : { identityNames }),
       ...(entry?.tokenAudiences ? { tokenAudiences: entry.tokenAudiences } : {}),
-      ...epochsOf(general, entry, wanted),
+      ...epochsOf(general, apps, entry, wanted),
     };
   }
 
@@ -123,6 +141,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       if (kms === null) throw this.#file.problem;
       return {
         general,
+        apps,
         denialReasons: kmsDenialReasons(info, rules, kms),
         imageAllowed: allowsImage(info, general),
       };
@@ -131,6 +150,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     const entry = wellFormed(apps.get(info.appId));
     return {
       general,
+      apps,
       entry,
       identityNames: uncontestedNames(apps, entry?.identityNames ?? []),
       denialReasons: appDenialReasons(info, rules, entry),

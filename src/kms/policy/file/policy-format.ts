@@ -12,6 +12,7 @@ import { contestedNameProblems, noteMalformedEntry } from './identity-names.js';
 import { duplicateProblem, problemsOf } from '../../../lib/config/json-problems.js';
 import { type DeviceRules, deviceWarnings, hashProblems, statusProblems } from './policy-review.js';
 import type { Format } from '../../../lib/config/watched-json-file.js';
+import { noteUnreadableStay } from './stays.js';
 
 const plainHex = (text: string): string => text.toLowerCase().replace(/^0x/, '');
 /** Hex with or without 0x in either case, compared without and in lower case. */
@@ -41,7 +42,8 @@ const allowAnyDevice = z
   .boolean()
   .optional()
   .transform((flag) => flag ?? null);
-const epoch = z.int().min(0).max(0xffff_ffff).default(0);
+const epochNumber = z.int().min(0).max(0xffff_ffff);
+const epoch = epochNumber.default(0);
 const publicKey = hexValue(1, 1024).transform(bytesToHex);
 const snpTcbRequirements = z.unknown().transform((json, context) => {
   const list = tryRead(() => readSnpTcbRequirements(json));
@@ -55,6 +57,12 @@ const app = z.strictObject({
   devices: z.array(device).max(65_536).default([]),
   allowAnyDevice,
   currentAppEpoch: epoch,
+  /** The root that this application stays on; absent: the current one. */
+  rootEpoch: epochNumber.optional(),
+  /** The last app epoch whose keys have leaked, and the versions that could have them. Those get nothing again. */
+  leak: z
+    .strictObject({ appEpoch: epochNumber, composeHashes: z.array(hexValue(32, 32).transform(bytesToHex)).max(65_536) })
+    .optional(),
   /** OS images that this application may run on, besides those allowed for everybody. */
   osImages: hexList,
   /** Hashes of launch tickets, of which a machine must present one; absent: none is needed. */
@@ -135,7 +143,10 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
       if (entry.declaredKeys !== null) yield `apps.${id}.declaredKeys`;
       if (entry.tokenAudiences !== null) yield `apps.${id}.tokenAudiences`;
       if (entry.launchTickets !== null) yield `apps.${id}.launchTickets`;
-      yield* linesOf(`apps.${id}.`, entry);
+      const { rootEpoch, leak, ...rest } = entry;
+      if (rootEpoch !== undefined) yield `apps.${id}.rootEpoch ${rootEpoch}`;
+      if (leak !== undefined) yield* linesOf(`apps.${id}.leak.`, { ...leak, appEpoch: String(leak.appEpoch) });
+      yield* linesOf(`apps.${id}.`, rest);
     }
   },
 };
@@ -175,7 +186,10 @@ function understand(
     const rules = apps?.get(id);
     if (typeof rules === 'object') apps?.set(id, withDeviceDefault(rules));
     if (isStrict && nulls.length > 0) apps?.set(id, nulls.join('; '));
-    if (apps !== null && typeof apps.get(id) === 'string') noteMalformedEntry(apps, id, entry);
+    if (apps !== null && typeof apps.get(id) === 'string') {
+      noteMalformedEntry(apps, id, entry);
+      noteUnreadableStay(apps, entry);
+    }
   }
   const refused = isStrict ? generalNulls : [];
   const shared = ambiguous.has('general') || refused.length > 0 ? null : (generalRules.data ?? null);
@@ -217,7 +231,10 @@ function appEntries(json: Readonly<Record<string, unknown>>): Map<string, AppRul
 function appEntry(name: string, id: string, value: unknown): AppRules | string {
   if (!/^[0-9a-f]{40}$/.test(id)) return `apps.${name}: must be named by 20 bytes of hex`;
   const result = app.safeParse(value);
-  return result.success ? result.data : problemsOf(result.error, `apps.${name}`).join('; ');
+  if (!result.success) return problemsOf(result.error, `apps.${name}`).join('; ');
+  const { leak, currentAppEpoch } = result.data;
+  const servesLeaked = leak !== undefined && currentAppEpoch <= leak.appEpoch;
+  return servesLeaked ? `apps.${name}.currentAppEpoch: must be later than leak.appEpoch` : result.data;
 }
 
 /** The known fields that the description of a malformed entry is about. */
@@ -243,6 +260,10 @@ function* problemsIn(parts: PolicyParts): Iterable<string> {
     yield* hashProblems(`apps.${id}.`, { composeHashes, devices, osImages, launchTickets });
     if (currentAppEpoch > 0 && parts.general?.rootEpochs.length === 0)
       yield `apps.${id}.currentAppEpoch: needs the root keys of the KMS in rootEpochs`;
+    if (parts.general !== null && (entry.rootEpoch ?? 0) >= Math.max(1, parts.general.rootEpochs.length))
+      yield `apps.${id}.rootEpoch: must be the index of an entry of rootEpochs`;
+    for (const hash of composeHashes.filter((each) => entry.leak?.composeHashes.includes(each)))
+      yield `apps.${id}.composeHashes: ${hash} had keys that leaked, and gets nothing`;
   }
 }
 

@@ -2,14 +2,12 @@ import { z } from 'zod';
 import { type BootInfo, bootInfoJson } from '../../../attestation/evidence/boot-info.js';
 import { identityNames, tokenAudiences } from '../../../daemon/config/identity-config.js';
 import { hexText } from '../../../lib/config/values.js';
-import type { AppOperation, Authorization, CurrentEpochs, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
+import type { AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
 
 /** The response to either generation of calls. */
-export interface Decision extends Pick<Authorization, 'requireSessionBinding' | 'identityNames' | 'tokenAudiences'> {
+export interface Decision extends Authorization {
   readonly isAllowed: boolean;
-  readonly gatewayAppId: string;
   readonly reason: string;
-  readonly epochs?: CurrentEpochs;
 }
 
 /** How one generation of auth services is asked for a decision. */
@@ -28,9 +26,18 @@ const extensions = {
   tokenAudiences: tokenAudiences.optional(),
 };
 
+/** Those that only the newer response can have (spec/epochs.md sections 20 and 21). */
+const epochExtensions = {
+  appRootEpoch: epoch.optional(),
+  oldestRootEpoch: epoch.optional(),
+  leakedAppEpoch: epoch.optional(),
+};
+
 /** The rules for an application that a response fails in. */
 export function malformedExtensions({ issues }: z.ZodError): readonly string[] {
-  return Object.keys(extensions).filter((field) => issues.some(({ path }) => path[0] === field));
+  return Object.keys({ ...extensions, ...epochExtensions }).filter((field) =>
+    issues.some(({ path }) => path[0] === field),
+  );
 }
 
 export const bootAuthResponse: z.ZodType<Decision> = z.object({
@@ -50,6 +57,12 @@ export const authorizeResponse: z.ZodType<Decision> = z
     latestRootEpoch: epoch,
     latestRootEpochHash: hash,
     ...extensions,
+    ...epochExtensions,
+  })
+  // Without it the KMS would stop showing the root that this application stays on.
+  .refine(({ appRootEpoch = Infinity, oldestRootEpoch = Infinity }) => oldestRootEpoch <= appRootEpoch, {
+    path: ['oldestRootEpoch'],
+    message: 'must be given with appRootEpoch, and be no later',
   })
   .transform((response) => ({
     isAllowed: response.authorized,
@@ -58,11 +71,14 @@ export const authorizeResponse: z.ZodType<Decision> = z
     requireSessionBinding: response.requireSessionBinding,
     identityNames: response.identityNames,
     tokenAudiences: response.tokenAudiences,
+    appRootEpoch: response.appRootEpoch,
+    leakedAppEpoch: response.leakedAppEpoch,
     epochs: {
       rootEpoch: response.currentRootEpoch,
       rootEpochHash: response.currentRootEpochHash,
       latestRootEpoch: response.latestRootEpoch,
       latestRootEpochHash: response.latestRootEpochHash,
+      oldestRootEpoch: response.oldestRootEpoch,
       appEpoch: response.currentAppEpoch,
     },
   }));
@@ -92,12 +108,16 @@ export function authorizeCall(
 }
 
 /** The response about the generation of an application's keys. */
-export const appEpochResponse = z.object({ currentAppEpoch: epoch });
+export const appEpochResponse = z.object({ currentAppEpoch: epoch, appRootEpoch: epoch.optional() });
 
 /** A service's description of itself has the current root, if one is registered. */
 export const currentRootResponse = z
-  .object({ rootEpoch: epoch.nullable().default(null), rootEpochHash: hash.nullable().default(null) })
+  .object({
+    rootEpoch: epoch.nullable().default(null),
+    rootEpochHash: hash.nullable().default(null),
+    oldestRootEpoch: epoch.optional(),
+  })
   .refine(({ rootEpoch, rootEpochHash }) => (rootEpoch === null) === (rootEpochHash === null))
-  .transform(({ rootEpoch, rootEpochHash }) =>
-    rootEpoch === null || rootEpochHash === null ? undefined : { rootEpoch, rootEpochHash },
+  .transform(({ rootEpoch, rootEpochHash, oldestRootEpoch }) =>
+    rootEpoch === null || rootEpochHash === null ? undefined : { rootEpoch, rootEpochHash, oldestRootEpoch },
   );

@@ -12,6 +12,9 @@ import { publishedSnpMinimum } from './webhook-snp-minimum.js';
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 
+type AppEpochs = z.infer<typeof appEpochResponse>;
+const FIRST_EPOCH: AppEpochs = { currentAppEpoch: 0 };
+
 /**
  * Texts with which upstream's auth services report that they could not read their chain: the current ones one sentence,
  * those of 0.5 the error of their Ethereum library or of the system (spec/kms.md section 16).
@@ -92,35 +95,31 @@ export function createWebhookPolicy({
       response: schema,
     } = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
     const response = await requests.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
-    const { isAllowed, gatewayAppId, reason, epochs, requireSessionBinding, identityNames, tokenAudiences } = response;
-    if (isAllowed)
-      return {
-        gatewayAppId,
-        requireSessionBinding,
-        identityNames,
-        tokenAudiences,
-        ...(epochs === undefined ? {} : { epochs }),
-      };
+    const { isAllowed, reason, ...authorization } = response;
+    if (isAllowed) return authorization;
     if (isChainOutage(response)) throw chainOutage(reason);
     const refusal = new PolicyError('NOT_REGISTERED', reason);
-    refused.set(refusal, { current: epochs, wanted });
+    refused.set(refusal, { current: authorization.epochs, wanted });
     throw refusal;
   };
   const askAbout = (appId: string): ReturnType<typeof exchange> => {
     const path = `app/0x${appId}`;
     return requests.ask(path, () => exchange(path, null));
   };
-  const askAppEpoch = async (appId: string): Promise<number> => {
+  const askEpochs = async (appId: string): Promise<AppEpochs> => {
     const response = await askAbout(appId);
     // Services with a file know those in it only.
-    return response.status === 404 ? 0 : response.read(appEpochResponse).currentAppEpoch;
+    return response.status === 404 ? FIRST_EPOCH : response.read(appEpochResponse);
   };
-  const appEpoch = boundedAppEpochs(askAppEpoch, peerShare, now);
+  const bounded = boundedAppEpochs(askEpochs, peerShare, now);
+  const epochsOf = async (appId: string, sender: string): Promise<AppEpochs> =>
+    (await generation()) === 'bootAuth' ? FIRST_EPOCH : bounded(appId, sender);
   return {
     development: false,
     authorizeApp: (...request) => decide('app', ...request),
     authorizeKms: (...request) => decide('kms', ...request),
-    appEpoch: async (appId, sender) => ((await generation()) === 'bootAuth' ? 0 : appEpoch(appId, sender)),
+    appEpoch: async (appId, sender) => (await epochsOf(appId, sender)).currentAppEpoch,
+    appRootEpoch: async (appId, sender) => (await epochsOf(appId, sender)).appRootEpoch,
     epochSource: { kind: 'asked', hasDropped: async (appId) => (await askAbout(appId)).status === 404 },
     currentRoot: async () =>
       (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootResponse),

@@ -1,0 +1,19 @@
+// A root that is made after a leak says so in its secp256k1 private key (spec/epochs.md section 21). A mark in a file or
+// in the policy could be set too late, or be lost to a rollback, an older replica or a restore. This one cannot.
+import { timingSafeEqual } from 'node:crypto';
+import { sha256 } from '../../lib/crypto/sha256.js';
+
+const LABEL = Buffer.from('dstack-root-after-leak-v1');
+/** 192 random bits remain, which is more than the 128-bit strength of the curve. */
+const RANDOM_BYTES = 24;
+
+/** Replaces the last 8 of 32 random bytes by a checksum of the others. */
+export function withLeakMark(scalar: Uint8Array): Uint8Array {
+  const marked = Uint8Array.from(scalar);
+  marked.set(sha256(LABEL, scalar.subarray(0, RANDOM_BYTES)).subarray(RANDOM_BYTES), RANDOM_BYTES);
+  return marked;
+}
+
+export function hasLeakMark(scalar: Uint8Array): boolean {
+  return timingSafeEqual(withLeakMark(scalar), scalar);
+}

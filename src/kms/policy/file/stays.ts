@@ -1,0 +1,24 @@
+import { perObject } from '../../../lib/async/per-object.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+
+type Apps = ReadonlyMap<string, { readonly rootEpoch?: number | undefined } | string>;
+
+const withUnreadableStay = new WeakSet<Apps>();
+
+/** A mistake in an entry must not end its stay, because a KMS does not go back to an earlier root by itself. */
+export function noteUnreadableStay(apps: Apps, malformed: unknown): void {
+  if (isJsonObject(malformed) && Object.keys(malformed).some((key) => /root.?epoch/i.test(key)))
+    withUnreadableStay.add(apps);
+}
+
+/** The earliest root that an application stays on, or may stay on where the file cannot be read. */
+export function oldestStay(apps: Apps | null): { readonly oldestRootEpoch?: number } {
+  return apps === null || withUnreadableStay.has(apps) ? { oldestRootEpoch: 0 } : oldestOf(apps);
+}
+
+const oldestOf = perObject((apps: Apps) => {
+  let oldest = Infinity;
+  for (const entry of apps.values())
+    if (typeof entry !== 'string') oldest = Math.min(oldest, entry.rootEpoch ?? oldest);
+  return oldest === Infinity ? {} : { oldestRootEpoch: oldest };
+});
