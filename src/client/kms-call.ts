@@ -5,12 +5,12 @@ import { prpcCall } from './prpc-call.js';
 import { defaultRoute } from '../http/client/route.js';
 import type { OpenTransport } from '../http/client/transport.js';
 import type { ClientCertificate } from './temp-ca-certificate.js';
-import { bindKmsSession, type KmsSession, type KmsSessionOptions } from './kms-session.js';
+import { bindKmsSession, type KmsSession, type KmsSessionOptions, tryToBind } from './kms-session.js';
 import { raTlsConnect, type RaTlsTarget } from './ra-tls-connect.js';
 
 const CONNECT_TIMEOUT_MS = 5_000;
 
-export interface KmsCallOptions extends KmsSessionOptions {
+export interface KmsCallOptions extends KmsSessionOptions, Pick<RaTlsTarget, 'askedRoot'> {
   /** Base URL with or without a trailing `/prpc`, https. */
   readonly url: string;
   /** Opens the connections; by default as `HTTPS_PROXY` and `NO_PROXY` say. */
@@ -22,8 +22,11 @@ export interface KmsCallOptions extends KmsSessionOptions {
 /** How both ends of one connection prove themselves. */
 export interface KmsCallSession extends Pick<RaTlsTarget, 'trust'> {
   readonly client: ClientCertificate | null;
-  /** True to bind the session before the call. */
-  readonly bind: boolean;
+  /**
+   * True to bind the session before the call. With "if possible" only the client proves itself, which costs the KMS no
+   * quote, and the call is made unbound where that fails.
+   */
+  readonly bind: boolean | 'if possible';
   /** Bearer token, sent once `trust` has accepted the server. */
   readonly token?: string | undefined;
   /** True to hold the token back until the server has proved the session, which a stolen TLS key cannot. */
@@ -50,6 +53,7 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
       host: hostname.replace(/^\[|\]$/g, ''),
       port: port === '' ? 443 : Number(port),
       trust,
+      askedRoot: options.askedRoot,
       client,
       openTransport,
       connectTimeoutMs: options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS,
@@ -67,7 +71,15 @@ export function createKmsCall(options: KmsCallOptions): KmsCall {
         (detail) => new KmsClientError('KMS_ANSWER_INVALID', detail),
       );
     try {
-      if (bind) {
+      if (bind === 'if possible' && client !== null) {
+        const session = {
+          socket,
+          signal,
+          call: (name, message) => send(name, message, true, token),
+        } satisfies Partial<KmsSession>;
+        if (!(await tryToBind(session, client.spki, options.evidence)))
+          return await call(method, body, { trust, client, bind: false, token }, signal);
+      } else if (bind) {
         const clientSpki = client === null ? null : client.spki;
         const proved: KmsSession['call'] = (name, message) => send(name, message, true, token);
         const withoutToken: KmsSession['call'] = (name, message) =>

@@ -16,6 +16,7 @@ import {
 import { checkEpochs, epochFields, type EpochOptions, type KeyWithEpochs } from './key-epochs.js';
 import { createKmsCall, type KmsCallOptions, type KmsCallSession } from './kms-call.js';
 import { checkKmsServer, checkKmsUsage, checkRootPin, refuseTemporaryCa, successorOfPin } from './kms-server-trust.js';
+import { KmsClientError } from '../lib/errors/kms-client-error.js';
 
 /** Client of a KMS for an attested instance. Every method may throw KmsClientError or EvidenceSourceError. */
 export interface KmsClient extends KmsKeySource {
@@ -73,7 +74,7 @@ const ROOT_END_MARGIN = 86_400;
  * @throws ConfigError CONFIG_INVALID unless `url` is an https URL
  */
 export function createKmsClient(options: KmsClientOptions): KmsClient {
-  const call = createKmsCall(options);
+  const call = createKmsCall({ ...options, askedRoot: options.rootSpki });
   const deadline = (signal?: AbortSignal): AbortSignal => {
     const timeout = AbortSignal.timeout(options.totalTimeoutMs ?? TOTAL_TIMEOUT_MS);
     return signal === undefined ? timeout : AbortSignal.any([signal, timeout]);
@@ -102,15 +103,21 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
     return found;
   }, reused);
   const clientCertificate = new Recent(async () => makeClientCertificate(await tempCa.get(), options), reused);
-  const attested = async (method: string, body: Record<string, unknown>): Promise<JsonFields> => {
+  // Binding costs a quote, so frequent calls bind only where the KMS demands it.
+  const send = (method: string, body: Record<string, unknown>, session: KmsCallSession, signal: AbortSignal) =>
+    call(method, body, session, signal).catch(async (error: unknown) => {
+      if (session.bind !== false || !demandsBinding(error)) throw error;
+      return call(method, body, { ...session, client: await clientCertificate.get(), bind: 'if possible' }, signal);
+    });
+  const attested = async (method: 'GetAppKey' | 'GetKey', body: Record<string, unknown>): Promise<JsonFields> => {
     const { caCert } = await tempCa.get();
-    const session = {
+    const session: KmsCallSession = {
       trust: trustOf(knownRoot() ?? caCert),
       client: await clientCertificate.get(),
-      bind: options.bindSession,
+      bind: options.bindSession || (method === 'GetAppKey' && 'if possible'),
     };
     const pin = options.rootSpki === null ? {} : { pinned_ca_pubkey: hex(options.rootSpki) };
-    return call(method, { ...body, ...pin }, session, deadline());
+    return send(method, { ...body, ...pin }, session, deadline());
   };
   // Where no key is sent or received, a root known beforehand is enough to trust the KMS. Applications then get
   // certificates even while the services needed to verify the KMS's evidence are unreachable (spec/api.md section 1.7).
@@ -124,7 +131,7 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
   });
   // The evidence in the request authorizes it (spec/kms.md section 13.6).
   const certify = async (method: string, body: object, signal?: AbortSignal): Promise<JsonFields> =>
-    call(
+    send(
       method,
       { ...body, ...(await presented(options)) },
       await publicSession(options.bindSession),
@@ -166,6 +173,13 @@ export function createKmsClient(options: KmsClientOptions): KmsClient {
       return chain;
     },
   };
+}
+
+/** The code is UNAUTHORIZED for every refusal of evidence, so only the text tells. */
+function demandsBinding(error: unknown): boolean {
+  return (
+    error instanceof KmsClientError && error.code === 'KMS_REFUSED' && error.message.includes('session is not bound')
+  );
 }
 
 /** Unix seconds. A root that cannot be read is left for the first connection to refuse. */

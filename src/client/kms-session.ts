@@ -14,6 +14,7 @@ import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { VerificationError } from '../lib/errors/verification-error.js';
 import { parseCertificate } from '../lib/x509/certificate.js';
+import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 
 const NONCE_BYTES = 32;
 
@@ -72,8 +73,20 @@ async function checkKmsSession(
   }
 }
 
+/** Proves only the client. False if the KMS does not take the proof, as upstream's does not, or the device makes none. */
+export async function tryToBind(...proof: Parameters<typeof proveOurselves>): Promise<boolean> {
+  try {
+    await proveOurselves(...proof);
+    return true;
+  } catch (error) {
+    if (error instanceof KmsClientError ? error.code !== 'KMS_UNREACHABLE' : error instanceof EvidenceSourceError)
+      return false;
+    throw error;
+  }
+}
+
 async function proveOurselves(
-  session: KmsSession,
+  session: Pick<KmsSession, 'socket' | 'call' | 'signal'>,
   spki: Uint8Array,
   evidence: KmsSessionOptions['evidence'],
 ): Promise<void> {

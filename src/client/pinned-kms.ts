@@ -9,7 +9,7 @@ import { prpcCall } from './prpc-call.js';
 import { raTlsConnect } from './ra-tls-connect.js';
 
 export interface PinnedKms {
-  /** The current secp256k1 root, 33 bytes. */
+  /** The secp256k1 key of the pinned root, 33 bytes. */
   readonly signer: Uint8Array;
   call(method: string, body?: Readonly<Record<string, unknown>>): Promise<JsonFields>;
 }
@@ -18,26 +18,34 @@ export interface PinnedKms {
  * The pin names the root CA, and public keys are signed by the secp256k1 root. So that one is taken from a connection
  * which the pinned CA authenticates as a KMS.
  * @param pin SubjectPublicKeyInfo of the root CA
+ * @param mayBeRetired true to accept a root that applications stay on
  * @throws KmsClientError
  */
-export async function openPinnedKms(url: string, pin: Uint8Array): Promise<PinnedKms> {
-  const root = onlyRoot((await call(url, null, 'GetMeta')).string('ca_cert'));
+export async function openPinnedKms(url: string, pin: Uint8Array, mayBeRetired = false): Promise<PinnedKms> {
+  const kms = { url, askedRoot: mayBeRetired ? pin : undefined };
+  const root = onlyRoot((await call(kms, null, 'GetMeta')).string('ca_cert'));
   if (!equalBytes(checkRootPin(root, null), pin))
     throw new KmsClientError(
       'KMS_NOT_TRUSTED',
       `the current root of ${url} is not the pinned one: it is another KMS, or its root was rotated and the new one must be pinned`,
     );
-  const signer = (await call(url, root, 'GetMeta')).hex('k256_pubkey', 33);
-  return { signer, call: (method, body) => call(url, root, method, body) };
+  const signer = (await call(kms, root, 'GetMeta')).hex('k256_pubkey', 33);
+  return { signer, call: (method, body) => call(kms, root, method, body) };
 }
 
-async function call(url: string, rootPem: string | null, method: string, body = {}): Promise<JsonFields> {
+async function call(
+  { url, askedRoot }: { readonly url: string; readonly askedRoot: Uint8Array | undefined },
+  rootPem: string | null,
+  method: string,
+  body = {},
+): Promise<JsonFields> {
   const { host, hostname, port, pathname } = new URL(prpcUrl(url));
   const signal = AbortSignal.timeout(30_000);
   const { socket } = await raTlsConnect({
     host: hostname.replace(/^\[|\]$/g, ''),
     port: Number(port || 443),
     trust: { rootPem, check: async (certificate) => (checkKmsUsage(certificate), null) },
+    askedRoot,
     client: null,
     openTransport: defaultRoute(),
     connectTimeoutMs: 10_000,

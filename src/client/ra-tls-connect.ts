@@ -4,6 +4,7 @@ import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { KmsClientError } from '../lib/errors/kms-client-error.js';
 import { serverName } from '../http/client/unpooled.js';
 import { EACH_ADDRESS, type OpenTransport } from '../http/client/transport.js';
+import { rootProtocol } from '../lib/x509/root-links.js';
 
 /** How the server must prove itself. */
 export interface ServerTrust {
@@ -20,6 +21,8 @@ export interface RaTlsTarget {
   readonly host: string;
   readonly port: number;
   readonly trust: ServerTrust;
+  /** Which of its roots the KMS is asked to show: a pin, by default the current one, or null for that of its address. */
+  readonly askedRoot?: Uint8Array | 'current' | null | undefined;
   /** PEM pair shown to the server, or null. */
   readonly client: { readonly key: string; readonly cert: string } | null;
   /** Default: TCP. The certificate must name `host` either way. */
@@ -65,7 +68,7 @@ async function transportOf({ host, port, openTransport, signal }: RaTlsTarget): 
 }
 
 function handshake(
-  { host, port, trust, client, connectTimeoutMs, signal }: RaTlsTarget,
+  { host, port, trust, askedRoot = 'current', client, connectTimeoutMs, signal }: RaTlsTarget,
   transport: Socket | null,
 ): Promise<TLSSocket> {
   const options: ConnectionOptions = {
@@ -74,7 +77,7 @@ function handshake(
     ...EACH_ADDRESS,
     ...serverName(host),
     minVersion: 'TLSv1.3',
-    ALPNProtocols: ['http/1.1'],
+    ALPNProtocols: askedRoot === null ? ['http/1.1'] : ['http/1.1', rootProtocol(askedRoot)],
     ...(transport === null ? {} : { socket: transport }),
     ...(client === null ? {} : client),
     ...(trust.rootPem === null ? { rejectUnauthorized: false } : { ca: trust.rootPem, rejectUnauthorized: true }),

@@ -12,7 +12,7 @@ import { fetchSealingKey } from './sealing-key.js';
 export interface SealEnvOptions {
   /** The KMS, `https://host:port`. */
   readonly url: string;
-  /** Its current root: the CA certificate in PEM, or `key_provider_id` of the compose file. */
+  /** The application's root: the CA certificate in PEM, or `key_provider_id` of the compose file. */
   readonly root: string;
   /** 20 bytes in hex. */
   readonly appId: string;

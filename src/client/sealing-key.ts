@@ -26,9 +26,15 @@ const MAX_SKEW_SECONDS = 60;
  */
 export async function fetchSealingKey(url: string, pin: Uint8Array, request: SealingKeyRequest): Promise<Recipient> {
   await allowChecksWithoutBinding();
-  const { signer, call } = await openPinnedKms(url, pin);
+  const { signer, call } = await openPinnedKms(url, pin, true);
   const method = request.legacy ? 'GetAppEnvEncryptPubKey' : 'GetSealedEnvPubKey';
-  return verifySealingKey(await call(method, { app_id: hex(request.appId) }), signer, request);
+  const response = await call(method, { app_id: hex(request.appId) });
+  if (response.has('leaked'))
+    throw new KmsClientError(
+      'KMS_NOT_TRUSTED',
+      'the pinned root has leaked: pin the new one once it is active, and seal then',
+    );
+  return verifySealingKey(response, signer, request);
 }
 
 /** @throws KmsClientError KMS_NOT_TRUSTED unless `signer` has signed the key just now, for this application */
@@ -47,7 +53,10 @@ export function verifySealingKey(
     ? ['signature_v1', SIGNED_MESSAGE_PREFIX.envEncryptKey, [time, publicKey]]
     : ['signature', SIGNED_MESSAGE_PREFIX.sealedEnvKey, [uint32(rootEpoch), uint32(appEpoch), publicKey, time]];
   if (!isSignedBy(signer, response.hex(field, 65), messageDigest(prefix, appId, Buffer.concat(message))))
-    throw new KmsClientError('KMS_NOT_TRUSTED', 'the public key is not signed by the pinned root for this application');
+    throw new KmsClientError(
+      'KMS_NOT_TRUSTED',
+      'the public key is not signed by the pinned root for this application, which may be on a later root',
+    );
   const age = Math.round(now - timestamp);
   if (age > MAX_AGE_SECONDS || -age > MAX_SKEW_SECONDS)
     throw new KmsClientError(

@@ -63,6 +63,16 @@ export interface AdmissionRequest {
   readonly epochs?: WantedEpochs;
   /** True when the connection is bound to this machine. */
   readonly sessionBound?: boolean;
+  /** True when the evidence answers a recent challenge. */
+  readonly isFresh?: boolean;
+  /** The epoch of the root that the connection shows; missing for the current one. */
+  readonly shownRoot?: number | undefined;
+  /** True when the caller has sent its pin. */
+  readonly isPinned?: boolean;
+  /** True when the caller takes the shown root for the root of its keys. */
+  readonly isForBoot?: boolean;
+  /** That of the certificate that is asked for. */
+  readonly subject?: string;
   /** Those of the token that is asked for. */
   readonly audiences?: readonly string[] | undefined;
 }

@@ -20,10 +20,12 @@ export interface CurrentEpochs extends KeyEpochs {
   readonly latestRootEpochHash: string;
   /** The earliest root that an application stays on; missing where none stays. */
   readonly oldestRootEpoch?: number | undefined;
+  /** True when a mistake in the policy may hide a stay. `oldestRootEpoch` is then 0. */
+  readonly isStayUnreadable?: true;
 }
 
 export type CurrentRoot = Pick<CurrentEpochs, 'rootEpoch' | 'rootEpochHash'> &
-  Partial<Pick<CurrentEpochs, 'latestRootEpoch' | 'latestRootEpochHash' | 'oldestRootEpoch'>>;
+  Partial<Pick<CurrentEpochs, 'latestRootEpoch' | 'latestRootEpochHash' | 'oldestRootEpoch' | 'isStayUnreadable'>>;
 
 /** The oldest root in use. */
 export function oldestRootOf({ rootEpoch, oldestRootEpoch = rootEpoch }: CurrentRoot): number {

@@ -7,6 +7,7 @@ import type { AppAuthorizer, KeyEpochs } from './app-authorizer.js';
 import { explainOutage } from './denial.js';
 import type { Keyring } from './keyring.js';
 import type { SelfAuthorization } from './self-authorization.js';
+import { applicationRoot } from './epochs/grant-epochs.js';
 
 /** The public key that an application's environment variables are encrypted to, signed by the root. */
 export interface EnvEncryptKey {
@@ -18,6 +19,8 @@ export interface EnvEncryptKey {
   readonly timestamp: bigint;
   /** Signature that also covers `timestamp`, 65 bytes. */
   readonly signatureV1: Uint8Array;
+  /** Its root has leaked. */
+  readonly leaked?: true;
 }
 
 /** The same for sealed environments, the format since dstack 0.6.4. */
@@ -25,7 +28,7 @@ export interface SealedEnvKey extends Omit<EnvEncryptKey, 'signatureV1'>, KeyEpo
 
 export interface EnvEncryptKeyDependencies {
   readonly self: SelfAuthorization;
-  readonly authorizer: Pick<AppAuthorizer, 'appEpoch'>;
+  readonly authorizer: Pick<AppAuthorizer, 'appEpoch' | 'appRootEpoch'>;
   readonly keyring: Keyring;
   /** Unix seconds. */
   readonly clock: () => number;
@@ -33,7 +36,9 @@ export interface EnvEncryptKeyDependencies {
 
 /** Upstream's auth service gives the same answer in both cases. */
 const NO_EPOCH = 'the policy gave no epoch for this application: it is not registered, or the policy is unavailable';
-const REMEMBERED_APPS = { capacity: 1024, maxKeyLength: 20 };
+const NO_LEGACY_KEY =
+  'epoch-aware applications must use GetSealedEnvPubKey: its app epoch was raised, so upgrade its OS image to dstack 0.6.4 or later, and seal without --legacy';
+const REMEMBERED_APPS = { capacity: 1024, maxKeyLength: 24 };
 
 /** GetAppEnvEncryptPubKey and GetSealedEnvPubKey, open to everybody (spec/kms.md section 13.3, spec/epochs.md section 6.3). */
 export class EnvEncryptKeys {
@@ -49,41 +54,51 @@ export class EnvEncryptKeys {
    * @throws ServiceError INVALID_ARGUMENT unless `appId` is 20 bytes of an application with its first keys, INTERNAL_ERROR
    *   when this KMS is no longer allowed, RESOURCE_EXHAUSTED when `sender` asks too often; PolicyError BACKEND_…
    */
-  async get(appId: Uint8Array, sender: string): Promise<EnvEncryptKey> {
-    if ((await this.#appEpoch(appId, sender)) !== 0)
-      throw invalidArgument('epoch-aware applications must use GetSealedEnvPubKey');
-    const { deriver, k256 } = this.#dependencies.keyring.current;
+  async get(appId: Uint8Array, sender: string, shownRoot?: number): Promise<EnvEncryptKey> {
+    const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
+    if (appEpoch !== 0) throw invalidArgument(NO_LEGACY_KEY);
+    const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
     const { publicKey } = deriver.environment(appId, 0);
     const prefix = SIGNED_MESSAGE_PREFIX.envEncryptKey;
     const timestamp = this.#now();
     return {
       publicKey,
-      signature: this.#signatures.getOrCreate(Buffer.from(appId).toString('latin1'), () =>
+      signature: this.#signatures.getOrCreate(Buffer.concat([appId, uint32(rootEpoch)]).toString('latin1'), () =>
         signMessage(k256, prefix, appId, publicKey),
       ),
       timestamp,
       signatureV1: signTimestampedMessage(k256, prefix, appId, timestamp, publicKey),
+      ...this.#warning(rootEpoch),
     };
   }
 
   /** @throws as `get`, but for applications with any keys */
-  async getSealed(appId: Uint8Array, sender: string): Promise<SealedEnvKey> {
-    const appEpoch = await this.#appEpoch(appId, sender);
-    const { current, currentEpoch: rootEpoch } = this.#dependencies.keyring;
-    const { publicKey } = current.deriver.sealedEnvironment(appId, appEpoch);
+  async getSealed(appId: Uint8Array, sender: string, shownRoot?: number): Promise<SealedEnvKey> {
+    const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
+    const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
+    const { publicKey } = deriver.sealedEnvironment(appId, appEpoch);
     const timestamp = this.#now();
     const time = Buffer.alloc(8);
     time.writeBigUInt64BE(timestamp);
     const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, time]);
-    const signature = signMessage(current.k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
-    return { publicKey, signature, timestamp, rootEpoch, appEpoch };
+    const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
+    return { publicKey, signature, timestamp, rootEpoch, appEpoch, ...this.#warning(rootEpoch) };
   }
 
-  async #appEpoch(appId: Uint8Array, sender: string): Promise<number> {
-    const { self, authorizer } = this.#dependencies;
+  async #epochs(appId: Uint8Array, sender: string, shownRoot = Infinity): Promise<KeyEpochs> {
+    const { self, authorizer, keyring } = this.#dependencies;
     await self.checkRecent();
     if (appId.length !== 20) throw invalidArgument('app_id must be 20 bytes');
-    return authorizer.appEpoch(hex(appId), sender).catch(explainOutage(NO_EPOCH));
+    const [appEpoch, stay] = await Promise.all([
+      authorizer.appEpoch(hex(appId), sender),
+      shownRoot < keyring.currentEpoch ? authorizer.appRootEpoch(hex(appId), sender) : undefined,
+    ]).catch(explainOutage(NO_EPOCH));
+    return { rootEpoch: applicationRoot(keyring.currentEpoch, shownRoot, stay), appEpoch };
+  }
+
+  /** The key is still given, because agents and replicas read epochs from it. */
+  #warning(rootEpoch: number): Pick<EnvEncryptKey, 'leaked'> {
+    return rootEpoch < this.#dependencies.keyring.firstSafeEpoch() ? { leaked: true } : {};
   }
 
   #now(): bigint {

@@ -4,11 +4,16 @@ import type { BackupPolicy } from './backup/holders.js';
 import { type BootstrapInfo, parseBootstrapInfo } from './bootstrap-info.js';
 import { explainOutage } from './denial.js';
 import type { LogCheckpoint } from './log-checkpoint.js';
-import type { RootKeys } from './root-keys.js';
+import type { HeldEpoch, Keyring } from './keyring.js';
 import { PUBLIC_ANSWER_MS } from './self-authorization.js';
+import { perObject } from '../lib/async/per-object.js';
+import { asNewest } from './epochs/stored-roots.js';
+import { storedRoot } from './roots/generate-keys.js';
 
 /** Public information about a KMS. */
 export interface Meta {
+  /** Of the root that the connection shows, as the next two and `bootstrapInfo` are. */
+  readonly rootEpoch: number;
   readonly rootCaCert: string;
   readonly k256PublicKey: Uint8Array;
   /** Development mode: every genuine machine gets keys. */
@@ -36,22 +41,30 @@ export interface AuditPositions {
  * @param audit positions now
  */
 export function createMeta(
-  keys: RootKeys,
+  keyring: Keyring,
   bootstrapInfo: string | null,
   authorizer: AppAuthorizer,
   audit: () => AuditPositions,
   backup: BackupPolicy | null,
-): () => Promise<Meta> {
-  const fixed = {
-    backup,
-    rootCaCert: keys.rootCa.certificatePem,
-    k256PublicKey: keys.k256.publicKey,
-    development: authorizer.development,
-    bootstrapInfo: bootstrapInfo === null ? null : parseBootstrapInfo(bootstrapInfo),
-  };
+): (shownRoot: number) => Promise<Meta> {
+  const describe = perObject((root: HeldEpoch) => {
+    const made = root === keyring.current ? bootstrapInfo : asNewest(storedRoot(root)).bootstrapInfo;
+    return {
+      backup,
+      rootCaCert: root.rootCa.certificatePem,
+      k256PublicKey: root.k256.publicKey,
+      development: authorizer.development,
+      bootstrapInfo: made === null ? null : parseBootstrapInfo(made),
+    };
+  });
   const info = new Recent(
     () => authorizer.info().catch(explainOutage('could not ask the policy; see the log of the KMS')),
     { maxAgeMs: PUBLIC_ANSWER_MS },
   );
-  return async () => ({ ...fixed, authorizer: await info.get(), audit: audit() });
+  return async (rootEpoch) => ({
+    ...describe(keyring.at(rootEpoch)),
+    rootEpoch,
+    authorizer: await info.get(),
+    audit: audit(),
+  });
 }

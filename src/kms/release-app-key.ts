@@ -5,7 +5,7 @@ import { invalidArgument } from '../lib/errors/service-error.js';
 import { admit, type ReleaseRules } from './admit.js';
 import type { KeyEpochs, WantedEpochs } from './app-authorizer.js';
 import type { Keyring } from './keyring.js';
-import type { ReleaseLog } from './release-log.js';
+import type { KeyClient, ReleaseLog } from './release-log.js';
 import type { SelfAuthorization } from './self-authorization.js';
 
 /** The keys an application's instance boots with (spec/kms.md section 13.1). */
@@ -35,6 +35,9 @@ export interface AppKeyRequest {
   readonly epochs?: WantedEpochs;
   /** True when the connection is bound to this machine. */
   readonly sessionBound?: boolean;
+  /** As in `AdmissionRequest`. */
+  readonly shownRoot?: number;
+  readonly client?: KeyClient;
   readonly verified: VerifiedAttestation;
   /** As in `Release`. */
   readonly peer: string;
@@ -53,34 +56,17 @@ export interface ReleaseDependencies {
  *   what `ReleaseLog` throws
  */
 export async function releaseAppKey(
-  {
-    apiVersion,
-    vmConfig,
-    launchTicket,
-    gpuBootRecord,
-    epochs: wanted = {},
-    verified,
-    sessionBound = false,
-    peer,
-  }: AppKeyRequest,
+  { apiVersion, peer, client, ...caller }: AppKeyRequest,
   { self, rules, keyring, releases }: ReleaseDependencies,
 ): Promise<ReleasedAppKeys> {
   if (apiVersion > 1) throw invalidArgument(`Unsupported API version: ${apiVersion}`);
   await self.check();
-  const request = {
-    verified,
-    vmConfig,
-    launchTicket,
-    gpuBootRecord,
-    epochs: wanted,
-    sessionBound,
-    view: 'runtime',
-    operation: 'app_get_key',
-  } as const;
+  const isPinned = client === 'pinned';
+  const request = { ...caller, isPinned, isForBoot: true, view: 'runtime', operation: 'app_get_key' } as const;
   const admission = await admit(request, rules).catch((error: unknown) => {
     throw isClosedGate(error) ? error : withContext(error, 'App not allowed');
   });
-  await releases.append({ method: 'GetAppKey', peer, verified, admission });
+  await releases.append({ method: 'GetAppKey', peer, verified: caller.verified, admission, client });
   const { bootInfo, gatewayAppId, keyEpochs } = admission;
   const { appEpoch } = keyEpochs;
   const { deriver, rootCa } = keyring.at(keyEpochs.rootEpoch);

@@ -42,6 +42,12 @@ export function foundTcbStatus({ platform, tcbStatus }: VerifiedAttestation): st
   return platform.kind === 'aws-nitro-tpm' ? '' : tcbStatus;
 }
 
+/**
+ * How a caller asked for keys, which tells what a rotation does to it. Of boot flows, only those since dstack 0.6.4 sign
+ * their own certificate.
+ */
+export type KeyClient = 'pinned' | 'self-signed' | 'unpinned';
+
 /** Something that is about to leave this KMS. */
 export interface Release {
   readonly method: keyof typeof RELEASING_METHODS;
@@ -52,6 +58,8 @@ export interface Release {
   readonly admission: Admission;
   /** Of GetKey. Applications may have secrets in names, so a log contains only a keyed hash of it. */
   readonly keyName?: string;
+  /** Of GetAppKey and GetKey. */
+  readonly client?: KeyClient | undefined;
   /** Of SignCert and IssueSvid. */
   readonly certificate?: IssuedCertificate;
   /** Of IssueJwtSvid. */

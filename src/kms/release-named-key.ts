@@ -27,19 +27,25 @@ export interface NamedKey extends KeyEpochs {
  *   what `ReleaseLog` throws
  */
 export async function releaseNamedKey(
-  { name, peer, ...caller }: NamedKeyRequest,
+  { name, peer, client, ...caller }: NamedKeyRequest,
   { self, rules, keyring, names, releases }: NamedKeyDependencies,
 ): Promise<NamedKey> {
   const context = keyNameBytes(name);
   await self.check();
-  const request = { ...caller, vmConfig: '', view: 'runtime', operation: 'app_get_key' } as const;
+  const request = {
+    ...caller,
+    isPinned: client === 'pinned',
+    vmConfig: '',
+    view: 'runtime',
+    operation: 'app_get_key',
+  } as const;
   const admission = await admit(request, rules).catch((error: unknown) => {
     throw withContext(error, 'App not allowed');
   });
   const { bootInfo, keyEpochs } = admission;
   if (!(await names.exists(bootInfo.appId, name)))
     throw new ServiceError('KEY_NOT_FOUND', 'no key of that name exists for the application');
-  await releases.append({ method: 'GetKey', peer, verified: caller.verified, admission, keyName: name });
+  await releases.append({ method: 'GetKey', peer, verified: caller.verified, admission, keyName: name, client });
   const { key } = keyring.at(keyEpochs.rootEpoch).deriver.k256(Buffer.from(bootInfo.appId, 'hex'), keyEpochs.appEpoch);
   return { key: hkdfSha256(key.scalar, [context]), ...keyEpochs };
 }

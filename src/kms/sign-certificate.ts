@@ -25,6 +25,7 @@ import type { ReservedNames } from './certificate-names.js';
 import type { Keyring } from './keyring.js';
 import type { IssuedCertificate, ReleaseLog } from './release-log.js';
 import type { SelfAuthorization } from './self-authorization.js';
+import { gatewayRole, rootsOfChain } from './epochs/gateway-chains.js';
 
 export interface SignCertificateRequest {
   readonly apiVersion: number;
@@ -39,6 +40,8 @@ export interface SignCertificateRequest {
   readonly gpuBootRecord?: Uint8Array | undefined;
   /** The machine the connection is bound to, which gets certificates only for itself; null when not bound. */
   readonly boundMachine: VerifiedAttestation | null;
+  /** As in `AdmissionRequest`. */
+  readonly shownRoot?: number;
   /** As in `SentEvidence`. */
   readonly sender: string;
   /** Called with the evidence in the request as soon as it is verified. */
@@ -83,14 +86,15 @@ export async function signCertificate(
   await self.check();
   const { attestation } = verified;
   assertOfMachine(verified, request.boundMachine);
-  const { vmConfig, launchTicket, gpuBootRecord } = request;
+  const { vmConfig, launchTicket, gpuBootRecord, shownRoot } = request;
   const sessionBound = request.boundMachine !== null;
+  const caller = { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound, shownRoot };
   const admission = await admit(
-    { verified, vmConfig, launchTicket, gpuBootRecord, sessionBound, view: 'boot-time', operation: 'app_get_cert' },
+    { ...caller, subject: config.subject, view: 'boot-time', operation: 'app_get_cert' },
     rules,
   );
   const { bootInfo, keyEpochs } = admission;
-  const { deriver, rootCa } = keyring.current;
+  const { deriver, rootCa } = keyring.at(keyEpochs.rootEpoch);
   const appId = Buffer.from(bootInfo.appId, 'hex');
   const appCaKey = deriver.appCa(appId, keyEpochs.appEpoch);
   const appCa = issueAppCa(appCaKey, appId, longest, rootCa, reserved.toExclude(config));
@@ -111,7 +115,9 @@ export async function signCertificate(
   );
   const certificate = recordOf(csr, validity, bootInfo);
   await releases.append({ method: 'SignCert', peer: request.peer, verified, admission, certificate });
-  return [certificatePem(leaf), appCa.certificatePem, rootCa.certificatePem];
+  const epochs = { signer: keyEpochs.rootEpoch, oldest: rules.authorizer.grantRules.served.oldestRootEpoch };
+  const roots = rootsOfChain(gatewayRole(config.subject, admission), epochs, keyring, longest);
+  return [certificatePem(leaf), appCa.certificatePem, ...roots];
 }
 
 function decodeSigned({ apiVersion, csr, signature }: SignCertificateRequest): Csr {

@@ -1,6 +1,8 @@
 import { p256KeyToPem } from '../lib/crypto/p256-pem.js';
-import type { RootKeys } from './root-keys.js';
+import type { ServedRoots } from './epochs/served-roots.js';
 import type { SelfAuthorization } from './self-authorization.js';
+import type { ShownRoots } from './epochs/shown-roots.js';
+import type { ClientHello } from '../http/caller/tls-session.js';
 
 /** All PEM. The key is public by design (spec/kms.md section 10). */
 export interface TempCa {
@@ -15,18 +17,14 @@ export interface TempCa {
  * @throws ServiceError INTERNAL_ERROR when this KMS is no longer allowed; AppraisalError RELEASE_GATE_CLOSED
  */
 export function createTempCa(
-  keys: RootKeys,
+  { keys, keyring }: ServedRoots,
   self: SelfAuthorization,
-  rootLinks: readonly string[],
-): () => Promise<TempCa> {
-  const answer: TempCa = {
-    tempCaCert: keys.tmpCa.certificatePem,
-    tempCaKey: p256KeyToPem(keys.tmpCaKey),
-    rootCaCert: keys.rootCa.certificatePem,
-    rootLinks,
-  };
-  return async () => {
+  shown: ShownRoots,
+): (hello: ClientHello | undefined) => Promise<TempCa> {
+  const temporary = { tempCaCert: keys.tmpCa.certificatePem, tempCaKey: p256KeyToPem(keys.tmpCaKey) };
+  return async (hello) => {
     await self.checkGate();
-    return answer;
+    const epoch = shown.epochFor(hello);
+    return { ...temporary, rootCaCert: keyring.at(epoch).rootCa.certificatePem, rootLinks: shown.linksTo(epoch) };
   };
 }

@@ -101,7 +101,7 @@ describe('the public keys for environments', () => {
   const environment = (appEpoch: number): EnvEncryptKeys =>
     new EnvEncryptKeys({
       self: NO_SELF_AUTHORIZATION,
-      authorizer: { appEpoch: async () => appEpoch },
+      authorizer: { appEpoch: async () => appEpoch, appRootEpoch: async () => undefined },
       keyring: new Keyring([keys], 0),
       clock: () => 1_700_000_000.9,
     });

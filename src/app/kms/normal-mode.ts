@@ -1,4 +1,3 @@
-import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
 import { type KmsDependencies, kmsService, readOnlyService } from '../../kms/handlers/kms.js';
 import { together, urls } from '../../http/rpcs.js';
 import { listenTcp, type TcpPlace } from '../../http/listen/tcp.js';
@@ -46,6 +45,8 @@ import type { ServedRoots } from '../../kms/epochs/served-roots.js';
 import { acrossActivation } from '../../kms/handlers/across-activation.js';
 import { trustsSimulatedHardware } from '../../kms/config/weaknesses.js';
 import { readAdminTls } from '../../kms/config/admin-tls.js';
+import type { ShownRoots } from '../../kms/epochs/shown-roots.js';
+import type { ClientHello } from '../../http/caller/tls-session.js';
 
 /**
  * The pause after decoding a large body, as a multiple of the time it took. Reading the body before, judging it
@@ -75,12 +76,21 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
   const handler = new LateHandler();
   const resume = acrossActivation();
   const shown = new Map<string, string>();
-  const ports: (TlsListener | null | undefined)[] = [];
-  const replaceIdentity = (next: TlsIdentity): void => ports.forEach((port) => port?.replaceIdentity(next));
+  let adminPort: TlsListener | null | undefined;
+  const replaceIdentity = (next: TlsIdentity): void => adminPort?.replaceIdentity(next);
   let audit: KmsAudit = await audits.begin(first);
   const verdict = new OwnVerdict({ ...services, ...services.rules, maxAgeSeconds: config.callerEvidenceMaxAgeSeconds });
   let decisions = dependencies(services, first, epochs, audit, verdict);
-  let identity: TlsIdentity;
+  let tls: ShownRoots;
+  const identityFor = (hello: ClientHello): TlsIdentity => tls.identityFor(hello);
+
+  /** Gives new connections the certificates of these roots, and returns that of the admin listener. */
+  function show(roots: ServedRoots): TlsIdentity {
+    const { rootCa, tmpCa } = roots.keys;
+    shown.set('rpc', roots.rpcCert).set('root-ca', rootCa.certificatePem).set('temp-ca', tmpCa.certificatePem);
+    tls = epochs.shownRoots(roots);
+    return tls.currentIdentity;
+  }
 
   /** Builds the handler for a set of roots. Bound sessions stay bound. */
   async function serve(roots: ServedRoots): Promise<void> {
@@ -95,8 +105,7 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
         () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics()],
       ),
     );
-    identity = identityOf(roots, shown);
-    replaceIdentity(identity);
+    replaceIdentity(show(roots));
     logIdentity(config, roots, log);
   }
 
@@ -114,30 +123,24 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
         clock,
         maxAgeSeconds: config.callerEvidenceMaxAgeSeconds,
       });
-      ports.push(await admin?.openWithKeys(identity, callers));
-      ports.push(await openReadOnlyListener(services, identity, () => decisions));
+      adminPort = await admin?.openWithKeys(tls.currentIdentity, callers);
+      await openReadOnlyListener(services, identityFor, () => decisions);
       const options = { handler: handler.handle, limits: { peerShare }, trustedProxies, log, inTurn: senderTurns(0) };
-      const listener = await listenTls(address, identity, {
+      const listener = await listenTls(address, tls.currentIdentity, {
+        identityFor,
         ...options,
         ...callers,
         watchShares: server.watchShares,
         adviceWithoutTls: ONBOARDING_IS_OVER,
       });
-      ports.push(listener);
       // A root may have been activated while the ports were opening.
-      replaceIdentity(identity);
+      replaceIdentity(tls.currentIdentity);
       epochs.start();
-      const makeIdentity = async (): Promise<TlsIdentity> => identityOf(await live.renew(), shown);
+      const makeIdentity = async (): Promise<TlsIdentity> => show(await live.renew());
       const renewal = { makeIdentity, clock, recovery: () => sources.recovery(), log };
       return new CertificateRenewal({ ...listener, replaceIdentity }, first.rpcCert, renewal).listener;
     },
   };
-}
-
-/** @param shown receives the certificates in use */
-function identityOf({ keys, rpcCert, links }: ServedRoots, shown: Map<string, string>): TlsIdentity {
-  shown.set('rpc', rpcCert).set('root-ca', keys.rootCa.certificatePem).set('temp-ca', keys.tmpCa.certificatePem);
-  return { key: p256KeyToPem(keys.rpcKey), cert: [rpcCert, ...links].join(''), askForCertificate: true };
 }
 
 function handlerOf(
@@ -175,7 +178,8 @@ function dependencies(
 ): KmsDependencies {
   const { config, evidence, verifier, policy, clock, random, readiness, handover } = services;
   const { names } = policy;
-  const { keys, keyring, links, stored } = roots;
+  const { keys, keyring, stored } = roots;
+  const shown = epochs.shownRoots(roots);
   const authorizer = epochs.releasePolicy(roots);
   const rules = { ...services.rules, authorizer };
   const forAnybody = epochs.publicPolicy(keyring);
@@ -207,8 +211,9 @@ function dependencies(
       releases: audit.releases,
     },
     environment: new EnvEncryptKeys({ self, authorizer, keyring, clock }),
-    tempCa: createTempCa(keys, self, links),
-    meta: createMeta(keys, stored.bootstrapInfo, authorizer, audit.positions, config.backup),
+    shown,
+    tempCa: createTempCa(roots, self, shown),
+    meta: createMeta(keyring, stored.bootstrapInfo, authorizer, audit.positions, config.backup),
     sessions: new SessionBindings({
       evidence,
       verifier,
@@ -220,7 +225,7 @@ function dependencies(
       random,
     }),
     served: epochs.served,
-    servedLater: () => epochs.rotation.servedLater(),
+    servedLater: (shownRoot) => epochs.rotation.servedLater(shownRoot),
     readiness: () => readiness.report(),
   };
 }
@@ -237,13 +242,13 @@ function metricsOf(services: KmsServices): readonly Metric[] {
   ];
 }
 
-/** Opens the read-only listener, if there is one. Returns it if it shares the certificate of the main listener. */
+/** Opens the read-only listener, if there is one. */
 async function openReadOnlyListener(
   { config, log, closeToo }: KmsServices,
-  main: TlsIdentity,
+  identityFor: (hello: ClientHello) => TlsIdentity,
   decisions: () => KmsDependencies,
-): Promise<TlsListener | null> {
-  if (config.readOnly === null) return null;
+): Promise<void> {
+  if (config.readOnly === null) return;
   const { address: host, port, tls, trustedProxies } = config.readOnly;
   const served = together(
     readOnlyService(decisions),
@@ -256,9 +261,9 @@ async function openReadOnlyListener(
     audit: auditTo(log),
   });
   const options = { handler, trustedProxies, log, inTurn: senderTurns(0) };
-  const identity = tls && { ...(tls === 'rpc' ? main : readAdminTls(tls, 'read-only')), askForCertificate: false };
-  const secure = identity && (await listenTls({ host, port }, identity, options));
-  const listener = secure ?? (await listenTcp({ host, port }, options));
+  const own = tls && tls !== 'rpc' ? { ...readAdminTls(tls, 'read-only'), askForCertificate: false } : null;
+  const listener = await (tls
+    ? listenTls({ host, port }, own, own === null ? { ...options, identityFor } : options)
+    : listenTcp({ host, port }, options));
   closeToo(() => listener.stop(1_000));
-  return tls === 'rpc' ? secure : null;
 }

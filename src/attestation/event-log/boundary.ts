@@ -27,6 +27,11 @@ export function claims(events: readonly RuntimeEvent[], name: string): Uint8Arra
   return found;
 }
 
+/** True once the boot has ended, and applications may run. */
+export function isSystemReady(events: readonly RuntimeEvent[]): boolean {
+  return events.some((event) => withoutColon(event).event === SYSTEM_READY);
+}
+
 /**
  * The event with the shortest name its digest allows. A V1 digest covers `name:payload` without escaping, so whoever
  * supplies the log can move the colon and hide an event under a longer name. Names of platform events contain no colon.

@@ -7,14 +7,12 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import { equalBytes, isAllZero } from '../../lib/encoding/bytes.js';
-import { hex, parseHex } from '../../lib/encoding/hex.js';
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { readJson } from '../../lib/encoding/json.js';
-import { tryRead } from '../../lib/errors/format-error.js';
+import { hex } from '../../lib/encoding/hex.js';
 import { whyNoAnswer } from './challenge.js';
 import type { Confirmed } from './examine.js';
 import { type ExpectedBytes, type OneOf, REPORT_DATA_BYTES } from './expected-values.js';
 import type { Check, CheckName, Refusal } from './verdict.js';
+import { kmsRootIn } from '../event-log/kms-root.js';
 
 /** Checks that evidence attests the key it came with. */
 export function bindingCheck(binding: Binding | null, { reportData }: Confirmed): Check {
@@ -92,9 +90,7 @@ function deviceCheck(expected: OneOf, { rawDeviceId }: Confirmed): Check {
 
 /** @param measured the payload of the `key-provider` event */
 function kmsCheck(expected: OneOf, measured: Uint8Array | undefined): Check {
-  const provider = measured && tryRead(() => readJson(measured));
-  const id = isJsonObject(provider) && provider['name'] === 'kms' ? provider['id'] : null;
-  return check('kms-root', expected, typeof id === 'string' && id !== '' ? parseHex(id) : null, {
+  return check('kms-root', expected, measured === undefined ? null : kmsRootIn(measured), {
     missing: () => new AppraisalError('KMS_ROOT_MISMATCH', 'the evidence names no KMS as the source of its keys'),
     other: (found) => new AppraisalError('KMS_ROOT_MISMATCH', `another KMS: its root ends in ${found.slice(-16)}`),
   });

@@ -158,10 +158,10 @@ function remedyAtAnyStep(error: unknown): string | null {
     : null;
 }
 
-function connection(url: URL, { settings, timeoutMs }: KmsContext) {
+function connection(url: URL, { settings, pin, timeoutMs }: KmsContext) {
   const { host, port } = destinationOf(url);
   const limits = { connectTimeoutMs: Math.min(PATIENCE_MS, timeoutMs), signal: AbortSignal.timeout(timeoutMs) };
-  return { host, port, client: null, openTransport: settings.route, ...limits };
+  return { host, port, askedRoot: pin, client: null, openTransport: settings.route, ...limits };
 }
 
 /** The answer of GetTempCaCert, which is public, over a connection that nothing vouches for yet. */

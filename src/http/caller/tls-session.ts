@@ -1,3 +1,13 @@
+/** What a client asked for before it saw a certificate. */
+export interface ClientHello {
+  /** SNI; "" without one. */
+  readonly serverName: string;
+  /** Those that it offered by ALPN. */
+  readonly protocols: readonly string[];
+}
+
+export const NO_HELLO: ClientHello = { serverName: '', protocols: [] };
+
 /** The parts of a TLS connection that evidence can be bound to. One object for each connection. */
 export interface TlsSession {
   /** `length` bytes of keying material that only the two ends of this connection share (RFC 8446 section 7.5). */
@@ -6,4 +16,6 @@ export interface TlsSession {
   ownCertificate(): Uint8Array | null;
   /** The client's certificate, DER; null without one. */
   readonly peerCertificate: Uint8Array | null;
+  /** Filled in only by a listener with several certificates. */
+  readonly hello?: ClientHello;
 }

@@ -6,6 +6,7 @@ import type { TlsSession } from '../caller/tls-session.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Connection } from '../connection.js';
 import type { Place } from './places.js';
+import { helloOf } from './client-hello.js';
 
 /** Milliseconds before a new connection is dismissed. Limits handshakes during an outage of all replicas. */
 const LEAST_AGE_MS = 3_000;
@@ -132,6 +133,7 @@ export class SocketConnection implements Connection {
 function tlsSession(socket: TLSSocket, peerCertificate: Uint8Array | null): TlsSession {
   return {
     peerCertificate,
+    hello: helloOf(socket),
     ownCertificate: () => socket.getX509Certificate()?.raw ?? null,
     // Node's types require a context. Without one OpenSSL uses the empty context, as TLS 1.3 does (RFC 8446 section
     // 7.5).

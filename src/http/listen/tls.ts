@@ -11,6 +11,9 @@ import type { Place } from './places.js';
 import { TcpEntrance } from './tcp-entrance.js';
 import { tcpAddress } from './tcp.js';
 import type { TcpPlace } from './tcp.js';
+import { choosingByHello, HTTP_PROTOCOLS } from './client-hello.js';
+import { type ClientHello, NO_HELLO } from '../caller/tls-session.js';
+import { perObject } from '../../lib/async/per-object.js';
 
 /** Milliseconds that the first piece of work in a batch waits for others. */
 const BATCH_WAIT_MS = 10;
@@ -44,6 +47,8 @@ export interface TlsListenOptions extends ListenOptions {
   readonly plainHttp?: boolean;
   /** ASCII sentences to add to that hint. */
   readonly adviceWithoutTls?: string;
+  /** Picks the identity of each connection, and gives the same object for the same one. It must not throw. */
+  readonly identityFor?: (hello: ClientHello) => TlsIdentity;
 }
 
 /**
@@ -56,14 +61,22 @@ export async function listenTls(
   identity: TlsIdentity | null,
   options: TlsListenOptions,
 ): Promise<TlsListener> {
-  const { inTurn = (_, work) => work(), plainHttp = false } = options;
+  const { inTurn = (_, work) => work(), plainHttp = false, identityFor } = options;
   const acceptor = new Acceptor(options);
+  let byDefault = identity;
+  const replaceIdentity = (next: TlsIdentity): void => {
+    if (next !== byDefault) server.setSecureContext(secureContext(next));
+    byDefault = next;
+  };
+  const unlessDefault = (chosen: TlsIdentity) => (chosen === byDefault ? null : secureContext(chosen));
   const server = createServer({
     ...(identity === null ? {} : secureContext(identity)),
     requestCert: identity?.askForCertificate ?? false,
     // TLS proves that the client has the key of its certificate, whoever issued that.
     rejectUnauthorized: false,
-    ALPNProtocols: ['h2', 'http/1.1'],
+    ...(identityFor === undefined
+      ? { ALPNProtocols: HTTP_PROTOCOLS }
+      : choosingByHello((hello) => unlessDefault(identityFor(hello)))),
     handshakeTimeout: acceptor.limits.handshakeTimeout,
   });
   /** Those under way, by `endpoints`: Node does not tell which socket a new TLS connection came over. */
@@ -85,6 +98,7 @@ export async function listenTls(
         if (handshakes.get(name)?.place === taken) handshakes.delete(name);
       });
       inTurn(taken.peer, () => {
+        if (identityFor !== undefined) replaceIdentity(identityFor(NO_HELLO));
         if (!socket.destroyed) server.emit('connection', socket);
       });
     });
@@ -104,23 +118,21 @@ export async function listenTls(
   return {
     address: tcpAddress(front, address),
     stop: (graceMs) => stopServer(front, acceptor, graceMs),
-    replaceIdentity: (next) => server.setSecureContext(secureContext(next)),
+    replaceIdentity,
     sendClientsAway: (away) => acceptor.sendClientsAway(away),
   };
 }
 
-function secureContext({ key, cert }: TlsIdentity): SecureContextOptions {
-  return {
-    key,
-    cert,
-    // No CA is named to clients: some would keep back a certificate of any other.
-    ca: [],
-    minVersion: 'TLSv1.3',
-    // A session ticket embeds the client's certificate, and with it tens of kilobytes of evidence. Without tickets
-    // OpenSSL sends session ids, which this server does not store: every connection is a full handshake.
-    secureOptions: constants.SSL_OP_NO_TICKET,
-  };
-}
+const secureContext = perObject(({ key, cert }: TlsIdentity): SecureContextOptions => ({
+  key,
+  cert,
+  // No CA is named to clients: some would keep back a certificate of any other.
+  ca: [],
+  minVersion: 'TLSv1.3',
+  // A session ticket embeds the client's certificate, and with it tens of kilobytes of evidence. Without tickets
+  // OpenSSL sends session ids, which this server does not store: every connection is a full handshake.
+  secureOptions: constants.SSL_OP_NO_TICKET,
+}));
 
 interface Admitted {
   readonly peer: Peer;

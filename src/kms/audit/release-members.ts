@@ -14,7 +14,7 @@ const evidenceDigest = perObject(({ attestation }: VerifiedAttestation) => ({
 
 /** What the log says about a release. No key, no secret. */
 export function releaseMembers(
-  { method, peer, verified, admission, keyName, certificate, token }: Release,
+  { method, peer, verified, admission, keyName, client, certificate, token }: Release,
   keys: AuditKeys,
 ): object {
   const { bootInfo, imageChecked, unchecked, policyVersion, keyEpochs } = admission;
@@ -39,6 +39,7 @@ export function releaseMembers(
     evidence: evidenceDigest(verified).text,
     policy: policyVersion,
     ...(keyEpochs.rootEpoch === 0 && keyEpochs.appEpoch === 0 ? {} : keyEpochs),
+    ...(client === undefined ? {} : { client }),
     ...(keyName === undefined ? {} : { key: keys.nameTag(appId, keyName), keyVersion: 1 }),
     ...(certificate === undefined ? {} : { certificate: { ...certificate, appId: undefined, instanceId: undefined } }),
     ...(token === undefined ? {} : { token }),

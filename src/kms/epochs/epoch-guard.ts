@@ -1,6 +1,12 @@
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { AppAuthorizer, Authorization, EpochSource } from '../app-authorizer.js';
+import {
+  type AppAuthorizer,
+  type Authorization,
+  type CurrentRoot,
+  type EpochSource,
+  oldestRootOf,
+} from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { ServedEpochs } from './served-epochs.js';
 
@@ -51,6 +57,7 @@ export class EpochGuard {
   readonly #named = new Map<string, number>();
   /** The version of a policy file whose epochs are on record. */
   #recorded: ReadonlyMap<string, number> | undefined;
+  #registry: CurrentRoot | undefined;
 
   constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, peers: EpochWitnesses | undefined) {
     this.#source = policy.epochSource;
@@ -72,6 +79,22 @@ export class EpochGuard {
     return setbacksIn(this.#served, this.#listed ?? this.#named);
   }
 
+  /** Takes what an answer of the policy says of the roots. */
+  observe(registry: CurrentRoot | undefined): void {
+    this.#registry = registry;
+  }
+
+  /** A sentence while the policy lets an application stay on a root that this KMS has left. */
+  stayProblems(): readonly string[] {
+    const registry = this.#registry;
+    if (registry?.rootEpoch !== this.#served.rootEpoch || registry.isStayUnreadable === true) return [];
+    const [named, served] = [oldestRootOf(registry), this.#served.oldestRootEpoch];
+    if (named >= served) return [];
+    return [
+      `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Guests on root epoch ${served} then need a host name that begins with "root-${served}."`,
+    ];
+  }
+
   /**
    * Records all epochs that a policy file names. An application may call one replica only, and would turn to another
    * that knows nothing of its epoch when the file goes back. Never rejects: `ServedEpochs.problem` tells of a failure.
@@ -80,6 +103,7 @@ export class EpochGuard {
     if (this.#listed === this.#recorded) return;
     try {
       const registry = await this.#policy.currentRoot();
+      this.observe(registry);
       // Under a file without these roots, no application gets a key of a later epoch.
       if (registry === undefined || keyring.hashAt(registry.rootEpoch) !== registry.rootEpochHash) return;
       const listed = this.#listed;
@@ -101,6 +125,7 @@ export class EpochGuard {
   async review(): Promise<void> {
     await this.refresh();
     if (this.#source.kind !== 'asked') return;
+    this.observe(await this.#policy.currentRoot().catch(() => this.#registry));
     for (const appId of [...this.#served.appEpochs.keys()].slice(0, REPORTED_APPS))
       await this.#askAgain(appId, 'report');
   }

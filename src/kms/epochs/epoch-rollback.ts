@@ -1,7 +1,7 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { AppAuthorizer, CurrentRoot } from '../app-authorizer.js';
+import { type AppAuthorizer, type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedEpochs } from './served-epochs.js';
 
@@ -13,6 +13,8 @@ export interface RollbackRecord {
   readonly appId?: string;
   readonly from: number;
   readonly to: number;
+  /** Only the oldest root in use went back. */
+  readonly stay?: true;
 }
 
 export interface RollbackServices {
@@ -36,6 +38,8 @@ export async function rollBackRoot(
   const { live, served, record, log } = services;
   const from = Math.max(served.rootEpoch, live.keyring.currentEpoch);
   if (to >= from) throw invalidArgument(`root epoch ${to} is not earlier than ${from}, which this KMS serves`);
+  if (registry?.rootEpoch === from && !registry.isStayUnreadable && oldestRootOf(registry) === to)
+    return allowStay(to, peer, services);
   if (registry?.rootEpoch !== to)
     throw invalidArgument(`the policy does not name root epoch ${to} as the current one: change it first`);
   if (live.keyring.hashAt(to) !== registry.rootEpochHash)
@@ -44,6 +48,15 @@ export async function rollBackRoot(
   await served.lowerRoot(to).catch(notStored);
   await live.returnTo(to);
   log.warn({ from, to }, `an administrator went back from root epoch ${from} to ${to}`);
+}
+
+/** The current root remains, and applications may stay on an earlier one again. */
+async function allowStay(to: number, peer: string, { served, record, log }: RollbackServices): Promise<void> {
+  const from = served.oldestRootEpoch;
+  if (to >= from) throw invalidArgument(`root epoch ${to} is not earlier than ${from}, on which applications may stay`);
+  await record({ event: 'rollback', peer, from, to, stay: true });
+  await served.lowerRoot(served.rootEpoch, to).catch(notStored);
+  log.warn({ from, to }, `an administrator let applications stay on root epoch ${to} again`);
 }
 
 /** @param appId 20 bytes, lower-case hex */

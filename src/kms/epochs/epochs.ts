@@ -1,6 +1,6 @@
 import type { Timing } from '../../lib/async/timing.js';
 import { messageChain } from '../../lib/errors/base.js';
-import type { AppAuthorizer } from '../app-authorizer.js';
+import { type AppAuthorizer, oldestRootOf } from '../app-authorizer.js';
 import type { StoredKeySet } from '../key-store.js';
 import type { Keyring } from '../keyring.js';
 import type { Problem } from '../readiness/readiness.js';
@@ -13,6 +13,8 @@ import { type FollowerServices, RootFollower } from './root-follower.js';
 import { RootRotation, type RotationServices } from './root-rotation.js';
 import type { ServedEpochs } from './served-epochs.js';
 import type { RootServices, ServedRoots } from './served-roots.js';
+import { ShownRoots } from './shown-roots.js';
+import { perObject } from '../../lib/async/per-object.js';
 
 /** Milliseconds between two looks at the peers and at the room for a pending root. */
 const ROUND_MS = 60_000;
@@ -38,6 +40,7 @@ export class Epochs {
   readonly served: ServedEpochs;
   readonly rotation: RootRotation;
   readonly follower: RootFollower;
+  readonly shownRoots = perObject((roots: ServedRoots) => new ShownRoots(roots, this.served, this.#services.config));
   readonly #services: EpochServices;
   readonly #guards: Guards;
   readonly #next: NextActivation;
@@ -75,7 +78,7 @@ export class Epochs {
     const { keyring } = this.live;
     const { log } = this.#services;
     await this.served.rememberRoot(keyring).catch((error: unknown) => log.error({}, messageChain(error)));
-    await this.#guards.guard.recordListed(keyring);
+    await Promise.all([this.#guards.guard.recordListed(keyring), this.#followStays()]);
     if (this.served.store.path === null && keyring.epochs.length > 1)
       log.warn(
         {},
@@ -101,7 +104,7 @@ export class Epochs {
     const look = (): Promise<unknown> => Promise.all([this.#peers.look(), this.#next.prepare(), guard.refresh()]);
     void look();
     this.#every(ROUND_MS, look);
-    this.#every(POLL_MS, () => this.follower.poll());
+    this.#every(POLL_MS, () => Promise.all([this.follower.poll(), this.#followStays()]));
     if (policy.authorizer.epochSource.kind === 'listed')
       this.#every(FILE_MS, () => guard.recordListed(this.live.keyring));
   }
@@ -111,6 +114,17 @@ export class Epochs {
     this.#peers.close();
     await this.follower.close();
     await this.served.settled();
+  }
+
+  /** An idle KMS must notice the end of the last stay: guests of the next root cannot connect to its usual address before. */
+  async #followStays(): Promise<void> {
+    const { keyring } = this.live;
+    if (this.served.oldestRootEpoch >= keyring.currentEpoch) return;
+    const { authorizer, forAnybody = authorizer } = this.#services.policy;
+    // Both failures have readiness checks of their own.
+    const registry = await forAnybody.currentRoot().catch(() => undefined);
+    if (registry !== undefined && registry.rootEpochHash === keyring.hashAt(keyring.currentEpoch))
+      await this.served.rememberRoot(keyring, oldestRootOf(registry)).catch(() => undefined);
   }
 
   /** @param task never rejects */

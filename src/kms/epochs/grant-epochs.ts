@@ -1,37 +1,117 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { AdmissionRequest } from '../admit.js';
 import type { Authorization, KeyEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
+import { bootStateOf } from './boot-state.js';
+import { gatewayRole } from './gateway-chains.js';
+import type { ServedEpochs } from './served-epochs.js';
 
 export interface GrantRules {
   readonly keyring: Keyring;
+  readonly served: Pick<ServedEpochs, 'oldestRootEpoch'>;
   /** See `ownApplication`. */
   readonly isOwn: (info: BootInfo, isKey: boolean) => boolean;
 }
 
 /**
  * The epochs that an allowed application gets, by every releasing method. Earlier keys open what was encrypted with
- * them. Later ones do not exist yet (spec/epochs.md section 6.2).
- * @throws ServiceError INVALID_ARGUMENT, AppraisalError SESSION_NOT_BOUND
+ * them. Later ones do not exist yet (spec/epochs.md sections 6.2, 20 and 21).
+ * @throws ServiceError INVALID_ARGUMENT; AppraisalError SESSION_NOT_BOUND, KEYS_LEAKED; PolicyError EPOCH_NOT_HELD
  */
 export function grantEpochs(
-  { operation, epochs: wanted, sessionBound = false }: AdmissionRequest,
+  request: AdmissionRequest,
   info: BootInfo,
   decision: Authorization,
-  { isOwn }: GrantRules,
+  rules: GrantRules,
 ): KeyEpochs {
+  const { operation, epochs: wanted, sessionBound = false } = request;
   const current = decision.epochs ?? { rootEpoch: 0, appEpoch: 0 };
-  const rootEpoch = wanted?.rootEpoch ?? current.rootEpoch;
+  const rootEpoch = wanted?.rootEpoch ?? defaultRoot(request, decision, rules);
   const appEpoch = wanted?.appEpoch ?? current.appEpoch;
-  if (rootEpoch > 0 && !sessionBound && isOwn(info, operation === 'app_get_key'))
-    throw new AppraisalError(
-      'SESSION_NOT_BOUND',
-      'session is not bound: the policy requires session binding for this application',
-    );
   if (rootEpoch > current.rootEpoch)
     throw invalidArgument(`root epoch ${rootEpoch} is not active; the current one is ${current.rootEpoch}`);
   if (appEpoch > current.appEpoch) throw invalidArgument('requested app epoch is not active');
-  return { rootEpoch, appEpoch };
+  if (rootEpoch > 0 && !sessionBound && rules.isOwn(info, operation === 'app_get_key'))
+    throw notBound('the policy requires session binding for this application');
+  const granted = { rootEpoch, appEpoch };
+  if (rules.keyring.firstSafeEpoch() > 0 || decision.leakedAppEpoch !== undefined)
+    assertNoWayAcrossLeak(request, granted, decision, rules.keyring);
+  return granted;
+}
+
+/**
+ * The root of an application's keys, certificates and sealing key. A machine that has moved calls under a later root
+ * than the one that its application stays on.
+ */
+export function applicationRoot(current: number, shown: number, stay = current): number {
+  return Math.min(current, Math.max(shown, stay));
+}
+
+function defaultRoot(request: AdmissionRequest, decision: Authorization, { keyring, served }: GrantRules): number {
+  const current = decision.epochs?.rootEpoch ?? 0;
+  const { shownRoot = current, isPinned = false, isForBoot = false, subject } = request;
+  // The pin of an earlier root is in the wanted epochs.
+  if (isPinned) return current;
+  const { appRootEpoch: stay = current } = decision;
+  const root = applicationRoot(current, shownRoot, stay);
+  if (gatewayRole(subject, decision) === 'gateway') return newestWithoutLeak(root, keyring);
+  if (request.operation === 'app_get_key' && stay < served.oldestRootEpoch)
+    throw new PolicyError(
+      'EPOCH_NOT_HELD',
+      `the policy keeps this application on root epoch ${stay}, which this KMS has left: its owner must undo that, or the operator of the KMS confirm it`,
+    );
+  if (isForBoot && root > shownRoot)
+    throw invalidArgument(
+      `this application is on root epoch ${root}, and this address shows root epoch ${shownRoot}: call the KMS by a host name that begins with "root-${root}.", or let the application stay with \`dstack policy stay\``,
+    );
+  return root;
+}
+
+/** Link certificates lead only to later roots, so guests of every root accept a gateway under the newest. */
+function newestWithoutLeak(from: number, keyring: Keyring): number {
+  let epoch = from;
+  while (epoch < keyring.currentEpoch && !keyring.at(epoch + 1).followsLeak) epoch++;
+  return epoch;
+}
+
+/**
+ * A thief can compute or read the attested TLS keys of every machine that had leaked keys, and their evidence never
+ * expires. So nothing from before a leak gets anything from after it.
+ */
+function assertNoWayAcrossLeak(
+  { verified, operation, sessionBound = false, isFresh = false }: AdmissionRequest,
+  granted: KeyEpochs,
+  { epochs, leakedAppEpoch = -1 }: Authorization,
+  keyring: Keyring,
+): void {
+  const { stage, root, isMeasured, isRootMeasured } = bootStateOf(verified, keyring);
+  // The key of a boot flow's certificate is random, and is gone before any application runs.
+  const isOwnKey = sessionBound || isFresh || (isMeasured && stage === 'without keys');
+  const firstSafe = keyring.firstSafeEpoch(granted.rootEpoch);
+  if (root !== null && root < firstSafe)
+    throw leaked(
+      `this machine booted under root epoch ${root}, which has leaked: deploy it with the new root as its pin`,
+    );
+  if (firstSafe > 0 && !isOwnKey && (root === null || !isRootMeasured))
+    throw notBound('a root has leaked, and this evidence may be from before that');
+  if (operation !== 'app_get_key') return;
+
+  // Evidence names no app epoch. A boot flow must still get earlier keys, to move its disk and its variables.
+  const isLatest = granted.appEpoch === epochs?.appEpoch && granted.rootEpoch >= (root ?? 0);
+  if (leakedAppEpoch >= 0 && isLatest && isMeasured && !isOwnKey)
+    throw notBound('keys of this application have leaked, and this evidence may be from before that');
+  const isLeaked = granted.rootEpoch < keyring.firstSafeEpoch(root ?? 0) || granted.appEpoch <= leakedAppEpoch;
+  if (isLeaked && stage === 'opening its disk')
+    throw leaked('the key of this disk has leaked, and a new key slot would not protect it: boot on an empty disk');
+}
+
+function notBound(why: string): AppraisalError {
+  return new AppraisalError('SESSION_NOT_BOUND', `session is not bound: ${why}`);
+}
+
+function leaked(message: string): AppraisalError {
+  return new AppraisalError('KEYS_LEAKED', message);
 }

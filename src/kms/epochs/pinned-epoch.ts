@@ -11,7 +11,7 @@ import type { Keyring } from '../keyring.js';
  */
 export function epochsUnderPin(keyring: Keyring, pin: Uint8Array, wanted: WantedEpochs): WantedEpochs {
   if (pin.length === 0 || equalBytes(keyring.current.rootCaKey.spki, pin)) return wanted;
-  const pinned = keyring.epochs.findIndex(({ rootCaKey }) => equalBytes(rootCaKey.spki, pin));
+  const pinned = keyring.epochOf(pin);
   if (pinned < 0) throw invalidArgument('pinned_ca_pubkey is not a root of this KMS');
   const rootEpoch = wanted.rootEpoch ?? pinned;
   if (rootEpoch > pinned)

@@ -31,13 +31,14 @@ export function releasePolicy(
   ownCertificates: readonly string[],
 ): ReleasePolicy {
   const isOwn = ownApplication(keyring.currentEpoch === 0 ? [] : ownCertificates);
-  return { ...guardedPolicy(policy, keyring, guards), grantRules: { keyring, isOwn } };
+  return { ...guardedPolicy(policy, keyring, guards), grantRules: { keyring, served: guards.served, isOwn } };
 }
 
 /** The same policy, which says yes only under the current root of `keyring`, and only when its epochs are on record. */
 export function guardedPolicy(policy: AppAuthorizer, keyring: Keyring, guards: Guards): AppAuthorizer {
   const { served, guard, observe } = guards;
   const follow = async (registry: CurrentRoot | undefined): Promise<CurrentRoot | undefined> => {
+    guard.observe(registry);
     await observe(registry);
     keyring.assertCurrent(registry);
     await served.rememberRoot(keyring, registry && oldestRootOf(registry));

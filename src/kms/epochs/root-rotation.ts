@@ -70,10 +70,10 @@ export class RootRotation {
     return reportOf(this.#live.keyring, { confirmed: registry, head }, problems, this.#services);
   }
 
-  /** The secp256k1 public keys of the roots after the current one that were served before a rollback. */
-  servedLater(): Uint8Array[] {
-    const { epochs, currentEpoch } = this.#live.keyring;
-    return epochs.slice(currentEpoch + 1, this.#services.served.highestRootEpoch + 1).map(({ k256 }) => k256.publicKey);
+  /** The secp256k1 public keys of the served roots after `epoch`. After the current one, only a rollback leaves any. */
+  servedLater(epoch = this.#live.keyring.currentEpoch): Uint8Array[] {
+    const { epochs } = this.#live.keyring;
+    return epochs.slice(epoch + 1, this.#services.served.highestRootEpoch + 1).map(({ k256 }) => k256.publicKey);
   }
 
   /** The applications whose epoch went back, a sentence each. */

@@ -67,5 +67,5 @@ export async function reportOf(
 export function appSetbacks(guard: EpochGuard): readonly string[] {
   const all = guard.setbacks();
   const more = all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
-  return [...all.slice(0, NAMED_APPS).map(describeSetback), ...more];
+  return [...all.slice(0, NAMED_APPS).map(describeSetback), ...more, ...guard.stayProblems()];
 }

@@ -1,6 +1,7 @@
 import type { MessageInitShape } from '@bufbuild/protobuf';
 import {
   type AuditCheckpointSchema,
+  type GetAppKeyRequest,
   type GetMetaResponseSchema,
   KMS,
   ReadOnly,
@@ -17,7 +18,7 @@ import { issueJwtSvid } from '../identity/issue-jwt-svid.js';
 import { issueSvid } from '../identity/issue-svid.js';
 import type { LogCheckpoint } from '../log-checkpoint.js';
 import type { Meta } from '../meta.js';
-import { type ReleaseDependencies, releaseAppKey } from '../release-app-key.js';
+import { type AppKeyRequest, type ReleaseDependencies, releaseAppKey } from '../release-app-key.js';
 import type { KmsKeyDependencies } from '../release-kms-keys.js';
 import { type NamedKeyDependencies, releaseNamedKey } from '../release-named-key.js';
 import type { SessionBindings } from '../session-binding.js';
@@ -31,6 +32,11 @@ import { metricsUrl, type MetricsText } from '../../http/rest/metrics-url.js';
 import { readyUrl } from './ready-url.js';
 import type { ReadinessReport } from '../readiness/readiness.js';
 import { anonymous, attested, type Rpcs, rpcs, type Served } from '../../http/rpcs.js';
+import type { ShownRoots } from '../epochs/shown-roots.js';
+import type { ClientHello } from '../../http/caller/tls-session.js';
+import { perObject } from '../../lib/async/per-object.js';
+import { equalBytes } from '../../lib/encoding/bytes.js';
+import { parseCertificate } from '../../lib/x509/certificate.js';
 
 export interface KmsDependencies extends HandoverDependencies {
   readonly release: ReleaseDependencies &
@@ -39,10 +45,11 @@ export interface KmsDependencies extends HandoverDependencies {
     SignCertificateDependencies &
     SvidDependencies;
   readonly environment: EnvEncryptKeys;
-  readonly tempCa: () => Promise<TempCa>;
-  readonly meta: () => Promise<Meta>;
+  readonly shown: ShownRoots;
+  readonly tempCa: (hello: ClientHello | undefined) => Promise<TempCa>;
+  readonly meta: (shownRoot: number) => Promise<Meta>;
   /** See `RootRotation.servedLater`. */
-  readonly servedLater: () => Uint8Array[];
+  readonly servedLater: (shownRoot: number) => Uint8Array[];
   readonly readiness: () => Promise<ReadinessReport>;
 }
 
@@ -56,26 +63,15 @@ const APP_NOT_ATTESTED = 'App not allowed: No attestation provided';
  * @param metrics null: `/metrics` is not served
  */
 export function kmsService(dependencies: KmsDependencies, metrics: MetricsText | null): Served {
-  const { release, tempCa, sessions, readiness } = dependencies;
+  const { release, tempCa, shown, sessions, readiness } = dependencies;
   const bound = attestedAndBound(sessions);
   return rpcs(
     KMS,
     {
       getKey: bound(
         APP_NOT_ATTESTED,
-        ({ name, launchTicket, gpuBootRecord, rootEpoch, appEpoch, pinnedCaPubkey }, verified, { caller, session }) =>
-          releaseNamedKey(
-            {
-              name,
-              launchTicket,
-              gpuBootRecord,
-              epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
-              sessionBound: sessions.boundMachine(session) !== null,
-              verified,
-              peer: peerText(caller.peer),
-            },
-            release,
-          ),
+        (request, verified, call) =>
+          releaseNamedKey({ name: request.name, verified, ...keyRequest(request, call, dependencies) }, release),
         {
           maxBody: APP_KEY_BODY,
           mainFields: ['name'],
@@ -87,24 +83,10 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
 
       getAppKey: bound(
         APP_NOT_ATTESTED,
-        async (
-          { apiVersion, vmConfig, launchTicket, gpuBootRecord, rootEpoch, appEpoch, pinnedCaPubkey },
-          verified,
-          { caller, session },
-        ) => {
-          const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(
-            {
-              apiVersion,
-              vmConfig,
-              launchTicket,
-              gpuBootRecord,
-              epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
-              sessionBound: sessions.boundMachine(session) !== null,
-              verified,
-              peer: peerText(caller.peer),
-            },
-            release,
-          );
+        async (request, verified, call) => {
+          const { apiVersion, vmConfig } = request;
+          const asked = { apiVersion, vmConfig, verified, ...keyRequest(request, call, dependencies) };
+          const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(asked, release);
           return { caCert: rootCaCert, tproxyAppId: gatewayAppId, gatewayAppId, ...keys };
         },
         { maxBody: APP_KEY_BODY, releases: true },
@@ -122,6 +104,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
             vmConfig,
             launchTicket,
             gpuBootRecord,
+            shownRoot: shown.epochFor(call.session?.hello),
             ...originOf(call, sessions),
           };
           return { certificateChain: [...(await signCertificate(request, release))] };
@@ -143,8 +126,8 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
 
       ...publicRows(() => dependencies),
 
-      getTempCaCert: anonymous(async () => {
-        const { tempCaCert, tempCaKey, rootCaCert, rootLinks } = await tempCa();
+      getTempCaCert: anonymous(async (_request, { session }) => {
+        const { tempCaCert, tempCaKey, rootCaCert, rootLinks } = await tempCa(session?.hello);
         return { tempCaCert, tempCaKey, caCert: rootCaCert, rootLinks: [...rootLinks] };
       }),
     },
@@ -159,21 +142,47 @@ export function readOnlyService(current: () => KmsDependencies): Served {
 }
 
 function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {
+  const shownRoot = ({ session }: CallContext): number => current().shown.epochFor(session?.hello);
   return {
-    getAppEnvEncryptPubKey: anonymous(({ appId }, { caller }) =>
-      current().environment.get(appId, rateLimitKey(caller.peer)),
+    getAppEnvEncryptPubKey: anonymous(({ appId }, call) =>
+      current().environment.get(appId, rateLimitKey(call.caller.peer), shownRoot(call)),
     ),
 
-    getSealedEnvPubKey: anonymous(({ appId }, { caller }) =>
-      current().environment.getSealed(appId, rateLimitKey(caller.peer)),
+    getSealedEnvPubKey: anonymous(({ appId }, call) =>
+      current().environment.getSealed(appId, rateLimitKey(call.caller.peer), shownRoot(call)),
     ),
 
-    getMeta: anonymous(async () => {
+    getMeta: anonymous(async (_request, call) => {
       const { meta, release, servedLater } = current();
-      return metaResponse(await meta(), release, servedLater());
+      const shown = shownRoot(call);
+      return metaResponse(await meta(shown), release, servedLater(shown));
     }),
   };
 }
+
+/** What GetKey and GetAppKey have in common. */
+function keyRequest(
+  request: Pick<GetAppKeyRequest, 'launchTicket' | 'gpuBootRecord' | 'rootEpoch' | 'appEpoch' | 'pinnedCaPubkey'>,
+  { caller, session }: CallContext,
+  { release, sessions, shown }: KmsDependencies,
+): Omit<AppKeyRequest, 'apiVersion' | 'vmConfig' | 'verified'> {
+  const { launchTicket, gpuBootRecord, rootEpoch, appEpoch, pinnedCaPubkey } = request;
+  const certificate = session?.peerCertificate;
+  return {
+    launchTicket,
+    gpuBootRecord,
+    epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
+    ...(pinnedCaPubkey.length > 0 ? { client: 'pinned' } : certificate && unpinnedClient(certificate)),
+    shownRoot: shown.epochFor(session?.hello),
+    sessionBound: sessions.boundMachine(session) !== null,
+    peer: peerText(caller.peer),
+  };
+}
+
+const unpinnedClient = perObject((certificate: Uint8Array): Pick<AppKeyRequest, 'client'> => {
+  const { issuerRaw, subjectRaw } = parseCertificate(certificate);
+  return { client: equalBytes(issuerRaw, subjectRaw) ? 'self-signed' : 'unpinned' };
+});
 
 /** Where a request that carries its own evidence comes from. */
 function originOf(call: CallContext, sessions: SessionBindings) {
@@ -211,7 +220,7 @@ function metaResponse(
     isDev: development,
     osImageVerification: rules.images !== null,
     authApiInfo: meta.authorizer.authApiInfo ?? '',
-    earlierK256Pubkeys: keyring.epochs.slice(0, keyring.currentEpoch).map(({ k256 }) => k256.publicKey),
+    earlierK256Pubkeys: keyring.epochs.slice(0, meta.rootEpoch).map(({ k256 }) => k256.publicKey),
     laterK256Pubkeys,
     ...(gatewayAppId === null ? {} : { gatewayAppId }),
     ...(kmsContractAddress === null ? {} : { kmsContractAddress }),

@@ -6,7 +6,10 @@ import type { CurrentRoot } from '../app-authorizer.js';
 import { assertOfMachine, type SignCertificateDependencies, type SignCertificateRequest } from '../sign-certificate.js';
 import type { IdentityBundle, TrustDomain } from './trust-domain.js';
 
-export interface IdentityRequest extends Omit<SignCertificateRequest, 'apiVersion' | 'csr' | 'signature'> {
+export interface IdentityRequest extends Omit<
+  SignCertificateRequest,
+  'apiVersion' | 'csr' | 'signature' | 'shownRoot'
+> {
   readonly challenge: Uint8Array;
   /** Versioned. */
   readonly attestation: Uint8Array;
@@ -47,7 +50,10 @@ export async function admitForIdentity(
   await self.check();
   assertOfMachine(verified, boundMachine);
   const presented = { verified, vmConfig, launchTicket, gpuBootRecord, audiences, sessionBound: boundMachine !== null };
-  return { verified, admission: await admit({ ...presented, view: 'boot-time', operation: 'app_get_cert' }, rules) };
+  return {
+    verified,
+    admission: await admit({ ...presented, isFresh: true, view: 'boot-time', operation: 'app_get_cert' }, rules),
+  };
 }
 
 export function spiffeIdOf({ bootInfo }: Admission, trustDomain: string): string {

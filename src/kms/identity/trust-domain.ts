@@ -91,7 +91,7 @@ export class TrustDomain {
 
   /**
    * The signing CA and token key; pending ones, so that peers know them in time; and retired ones until what they signed
-   * expires. A pending root counts only while `registry` has it: it may have been withdrawn because it leaked.
+   * expires, unless they have leaked. A pending root counts only while `registry` has it: it may have been withdrawn because it leaked.
    */
   bundle(keyring: Keyring, now: number, registry?: CurrentRoot): IdentityBundle {
     const { svidLifetime, issuer: url, tokenLifetime: lifetime } = this.#settings;
@@ -102,7 +102,7 @@ export class TrustDomain {
     const newest = Math.max(currentEpoch, keyring.newestRegistered(registry));
     const trusted = (seconds: number): readonly number[] =>
       [...keyring.epochs.keys()]
-        .slice(0, newest + 1)
+        .slice(keyring.firstSafeEpoch(currentEpoch), newest + 1)
         .filter((epoch) => epoch >= currentEpoch || now <= (this.#lastCurrent.get(epoch) ?? -Infinity) + seconds);
     const authorities = trusted(svidLifetime).map((rootEpoch) => {
       const { ca, signature } = this.authority(keyring, rootEpoch);

@@ -35,6 +35,8 @@ export type AppraisalCode =
   | 'HANDOVER_CLOSED'
   | 'PLATFORM_NOT_SUPPORTED'
   | 'SESSION_NOT_BOUND'
+  /** The machine had keys that leaked, or would open a disk with one. */
+  | 'KEYS_LEAKED'
   | 'SESSION_OTHER_MACHINE';
 
 /** The evidence is genuine but not acceptable as such: debug mode, old TCB, image binding, closed gate. */

@@ -6,6 +6,8 @@ import { issueCertificate } from './issue.js';
 import { certificatePem, parsePemChain } from './pem.js';
 import { ROOT_CA_NAME } from './profiles.js';
 import type { Validity } from './validity.js';
+import { sha256 } from '../crypto/sha256.js';
+import { hex } from '../encoding/hex.js';
 
 /** Rotations that a pin outlasts. */
 export const MAX_ROOT_LINKS = 8;
@@ -37,4 +39,12 @@ export function followRootLinks(pin: Uint8Array, links: readonly string[]): Uint
     const isNext = readSpecialUsage(link) === SPECIAL_USAGE.rootLink && verifyP256(trusted, link.tbs, link.signature);
     return isNext ? link.spki : trusted;
   }, pin);
+}
+
+/** Begins the ALPN name by which a client asks a KMS for one of its roots (spec/epochs.md section 20). It is never selected. */
+export const ROOT_PROTOCOL = 'dstack-root/';
+
+/** @param root SubjectPublicKeyInfo of a root CA */
+export function rootProtocol(root: Uint8Array | 'current'): string {
+  return ROOT_PROTOCOL + (root === 'current' ? root : hex(sha256(root).subarray(0, 16)));
 }

@@ -8,5 +8,5 @@ const keyring = new Keyring([generateRootKeys(randomBytes, 1_800_000_000)], 0);
 
 /** Lets a policy decide releases without the guards of rotation, for tests of the other checks. */
 export function unguarded(policy: AppAuthorizer): ReleasePolicy {
-  return { ...policy, grantRules: { keyring, isOwn: () => false } };
+  return { ...policy, grantRules: { keyring, served: { oldestRootEpoch: 0 }, isOwn: () => false } };
 }

@@ -34,7 +34,9 @@ export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
       const meta: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
       const root = isJsonObject(meta) ? meta['k256_pubkey'] : undefined;
       if (typeof root !== 'string') return { status: 'failed', says: 'gives no answer of a KMS with root keys' };
-      const roots = [root, isJsonObject(meta) ? meta['earlier_k256_pubkeys'] : []].flat();
+      const roots = [root, isJsonObject(meta) ? [meta['earlier_k256_pubkeys'], meta['later_k256_pubkeys']] : []].flat(
+        2,
+      );
       return expectedRoots?.some((expected) => roots.includes(expected)) === false
         ? { status: 'failed', says: `has root ${root}, which core.expected_root does not name` }
         : {

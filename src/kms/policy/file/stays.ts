@@ -1,5 +1,6 @@
 import { perObject } from '../../../lib/async/per-object.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import type { CurrentRoot } from '../../app-authorizer.js';
 
 type Apps = ReadonlyMap<string, { readonly rootEpoch?: number | undefined } | string>;
 
@@ -12,8 +13,10 @@ export function noteUnreadableStay(apps: Apps, malformed: unknown): void {
 }
 
 /** The earliest root that an application stays on, or may stay on where the file cannot be read. */
-export function oldestStay(apps: Apps | null): { readonly oldestRootEpoch?: number } {
-  return apps === null || withUnreadableStay.has(apps) ? { oldestRootEpoch: 0 } : oldestOf(apps);
+export function oldestStay(apps: Apps | null): Pick<CurrentRoot, 'oldestRootEpoch' | 'isStayUnreadable'> {
+  return apps === null || withUnreadableStay.has(apps)
+    ? { oldestRootEpoch: 0, isStayUnreadable: true }
+    : oldestOf(apps);
 }
 
 const oldestOf = perObject((apps: Apps) => {

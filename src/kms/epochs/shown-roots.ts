@@ -1,0 +1,103 @@
+import { type ClientHello, NO_HELLO } from '../../http/caller/tls-session.js';
+import type { TlsIdentity } from '../../http/listen/tls.js';
+import { BoundedMap } from '../../lib/async/bounded-map.js';
+import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
+import { certificateEnd } from '../../lib/x509/certificate-end.js';
+import { certificatePem } from '../../lib/x509/pem.js';
+import { issueKmsRpc } from '../../lib/x509/profiles.js';
+import { issueRootLinks, ROOT_PROTOCOL, rootProtocol } from '../../lib/x509/root-links.js';
+import { defaultValidity, madeAt } from '../../lib/x509/validity.js';
+import { attestationIn } from '../rpc-certificate.js';
+import type { ServedEpochs } from './served-epochs.js';
+import type { RootServices, ServedRoots } from './served-roots.js';
+
+const ROOT_NAME = /^root-(0|[1-9]\d{0,2})(\.[a-z0-9-]{1,63})+$/;
+/** Anybody can make up names. */
+const KEPT_IDENTITIES = { capacity: 64, maxKeyLength: 300 };
+
+/**
+ * The root that this KMS shows on each connection (spec/epochs.md section 20). A guest takes that root as its trust
+ * anchor, and compares it with its pin, before the KMS knows the application. So only its address can choose.
+ */
+export class ShownRoots {
+  readonly #roots: ServedRoots;
+  readonly #served: Pick<ServedEpochs, 'oldestRootEpoch'>;
+  readonly #config: RootServices['config'];
+  readonly #protocols: readonly string[];
+  readonly #identities = new BoundedMap<TlsIdentity>(KEPT_IDENTITIES);
+  readonly #links = new Map<number, readonly string[]>();
+
+  constructor(roots: ServedRoots, served: Pick<ServedEpochs, 'oldestRootEpoch'>, config: RootServices['config']) {
+    this.#roots = roots;
+    this.#served = served;
+    this.#config = config;
+    this.#protocols = roots.keyring.epochs.map(({ rootCaKey }) => rootProtocol(rootCaKey.spki));
+    this.#links.set(roots.keyring.currentEpoch, roots.links);
+  }
+
+  /** The root that the client asks for by its pin or by the host name, within those in use; otherwise the oldest. */
+  epochFor(hello = NO_HELLO): number {
+    const { currentEpoch } = this.#roots.keyring;
+    const protocol = protocolIn(hello);
+    const asked = protocol === undefined ? Number(nameIn(hello)?.[1] ?? 0) : this.#protocols.indexOf(protocol);
+    return asked < 0 ? currentEpoch : Math.min(currentEpoch, Math.max(asked, this.#served.oldestRootEpoch));
+  }
+
+  identityFor(hello: ClientHello): TlsIdentity {
+    return this.#identity(this.epochFor(hello), nameIn(hello)?.[0] ?? '', protocolIn(hello) !== undefined);
+  }
+
+  /** For the admin listener. */
+  get currentIdentity(): TlsIdentity {
+    return this.#identity(this.#roots.keyring.currentEpoch, '', false);
+  }
+
+  /** See `issueRootLinks`. */
+  linksTo(epoch: number): readonly string[] {
+    const authorities = this.#roots.keyring.epochs.slice(0, epoch + 1).map(({ rootCa }) => rootCa);
+    const links = this.#links.get(epoch) ?? issueRootLinks(authorities, this.#validity);
+    this.#links.set(epoch, links);
+    return links;
+  }
+
+  /**
+   * @param namesPin true for a client that also sends its pin with each request for keys. Any other could follow a link
+   *   from a leaked root, and then hold keys from after the leak while it trusts the thief
+   */
+  #identity(epoch: number, name: string, namesPin: boolean): TlsIdentity {
+    const { keyring, keys } = this.#roots;
+    const links = epoch - (namesPin ? 0 : keyring.firstSafeEpoch(epoch));
+    return this.#identities.getOrCreate(`${epoch} ${links} ${name}`, () => ({
+      key: p256KeyToPem(keys.rpcKey),
+      cert: [this.#certificate(epoch, name), ...this.linksTo(epoch).slice(0, links)].join(''),
+      askForCertificate: true,
+    }));
+  }
+
+  /** All are for one key, so they share its evidence. */
+  #certificate(epoch: number, name: string): string {
+    const { keyring, keys, rpcCert, stored } = this.#roots;
+    if (epoch === keyring.currentEpoch && name === '') return rpcCert;
+    const { onboard, rpc } = this.#config;
+    const certificate = {
+      domain: onboard.autoBootstrapDomain || stored.rpcDomain || name,
+      altNames: name === '' ? rpc.altNames : [...rpc.altNames, name],
+      spki: keys.rpcKey.spki,
+      attestation: attestationIn(rpcCert),
+      validity: this.#validity,
+    };
+    return certificatePem(issueKmsRpc(certificate, keyring.at(epoch).rootCa));
+  }
+
+  get #validity(): ReturnType<typeof defaultValidity> {
+    return defaultValidity(madeAt(certificateEnd(this.#roots.rpcCert)));
+  }
+}
+
+function protocolIn({ protocols }: ClientHello): string | undefined {
+  return protocols.find((protocol) => protocol.startsWith(ROOT_PROTOCOL));
+}
+
+function nameIn({ serverName }: ClientHello): RegExpExecArray | null {
+  return serverName.length > 253 ? null : ROOT_NAME.exec(serverName.toLowerCase());
+}
