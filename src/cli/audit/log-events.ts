@@ -29,7 +29,8 @@ export class LogEvents {
 }
 
 /** The record comes before the change, which may still have failed. */
-export function rollbackLine({ time, appId, from, to, peer }: LogRecord): string {
-  const subject = appId === undefined ? 'the root epoch' : `the app epoch of ${text(appId)}`;
+export function rollbackLine({ time, appId, from, to, peer, stay }: LogRecord): string {
+  const root = stay === true ? 'the oldest root in use' : 'the root epoch';
+  const subject = appId === undefined ? root : `the app epoch of ${text(appId)}`;
   return printable(`${text(time)}  ${text(peer)} ordered ${subject} back from ${text(from)} to ${text(to)}`);
 }
