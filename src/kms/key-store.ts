@@ -1,3 +1,5 @@
+import type { ServedRecord } from './epochs/served-epochs.js';
+
 /** The root keys of one epoch. */
 export interface StoredRoot {
   readonly rootCaKey: string;
@@ -23,6 +25,8 @@ export interface StoredKeySet extends StoredRoot {
   readonly rpcDomain: string | null;
   /** Compact JSON of the bootstrap answer; null where no evidence of the newest root is known. */
   readonly bootstrapInfo: string | null;
+  /** The record that came with the keys. Only a store in memory returns it: on a disk it has a file of its own. */
+  readonly served?: ServedRecord;
 }
 
 export type CertificateFile = 'tmp-ca.crt' | 'root-ca.crt' | 'rpc.crt';

@@ -31,6 +31,8 @@ export interface KmsKeyRequest extends Omit<AppKeyRequest, 'apiVersion' | 'epoch
   readonly sessionBound: boolean;
   /** Chain hash of the roots that the caller lacks, hex; "" for any. */
   readonly rootEpochHash: string;
+  /** True when the caller says that it enforces the rules for a root after a leak. */
+  readonly knowsLeakMark: boolean;
 }
 
 /** Bytes of evidence in one answer; that of the oldest roots is left out. */
@@ -54,7 +56,7 @@ export interface KmsKeyDependencies {
  *   `ReleaseLog` throw
  */
 export async function releaseKmsKeys(
-  { vmConfig, launchTicket, verified, peer, listener, sessionBound, rootEpochHash }: KmsKeyRequest,
+  { vmConfig, launchTicket, verified, peer, listener, sessionBound, rootEpochHash, knowsLeakMark }: KmsKeyRequest,
   { self, rules, keyring, tmpCaKey, releases, handover }: KmsKeyDependencies,
 ): Promise<ReleasedKmsKeys> {
   if (rules.authorizer.development)
@@ -72,6 +74,18 @@ export async function releaseKmsKeys(
     throw invalidArgument('this KMS does not hold the wanted root, or its policy has not registered it');
   const admission = newest === keyring.currentEpoch ? forCurrent : await admitFor(newest);
   handover.assertOpen(listener);
+  const followsLeak = keyring.firstSafeEpoch(newest) > 0;
+  // An older KMS would give the keys of this root to callers from before the leak.
+  if (followsLeak && !knowsLeakMark)
+    throw invalidArgument(
+      'a root that was made after a leak goes only to a KMS that knows its rules: upgrade the KMS that asks to dstack-node 0.4 or later',
+    );
+  // The admin token may have leaked with the keys.
+  if (followsLeak && !sessionBound)
+    throw new AppraisalError(
+      'SESSION_NOT_BOUND',
+      'session is not bound: a root that was made after a leak leaves only on a bound session, also on the admin listener',
+    );
   // The evidence for a TLS key never expires, and a KMS's TLS key leaks with its roots. An admin listener has asked for its token.
   if (newest > 0 && !sessionBound && listener !== 'admin')
     throw new AppraisalError(

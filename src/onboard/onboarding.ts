@@ -5,6 +5,7 @@ import { bootstrapReportData } from '../lib/crypto/report-data.js';
 import { EvidenceSourceError } from '../lib/errors/evidence-source-error.js';
 import { invalidArgument, ServiceError } from '../lib/errors/service-error.js';
 import type { AdmissionRules } from '../kms/admit.js';
+import type { RestoreRecord } from '../kms/backup/restore.js';
 import type { BackedUpKeys } from '../kms/backup/seal.js';
 import { aggregatedMeasurement } from '../attestation/wire/aggregated-measurement.js';
 import type { BootstrapInfo } from '../kms/bootstrap-info.js';
@@ -24,7 +25,7 @@ import type { KeySource } from '../kms/roots/key-source.js';
 import { type ReceivedKeys, receiveRootKeys } from '../kms/roots/receive-keys.js';
 import { checkSourceToken, checkSourceUrl, rootsToExpect } from '../kms/roots/join-request.js';
 import { nextEpoch } from '../kms/epochs/next-epoch.js';
-import type { ServedRecord } from '../kms/epochs/served-epochs.js';
+import type { SentRecord } from '../kms/epochs/served-record.js';
 import { loadRoots } from '../kms/epochs/served-roots.js';
 import { rootEpochHash } from '../kms/keyring.js';
 
@@ -45,8 +46,10 @@ export interface OnboardingOptions extends AdmissionRules {
   readonly expectedRoots: readonly string[] | null;
   /** Called with the root public key, 33 bytes, as soon as the keys are stored. */
   readonly onStored: (publicKey: Uint8Array, from: KeyOrigin) => void;
-  /** Keeps what the source of the stored keys has served. Never rejects. */
-  readonly remember: (served: ServedRecord) => Promise<void>;
+  /** Writes the record that came with the keys to the disk. @throws KeyStoreError */
+  readonly remember: (served: SentRecord) => Promise<void>;
+  /** Begins the audit log of `root` with the restore. Never rejects. */
+  readonly recordRestore: (root: Pick<RootKeys, 'k256'>, restore: RestoreRecord) => Promise<void>;
   readonly random: (length: number) => Uint8Array;
   /** Unix seconds. */
   readonly clock: () => number;
@@ -76,6 +79,8 @@ export interface JoinRequest {
   readonly token?: string;
   /** True to create the root of the next epoch too. */
   readonly rotate?: boolean;
+  /** With `rotate`: that root marks all earlier ones as leaked. */
+  readonly leaked?: boolean;
   readonly signal?: AbortSignal;
 }
 
@@ -88,6 +93,9 @@ export class Onboarding {
   /** Serializes attempts: settles with the previous one. */
   #turn: Promise<unknown> = Promise.resolve();
   #made: MadeKeys | null = null;
+  #servedEpoch = 0;
+  /** The request that made a new root, if one did. */
+  #rotation: string | null = null;
 
   constructor(options: OnboardingOptions) {
     this.#options = options;
@@ -142,11 +150,14 @@ export class Onboarding {
     launchTicket,
     token = '',
     rotate,
+    leaked = false,
     signal,
   }: JoinRequest): Promise<Uint8Array> {
     checkDomain(domain);
     checkSourceUrl(sourceUrl);
     checkSourceToken(token);
+    if (leaked && !rotate)
+      throw invalidArgument('leaked needs rotate: only a new root marks the earlier ones as leaked');
     const { expectedRoots } = this.#options;
     const wanted = {
       sourceUrl,
@@ -155,25 +166,30 @@ export class Onboarding {
       token,
       signal,
     };
+    const rotation = rotate ? JSON.stringify([sourceUrl, domain, wanted.expectedRoots, leaked]) : null;
     return this.#alone(async () => {
+      // The answer has the evidence of the new root, and a repeated command must not overwrite that with an error.
+      if (this.#made !== null && rotation !== null && rotation === this.#rotation) return this.#made.k256PublicKey;
       if (this.#made !== null) throw invalidArgument('KMS has already been onboarded');
       const { source, evidence, attestRpcCert, random, clock } = this.#options;
       const now = clock();
       const received = await receiveRootKeys(wanted, { source, rules: this.#options, random, now });
-      const { keys, earlier, info } = rotate ? await this.#rotated(received) : { ...received, info: null };
+      const { keys, earlier, info } = rotate ? await this.#rotated(received, leaked) : { ...received, info: null };
       const own = attestRpcCert ? evidence : null;
       const stored = await storedKeySet(keys, { domain, evidence: own, info, earlier, now });
-      await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info }, { sourceUrl });
-      if (received.served !== null) await this.#options.remember(received.served);
+      await this.#keep(
+        { ...stored, served: received.served },
+        { domain, k256PublicKey: keys.k256.publicKey, info },
+        { sourceUrl },
+      );
+      this.#rotation = rotation;
       return keys.k256.publicKey;
     });
   }
 
   /** Stores the keys of a backup that `Restore` has verified. @throws ServiceError INVALID_ARGUMENT; KeyStoreError */
-  restore(
-    { tmpCaKey, roots }: BackedUpKeys,
-    { backupId, domain }: { readonly backupId: string; readonly domain: string },
-  ): Promise<void> {
+  restore({ tmpCaKey, roots }: BackedUpKeys, record: RestoreRecord, served: SentRecord): Promise<void> {
+    const { backupId, domain, rootEpoch } = record;
     return this.#alone(async () => {
       if (this.#made !== null) throw invalidArgument('this KMS already has root keys');
       const { evidence, attestRpcCert, random, clock } = this.#options;
@@ -188,7 +204,10 @@ export class Onboarding {
         earlier,
         now,
       });
-      await this.#keep(stored, { domain, k256PublicKey: keys.k256.publicKey, info: null }, { backupId });
+      const made = { domain, k256PublicKey: keys.k256.publicKey, info: null };
+      await this.#keep({ ...stored, served }, made, { backupId }, () =>
+        this.#options.recordRestore(earlier[rootEpoch] ?? keys, record),
+      );
     });
   }
 
@@ -205,21 +224,22 @@ export class Onboarding {
     try {
       const [roots, wanted] = [loadRoots(await store.load()), await authorizer.currentRoot()];
       if (wanted === undefined) return roots.length === 1;
+      if (wanted.rootEpoch < this.#servedEpoch) return false;
       return rootEpochHash(roots.slice(0, wanted.rootEpoch + 1)) === wanted.rootEpochHash;
     } catch {
       return false;
     }
   }
 
-  async #rotated(received: ReceivedKeys): Promise<ReceivedKeys & { readonly info: BootstrapInfo }> {
+  async #rotated(received: ReceivedKeys, leaked: boolean): Promise<ReceivedKeys & { readonly info: BootstrapInfo }> {
     const { keys, earlier, registry, served } = received;
     const { evidence, persist, random, clock } = this.#options;
-    const epoch = nextEpoch(registry, persist);
-    if (served !== null)
+    const epoch = nextEpoch(registry, persist, leaked);
+    if (served.rootHashes.length > epoch)
       throw invalidArgument(
         `the source has served root epoch ${epoch}, and an epoch never names a second key: activate that root again before you rotate`,
       );
-    const root = await generateNextRoot(evidence, random, clock());
+    const root = await generateNextRoot(evidence, random, clock(), leaked);
     const { rootCaKey, k256, attestation } = root;
     const info = {
       caPublicKey: rootCaKey.spki,
@@ -247,20 +267,32 @@ export class Onboarding {
     return info;
   }
 
-  /** After an error the store decides whether it has taken the keys: it may have failed after writing them. */
-  async #keep(stored: StoredKeySet, made: MadeKeys, origin: KeyOrigin): Promise<void> {
-    const { store, onStored } = this.#options;
-    const kept = (): void => {
+  /**
+   * After an error the store decides whether it has taken the keys: it may have failed after writing them.
+   * @param beforeFinish runs once it has them
+   */
+  async #keep(
+    stored: StoredKeySet,
+    made: MadeKeys,
+    origin: KeyOrigin,
+    beforeFinish?: () => Promise<void>,
+  ): Promise<void> {
+    const { store, remember, onStored } = this.#options;
+    const kept = async (): Promise<void> => {
+      await beforeFinish?.();
       this.#made = made;
+      this.#servedEpoch = stored.served?.rootEpoch ?? 0;
       onStored(made.k256PublicKey, origin);
     };
+    // First, so that no crash leaves the keys without their record.
+    if (stored.served !== undefined) await remember(stored.served);
     try {
       await store.create(stored);
     } catch (error) {
-      if ((await store.state().catch(() => 'empty')) === 'complete') kept();
+      if ((await store.state().catch(() => 'empty')) === 'complete') await kept();
       throw error;
     }
-    kept();
+    await kept();
   }
 
   async #attestKeys({ rootCaKey, k256 }: RootKeys): Promise<BootstrapInfo> {

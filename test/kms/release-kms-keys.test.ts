@@ -1,8 +1,9 @@
 import { expect, it } from 'vitest';
 import { K256Key } from '../../src/lib/crypto/sign-message.js';
-import type { WantedEpochs } from '../../src/kms/app-authorizer.js';
+import type { CurrentEpochs, WantedEpochs } from '../../src/kms/app-authorizer.js';
+import { withLeakMark } from '../../src/kms/epochs/leak-mark.js';
 import { Handover } from '../../src/kms/handover.js';
-import { Keyring } from '../../src/kms/keyring.js';
+import { Keyring, rootEpochHash } from '../../src/kms/keyring.js';
 import { releaseKmsKeys } from '../../src/kms/release-kms-keys.js';
 import { NO_SELF_AUTHORIZATION } from '../../src/kms/self-authorization.js';
 import { rulesOf, tdx, verified } from '../support/kms/callers.js';
@@ -11,16 +12,32 @@ import { hashOf, lettersOf, registryOf, rootOf, rootsOf } from '../support/kms/h
 const replica = await verified(tdx());
 
 /** GetKmsKey of a KMS whose current root is the first. */
-async function handOver(roots = rootsOf('A'), registry: string | null = 'A', wanted = '', development = false) {
+async function handOver(
+  roots = rootsOf('A'),
+  registry: string | CurrentEpochs | null = 'A',
+  wanted = '',
+  development = false,
+  more = {},
+) {
   const { rules } = rulesOf({});
   const asked: unknown[] = [];
   const authorizeKms = async (_info: unknown, _operation: unknown, epochs?: WantedEpochs) => {
     asked.push(epochs?.rootEpoch);
-    return { gatewayAppId: '', ...(registry !== null && { epochs: registryOf(registry) }) };
+    return {
+      gatewayAppId: '',
+      ...(registry !== null && { epochs: typeof registry === 'string' ? registryOf(registry) : registry }),
+    };
   };
-  const request = { vmConfig: '', launchTicket: '', peer: '', listener: 'rpc', sessionBound: true } as const;
+  const request = {
+    vmConfig: '',
+    launchTicket: '',
+    peer: '',
+    listener: 'rpc',
+    sessionBound: true,
+    knowsLeakMark: true,
+  } as const;
   const released = await releaseKmsKeys(
-    { ...request, verified: replica, rootEpochHash: wanted && hashOf(wanted) },
+    { ...request, verified: replica, rootEpochHash: wanted && hashOf(wanted), ...more },
     {
       self: NO_SELF_AUTHORIZATION,
       rules: { ...rules, authorizer: { ...rules.authorizer, development, authorizeKms } },
@@ -67,4 +84,19 @@ it('sends up to a MiB of the newest evidence, and none under a policy without ep
   }));
   expect((await handOver(roots, 'A|BCD')).evidence).toEqual([0, half, 0, half]);
   expect((await handOver(roots, null)).evidence).toEqual([0]);
+});
+
+it('a root after a leak, and any later one, leaves only on a bound session to a KMS that knows the mark', async () => {
+  const marked = { ...rootOf('B'), k256: new K256Key(withLeakMark(rootOf('B').k256.scalar)) };
+  const roots = [rootOf('A'), marked, rootOf('C')];
+  const ask = (latestRootEpoch: number, more: object) => {
+    const latestRootEpochHash = rootEpochHash(roots.slice(0, latestRootEpoch + 1));
+    return handOver(roots, { ...registryOf('A'), latestRootEpoch, latestRootEpochHash }, '', false, more);
+  };
+  for (const latest of [1, 2]) {
+    expect((await ask(latest, { listener: 'admin' })).evidence).toHaveLength(latest + 1);
+    await expect(ask(latest, { listener: 'admin', sessionBound: false })).rejects.toThrow('session is not bound');
+    await expect(ask(latest, { knowsLeakMark: false })).rejects.toThrow('upgrade the KMS that asks');
+  }
+  expect((await ask(0, { knowsLeakMark: false, sessionBound: false })).letters).toBe('A');
 });

@@ -63,6 +63,7 @@ function onboardingOn(store: KeyStore, random: (length: number) => Uint8Array = 
     expectedRoots: null,
     persist: true,
     onStored: () => undefined,
+    recordRestore: async () => undefined,
     remember: async () => undefined,
     random,
     clock,

@@ -1,5 +1,7 @@
 import type { RootKeys } from '../../kms/root-keys.js';
 import { hex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
+import type { RestoreRecord } from '../../kms/backup/restore.js';
 import { AuditKeys } from '../../kms/log-checkpoint.js';
 import type { AuditPositions } from '../../kms/meta.js';
 import type { ReleaseLog } from '../../kms/release-log.js';
@@ -90,6 +92,27 @@ export async function startAudit(
     stopWatchingPeers: () => peers.close(),
     metrics: () => [...auditMetrics(audit), ...peers.metrics()],
   };
+}
+
+/** Written at once, since the KMS may restart before it serves. Never rejects: the keys are stored by now. */
+export async function recordRestore(
+  services: KmsServices,
+  root: Pick<RootKeys, 'k256'>,
+  restore: RestoreRecord,
+): Promise<void> {
+  const config = { ...services.config, audit: { ...services.config.audit, peers: [] } };
+  const closers: (() => Promise<void>)[] = [];
+  try {
+    const audit = await startAudit(
+      { ...services, config, closeToo: (close) => closers.push(close) },
+      root,
+      restore.rootEpoch,
+    );
+    await audit.log.appendSigned({ event: 'restore', ...restore });
+  } catch (error) {
+    services.log.error({ error: messageChain(error) }, 'the restore is not in the audit log');
+  }
+  await Promise.allSettled(closers.map((close) => close()));
 }
 
 async function brokenLogs(directories: readonly string[]): Promise<readonly string[]> {

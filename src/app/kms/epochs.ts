@@ -22,7 +22,7 @@ export async function openEpochs(
 ): Promise<{ readonly epochs: Epochs; readonly first: ServedRoots; readonly audits: EpochAudits }> {
   const { config, policy, rules, store, evidence, verifier, keySource, readiness, random, clock, log } = services;
   const roots = loadRoots(all);
-  const served = await servedBefore(config, roots, (text) => log.warn({}, text));
+  const served = await servedBefore(config, roots, (text) => log.warn({}, text), all.served);
   const epoch = await awaitRootEpoch({ policy, served, readiness, log }, roots, waiting);
   const rootServices = { config, store, evidence, random, clock, log };
   const first = await serveRoots(all, epoch, 'start', rootServices);

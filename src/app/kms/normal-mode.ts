@@ -114,7 +114,15 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
     rotation,
     decisions: () => decisions,
     createBackup: (peer) =>
-      createBackup(peer, { ...services, ...decisions.release, rotation, backup: config.backup, audit: audit.log }),
+      createBackup(peer, {
+        ...services,
+        ...decisions.release,
+        rotation,
+        backup: config.backup,
+        audit: audit.log,
+        served: epochs.served,
+        domain: config.onboard.autoBootstrapDomain || (all.rpcDomain ?? ''),
+      }),
     open: async (address, admin) => {
       services.verifier.start();
       if (!startsQuickly()) await loadConnectLibrary();

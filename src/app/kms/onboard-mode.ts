@@ -1,6 +1,5 @@
 import type { KmsConfig } from '../../kms/config/kms-config.js';
 import { hex } from '../../lib/encoding/hex.js';
-import { messageChain } from '../../lib/errors/base.js';
 import { ONBOARD_MOUNTS, onboardBrowsers, onboardService } from '../../onboard/handlers/onboard.js';
 import { onboardStatusUrl } from '../../onboard/handlers/onboard-status-url.js';
 import { together, urls } from '../../http/rpcs.js';
@@ -9,12 +8,13 @@ import { listenTcp } from '../../http/listen/tcp.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { trustsSimulatedHardware } from '../../kms/config/weaknesses.js';
 import { Restore } from '../../kms/backup/restore.js';
-import type { ServedRecord } from '../../kms/epochs/served-epochs.js';
+import type { SentRecord } from '../../kms/epochs/served-record.js';
 import { type KeyOrigin, Onboarding } from '../../onboard/onboarding.js';
 import { createProgress } from '../../onboard/progress.js';
 import { appVersionHeader } from '../../lib/files/build-version.js';
 import { locationOfKeys } from '../../kms/store/open-key-store.js';
-import { readServedRecord, servedRecordStore } from '../../kms/store/served-epochs-file.js';
+import { adoptServedRecord } from '../../kms/store/served-epochs-file.js';
+import { recordRestore } from './audit.js';
 import type { KmsServices } from './services.js';
 import { warnOfOldNode } from '../../http/listen/cleartext-http2.js';
 import { auditTo } from '../../http/call-log.js';
@@ -26,17 +26,8 @@ const CALL_MS = 180_000;
 
 const TRIED_TLS = 'a client tried TLS, but this KMS waits in Onboard mode: it speaks http:// until GET /finish';
 
-export function createOnboarding({
-  config,
-  store,
-  evidence,
-  verifier,
-  rules,
-  keySource,
-  random,
-  clock,
-  log,
-}: KmsServices): Onboarding {
+export function createOnboarding(services: KmsServices): Onboarding {
+  const { config, store, evidence, verifier, rules, keySource, random, clock, log } = services;
   const { enforceSelfAuthorization, attestRpcCert } = config;
   const directory = locationOfKeys(config);
   const onStored = (publicKey: Uint8Array, from: KeyOrigin): void => {
@@ -49,12 +40,10 @@ export function createOnboarding({
     else if ('backupId' in from) log.warn({ root, directory, ...from }, `restored root ${root} from a backup`);
     else log.info({ root, directory, ...from }, `joined ${from.sourceUrl}: has keys of root ${root}, in ${directory}`);
   };
-  const remember = async (served: ServedRecord): Promise<void> => {
-    try {
-      await (await servedRecordStore(config, await readServedRecord(config))).save(served);
-    } catch (error) {
-      log.error({ error: messageChain(error) }, 'the epochs that the source has served cannot be recorded');
-    }
+  const remember = async (served: SentRecord): Promise<void> => {
+    await adoptServedRecord(config, served);
+    if (served.isPartial)
+      log.error({}, 'only a part of the served epochs came with the keys: an old policy may pass unnoticed');
   };
   return new Onboarding({
     store,
@@ -69,6 +58,7 @@ export function createOnboarding({
     expectedRoots: config.expectedRoots,
     onStored,
     remember,
+    recordRestore: (root, restore) => recordRestore(services, root, restore),
     random,
     clock,
   });

@@ -5,14 +5,16 @@ import type { LogRecord } from '../../kms/audit/segment.js';
 /** Log files are untrusted, so a record's members can have any type. */
 const text = (member: unknown): string => (typeof member === 'string' ? member : JSON.stringify(member));
 
-/** Collects the rollback records of audit logs, and the other logs that their start records name. */
+/** Collects the rollback and restore records of audit logs, and the other logs that their start records name. */
 export class LogEvents {
+  readonly restores: LogRecord[] = [];
   readonly rollbacks: LogRecord[] = [];
   /** The root epoch of each log that a KMS found at a start, by its name. */
   readonly #named = new Map<string, string>();
 
   readonly add = (record: LogRecord): void => {
     const { event, otherLogs } = record;
+    if (event === 'restore') this.restores.push(record);
     if (event === 'rollback') this.rollbacks.push(record);
     if (event !== 'start' || !Array.isArray(otherLogs)) return;
     for (const { epoch, log } of otherLogs.filter(isJsonObject)) this.#named.set(text(log), text(epoch));
@@ -33,4 +35,11 @@ export function rollbackLine({ time, appId, from, to, peer, stay }: LogRecord): 
   const root = stay === true ? 'the oldest root in use' : 'the root epoch';
   const subject = appId === undefined ? root : `the app epoch of ${text(appId)}`;
   return printable(`${text(time)}  ${text(peer)} ordered ${subject} back from ${text(from)} to ${text(to)}`);
+}
+
+export function restoreLines({ time, backupId, holders, warnings }: LogRecord): readonly string[] {
+  return [
+    `Restored at ${text(time)} from backup ${text(backupId)}, with the shares of ${[holders].flat().map(text).join(', ')}.`,
+    ...[warnings ?? []].flat().map((warning: unknown) => `  warning: ${text(warning)}`),
+  ].map(printable);
 }

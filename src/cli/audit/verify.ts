@@ -7,7 +7,7 @@ import { type CommandOutput, type ExitStatus, printResult } from '../command-res
 import { table } from '../table.js';
 import { type Checkpoint, checkpointsFrom } from './checkpoints.js';
 import { onLog } from './log-directory.js';
-import { LogEvents, rollbackLine } from './log-events.js';
+import { LogEvents, restoreLines, rollbackLine } from './log-events.js';
 import { option } from './option.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
 
@@ -46,12 +46,13 @@ export async function verifyAudit(
     const verify = (await isProcessLog(directory)) ? verifyProcessLogs : verifyFolder;
     const events = new LogEvents();
     const reports = withAbsentLogs(await verify(directory, { roots, checkpoints, partial, events }), sources);
-    const { rollbacks } = events;
+    const { restores, rollbacks } = events;
     const others = new Set(checkpoints.map(({ log }) => log).filter((log) => !isAmong(reports, log)));
     isWhole = reports.every(({ problems }) => problems.length === 0);
     return {
       text: [
         ...reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
+        ...restores.flatMap((record) => ['', ...restoreLines(record)]),
         ...(rollbacks.length === 0
           ? []
           : ['', 'Rollbacks:', ...rollbacks.map((record) => `  ${rollbackLine(record)}`)]),
@@ -62,6 +63,7 @@ export async function verifyAudit(
       json: {
         whole: isWhole,
         ...reports.at(-1),
+        ...(restores.length === 0 ? {} : { restores }),
         ...(rollbacks.length === 0 ? {} : { rollbacks }),
         ...(others.size === 0 ? {} : { otherLogs: [...others] }),
         ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}),

@@ -1,14 +1,13 @@
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
-import { readHex } from '../../lib/encoding/hex.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import { withContext } from '../../lib/errors/with-context.js';
 import type { AdmissionRules } from '../admit.js';
 import type { CurrentRoot } from '../app-authorizer.js';
 import { isDenial } from '../denial.js';
-import { rootEpochHash } from '../keyring.js';
 import { ownBootInfo, type OwnEvidence, verifyOwnEvidence } from '../own-evidence.js';
 import type { BackupHeader } from './backup-file.js';
+import { hashesIn } from './backup-state.js';
 
 export interface RestoreRules extends Pick<AdmissionRules, 'authorizer' | 'appraisal'> {
   readonly evidence: OwnEvidence;
@@ -19,9 +18,10 @@ export interface RestoreRules extends Pick<AdmissionRules, 'authorizer' | 'appra
 /**
  * Checks that the policy lets this machine serve, and with these roots. Roots after the current one are checked when
  * they are activated, so a backup from the middle of a rotation can be restored.
+ * @returns the current root epoch by the policy
  * @throws AppraisalError, PolicyError NOT_REGISTERED; ServiceError INVALID_ARGUMENT, NOT_READY
  */
-export async function authorizeRestore({ roots }: BackupHeader, rules: RestoreRules): Promise<void> {
+export async function authorizeRestore({ roots }: BackupHeader, rules: RestoreRules): Promise<number> {
   const current = await askPolicy(rules).catch((cause: unknown) => {
     throw isDenial(cause)
       ? withContext(cause, 'KMS is not allowed to restore')
@@ -30,16 +30,13 @@ export async function authorizeRestore({ roots }: BackupHeader, rules: RestoreRu
   const held = `the backup has root epochs up to ${roots.length - 1}`;
   if (current === undefined) {
     if (roots.length > 1) throw invalidArgument(`${held}, and the policy does not say which is current`);
-    return;
+    return 0;
   }
   const { rootEpoch } = current;
   if (rootEpoch >= roots.length) throw invalidArgument(`${held}, but ${rootEpoch} is current: use a later backup`);
-  const active = roots.slice(0, rootEpoch + 1).map(({ caPubkey, k256Pubkey }) => ({
-    rootCaKey: { spki: readHex(caPubkey) },
-    k256: { publicKey: readHex(k256Pubkey) },
-  }));
-  if (rootEpochHash(active) !== current.rootEpochHash)
+  if (hashesIn({ roots }).hashAt(rootEpoch) !== current.rootEpochHash)
     throw invalidArgument(`the roots of the backup up to epoch ${rootEpoch} are not the registered ones`);
+  return rootEpoch;
 }
 
 async function askPolicy(rules: RestoreRules): Promise<CurrentRoot | undefined> {

@@ -36,6 +36,8 @@ export interface BackupHeader extends BackupPolicy {
 
 export interface Backup extends BackupHeader {
   readonly ciphertext: string;
+  /** The record of served epochs, JSON as text: see `readState`. */
+  readonly served?: string;
   /** One by each of `roots`. */
   readonly signatures: readonly { readonly k256: string }[];
 }
@@ -100,7 +102,8 @@ export function readBackup(input: Uint8Array | string): Backup {
   // One key of the temporary CA, two of each epoch, and the tag.
   const ciphertext = hex(file.hex('ciphertext', 32 + 64 * roots.length + 16));
   const createdAt = file.integer('createdAt', MAX_TIME);
-  return { version, createdAt, threshold, roots, holders, ciphertext, signatures };
+  const served = file.optionalString('served');
+  return { version, createdAt, threshold, roots, holders, ciphertext, ...(served !== null && { served }), signatures };
 }
 
 function boundedText(fields: JsonFields, key: string, max: number): string {

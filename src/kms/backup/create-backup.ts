@@ -1,5 +1,6 @@
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import type { RootRotation } from '../epochs/root-rotation.js';
+import type { ServedEpochs } from '../epochs/served-epochs.js';
 import type { KmsKeyDependencies } from '../release-kms-keys.js';
 import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.js';
 import type { BackupPolicy } from './holders.js';
@@ -23,6 +24,9 @@ export interface MadeBackup {
 
 export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'rules' | 'tmpCaKey'> {
   readonly rotation: Pick<RootRotation, 'rootsToBackUp'>;
+  readonly served: Pick<ServedEpochs, 'record'>;
+  /** The name of this KMS; "" if it has none on record. */
+  readonly domain: string;
   /** From the configuration; null when backups are off. */
   readonly backup: BackupPolicy | null;
   /** As `ReleaseLog.append`: no record, no backup. */
@@ -38,7 +42,7 @@ export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'r
  */
 export async function createBackup(
   peer: string,
-  { backup: policy, self, rules, rotation, tmpCaKey, audit, random, clock }: BackupDependencies,
+  { backup: policy, self, rules, rotation, served, domain, tmpCaKey, audit, random, clock }: BackupDependencies,
 ): Promise<MadeBackup> {
   if (policy === null) throw invalidArgument('backups are off: the configuration of this KMS has no core.backup');
   if (rules.authorizer.development) throw invalidArgument('a KMS with a development policy exports no root keys');
@@ -47,7 +51,12 @@ export async function createBackup(
   const roots = keyring.epochs;
   if (roots.length > MAX_BACKUP_EPOCHS)
     throw invalidArgument(`a backup holds at most ${MAX_BACKUP_EPOCHS} root epochs`);
-  const backup = await sealBackup({ tmpCaKey, roots }, policy, { random, now: clock() });
+  const backup = await sealBackup(
+    { tmpCaKey, roots },
+    policy,
+    { random, now: clock() },
+    { served: served.record, domain },
+  );
   const latestRootEpoch = roots.length - 1;
   const latestRootEpochHash = keyring.hashAt(latestRootEpoch) ?? '';
   await audit.appendBackup(peer, { id: backupId(backup), latestRootEpoch, latestRootEpochHash, ...policy });

@@ -3,10 +3,12 @@ import { encodeAttestation } from '../../attestation/wire/decode.js';
 import { readOrThrow } from '../../lib/errors/format-error.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
+import { type SentRecord, servedUpTo } from '../epochs/served-record.js';
 import { checkDomain } from '../roots/domain.js';
 import { type AgeKey, generateAgeKey } from './age.js';
 import { authorizeRestore, type RestoreRules } from './authorize-restore.js';
 import { readBackup } from './backup-file.js';
+import { type BackupState, hashesIn, readState } from './backup-state.js';
 import type { BackupPolicy } from './holders.js';
 import { type BackedUpKeys, holderOfShare, openBackup } from './seal.js';
 import { decryptShare, restoreReportData } from './share-transport.js';
@@ -14,6 +16,16 @@ import { backupId, verifyBackup } from './signatures.js';
 
 /** Reached only with backups that someone forged with a leaked root. */
 const MAX_SHARES = 256;
+
+/** What the audit log says about a restore. */
+export interface RestoreRecord {
+  readonly backupId: string;
+  readonly holders: readonly string[];
+  readonly domain: string;
+  /** The one that the KMS starts with. */
+  readonly rootEpoch: number;
+  readonly warnings: readonly string[];
+}
 
 export interface RestoreOptions extends RestoreRules {
   /** null when backups, and so restores, are off. */
@@ -24,7 +36,7 @@ export interface RestoreOptions extends RestoreRules {
   readonly onboarding: {
     /** null while the KMS has no keys. */
     readonly made: object | null;
-    restore(keys: BackedUpKeys, from: { readonly backupId: string; readonly domain: string }): Promise<void>;
+    restore(keys: BackedUpKeys, from: RestoreRecord, served: SentRecord): Promise<void>;
   };
   readonly log: Log;
 }
@@ -35,12 +47,15 @@ export interface RestoreProgress {
   /** Names of those who sent a share of another backup. */
   readonly otherHolders: string[];
   readonly restored: boolean;
+  /** Once restored: how this KMS may differ from the one that made the backup. */
+  readonly warnings?: string[];
 }
 
 interface HeldShare {
   readonly backupId: string;
   readonly name: string;
   readonly share: Uint8Array;
+  readonly state: BackupState | null;
 }
 
 /**
@@ -80,28 +95,31 @@ export class Restore {
     const holder = holderOfShare(backup, share);
     if (holder === undefined) throw invalidArgument('the share is damaged, or belongs to another backup');
     const domain = checkDomain(this.#options.domain || requested);
-    await authorizeRestore(backup, this.#options);
+    const named = await authorizeRestore(backup, this.#options);
 
     return this.#inTurn(async () => {
       this.#assertOpen();
       const id = backupId(backup);
-      const all = this.#hold(holder.recipient, { backupId: id, name: holder.name, share });
+      const all = this.#hold(holder.recipient, { backupId: id, name: holder.name, share, state: readState(backup) });
       const held = all.filter((entry) => entry.backupId === id);
       const holders = held.map(({ name }) => name);
       log.warn({ backupId: id, holders }, `restore: ${held.length} of ${backup.threshold} shares have arrived`);
-      const restored = held.length >= backup.threshold;
-      if (restored) {
-        await onboarding.restore(
-          await openBackup(
-            backup,
-            held.map((entry) => entry.share),
-          ),
-          { backupId: id, domain },
-        );
-        this.#shares.clear();
-        this.#key = null;
-      }
-      return { holders, otherHolders: all.filter((entry) => entry.backupId !== id).map(({ name }) => name), restored };
+      const otherHolders = all.filter((entry) => entry.backupId !== id).map(({ name }) => name);
+      if (held.length < backup.threshold) return { holders, otherHolders, restored: false };
+      // One holder who sends the whole file is enough.
+      const state = held.find((entry) => entry.state?.isStripped === false)?.state ?? readState(backup);
+      const served = state?.served ?? servedUpTo(hashesIn(backup), 0);
+      const warnings = differences(state, { domain, named, newest: backup.roots.length - 1 });
+      const keys = await openBackup(
+        backup,
+        held.map((entry) => entry.share),
+      );
+      const rootEpoch = Math.max(named, served.rootEpoch);
+      await onboarding.restore(keys, { backupId: id, holders, domain, rootEpoch, warnings }, served);
+      for (const warning of warnings) log.warn({ backupId: id }, `restore: ${warning}`);
+      this.#shares.clear();
+      this.#key = null;
+      return { holders, otherHolders, restored: true, ...(warnings.length > 0 && { warnings }) };
     });
   }
 
@@ -128,4 +146,30 @@ export class Restore {
     this.#turn = result.catch(() => undefined);
     return result;
   }
+}
+
+/** `named` is the current root epoch by the policy, and `newest` the last one in the backup. */
+function differences(
+  state: BackupState | null,
+  { domain, named, newest }: { readonly domain: string; readonly named: number; readonly newest: number },
+): string[] {
+  if (state === null)
+    return newest > named
+      ? [
+          `the backup is from before 0.4, and does not say whether root epoch ${newest} was served: check that the policy, which names epoch ${named}, is the newest`,
+        ]
+      : [];
+  const { served, isStripped } = state;
+  const cause = isStripped
+    ? 'they were removed from the file, as `dstack kms restore` before 0.4 does'
+    : 'there were too many';
+  return [
+    served.rootEpoch > named &&
+      `the policy names root epoch ${named}, and epoch ${served.rootEpoch} was served before the backup: the KMS releases nothing under this policy`,
+    served.isPartial === true &&
+      `not all served epochs have arrived, since ${cause}: check that the policy has the newest epoch of each application`,
+    state.domain !== '' &&
+      state.domain !== domain &&
+      `the backup is of ${state.domain}, and this KMS is named ${domain}`,
+  ].filter((text) => text !== false);
 }

@@ -16,6 +16,7 @@ import {
   type HolderEntry,
   shareContext,
 } from './backup-file.js';
+import { type KmsState, readState, writeState } from './backup-state.js';
 import type { BackupPolicy } from './holders.js';
 import { signBackup } from './signatures.js';
 
@@ -38,6 +39,7 @@ export async function sealBackup(
   { tmpCaKey, roots }: BackedUpKeys,
   { threshold, holders }: BackupPolicy,
   { random, now }: { readonly random: (length: number) => Uint8Array; readonly now: number },
+  state?: KmsState,
 ): Promise<Backup> {
   const { split } = await import('shamir-secret-sharing');
   // The library refuses a Buffer.
@@ -49,23 +51,30 @@ export async function sealBackup(
     roots: publicKeys(roots),
     holders,
   } as const;
+  const written = state && writeState(state, named);
   const context = shareContext(named);
   const shares = (await split(key, holders.length, threshold)).map((points) => Uint8Array.of(...points, ...context));
   const entries = holders.map(async ({ name, recipient }, at): Promise<HolderEntry> => {
     const share = shares[at];
     if (share?.length !== POINT_BYTES + context.length) throw new TypeError('the key was not split as requested');
-    return { name, recipient, share: await ageEncrypt(recipient, share), shareHash: hex(sha256(share)) };
+    return {
+      name,
+      recipient,
+      share: await ageEncrypt(recipient, share, written?.stanza),
+      shareHash: hex(sha256(share)),
+    };
   });
   const header = { ...named, holders: await Promise.all(entries) };
   const scalars = [tmpCaKey.scalar, ...roots.flatMap(({ rootCaKey, k256 }) => [rootCaKey.scalar, k256.scalar])];
   const cipher = createCipheriv(CIPHER, key, NONCE).setAAD(headerBytes(header));
   const parts = [...scalars.map((scalar) => cipher.update(scalar)), cipher.final(), cipher.getAuthTag()];
   const backup = signBackup(
-    { ...header, ciphertext: hex(Buffer.concat(parts)) },
+    { ...header, ciphertext: hex(Buffer.concat(parts)), ...(written && { served: written.served }) },
     roots.map(({ k256 }) => k256),
   );
   // A backup that does not open must fail now, while the keys still exist.
   await openBackup(backup, shares);
+  readState(backup);
   return backup;
 }
 

@@ -5,6 +5,7 @@ import { type K256Key, messageDigest, signMessage } from '../../lib/crypto/sign-
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { type Backup, headerBytes } from './backup-file.js';
+import { readState } from './backup-state.js';
 
 const PREFIX = 'dstack-kms-backup-v1';
 const NO_APP = new Uint8Array();
@@ -35,6 +36,7 @@ export function verifyBackup(backup: Backup, pinned: readonly string[] | null): 
   for (const [epoch, root] of roots.entries())
     if ((pinned?.includes(root) ?? true) && signerOf(backup.signatures[epoch]?.k256 ?? '', digest) !== root)
       throw new FormatError(`is damaged or forged: the signature of root epoch ${epoch} does not verify`);
+  readState(backup);
 }
 
 function signerOf(signature: string, digest: Uint8Array): string | null {

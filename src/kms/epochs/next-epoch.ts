@@ -6,10 +6,14 @@ import type { CurrentRoot } from '../app-authorizer.js';
  * @param persist false for a KMS that keeps its keys in memory
  * @throws ServiceError INVALID_ARGUMENT
  */
-export function nextEpoch(registry: CurrentRoot | undefined, persist: boolean): number {
+export function nextEpoch(registry: CurrentRoot | undefined, persist: boolean, afterLeak = false): number {
   if (!persist) throw invalidArgument('core.persist is false: create the root on a replica that has a disk');
   if (registry === undefined) throw invalidArgument('register root epoch 0 before rotating');
   const { rootEpoch, latestRootEpoch = rootEpoch } = registry;
+  if (latestRootEpoch > rootEpoch && afterLeak)
+    throw invalidArgument(
+      `root epoch ${latestRootEpoch} is registered already. Unless it was made for this leak, it has leaked too: withdraw it from the policy, and repeat this step. If the policy cannot withdraw it, activate it first`,
+    );
   if (latestRootEpoch > rootEpoch)
     throw invalidArgument(`root epoch ${latestRootEpoch} is registered already: fetch and activate it, or withdraw it`);
   return rootEpoch + 1;

@@ -103,6 +103,8 @@ export class RootRotation {
     const { keyring } = this.#live;
     const problem = registryProblem(keyring, confirmed, served) ?? unconfirmedProblem(keyring, head);
     if (problem !== null) throw invalidArgument(`no backup is made, since ${problem}`);
+    // An epoch that was raised a moment ago belongs into the backup too.
+    await this.#services.guard.recordListed(keyring);
     const problems = [...keyring.epochs.keys()]
       .filter((epoch) => epoch > 0 && stateOf(epoch, keyring, registries, served) === 'unregistered')
       .map(
@@ -128,7 +130,7 @@ export class RootRotation {
       const isMarked = keyring.firstSafeEpoch() > keyring.currentEpoch;
       // A root that was pending before the leak has leaked too.
       if (keyring.epochs.length > keyring.currentEpoch + 1 && !replace && (isMarked || !afterLeak)) return;
-      const epoch = nextEpoch(confirmed, config.persist);
+      const epoch = nextEpoch(confirmed, config.persist, afterLeak);
       assertUnlisted(epoch, head);
       await peers.look();
       if (peers.nextEpochInUse !== null)

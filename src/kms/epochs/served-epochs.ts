@@ -143,7 +143,7 @@ export class ServedEpochs {
   lowerRoot(rootEpoch: number, oldest = rootEpoch): Promise<void> {
     return this.#alone(async () => {
       const oldestRootEpoch = Math.min(oldest, this.#oldestRootEpoch);
-      await this.store.save({ ...this.#record, rootEpoch, oldestRootEpoch });
+      await this.store.save({ ...this.record, rootEpoch, oldestRootEpoch });
       this.#oldestRootEpoch = oldestRootEpoch;
       this.#rootEpoch = rootEpoch;
     });
@@ -157,7 +157,7 @@ export class ServedEpochs {
       return epochs;
     };
     return this.#alone(async () => {
-      await this.store.save({ ...this.#record, appEpochs: lowered(new Map(this.#appEpochs)) });
+      await this.store.save({ ...this.record, appEpochs: lowered(new Map(this.#appEpochs)) });
       lowered(this.#appEpochs);
     });
   }
@@ -167,7 +167,7 @@ export class ServedEpochs {
     await this.#alone(async () => undefined);
   }
 
-  get #record(): ServedRecord {
+  get record(): ServedRecord {
     return {
       rootHashes: this.#rootHashes,
       rootEpoch: this.#rootEpoch,
@@ -195,7 +195,7 @@ export class ServedEpochs {
     return this.#alone(async () => {
       if (!this.#unsaved.has(subject)) return;
       const changes = [...this.#unsaved];
-      await this.store.save(this.#record).catch((cause: unknown) => {
+      await this.store.save(this.record).catch((cause: unknown) => {
         this.#failure = messageChain(cause);
         throw new ServiceError('NOT_READY', 'a new epoch cannot be recorded, and none of its keys leaves before', {
           cause,
@@ -207,6 +207,6 @@ export class ServedEpochs {
   }
 }
 
-function hashesUpTo(roots: HeldHashes, epoch: number): readonly string[] {
+export function hashesUpTo(roots: HeldHashes, epoch: number): readonly string[] {
   return Array.from({ length: epoch + 1 }, (_, at) => roots.hashAt(at) ?? '');
 }

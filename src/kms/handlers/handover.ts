@@ -3,6 +3,7 @@ import { peerText } from '../../http/caller/caller.js';
 import { rateLimitKey } from '../../http/caller/peer-key.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { ServedEpochs } from '../epochs/served-epochs.js';
+import { writeSentRecord } from '../epochs/served-record.js';
 import { type KmsKeyDependencies, releaseKmsKeys } from '../release-kms-keys.js';
 import type { SessionBindings } from '../session-binding.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
@@ -18,7 +19,7 @@ const NOT_ATTESTED = 'No attestation provided';
 export interface HandoverDependencies {
   readonly release: KmsKeyDependencies;
   readonly sessions: SessionBindings;
-  readonly served: Pick<ServedEpochs, 'hashesAfterRollback'>;
+  readonly served: Pick<ServedEpochs, 'hashesAfterRollback' | 'record'>;
 }
 
 /** The rows that the services KMS and Admin share: the root keys, and the session binding that protects them. */
@@ -29,7 +30,7 @@ export function handoverRows(
   return {
     getKmsKey: attested(
       NOT_ATTESTED,
-      async ({ vmConfig, launchTicket, rootEpochHash }, verified, { caller, session }) => {
+      async ({ vmConfig, launchTicket, rootEpochHash, knowsLeakMark }, verified, { caller, session }) => {
         const { release, sessions, served } = current();
         // Throws for an unbound session where binding is required.
         const sessionBound = sessions.boundMachine(session) !== null;
@@ -38,6 +39,7 @@ export function handoverRows(
             vmConfig,
             launchTicket,
             rootEpochHash: hex(rootEpochHash),
+            knowsLeakMark,
             verified,
             listener,
             sessionBound,
@@ -46,7 +48,8 @@ export function handoverRows(
           release,
         );
         const servedRootHashes = served.hashesAfterRollback.map((hash) => Buffer.from(hash, 'hex'));
-        return { tempCaKey, keys: [...roots], servedRootHashes };
+        const servedEpochs = knowsLeakMark ? writeSentRecord(served.record, release.keyring) : '';
+        return { tempCaKey, keys: [...roots], servedRootHashes, servedEpochs };
       },
       { maxBody: VM_CONFIG_BODY, releases: true },
     ),

@@ -16,6 +16,8 @@ export interface HandedKeys {
   readonly roots: readonly HandedRoot[];
   /** After a rollback: the chain hash of each root epoch that the source has served, hex. */
   readonly servedHashes?: readonly string[];
+  /** What the source has served, as JSON; null or missing from upstream dstack and before 0.4. */
+  readonly servedEpochs?: string | null;
   /** PEM. An admin listener publishes no certificates. */
   readonly tempCaCert: string | null;
   /** PEM; of the current epoch. */

@@ -41,7 +41,12 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
       // Admin ports of upstream dstack and of 0.2 answer nothing without the token, and anybody can pose as one of those.
       anonymous: { trust, client: null, bind: false, token, tokenAfterProof: options.requireSessionBinding },
       // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
-      request: { vm_config: '', launch_ticket: launchTicket || undefined, root_epoch_hash: rootEpochHash },
+      request: {
+        vm_config: '',
+        launch_ticket: launchTicket || undefined,
+        root_epoch_hash: rootEpochHash,
+        knows_leak_mark: true,
+      },
       signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout]),
     };
   };
@@ -63,6 +68,7 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
         throw response.refusal('served_root_hashes', 'holds something other than hashes');
       return {
         servedHashes,
+        servedEpochs: response.optionalString('served_epochs'),
         tempCaKey: response.string('temp_ca_key'),
         roots: roots.map((root) => ({
           caKey: root.string('ca_key'),

@@ -6,6 +6,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { DstackError } from '../../lib/errors/base.js';
 import { ConfigError } from '../../lib/errors/config-error.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
@@ -15,8 +16,9 @@ import { parseCertificate } from '../../lib/x509/certificate.js';
 import { parsePemChain } from '../../lib/x509/pem.js';
 import { admitSource, type Admission, type AdmissionRules } from '../admit.js';
 import { isDenial } from '../denial.js';
-import { NOTHING_SERVED, type ServedRecord } from '../epochs/served-epochs.js';
-import { assertRegistered } from '../keyring.js';
+import type { HeldHashes } from '../epochs/served-epochs.js';
+import { readSentRecord, type SentRecord, servedUpTo } from '../epochs/served-record.js';
+import { assertRegistered, hashesOf } from '../keyring.js';
 import type { RootEpoch, RootKeys } from '../root-keys.js';
 import type { HandedKeys, KeySource, KeySourceTarget } from './key-source.js';
 import { certifiedRoot, certifiedRootKeys, type UncertifiedRoot } from './generate-keys.js';
@@ -43,8 +45,8 @@ export interface ReceivedKeys {
   readonly earlier: readonly RootEpoch[];
   /** What the policy has registered; undefined where it knows no epochs. */
   readonly registry: Admission['epochs'];
-  /** The source's record of served root epochs after a rollback; null if it had none. */
-  readonly served: ServedRecord | null;
+  /** What the source has served, as far as it tells. */
+  readonly served: SentRecord;
 }
 
 /**
@@ -74,7 +76,7 @@ export async function receiveRootKeys(
   // An admin listener has no GetMeta.
   const expected = expectedRoots ?? (presented.token ? null : [hex(await source.publicRoot(target))]);
   const handed = await source.rootKeys(target);
-  const { tmpCaKey, roots, newest } = readKeys(handed);
+  const { tmpCaKey, roots, newest, shownEpoch } = readKeys(handed);
   const found = roots.map(({ k256 }) => hex(k256.publicKey));
   if (expected !== null && !found.some((root) => expected.includes(root)))
     throw new KmsClientError(
@@ -90,15 +92,23 @@ export async function receiveRootKeys(
     keys: certifiedRootKeys({ ...newest, tmpCaKey, rpcKey: randomP256Key(random) }, now),
     earlier: roots.slice(0, -1).map((root) => certifiedRoot(root, now)),
     registry: epochs,
-    served: servedBySource(handed.servedHashes ?? [], epochs),
+    served: servedBySource(handed, hashesOf(roots), Math.max(shownEpoch, epochs?.rootEpoch ?? 0)),
   };
 }
 
-function servedBySource(rootHashes: readonly string[], registry: Admission['epochs']): ServedRecord | null {
-  if (registry === undefined) return null;
-  const { rootEpoch, rootEpochHash } = registry;
-  const isAhead = rootHashes.length > rootEpoch + 1 && rootHashes[rootEpoch] === rootEpochHash;
-  return isAhead ? { ...NOTHING_SERVED, rootEpoch, rootHashes } : null;
+/** @param rootEpoch taken as the served one of a source that sends no record */
+function servedBySource(
+  { servedEpochs, servedHashes = [] }: HandedKeys,
+  roots: HeldHashes,
+  rootEpoch: number,
+): SentRecord {
+  if (servedEpochs)
+    return readOrThrow(
+      () => readSentRecord(servedEpochs, roots),
+      (reason) => new KmsClientError('KMS_ANSWER_INVALID', `the answer of the source ${reason}`),
+    );
+  const record = servedUpTo(roots, rootEpoch);
+  return servedHashes[rootEpoch] === roots.hashAt(rootEpoch) ? { ...record, rootHashes: servedHashes } : record;
 }
 
 function refuseSource(error: unknown): never {
@@ -112,6 +122,8 @@ interface ReadKeys {
   /** By epoch, from 0 on. */
   readonly roots: readonly UncertifiedRoot[];
   readonly newest: UncertifiedRoot;
+  /** Of the CA that the source publishes; 0 without one. */
+  readonly shownEpoch: number;
 }
 
 /** Reads the keys, and checks those of both CAs against the certificates that the source publishes. */
@@ -127,9 +139,10 @@ function readKeys({ tempCaKey, tempCaCert, rootCaCert, roots: handed }: HandedKe
     const [published] = rootCaCert === null ? [] : parsePemChain(rootCaCert, 1);
     const spki = rootCaCert === null ? null : parseCertificate(published ?? new Uint8Array()).spki;
     const newest = roots.at(-1);
-    if (newest === undefined || !roots.some(({ rootCaKey }) => spki === null || equalBytes(rootCaKey.spki, spki)))
+    const shownEpoch = roots.findIndex(({ rootCaKey }) => spki === null || equalBytes(rootCaKey.spki, spki));
+    if (newest === undefined || shownEpoch === -1)
       throw new ConfigError('CONFIG_INVALID', 'no key is that of the CA certificate');
-    return { tmpCaKey, roots, newest };
+    return { tmpCaKey, roots, newest, shownEpoch };
   } catch (cause) {
     if (!(cause instanceof DstackError)) throw cause;
     throw new KmsClientError('KMS_ANSWER_INVALID', 'the keys of the source do not match its certificates', { cause });

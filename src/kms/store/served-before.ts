@@ -1,7 +1,8 @@
 import type { KmsConfig } from '../config/kms-config.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
-import { ServedEpochs } from '../epochs/served-epochs.js';
+import { NOTHING_SERVED, ServedEpochs } from '../epochs/served-epochs.js';
+import { mergedRecords } from '../epochs/served-record.js';
 import { hashesOf, type PublicRoots } from '../keyring.js';
 import { activatedRoots } from '../audit/epoch-log-files.js';
 import { readServedRecord, servedRecordStore } from './served-epochs-file.js';
@@ -9,15 +10,17 @@ import { readServedRecord, servedRecordStore } from './served-epochs-file.js';
 /**
  * What the KMS of this configuration has served, by its record and by its audit logs. Changes nothing.
  * @param roots those that it holds
+ * @param received see `StoredKeySet.served`
  * @throws KeyStoreError STORE_MALFORMED
  */
 export async function servedBefore(
   config: KmsConfig,
   roots: readonly PublicRoots[],
   warn: (text: string) => void,
+  received = NOTHING_SERVED,
 ): Promise<ServedEpochs> {
   const found = await readServedRecord(config);
-  const served = new ServedEpochs(found.record, await servedRecordStore(config, found));
+  const served = new ServedEpochs(mergedRecords(found.record, received), await servedRecordStore(config, found));
   const hashes = hashesOf(roots);
   if (served.rivalry(hashes, 0) !== null)
     throw new KeyStoreError(

@@ -6,6 +6,7 @@ import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import { FileError, readWholeFile } from '../../lib/files/read-file.js';
 import { whyUnwritable } from '../../lib/files/why-unwritable.js';
 import { NOTHING_SERVED, type ServedRecord, type ServedRecordStore } from '../epochs/served-epochs.js';
+import { mergedRecords, servedRecordJson, servedRecordSchema } from '../epochs/served-record.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
 import { freeBytesAt } from './disk-probes.js';
 
@@ -17,19 +18,6 @@ const GROWTH = 64 * 1024;
 const VERSION = 1;
 /** Enough for a million applications. */
 const MAX_BYTES = 64 * 1024 * 1024;
-
-const epoch = z.int().min(0).max(0xffff_ffff);
-const content = z
-  .object({
-    revision: z.int().min(1),
-    rootEpoch: epoch,
-    oldestRootEpoch: epoch.optional(),
-    rootHashes: z.array(z.string().regex(/^[0-9a-f]{64}$/)).min(1),
-    appEpochs: z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch),
-  })
-  .refine(
-    ({ rootEpoch, oldestRootEpoch = 0, rootHashes }) => oldestRootEpoch <= rootEpoch && rootEpoch < rootHashes.length,
-  );
 
 export type ServedLocations = Pick<KmsConfig, 'certDir' | 'keyringDir' | 'persist'> & {
   readonly audit: Pick<KmsConfig['audit'], 'directory'>;
@@ -76,17 +64,26 @@ async function read(path: string): Promise<FoundRecord | null> {
   const version = z.object({ version: z.int() }).safeParse(json).data?.version;
   if (version !== undefined && version !== VERSION)
     throw unusable(`has format version ${version}, and this release reads only version ${VERSION}`);
-  const { data } = content.safeParse(json);
-  if (data === undefined || version === undefined) throw unusable('is damaged');
-  const { revision, appEpochs, ...roots } = data;
-  return { record: { ...roots, appEpochs: new Map(Object.entries(appEpochs)) }, revision, path };
+  const revision = z.object({ revision: z.int().min(1) }).safeParse(json).data?.revision;
+  const { data: record } = servedRecordSchema.safeParse(json);
+  if (record === undefined || revision === undefined || version === undefined) throw unusable('is damaged');
+  return { record, revision, path };
+}
+
+/** Adds the record that came with root keys to the one on the disk, if there is a disk. @throws KeyStoreError */
+export async function adoptServedRecord(locations: ServedLocations, record: ServedRecord): Promise<void> {
+  const found = await readServedRecord(locations);
+  const store = await servedRecordStore(locations, found);
+  await store.save(mergedRecords(found.record, record)).catch((cause: unknown) => {
+    throw new KeyStoreError('STORE_FAILED', `${store.path} cannot be written`, { cause });
+  });
 }
 
 function isIoError(error: unknown): boolean {
   return error instanceof Error && !['ENOENT', 'ENOTDIR', 'EACCES'].includes(String(Reflect.get(error, 'code')));
 }
 
-/** The store in the first folder that can be written, at each write. Its file appears with the first epoch after 0. */
+/** The store in the first folder that can be written, at each write. */
 export async function servedRecordStore(
   locations: ServedLocations,
   found: FoundRecord,
@@ -125,15 +122,8 @@ function fileStore(folder: string, nextRevision: () => number, files: DurableFil
   const release = (): Promise<void> => rm(reserve, { force: true });
   return {
     path,
-    async save({ rootEpoch, oldestRootEpoch, rootHashes, appEpochs }) {
-      const json = {
-        version: VERSION,
-        revision: nextRevision(),
-        rootEpoch,
-        ...(oldestRootEpoch !== rootEpoch && { oldestRootEpoch }),
-        rootHashes,
-        appEpochs: Object.fromEntries(appEpochs),
-      };
+    async save(record) {
+      const json = { version: VERSION, revision: nextRevision(), ...servedRecordJson(record) };
       const write = (): Promise<void> => files.replace(path, `${JSON.stringify(json)}\n`, 0o644);
       await mkdir(folder, { recursive: true, mode: 0o700 });
       await write().catch(() => release().then(write));

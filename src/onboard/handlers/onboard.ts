@@ -40,12 +40,13 @@ export function onboardService({ onboarding, restore, info, requestSwitch, readi
       ),
 
       onboard: anonymous(
-        async ({ sourceUrl, domain, sourceToken, rotate, launchTicket, expectedK256Pubkey }, { signal }) => {
+        async ({ sourceUrl, domain, sourceToken, rotate, leaked, launchTicket, expectedK256Pubkey }, { signal }) => {
           const request = {
             sourceUrl,
             domain,
             token: sourceToken,
             rotate,
+            leaked,
             expectedRoot: expectedK256Pubkey,
             launchTicket,
             signal,

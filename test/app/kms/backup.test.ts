@@ -13,6 +13,7 @@ import type { CommandIo } from '../../../src/cli/command-io.js';
 import { createAdminCall } from '../../../src/cli/kms/admin-client.js';
 import { ownShare } from '../../../src/cli/kms/backup/inputs.js';
 import { restoreKms, type RestoreOptions } from '../../../src/cli/kms/backup/restore.js';
+import { verifyBackupFile } from '../../../src/cli/kms/backup/verify.js';
 import { hex, readHex } from '../../../src/lib/encoding/hex.js';
 import { generateAgeKey } from '../../../src/kms/backup/age.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
@@ -177,6 +178,37 @@ it('3 of 5 holders restore the same keys in every epoch, and 2 restore nothing',
   expect(await dstack(['kms', 'finish', address])).toMatchObject({ status: 0 });
   expect(await keysOfEveryEpoch(kms)).toEqual(before);
 }, 120_000);
+
+it('a restored KMS knows the served epochs, and says what a stripped file has lost', async () => {
+  const admin = createAdminCall({ config: null, address: adminOf(await start('with keys')), token: null });
+  const whole = readBackup(String((await admin('CreateBackup'))['backup']));
+  const { served = '', ...stripped } = whole;
+  const verify = (file: Backup) => verifyBackupFile(fileOf(file), { expectedRoot: hex(first.k256.publicKey) }, io);
+  expect((await verify(whole)).json).toMatchObject({ domain: 'localhost' });
+  await expect(verify(stripped)).rejects.toThrow('has lost its record');
+  await expect(verify({ ...whole, served: served.replace(':1}', ':0}') })).rejects.toThrow('not the signed one');
+
+  const restore = async (rules: object, firstFile: Backup, domain: string) => {
+    const kms = await start('empty', {}, rules);
+    await send(kms, 'a', { backup: fileOf(firstFile) });
+    await send(kms, 'b', { backup: fileOf(stripped) });
+    const { warnings = [] } = (await send(kms, 'e', { backup: fileOf(stripped), domain })) as { warnings?: string[] };
+    await post(kms.port, 'Finish', {});
+    await serving(kms.app);
+    const { problems } = await createAdminCall({ config: null, address: adminOf(kms), token: null })('ListRootEpochs');
+    return { kms, warnings, error: String(problems) };
+  };
+  const apps = { [hex(application.appId)]: { composeHashes: [hex(application.composeHash)], allowAnyDevice: true } };
+  const kept = await restore({ apps }, whole, 'localhost');
+  expect([kept.warnings, kept.error]).toEqual([[], expect.stringContaining('from app epoch 1 to 0')]);
+  const { kms, warnings, error } = await restore({ currentRootEpoch: 1 }, stripped, 'other.example');
+  expect(error).toContain('from root epoch 2 to 1');
+  expect(warnings.join('\n')).toMatch(/epoch 2 was served.*\n.*removed from the file.*\n.*is of localhost/);
+  await kms.app.stop(500);
+  const audit = ['audit', 'verify', join(kms.workspace.keys, 'audit'), '--root', hex(third.k256.publicKey), '--json'];
+  const { stdout, stderr } = await dstack(audit);
+  expect(JSON.parse(String(stdout)), stderr).toMatchObject({ restores: [{ holders: ['a', 'b', 'e'], warnings }] });
+}, 60_000);
 
 describe('an administrator', () => {
   const create = (kms: Started, request = {}) =>

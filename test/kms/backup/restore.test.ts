@@ -8,6 +8,7 @@ import { authorizeRestore } from '../../../src/kms/backup/authorize-restore.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { type BackupRecord, createBackup } from '../../../src/kms/backup/create-backup.js';
 import { Restore } from '../../../src/kms/backup/restore.js';
+import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.js';
 import { backupId, signBackup } from '../../../src/kms/backup/signatures.js';
@@ -135,6 +136,8 @@ it('a backup is recorded with its roots, and none is made under a development po
       backup: policy,
       self: NO_SELF_AUTHORIZATION,
       rules,
+      served: { record: NOTHING_SERVED },
+      domain: '',
       rotation: { rootsToBackUp: async () => ({ keyring, problems: [] }) },
       tmpCaKey,
       audit: { appendBackup: async (_peer, record) => void records.push(record) },

@@ -4,13 +4,14 @@
 
 import type { GenFile, GenMessage } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc } from "@bufbuild/protobuf/codegenv2";
+import { file_dstack_options_v1_options } from "../../options/v1/options_pb.js";
 import type { Message } from "@bufbuild/protobuf";
 
 /**
  * Describes the file dstack/kms/v1/backup.proto.
  */
 export const file_dstack_kms_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chpkc3RhY2sva21zL3YxL2JhY2t1cC5wcm90bxINZHN0YWNrLmttcy52MSJPCgxCYWNrdXBQb2xpY3kSEQoJdGhyZXNob2xkGAEgASgNEiwKB2hvbGRlcnMYAiADKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cEhvbGRlciIvCgxCYWNrdXBIb2xkZXISDAoEbmFtZRgBIAEoCRIRCglyZWNpcGllbnQYAiABKAkiOAoUQ3JlYXRlQmFja3VwUmVzcG9uc2USDgoGYmFja3VwGAEgASgJEhAKCHByb2JsZW1zGAIgAygJIikKFEdldFJlc3RvcmVLZXlSZXF1ZXN0EhEKCWNoYWxsZW5nZRgBIAEoDCI/ChVHZXRSZXN0b3JlS2V5UmVzcG9uc2USEQoJcmVjaXBpZW50GAEgASgJEhMKC2F0dGVzdGF0aW9uGAIgASgMIj0KElN1Ym1pdFNoYXJlUmVxdWVzdBIOCgZiYWNrdXAYASABKAkSFwoPZW5jcnlwdGVkX3NoYXJlGAIgASgJIk8KE1N1Ym1pdFNoYXJlUmVzcG9uc2USDwoHaG9sZGVycxgBIAMoCRIVCg1vdGhlcl9ob2xkZXJzGAIgAygJEhAKCHJlc3RvcmVkGAMgASgIQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw");
+  fileDesc("Chpkc3RhY2sva21zL3YxL2JhY2t1cC5wcm90bxINZHN0YWNrLmttcy52MSJPCgxCYWNrdXBQb2xpY3kSEQoJdGhyZXNob2xkGAEgASgNEiwKB2hvbGRlcnMYAiADKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cEhvbGRlciIvCgxCYWNrdXBIb2xkZXISDAoEbmFtZRgBIAEoCRIRCglyZWNpcGllbnQYAiABKAkiOAoUQ3JlYXRlQmFja3VwUmVzcG9uc2USDgoGYmFja3VwGAEgASgJEhAKCHByb2JsZW1zGAIgAygJIikKFEdldFJlc3RvcmVLZXlSZXF1ZXN0EhEKCWNoYWxsZW5nZRgBIAEoDCI/ChVHZXRSZXN0b3JlS2V5UmVzcG9uc2USEQoJcmVjaXBpZW50GAEgASgJEhMKC2F0dGVzdGF0aW9uGAIgASgMIj0KElN1Ym1pdFNoYXJlUmVxdWVzdBIOCgZiYWNrdXAYASABKAkSFwoPZW5jcnlwdGVkX3NoYXJlGAIgASgJImcKE1N1Ym1pdFNoYXJlUmVzcG9uc2USDwoHaG9sZGVycxgBIAMoCRIVCg1vdGhlcl9ob2xkZXJzGAIgAygJEhAKCHJlc3RvcmVkGAMgASgIEhYKCHdhcm5pbmdzGAQgAygJQgSQtRgBQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_options_v1_options]);
 
 /**
  * BackupPolicy says who can recover the root keys from a backup, without any KMS.
@@ -199,6 +200,13 @@ export type SubmitShareResponse = Message<"dstack.kms.v1.SubmitShareResponse"> &
    * @generated from field: bool restored = 3;
    */
   restored: boolean;
+
+  /**
+   * Once restored: a sentence for each way in which this KMS may differ from the one that made the backup.
+   *
+   * @generated from field: repeated string warnings = 4;
+   */
+  warnings: string[];
 };
 
 /**

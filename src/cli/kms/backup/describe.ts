@@ -1,4 +1,5 @@
 import type { Backup } from '../../../kms/backup/backup-file.js';
+import { readState } from '../../../kms/backup/backup-state.js';
 import { backupId } from '../../../kms/backup/signatures.js';
 import type { CommandResult } from '../../command-result.js';
 import { table } from '../../table.js';
@@ -10,11 +11,16 @@ export function describeBackup(headline: string, backup: Backup, more: object): 
   const created = new Date(backup.createdAt * 1000).toISOString();
   const roots = backup.roots.map(({ k256Pubkey }) => k256Pubkey);
   const holders = backup.holders.map(({ name, recipient }) => ({ name, recipient }));
+  const domain = readState(backup)?.domain;
   const rows = [
     ['backup', id],
     ['created', created],
     ...roots.map((root, epoch) => [`root epoch ${epoch}`, root]),
+    ...(domain ? [['domain', domain]] : []),
     ['holders', `any ${threshold} of ${holders.map(({ name }) => name).join(', ')}`],
   ];
-  return { text: [headline, '', ...table(rows)], json: { id, created, roots, threshold, holders, ...more } };
+  return {
+    text: [headline, '', ...table(rows)],
+    json: { id, created, roots, threshold, holders, ...(domain && { domain }), ...more },
+  };
 }

@@ -4,6 +4,7 @@ import { CommandError } from '../../../lib/errors/command-error.js';
 import { readOrThrow } from '../../../lib/errors/format-error.js';
 import { ageDecrypt, type AgeKey, readAgeKey } from '../../../kms/backup/age.js';
 import { type Backup, readBackup } from '../../../kms/backup/backup-file.js';
+import { readState } from '../../../kms/backup/backup-state.js';
 import { holderOfShare, namesBackup } from '../../../kms/backup/seal.js';
 import { verifyBackup } from '../../../kms/backup/signatures.js';
 import { loadNative } from '../../../native/loader.js';
@@ -23,6 +24,12 @@ export async function intactBackup(content: Uint8Array | string, name: string, r
     },
     (reason) => new CommandError('REFUSED', `${name} ${reason}`),
   );
+}
+
+/** What is wrong with a backup whose keys can still be restored; null for a whole one. */
+export function strippedRecord(backup: Backup, name: string): string | null {
+  if (readState(backup)?.isStripped !== true) return null;
+  return `${name} has lost its record of served epochs, without which a restored KMS accepts retired app epochs: use another holder's copy`;
 }
 
 export function warnOfFirstFormat({ version }: Backup, io: CommandIo): void {

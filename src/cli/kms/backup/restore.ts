@@ -1,4 +1,5 @@
 import { JsonFields } from '../../../lib/encoding/json-fields.js';
+import { printable } from '../../../lib/encoding/printable.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { writeBackup } from '../../../kms/backup/backup-file.js';
 import { encryptShare } from '../../../kms/backup/share-transport.js';
@@ -6,7 +7,7 @@ import { type CommandIo, readInput } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { callOnboard, kmsUrl } from '../onboard-client.js';
 import { attestedRecipient, type TrustOptions } from './attested-recipient.js';
-import { intactBackup, ownShare, warnOfFirstFormat } from './inputs.js';
+import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.js';
 
 export interface RestoreOptions extends TrustOptions {
   readonly backup: string;
@@ -20,6 +21,8 @@ export interface RestoreOptions extends TrustOptions {
 export async function restoreKms(address: string, options: RestoreOptions, io: CommandIo): Promise<CommandResult> {
   const kms = kmsUrl(address);
   const backup = await intactBackup(await readInput(options.backup, io), options.backup, options.expectedRoot ?? null);
+  const stripped = strippedRecord(backup, options.backup);
+  if (stripped !== null) io.err(`warning: ${stripped}`);
   warnOfFirstFormat(backup, io);
   if (options.expectedRoot === undefined)
     io.err(
@@ -38,6 +41,8 @@ export async function restoreKms(address: string, options: RestoreOptions, io: C
   const holders = answer.strings('holders', backup.holders.length);
   const others = answer.strings('other_holders', 256, 'optional');
   const restored = answer.boolean('restored', false);
+  const warnings = answer.strings('warnings', 16, 'optional');
+  for (const warning of warnings) io.err(`warning: ${printable(warning)}`);
   const outcome = restored
     ? ['The KMS has restored its root keys. Let it serve:', `  dstack kms finish ${kms.origin}`]
     : [
@@ -49,7 +54,7 @@ export async function restoreKms(address: string, options: RestoreOptions, io: C
       `Sent the share of ${name}. The KMS has ${holders.length} of ${threshold}: ${holders.join(', ')}.`,
       ...outcome,
     ],
-    json: { restored, threshold, holders, other_holders: others },
+    json: { restored, threshold, holders, other_holders: others, ...(warnings.length > 0 && { warnings }) },
     status: restored ? 0 : 1,
   };
 }

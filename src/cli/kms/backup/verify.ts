@@ -1,7 +1,8 @@
+import { CommandError } from '../../../lib/errors/command-error.js';
 import { type CommandIo, readInput } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { describeBackup } from './describe.js';
-import { intactBackup, ownShare, warnOfFirstFormat } from './inputs.js';
+import { intactBackup, ownShare, strippedRecord, warnOfFirstFormat } from './inputs.js';
 
 export interface VerifyBackupOptions {
   /** Lower-case hex. */
@@ -16,6 +17,8 @@ export async function verifyBackupFile(
   io: CommandIo,
 ): Promise<CommandResult> {
   const backup = await intactBackup(await readInput(file, io), file, expectedRoot);
+  const stripped = strippedRecord(backup, file);
+  if (stripped !== null) throw new CommandError('REFUSED', stripped);
   warnOfFirstFormat(backup, io);
   const holder = identity === undefined ? null : (await ownShare(backup, identity, io)).name;
   const share = holder === null ? 'No share was checked.' : `Your key opens the share of ${holder}.`;

@@ -1,0 +1,64 @@
+// What a backup holds besides keys (spec/backup.md section 1.1). The commands of 0.3 refuse another format version, and
+// drop members that they do not know. So the part that must not get lost is a stanza in each share: age skips it, those
+// commands pass it on, and the roots sign it with the header.
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { FormatError } from '../../lib/errors/format-error.js';
+import type { HeldHashes, ServedRecord } from '../epochs/served-epochs.js';
+import { readSentRecord, type SentRecord, servedUpTo, writeSentRecord } from '../epochs/served-record.js';
+import { hashesOf } from '../keyring.js';
+import type { Backup, BackupHeader } from './backup-file.js';
+
+const TYPE = 'dstack-kms-state';
+const STANZA = new RegExp(`\n-> ${TYPE} (\\d{1,4}) (\\d{1,4}) ([0-9a-f]{64})(?: ([!-~]{1,253}))?\n`);
+
+export interface KmsState {
+  readonly served: ServedRecord;
+  /** The name of the KMS; "" if it has none on record. */
+  readonly domain: string;
+}
+
+export interface BackupState extends KmsState {
+  readonly served: SentRecord;
+  /** True when the member `served` was removed, and said more than the stanza does. */
+  readonly isStripped: boolean;
+}
+
+/** The arguments of the stanza, and the member `served`. */
+export function writeState(
+  { served: record, domain }: KmsState,
+  header: Pick<BackupHeader, 'roots'>,
+): { readonly stanza: readonly string[]; readonly served: string } {
+  const { rootEpoch, oldestRootEpoch = rootEpoch } = record;
+  const served = writeSentRecord(record, hashesIn(header));
+  const name = /^[!-~]{1,253}$/.test(domain) ? [domain] : [];
+  return { stanza: [TYPE, String(rootEpoch), String(oldestRootEpoch), hashOf(served), ...name], served };
+}
+
+/** Authentic once the signatures are verified. null for a backup from before 0.4. @throws FormatError */
+export function readState(backup: Backup): BackupState | null {
+  const share = Buffer.from(backup.holders[0]?.share.replace(/^-----.*$/gm, '') ?? '', 'base64');
+  const [, rootEpoch, oldest, hash, domain = ''] = STANZA.exec(share.toString('latin1')) ?? [];
+  if (hash === undefined) return null;
+  const roots = hashesIn(backup);
+  const text =
+    backup.served ??
+    writeSentRecord({ ...servedUpTo(roots, Number(rootEpoch)), oldestRootEpoch: Number(oldest) }, roots);
+  const isStripped = hashOf(text) !== hash;
+  if (isStripped && backup.served !== undefined)
+    throw new FormatError('is damaged or forged: its record of served epochs is not the signed one');
+  return { served: { ...readSentRecord(text, roots), ...(isStripped && { isPartial: true }) }, domain, isStripped };
+}
+
+export function hashesIn({ roots }: Pick<BackupHeader, 'roots'>): HeldHashes {
+  return hashesOf(
+    roots.map(({ caPubkey, k256Pubkey }) => ({
+      rootCaKey: { spki: readHex(caPubkey) },
+      k256: { publicKey: readHex(k256Pubkey) },
+    })),
+  );
+}
+
+function hashOf(text: string): string {
+  return hex(sha256(Buffer.from(text)));
+}

@@ -1,0 +1,65 @@
+// What a replica learns with the keys of another.
+import { existsSync, mkdirSync } from 'node:fs';
+import { afterEach, expect, it } from 'vitest';
+import { hasLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { readK256Key } from '../../../src/kms/store/key-files.js';
+import { testApp } from '../../support/development-kms.js';
+import { post, serving } from '../../support/kms/onboard-client.js';
+import { Replica } from '../../support/kms/replica.js';
+import { stopAll, unattended } from '../../support/kms/replicas.js';
+import type { ListedRoot } from '../../support/kms/rotation.js';
+import { portOf } from '../../support/recorded-kms.js';
+
+const APP = testApp('application');
+
+afterEach(stopAll);
+
+it.each([true, false])('a replica under an old policy serves no retired epoch, with persist = %s', async (persist) => {
+  const source = await Replica.bootstrap([APP]);
+  const next = await source.newest('CreateRootEpoch');
+  await source.owner.register(next);
+  const replica = source.sibling({ ...unattended(next.k256_pubkey, [source.url]), persist });
+  await source.owner.activate(next);
+  source.setAppEpoch(APP, 1);
+  await source.epochs();
+  await serving(await replica.start());
+  await expect(replica.key(APP)).rejects.toThrow();
+  expect(await replica.complaints()).toContainEqual(expect.stringMatching(/^failed .*from root epoch 1 to 0/));
+  await replica.owner.activate(next);
+  await serving(await replica.start());
+  await expect(replica.key(APP)).rejects.toThrow('went back from app epoch 1 to 0');
+  replica.policy = source.policy;
+  expect(await replica.key(APP)).toEqual(await source.key(APP));
+});
+
+it('a replica that cannot keep the record stores no keys', async () => {
+  const source = await Replica.bootstrap([APP]);
+  const replica = source.sibling();
+  const port = portOf(await replica.start());
+  mkdirSync(`${replica.workspace.keys}/served-epochs.json`);
+  const { body } = await post(port, 'Onboard', { source_url: source.url, domain: 'localhost' });
+  expect(body['error']).toContain('served-epochs.json');
+  expect(existsSync(`${replica.workspace.keys}/root-k256.key`)).toBe(false);
+});
+
+it('Onboard makes a root after a leak, answers the same request alike, and the root spreads', async () => {
+  const source = await Replica.bootstrap([APP]);
+  const replica = source.sibling();
+  const port = portOf(await replica.start());
+  const onboard = async (more: object) =>
+    (await post(port, 'Onboard', { source_url: source.url, domain: 'localhost', ...more })).body;
+  expect((await onboard({ leaked: true }))['error']).toContain('leaked needs rotate');
+
+  const before = replica.policy;
+  await replica.owner.register(await source.newest('CreateRootEpoch'));
+  expect((await onboard({ rotate: true, leaked: true }))['error']).toContain('it has leaked too: withdraw it');
+  replica.policy = before;
+
+  const made = await onboard({ rotate: true, leaked: true });
+  expect(await onboard({ rotate: true, leaked: true })).toEqual(made);
+  expect((await onboard({ rotate: true }))['error']).toContain('already been onboarded');
+  await replica.owner.register(made as unknown as ListedRoot);
+  await replica.start();
+  const third = await replica.join();
+  expect(hasLeakMark(await readK256Key(`${third.workspace.keys}/root-k256.key`, () => undefined))).toBe(true);
+});

@@ -1,0 +1,32 @@
+import { expect, it } from 'vitest';
+import { mergedRecords, readSentRecord, servedUpTo, writeSentRecord } from '../../../src/kms/epochs/served-record.js';
+import { hashesOf } from '../../../src/kms/keyring.js';
+import { rootsOf } from '../../support/kms/held-roots.js';
+
+const held = (letters: string) => hashesOf(rootsOf(letters));
+const recordOf = (letters: string, apps: readonly number[], oldestRootEpoch = 0) => ({
+  ...servedUpTo(held(letters), letters.length - 1),
+  oldestRootEpoch,
+  appEpochs: new Map(apps.map((epoch, at) => [String(at).padStart(40, '0'), epoch])),
+});
+
+it('a record is read only with its own roots', () => {
+  const text = writeSentRecord(recordOf('AB', [3]), held('AB'));
+  expect(readSentRecord(text, held('ABC'))).toEqual(recordOf('AB', [3]));
+  for (const letters of ['A', 'AX']) expect(() => readSentRecord(text, held(letters))).toThrow('of other roots');
+  expect(() => readSentRecord('{}', held('A'))).toThrow('damaged');
+});
+
+it('a record that is too large is cut, and says so', () => {
+  const text = writeSentRecord(recordOf('A', Array(10_001).fill(0xffff_ffff)), held('A'));
+  expect(readSentRecord(text, held('A'))).toMatchObject({ isPartial: true, appEpochs: { size: 10_000 } });
+  expect(JSON.stringify(JSON.stringify(text)).length, 'in a backup, in a request').toBeLessThan(700_000);
+});
+
+it('a received record lowers no epoch, and replaces no served root', () => {
+  const [one, other] = [recordOf('AB', [1, 5], 1), recordOf('ABC', [2, 4])];
+  expect(mergedRecords(one, other)).toEqual(recordOf('ABC', [2, 5], 1));
+  expect(mergedRecords(other, one)).toEqual(recordOf('ABC', [2, 5], 1));
+  expect(mergedRecords(one, recordOf('AXC', [2]))).toEqual(recordOf('AB', [2, 5], 1));
+  expect(mergedRecords(one, recordOf('X', [2]))).toEqual(one);
+});
