@@ -36,6 +36,12 @@ export async function fetchTokenKeys(url: string, pin: Uint8Array): Promise<Toke
       cause,
     });
   });
+  // After the bundle, for which the KMS has asked its policy.
+  if ((await kms.call('GetMeta')).boolean('lacks_registered_root', false))
+    throw new KmsClientError(
+      'KMS_REFUSED',
+      `${url} lacks the registered root, and so its token key: fetch that root there, or ask a replica that has it`,
+    );
   return verifyTokenKeys(bundle, kms.signer);
 }
 

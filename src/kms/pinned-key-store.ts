@@ -3,16 +3,18 @@ import { KeyStoreError } from '../lib/errors/key-store-error.js';
 import { withoutRoot } from './epochs/stored-roots.js';
 import type { KeyStore, StoredKeySet } from './key-store.js';
 import { loadEarlierRoots, loadRootKeys } from './load-root-keys.js';
+import { isPinned } from './roots/root-pins.js';
 
 /**
  * Restricts `store` to certain roots: keys of any other root can be neither loaded nor stored.
- * @param expected secp256k1 root public keys, 33 bytes in lower-case hex; one of any epoch will do
+ * @param expected as for `isPinned`; one of any epoch will do
  * @throws KeyStoreError ROOT_UNEXPECTED from `load` and `create`
  */
 export function pinnedKeyStore(store: KeyStore, expected: readonly string[]): KeyStore {
   const checked = (keys: StoredKeySet): StoredKeySet => {
-    const roots = [...loadEarlierRoots(keys), loadRootKeys(keys)].map(({ k256 }) => hex(k256.publicKey));
-    if (roots.some((root) => expected.includes(root))) return keys;
+    const held = [...loadEarlierRoots(keys), loadRootKeys(keys)];
+    if (isPinned(held, expected)) return keys;
+    const roots = held.map(({ k256 }) => hex(k256.publicKey));
     throw new KeyStoreError(
       'ROOT_UNEXPECTED',
       `these are keys of root ${roots.join(', ')}, not of ${expected.join(' or ')}, which core.expected_root names: is this the right volume? A replica that missed a rotation must fetch the new root before the setting names only that`,

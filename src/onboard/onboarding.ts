@@ -22,7 +22,7 @@ import {
   storedKeySet,
 } from '../kms/roots/generate-keys.js';
 import type { KeySource } from '../kms/roots/key-source.js';
-import { type ReceivedKeys, receiveRootKeys } from '../kms/roots/receive-keys.js';
+import { assertExpected, type ReceivedKeys, receiveRootKeys } from '../kms/roots/receive-keys.js';
 import { checkSourceToken, checkSourceUrl, rootsToExpect } from '../kms/roots/join-request.js';
 import { nextEpoch } from '../kms/epochs/next-epoch.js';
 import type { SentRecord } from '../kms/epochs/served-record.js';
@@ -42,7 +42,7 @@ export interface OnboardingOptions extends AdmissionRules {
   readonly persist: boolean;
   /** The reason this KMS never creates root keys; null when it may. */
   readonly noNewRoot: string | null;
-  /** secp256k1 root public keys, lower-case hex. Only their keys are accepted from another KMS; null for any. */
+  /** `core.expected_root`. Only their keys are accepted from another KMS; null for any. */
   readonly expectedRoots: readonly string[] | null;
   /** Called with the root public key, 33 bytes, as soon as the keys are stored. */
   readonly onStored: (publicKey: Uint8Array, from: KeyOrigin) => void;
@@ -174,6 +174,7 @@ export class Onboarding {
       const { source, evidence, attestRpcCert, random, clock } = this.#options;
       const now = clock();
       const received = await receiveRootKeys(wanted, { source, rules: this.#options, random, now });
+      assertExpected([...received.earlier, received.keys], expectedRoots);
       const { keys, earlier, info } = rotate ? await this.#rotated(received, leaked) : { ...received, info: null };
       const own = attestRpcCert ? evidence : null;
       const stored = await storedKeySet(keys, { domain, evidence: own, info, earlier, now });

@@ -196,7 +196,7 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
     withoutAmdList,
     trustDomain: new TrustDomain(config.identity),
     handover: new Handover(config.handover, () => performance.now(), config.publicHandover),
-    keySource: createKmsKeySource({ ...config, evidence: queued, verifier, clock, random }),
+    keySource: createKmsKeySource({ ...config, evidence: queued, verifier, clock, random, log }),
     releaseMetrics: new KmsMetrics(),
   };
 }

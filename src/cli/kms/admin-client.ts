@@ -23,6 +23,8 @@ export interface AdminPlace {
   readonly token: string | null;
   /** File with the CA of an https URL; null or missing for the system's. */
   readonly rootCa?: string | null;
+  /** Told once when that CA is a retired root. */
+  readonly warn?: (text: string) => void;
 }
 
 /** One call of the Admin service. @throws CommandError */
@@ -33,17 +35,22 @@ export type AdminCall = (
 ) => Promise<Readonly<Record<string, unknown>>>;
 
 /** @throws CommandError USAGE when it is not known where the KMS listens */
-export function createAdminCall({ config, address, token, rootCa = null }: AdminPlace): AdminCall {
+export function createAdminCall({ config, address, token, rootCa = null, warn }: AdminPlace): AdminCall {
   const place = address ?? `unix:${configuredSocket(chosenKmsConfig(config))}`;
   const socket = place.startsWith('unix:') ? place.slice('unix:'.length) : null;
   const origin = socket === null ? place : 'http://localhost';
   if (!/^https?:\/\//.test(origin) || !URL.canParse(origin))
     throw new CommandError('USAGE', `${place} is neither unix:<path> nor an http URL`);
+  let hasWarned = false;
+  const warnOnce = (text: string): void => {
+    if (!hasWarned) warn?.(text);
+    hasWarned = true;
+  };
   return async (method, message = {}, timeoutMs = CALL_MS) => {
     const url = new URL(`/prpc/Admin.${method}?json`, origin);
     const secrets = [token, url.password, ...SECRET_FIELDS.map((name): unknown => Reflect.get(message, name))];
     const answer = await callUrl(url, {
-      authority: adminAuthority(url, rootCa, secrets.some(Boolean)),
+      authority: adminAuthority(url, rootCa, secrets.some(Boolean), warnOnce),
       message,
       socket,
       headers: token === null ? {} : { 'x-admin-token': token },

@@ -113,8 +113,10 @@ export async function administer(
     import('./admin-client.js'),
   ]);
   const token = process.env['DSTACK_KMS_ADMIN_TOKEN'] ?? null;
-  process.exitCode = await printResult(terminalIo(), json, async () =>
-    run(createAdminCall({ config: config ?? null, address: admin ?? null, token, rootCa: rootCa ?? null })),
+  const io = terminalIo();
+  const warn = (text: string): void => io.err(text);
+  process.exitCode = await printResult(io, json, async () =>
+    run(createAdminCall({ config: config ?? null, address: admin ?? null, token, rootCa: rootCa ?? null, warn })),
   );
 }
 

@@ -14,9 +14,14 @@ import { readSpecialUsage, SPECIAL_USAGE } from '../../lib/x509/dstack-extension
  * @param rootCa file of `--root-ca`
  * @throws CommandError USAGE when a secret would go to a server that cannot be authenticated
  */
-export function adminAuthority(url: URL, rootCa: string | null, hasSecret: boolean): ServerAuthority | null {
+export function adminAuthority(
+  url: URL,
+  rootCa: string | null,
+  hasSecret: boolean,
+  warn?: (text: string) => void,
+): ServerAuthority | null {
   if (url.protocol === 'https:') {
-    if (rootCa !== null) return { ca: [readCa(rootCa)], checkServerIdentity: checkUnderGivenCa };
+    if (rootCa !== null) return givenAuthority(rootCa, warn);
     return hasSecret
       ? { ca: [...getCACertificates('default'), ...getCACertificates('system')], checkServerIdentity }
       : null;
@@ -29,15 +34,33 @@ export function adminAuthority(url: URL, rootCa: string | null, hasSecret: boole
   );
 }
 
+function givenAuthority(file: string, warn?: (text: string) => void): ServerAuthority {
+  const pem = readCa(file);
+  const onKms = (leaf: X509Certificate): void => {
+    const given = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
+    if (given.some((ca) => leaf.verify(new X509Certificate(ca).publicKey))) return;
+    warn?.(
+      `warning: ${file} is a retired root, and this KMS was authenticated through a link certificate. Whoever has that root can pose as this KMS: give --root-ca the current one`,
+    );
+  };
+  return { ca: [pem], checkServerIdentity: (host, certificate) => checkUnderGivenCa(host, certificate, onKms) };
+}
+
 /**
  * The root of a KMS also certifies applications, under names that they choose. So of its certificates only those of a KMS
  * count, and those under any name: replicas are administered by their own addresses.
  */
-function checkUnderGivenCa(host: string, certificate: PeerCertificate): Error | undefined {
+function checkUnderGivenCa(
+  host: string,
+  certificate: PeerCertificate,
+  onKms: (leaf: X509Certificate) => void,
+): Error | undefined {
   try {
     const usage = readSpecialUsage(parseCertificate(certificate.raw));
     if (usage === null) return checkServerIdentity(host, certificate);
-    return usage === SPECIAL_USAGE.kmsRpc ? undefined : new Error('its certificate is that of an application');
+    if (usage !== SPECIAL_USAGE.kmsRpc) return new Error('its certificate is that of an application');
+    onKms(new X509Certificate(certificate.raw));
+    return undefined;
   } catch (cause) {
     return new Error('its certificate cannot be read', { cause });
   }

@@ -5,7 +5,7 @@ import { type K256Key, messageDigest, signMessage } from '../../lib/crypto/sign-
 import { hex, readHex } from '../../lib/encoding/hex.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { type Backup, headerBytes } from './backup-file.js';
-import { readState } from './backup-state.js';
+import { hashesIn, readState } from './backup-state.js';
 
 const PREFIX = 'dstack-kms-backup-v1';
 const NO_APP = new Uint8Array();
@@ -24,17 +24,20 @@ export function signBackup(backup: Unsigned, roots: readonly K256Key[]): Backup 
 }
 
 /**
- * @param pinned secp256k1 root public keys, lower-case hex, one of which must have signed. With null every signature is
- *   verified, which finds damage but not forgery.
+ * @param pinned secp256k1 root public keys or chain hashes, one of whose roots must have signed. With null every
+ *   signature is verified, which finds damage but not forgery.
  * @throws FormatError
  */
 export function verifyBackup(backup: Backup, pinned: readonly string[] | null): void {
   const roots = backup.roots.map(({ k256Pubkey }) => k256Pubkey);
-  if (pinned !== null && !roots.some((root) => pinned.includes(root)))
+  const hashes = hashesIn(backup);
+  const mustSign = (root: string, epoch: number): boolean =>
+    pinned?.some((pin) => pin === root || pin === hashes.hashAt(epoch)) ?? true;
+  if (pinned !== null && !roots.some(mustSign))
     throw new FormatError(`is of root ${roots.at(-1)}, not of ${pinned.join(' or ')}`);
   const digest = messageDigest(PREFIX, NO_APP, readHex(backupId(backup)));
   for (const [epoch, root] of roots.entries())
-    if ((pinned?.includes(root) ?? true) && signerOf(backup.signatures[epoch]?.k256 ?? '', digest) !== root)
+    if (mustSign(root, epoch) && signerOf(backup.signatures[epoch]?.k256 ?? '', digest) !== root)
       throw new FormatError(`is damaged or forged: the signature of root epoch ${epoch} does not verify`);
   readState(backup);
 }

@@ -17,7 +17,8 @@ import { valueAt } from '../../lib/config/merge.js';
 import { onboardOf, onboardTable } from './onboard-config.js';
 import { rpcOf, rpcTable, tlsFileProblems } from './rpc-config.js';
 import { ignored } from '../../lib/config/unsupported.js';
-import { camelCased, hexText, pathOrBlank, pathValue } from '../../lib/config/values.js';
+import { camelCased, textValue, pathOrBlank, pathValue } from '../../lib/config/values.js';
+import { isChainHash, readExpectedRoot } from './expected-root.js';
 import { profileKeys, profileOf } from '../../daemon/config/weakness.js';
 import { kmsIdentityTable } from '../../daemon/config/identity-config.js';
 import { readOnlyOf, readOnlyTable } from './read-only-config.js';
@@ -25,7 +26,10 @@ import { readOnlyOf, readOnlyTable } from './read-only-config.js';
 /** The checked configuration of the KMS; the names of durations end in their unit. */
 export type KmsConfig = ReturnType<typeof parseKmsConfig>;
 
-const rootPublicKey = hexText(33).refine((key) => /^0[23]/.test(key), 'must be a compressed secp256k1 public key');
+const expectedRoot = textValue(readExpectedRoot).refine(
+  (pin) => isChainHash(pin) || /^0[23]/.test(pin),
+  'must be a compressed secp256k1 public key, or a chain hash',
+);
 
 const kmsUrl = z
   .url({ protocol: /^https$/, error: 'must be an https URL' })
@@ -44,7 +48,7 @@ const core = z.strictObject({
   expected_root: z
     .preprocess(
       (value) => (typeof value === 'string' ? [value] : value),
-      z.array(rootPublicKey).min(1).max(8).nullable(),
+      z.array(expectedRoot).min(1).max(8).nullable(),
     )
     .default(null),
   /** KMSs to get the keys from, in the order they are tried; empty to wait for the operator. */

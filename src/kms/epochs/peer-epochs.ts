@@ -5,6 +5,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import type { EpochWitnesses } from './epoch-guard.js';
+import type { CurrentRoot } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
@@ -50,8 +51,12 @@ interface Finding {
   readonly usesNextEpoch: boolean;
 }
 
-const disagreement = (text: string, usesNextEpoch = false): Finding => ({
-  text: `${text}: give every replica the same policy, and confirm a rollback on each`,
+const SAME_POLICY = 'give every replica the same policy, and confirm a rollback on each';
+const NEWEST_POLICY = 'give every replica the newest policy';
+const FETCH = '`dstack kms epochs fetch <url of a replica that has it>`';
+
+const disagreement = (text: string, advice: string, usesNextEpoch = false): Finding => ({
+  text: `${text}: ${advice}`,
   isProblem: true,
   usesNextEpoch,
 });
@@ -69,6 +74,8 @@ export class PeerEpochs implements EpochWitnesses {
   readonly #highest = new BoundedMap<{ at: number; epoch: Promise<number> }>({ capacity: 4096, maxKeyLength: 40 });
   /** By application and peer, the last epoch above 0 that was shown. A peer that fails takes nothing back. */
   readonly #shown = new Map<string, Map<string, number>>();
+  /** The chain hashes of the roots of each peer that answered the last `look`; none from a KMS before 0.4. */
+  readonly #held = new Map<string, readonly string[]>();
   #round = 0;
   #silent: readonly string[] = [];
   /** With the epoch of this KMS at the time. */
@@ -91,6 +98,31 @@ export class PeerEpochs implements EpochWitnesses {
   /** Why a new root would give the next epoch a second key; null if no peer says so. */
   get nextEpochInUse(): string | null {
     return this.#findings.find(({ usesNextEpoch }) => usesNextEpoch)?.text ?? null;
+  }
+
+  /** The peers that cannot follow `registry`, as of the last `look`, and those of which that is not known. */
+  unprepared(registry: CurrentRoot): { readonly problems: readonly string[]; readonly notes: readonly string[] } {
+    const keyring = this.#options.keyring();
+    const next = keyring.newestRegistered(registry);
+    const isPending = next > keyring.currentEpoch;
+    const [problems, notes]: [string[], string[]] = [[], []];
+    for (const url of this.#options.peers) {
+      const held = this.#held.get(url);
+      if (held === undefined || this.#silent.includes(url)) continue;
+      const older = `${url} is older than dstack-node 0.4`;
+      if (held.length > 0) {
+        if (isPending && held[next] !== keyring.hashAt(next))
+          problems.push(
+            `${url} lacks the registered root of epoch ${next}, and would stop at the activation: run ${FETCH} there`,
+          );
+      } else if (keyring.firstSafeEpoch() > 0)
+        problems.push(`${older}, and gets no root that was made after a leak: upgrade it`);
+      else if (registry.oldestRootEpoch !== undefined && !registry.isStayUnreadable)
+        problems.push(`${older}, and cannot keep an application on its root: upgrade it`);
+      else if (isPending)
+        notes.push(`${older}, and does not say whether it holds root epoch ${next}: run \`dstack kms epochs\` there.`);
+    }
+    return { problems, notes };
   }
 
   /** Asks every peer once. Never rejects: one that gives no response disagrees with nobody. */
@@ -165,8 +197,11 @@ export class PeerEpochs implements EpochWitnesses {
     const { currentEpoch: own, current } = keyring;
     const isOwn = (roots: readonly string[], epoch: number): boolean =>
       roots[epoch] === hex(keyring.at(epoch).k256.publicKey);
-    let { roots, later } = await rootsOf(ask);
-    if (!isOwn(roots, 0)) return [];
+    let { roots, later, held } = await rootsOf(ask);
+    if (!isOwn(roots, 0)) {
+      this.#held.delete(url);
+      return [];
+    }
     let links: readonly string[] | null = [];
     if (roots.length - 1 !== own) {
       // This call also makes an idle peer ask its policy, and activate a root that has just become current.
@@ -174,11 +209,13 @@ export class PeerEpochs implements EpochWitnesses {
         (response) => response.strings('root_links', MAX_ROOT_LINKS, 'optional'),
         () => null,
       );
-      ({ roots, later } = await rootsOf(ask));
+      ({ roots, later, held } = await rootsOf(ask));
     }
+    this.#held.set(url, held);
     const theirs = roots.length - 1;
     const common = Math.min(own, theirs);
-    if (!isOwn(roots, common)) return [disagreement(`${url} has another root for epoch ${common} than this KMS`)];
+    if (!isOwn(roots, common))
+      return [disagreement(`${url} has another root for epoch ${common} than this KMS`, policyAdvice(keyring))];
     if (theirs === own)
       return [...afterRollback(url, later[0], keyring), ...(await this.#compareApps(url, ask, keyring, apps))];
     // A peer whose policy has gone back refuses that call.
@@ -186,7 +223,13 @@ export class PeerEpochs implements EpochWitnesses {
       links === null || !equalBytes(followRootLinks(current.rootCaKey.spki, links), current.rootCaKey.spki);
     // Link certificates reach only so far back.
     if (theirs > own && !isAhead && theirs - own <= MAX_ROOT_LINKS) return [];
-    return [disagreement(`${url} serves root epoch ${theirs}, and this KMS epoch ${own}`, theirs > own)];
+    return [
+      disagreement(
+        `${url} serves root epoch ${theirs}, and this KMS epoch ${own}`,
+        rootAdvice(keyring, roots, held),
+        theirs > own,
+      ),
+    ];
   }
 
   async #compareApps(url: string, ask: Ask, keyring: Keyring, apps: readonly string[]): Promise<readonly Finding[]> {
@@ -198,13 +241,35 @@ export class PeerEpochs implements EpochWitnesses {
         const own = await appEpoch(appId);
         if (theirs === own) continue;
         this.#compared.set(appId, -1);
-        problems.push(disagreement(`${url} serves app epoch ${theirs} of ${appId}, and this KMS epoch ${own}`));
+        problems.push(
+          disagreement(
+            `${url} serves app epoch ${theirs} of ${appId}, and this KMS epoch ${own}`,
+            `${NEWEST_POLICY}, and if you mean to go back, confirm that on each`,
+          ),
+        );
       } catch {
         // The peer is older than this call, or does not know the application.
       }
     }
     return problems;
   }
+}
+
+/** After a leak, a rollback is the one thing not to do. */
+function policyAdvice(keyring: Keyring): string {
+  return keyring.firstSafeEpoch() > 0 ? NEWEST_POLICY : SAME_POLICY;
+}
+
+/** For a peer whose current root is the last of `roots`, and of another epoch than ours. */
+function rootAdvice(keyring: Keyring, roots: readonly string[], held: readonly string[]): string {
+  const later = Math.max(roots.length - 1, keyring.currentEpoch);
+  const fetch = `${NEWEST_POLICY}, and run ${FETCH}`;
+  if (later > keyring.currentEpoch) {
+    const isHeld = keyring.epochs.some(({ k256 }) => hex(k256.publicKey) === roots[later]);
+    return isHeld ? policyAdvice(keyring) : `this KMS lacks that root, so ${fetch} here`;
+  }
+  if (held.length === 0) return `${fetch} there if it lacks the root`;
+  return held[later] === keyring.hashAt(later) ? policyAdvice(keyring) : `it lacks this root, so ${fetch} there`;
 }
 
 /** @param served the root that the peer served as the next epoch before it went back, hex */
@@ -215,10 +280,14 @@ function afterRollback(url: string, served: string | undefined, { epochs, curren
   return [{ text, isProblem: pending !== undefined && hex(pending.k256.publicKey) !== served, usesNextEpoch: true }];
 }
 
-/** The secp256k1 roots up to the current one, and those after it that were served; hex. */
-async function rootsOf(ask: Ask): Promise<{ roots: readonly string[]; later: readonly string[] }> {
+/** The secp256k1 roots up to the current one, those after it that were served, and the chain hashes of all; hex. */
+async function rootsOf(ask: Ask): Promise<Record<'roots' | 'later' | 'held', readonly string[]>> {
   const meta = await ask('GetMeta');
   const keys = (name: string): string[] =>
     meta.strings(name, MAX_ROOTS, 'optional').filter((key) => K256_KEY.test(key));
-  return { roots: [...keys('earlier_k256_pubkeys'), meta.string('k256_pubkey')], later: keys('later_k256_pubkeys') };
+  return {
+    roots: [...keys('earlier_k256_pubkeys'), meta.string('k256_pubkey')],
+    later: keys('later_k256_pubkeys'),
+    held: meta.strings('held_root_hashes', MAX_ROOTS, 'optional'),
+  };
 }

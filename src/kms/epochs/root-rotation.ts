@@ -22,12 +22,14 @@ import {
 import { rollBackApp, rollBackRoot, type RollbackServices } from './epoch-rollback.js';
 import type { LiveKeyring } from './live-keyring.js';
 import { nextEpoch } from './next-epoch.js';
+import type { PeerEpochs } from './peer-epochs.js';
 import { appSetbacks, reportOf, type ReportSources } from './rotation-report.js';
 
 export interface RotationServices extends ReportSources, Pick<RollbackServices, 'record' | 'log'> {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
   /** With the policy itself: a KMS that lacks the current root must still be able to ask it. */
   readonly rules: AdmissionRules;
+  readonly peers: ReportSources['peers'] & Pick<PeerEpochs, 'unprepared'>;
   readonly evidence: OwnEvidence;
   readonly verifier: AttestationVerifier;
   readonly keySource: KeySource;
@@ -49,8 +51,11 @@ export class RootRotation {
     this.#services = services;
   }
 
-  /** Never rejects: the roots are listed also while the policy is unavailable. */
-  async report(): Promise<EpochReport> {
+  /**
+   * Never rejects: the roots are listed also while the policy is unavailable.
+   * @param ofFleet true to count unprepared peers as problems. After a step on this KMS they are notes: it has succeeded
+   */
+  async report(ofFleet = false): Promise<EpochReport> {
     const { guard, next, peers } = this.#services;
     const problems: string[] = [];
     const note = (what: string) => (error: unknown) => (problems.push(`${what}: ${messageChain(error)}`), null);
@@ -67,7 +72,13 @@ export class RootRotation {
         );
     }
     await Promise.all([guard.review(), guard.recordListed(this.#live.keyring), next.prepare(true), peers.look()]);
-    return reportOf(this.#live.keyring, { confirmed: registry, head }, problems, this.#services);
+    const report = await reportOf(this.#live.keyring, { confirmed: registry, head }, problems, this.#services);
+    if (!registry) return report;
+    const unprepared = peers.unprepared(registry);
+    if (ofFleet) report.problems.push(...unprepared.problems);
+    else report.notes.push(...unprepared.problems.map((text) => `${text}.`));
+    report.notes.push(...unprepared.notes);
+    return report;
   }
 
   /** The secp256k1 public keys of the served roots after `epoch`. After the current one, only a rollback leaves any. */

@@ -126,6 +126,13 @@ export class ServedEpochs {
     if (this.#unsaved.has(ROOT)) await this.#save(ROOT);
   }
 
+  /** Records which two keys are the first root, so that a later start finds a mix. @throws what the store throws */
+  async rememberFirstRoot(roots: HeldHashes): Promise<void> {
+    if (this.#rootHashes.length > 0) return;
+    this.#rootHashes = hashesUpTo(roots, 0);
+    await this.#alone(() => this.store.save(this.record));
+  }
+
   /** Resolves when `epoch`, or a later one, is on record. @throws ServiceError NOT_READY */
   async rememberApp(roots: HeldHashes, appId: string, epoch: number): Promise<void> {
     this.#raiseApp(roots, appId, epoch);

@@ -111,7 +111,7 @@ export function adminService({
         postOnly: true,
       }),
 
-      listRootEpochs: anonymous(() => serving().rotation.report()),
+      listRootEpochs: anonymous(() => serving().rotation.report(true)),
 
       createRootEpoch: anonymous(
         async ({ replace, leaked }) => {

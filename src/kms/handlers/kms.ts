@@ -207,7 +207,7 @@ function attestedAndBound(sessions: SessionBindings): typeof attested {
 
 function metaResponse(
   meta: Meta,
-  { keyring, rules }: ReleaseDependencies,
+  { keyring, rules, registry }: KmsDependencies['release'],
   laterK256Pubkeys: Uint8Array[],
 ): MessageInitShape<typeof GetMetaResponseSchema> {
   const { development, bootstrapInfo, audit } = meta;
@@ -222,6 +222,8 @@ function metaResponse(
     authApiInfo: meta.authorizer.authApiInfo ?? '',
     earlierK256Pubkeys: keyring.epochs.slice(0, meta.rootEpoch).map(({ k256 }) => k256.publicKey),
     laterK256Pubkeys,
+    heldRootHashes: keyring.epochs.map((_, epoch) => Buffer.from(keyring.hashAt(epoch) ?? '', 'hex')),
+    lacksRegisteredRoot: keyring.missing(registry()) !== null,
     ...(gatewayAppId === null ? {} : { gatewayAppId }),
     ...(kmsContractAddress === null ? {} : { kmsContractAddress }),
     ...(chainId === null ? {} : { chainId }),

@@ -3,6 +3,7 @@ import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { CollateralError } from '../../lib/errors/collateral-error.js';
 import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
 import { VerificationError } from '../../lib/errors/verification-error.js';
 import type { SelfAuthorization } from '../self-authorization.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';
@@ -151,6 +152,8 @@ function whyNotAuthorized(cause: unknown): string {
   if (cause instanceof CollateralError) return "the collateral for this KMS's own evidence cannot be had";
   if (cause instanceof EvidenceSourceError) return 'this KMS gets no evidence of its own machine';
   if (cause instanceof VerificationError || cause instanceof AppraisalError) return 'this KMS refuses its own evidence';
+  if (cause instanceof PolicyError && cause.code === 'EPOCH_NOT_HELD')
+    return 'this KMS does not serve the root that the policy names';
   return 'the release policy does not allow this KMS to run, or gives no answer';
 }
 

@@ -1,5 +1,6 @@
 import { hex } from '../../lib/encoding/hex.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
+import { isChainHash } from '../config/expected-root.js';
 
 const MAX_URL = 2048;
 
@@ -13,14 +14,14 @@ export function checkSourceUrl(url: string): void {
 /**
  * The roots whose keys may be received, lower-case hex; null for any.
  * @param requested secp256k1 root public key of the request; empty for none
- * @param configured `core.expected_root`
+ * @param configured `core.expected_root`. A chain hash in it can only be compared with the keys, once they are here
  * @throws ServiceError INVALID_ARGUMENT
  */
 export function rootsToExpect(requested: Uint8Array, configured: readonly string[] | null): readonly string[] | null {
   if (requested.length === 0) return configured;
   if (requested.length !== 33) throw invalidArgument('expected_k256_pubkey must be 33 bytes');
   const root = hex(requested);
-  if (configured !== null && !configured.includes(root))
+  if (configured !== null && !configured.includes(root) && !configured.some(isChainHash))
     throw invalidArgument('expected_k256_pubkey is not among the roots that core.expected_root names');
   return [root];
 }

@@ -1,5 +1,7 @@
 import type { AppraisalPolicy } from '../../attestation/appraisal/policy.js';
 import type { AttestationVerifier } from '../../attestation/evidence/attestation-verifier.js';
+import type { Profile } from '../../daemon/config/weakness.js';
+import type { Log } from '../../lib/log/log.js';
 import { KmsClientError } from '../../lib/errors/kms-client-error.js';
 import type { KeySource, KeySourceTarget } from './key-source.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
@@ -18,6 +20,8 @@ export interface KmsKeySourceOptions extends ClientCertificateOptions {
   readonly appraisal: AppraisalPolicy;
   /** True to take keys on a bound session only; otherwise sessions are bound where the source knows how. */
   readonly requireSessionBinding: boolean;
+  readonly profile: Pick<Profile, 'edition'>;
+  readonly log: Log;
 }
 
 /**
@@ -38,8 +42,7 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
     const balancer = new KmsReplicas([{ url, client: createKmsCall({ ...options, url }) }]);
     return {
       call: (method, body, session, until) => balancer.ask((call) => call(method, body, session, until), until),
-      // Admin ports of upstream dstack and of 0.2 answer nothing without the token, and anybody can pose as one of those.
-      anonymous: { trust, client: null, bind: false, token, tokenAfterProof: options.requireSessionBinding },
+      anonymous: { trust, client: null, bind: false, token, tokenAfterProof: true },
       // An empty configuration stands for the one in the evidence (spec/kms.md section 12).
       request: {
         vm_config: '',
@@ -60,7 +63,7 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
       const { call, anonymous, signal } = opened;
       const tempCa = target.token ? null : readTempCa(await call('GetTempCaCert', {}, anonymous, signal));
       const client = await makeClientCertificate(tempCa, options);
-      const response = await getKmsKey(opened, { ...anonymous, client }, options.requireSessionBinding);
+      const response = await getKmsKey(opened, { ...anonymous, client }, target, options);
       const roots = response.objects('keys', MAX_EPOCHS);
       if (roots.length === 0) throw response.refusal('keys', 'is empty');
       const servedHashes = response.strings('served_root_hashes', MAX_EPOCHS, 'optional');
@@ -89,19 +92,43 @@ interface Opened {
   readonly signal: AbortSignal;
 }
 
-/** On a bound session; on an unbound one where the source does not know such sessions and none is required. */
+/**
+ * Token and ticket follow the source's proof of the session. Upstream's KMS has no such proof, and the admin port of 0.2
+ * wants the token first. Whoever has the TLS key of a KMS can pose as either, so `strict-2` shows them no secret.
+ */
 async function getKmsKey(
   { call, request, signal }: Opened,
   session: KmsCallSession,
-  requireSessionBinding: boolean,
+  { url, token, launchTicket }: KeySourceTarget,
+  { requireSessionBinding, profile, log }: KmsKeySourceOptions,
 ): Promise<JsonFields> {
-  const method = session.token ? 'Admin.GetKmsKey' : 'GetKmsKey';
+  const ask = (how: Partial<KmsCallSession>): Promise<JsonFields> =>
+    call(token ? 'Admin.GetKmsKey' : 'GetKmsKey', request, { ...session, ...how }, signal);
+  const askUnbound = (error: unknown): Promise<JsonFields> => {
+    if (!isWithoutCodes(error)) throw error;
+    return ask({ bind: false });
+  };
   try {
-    return await call(method, request, { ...session, bind: true }, signal);
+    return await ask({ bind: true });
   } catch (error) {
-    if (requireSessionBinding || !isWithoutCodes(error)) throw error;
-    return call(method, request, session, signal);
+    if (requireSessionBinding || !(isWithoutCodes(error) || wantsTokenFirst(error))) throw error;
+    if (token || launchTicket) {
+      if (profile.edition !== undefined)
+        throw new KmsClientError(
+          'KMS_NOT_TRUSTED',
+          `${url} does not prove the session, so under the profile strict-2 it gets neither token nor ticket: join a KMS of dstack-node 0.3 or later`,
+        );
+      log.warn(
+        { sourceUrl: url },
+        `${url} does not prove the session first, and gets the token or ticket all the same`,
+      );
+    }
+    return wantsTokenFirst(error) ? ask({ bind: true, tokenAfterProof: false }).catch(askUnbound) : askUnbound(error);
   }
+}
+
+function wantsTokenFirst(error: unknown): boolean {
+  return error instanceof KmsClientError && error.code === 'KMS_NOT_TRUSTED' && error.kmsCode === 'UNAUTHORIZED';
 }
 
 /** Only upstream's KMS refuses without a code; it knows no session binding. */

@@ -18,14 +18,15 @@ import { admitSource, type Admission, type AdmissionRules } from '../admit.js';
 import { isDenial } from '../denial.js';
 import type { HeldHashes } from '../epochs/served-epochs.js';
 import { readSentRecord, type SentRecord, servedUpTo } from '../epochs/served-record.js';
-import { assertRegistered, hashesOf } from '../keyring.js';
+import { assertRegistered, hashesOf, type PublicRoots } from '../keyring.js';
 import type { RootEpoch, RootKeys } from '../root-keys.js';
 import type { HandedKeys, KeySource, KeySourceTarget } from './key-source.js';
+import { isPinned } from './root-pins.js';
 import { certifiedRoot, certifiedRootKeys, type UncertifiedRoot } from './generate-keys.js';
 
 export interface ReceiveKeysRequest extends Omit<KeySourceTarget, 'url' | 'admit'> {
   readonly sourceUrl: string;
-  /** secp256k1 root public keys, lower-case hex; null to accept the one that the source publishes. */
+  /** As for `isPinned`; null to accept the one that the source publishes. */
   readonly expectedRoots: readonly string[] | null;
 }
 
@@ -77,12 +78,7 @@ export async function receiveRootKeys(
   const expected = expectedRoots ?? (presented.token ? null : [hex(await source.publicRoot(target))]);
   const handed = await source.rootKeys(target);
   const { tmpCaKey, roots, newest, shownEpoch } = readKeys(handed);
-  const found = roots.map(({ k256 }) => hex(k256.publicKey));
-  if (expected !== null && !found.some((root) => expected.includes(root)))
-    throw new KmsClientError(
-      'KMS_NOT_TRUSTED',
-      `the source has keys of root ${found.join(', ')}, not of ${expected.join(' or ')}`,
-    );
+  assertExpected(roots, expected);
   const sender = judged.at(-1);
   if (sender === undefined) throw new KmsClientError('KMS_NOT_TRUSTED', 'the source was never judged');
   // Only now is it known which keys it has: it may be allowed the current ones, and not those that will follow them.
@@ -94,6 +90,16 @@ export async function receiveRootKeys(
     registry: epochs,
     served: servedBySource(handed, hashesOf(roots), Math.max(shownEpoch, epochs?.rootEpoch ?? 0)),
   };
+}
+
+/** @throws KmsClientError KMS_NOT_TRUSTED */
+export function assertExpected(roots: readonly PublicRoots[], expected: readonly string[] | null): void {
+  if (expected === null || isPinned(roots, expected)) return;
+  const found = roots.map(({ k256 }) => hex(k256.publicKey));
+  throw new KmsClientError(
+    'KMS_NOT_TRUSTED',
+    `the source has keys of root ${found.join(', ')}, not of ${expected.join(' or ')}`,
+  );
 }
 
 /** @param rootEpoch taken as the served one of a source that sends no record */

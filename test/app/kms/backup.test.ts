@@ -20,6 +20,8 @@ import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/ba
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.js';
 import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
+import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
+import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { createMachine, type MachineName } from '../../../src/simulator/machines.js';
 import { pccsAnswer } from '../../../src/simulator/pccs-answers.js';
@@ -60,7 +62,12 @@ const newRoot = () => generateRootKeys(randomBytes, NOW);
 const [first, second, third, foreign] = [newRoot(), newRoot(), newRoot(), newRoot()];
 const roots = [first, second, third];
 const seal = (some = roots, to = policy): Promise<Backup> =>
-  sealBackup({ tmpCaKey: third.tmpCaKey, roots: some }, to, { random: randomBytes, now: NOW });
+  sealBackup(
+    { tmpCaKey: third.tmpCaKey, roots: some },
+    to,
+    { random: randomBytes, now: NOW },
+    { served: NOTHING_SERVED, domain: '' },
+  );
 const backup = await seal();
 const application = testApp('application');
 const machine = machineOf(testApp('kms'));
@@ -183,7 +190,11 @@ it('a restored KMS knows the served epochs, and says what a stripped file has lo
   const admin = createAdminCall({ config: null, address: adminOf(await start('with keys')), token: null });
   const whole = readBackup(String((await admin('CreateBackup'))['backup']));
   const { served = '', ...stripped } = whole;
-  const verify = (file: Backup) => verifyBackupFile(fileOf(file), { expectedRoot: hex(first.k256.publicKey) }, io);
+  const verify = (file: Backup, expectedRoot = rootEpochHash(roots)) =>
+    verifyBackupFile(fileOf(file), { expectedRoot }, io);
+  await expect(verify(whole, rootEpochHash([{ ...first, rootCaKey: foreign.rootCaKey }]))).rejects.toThrow(
+    'is of root',
+  );
   expect((await verify(whole)).json).toMatchObject({ domain: 'localhost' });
   await expect(verify(stripped)).rejects.toThrow('has lost its record');
   await expect(verify({ ...whole, served: served.replace(':1}', ':0}') })).rejects.toThrow('not the signed one');

@@ -1,5 +1,5 @@
 // What a replica learns with the keys of another.
-import { existsSync, mkdirSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
 import { hasLeakMark } from '../../../src/kms/epochs/leak-mark.js';
 import { readK256Key } from '../../../src/kms/store/key-files.js';
@@ -62,4 +62,23 @@ it('Onboard makes a root after a leak, answers the same request alike, and the r
   await replica.start();
   const third = await replica.join();
   expect(hasLeakMark(await readK256Key(`${third.workspace.keys}/root-k256.key`, () => undefined))).toBe(true);
+});
+
+it('a joined replica checks both root keys at every start, and takes their hash as its pin', async () => {
+  const source = await Replica.bootstrap([APP]);
+  const { chain_hash: hash, k256_pubkey: key } = await source.newest();
+  const replica = source.sibling({ expected_root: '11'.repeat(32) });
+  const request = { source_url: source.url, domain: 'localhost', expected_k256_pubkey: key };
+  const onboard = async () => (await post(portOf(await replica.start()), 'Onboard', request)).body;
+  expect((await onboard())['error']).toContain('the source has keys of root');
+  replica.core = { expected_root: hash };
+  expect(await onboard()).toMatchObject({ k256_pubkey: key });
+  // As after a join before 0.4, under a policy without roots.
+  for (const name of ['bootstrap-info.json', 'served-epochs.json']) rmSync(replica.path('keys', name));
+  await replica.start();
+  expect(await replica.check()).not.toContain('expected_root');
+  writeFileSync(replica.path('keys', 'root-k256.key'), Buffer.alloc(32, 1));
+  await expect(replica.start()).rejects.toThrow('core.expected_root');
+  replica.core = {};
+  await expect(replica.start()).rejects.toThrow('the record of other root keys');
 });

@@ -1,11 +1,14 @@
 // What a copy of the key directory is worth after a rotation.
-import { createPublicKey, X509Certificate } from 'node:crypto';
+import { createPublicKey, randomBytes, X509Certificate } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
 import { createServer } from 'node:https';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, expect, it, onTestFinished } from 'vitest';
 import { createKmsApp } from '../../../src/app/kms/kms.js';
+import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
+import { createKmsKeySource } from '../../../src/kms/roots/kms-key-source.js';
+import { SILENT } from '../../../src/lib/log/log.js';
 import { evidenceInCertificate } from '../../../src/attestation/ra-tls/sent-evidence.js';
 import { p256KeyFromPem } from '../../../src/lib/crypto/p256-pem.js';
 import { sessionReportData } from '../../../src/lib/crypto/session-report-data.js';
@@ -15,10 +18,10 @@ import { attestationIn } from '../../../src/kms/rpc-certificate.js';
 import { parseCertificate } from '../../../src/lib/x509/certificate.js';
 import { signCsr } from '../../../src/lib/x509/csr.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
-import { configOf, NOW, testApp } from '../../support/development-kms.js';
+import { clock, configOf, machineOf, NOW, testApp } from '../../support/development-kms.js';
 import { post, serving } from '../../support/kms/onboard-client.js';
 import { restart, start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.js';
-import { fileGovernance, newestRoot, pinnedClient } from '../../support/kms/rotation.js';
+import { fileGovernance, newestRoot, pinnedClient, verifier } from '../../support/kms/rotation.js';
 import { openSession, type SessionClient } from '../../support/session-client.js';
 import { sparePort } from '../../support/spare-port.js';
 import type { ClientIdentity } from '../../support/tls-client.js';
@@ -182,5 +185,30 @@ it('a joining KMS that requires bound sessions gives its token to no server with
     const request = { source_url: `https://localhost:${port}`, source_token: 't', domain: 'localhost' };
     expect((await post(replica.port, 'Onboard', request)).body['error']).toContain(reason);
     expect(tokens).toEqual([undefined]);
+  }
+});
+
+it('every joining KMS asks for the proof before it shows its token, and strict-2 never goes on without', async () => {
+  const copy = copyOf(await startSource());
+  const options = {
+    evidence: machineOf(APP),
+    verifier,
+    appraisal: STRICT_POLICY,
+    clock,
+    random: randomBytes,
+    log: SILENT,
+  };
+  for (const [profile, status, body, later] of [
+    [{}, 200, '{"attestation":"00"}', []],
+    [{}, 401, '', ['Bearer t']],
+    [{}, 400, '{"error":"Service not found"}', ['Bearer t']],
+    [{ edition: 2 }, 401, '', []],
+    [{ edition: 2 }, 400, '{"error":"Service not found"}', []],
+  ] as const) {
+    const { port, tokens } = await impostor(copy, status, body);
+    const source = createKmsKeySource({ ...options, profile, requireSessionBinding: false });
+    const target = { url: `https://localhost:${port}`, token: 't', admit: async () => undefined };
+    await expect(source.rootKeys(target)).rejects.toThrow();
+    expect(tokens).toEqual([undefined, ...later]);
   }
 });

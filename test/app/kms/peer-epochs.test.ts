@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs';
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
-import { rollBackEpoch } from '../../../src/cli/kms/epochs.js';
+import { fetchTokenKeys } from '../../../src/client/token-keys.js';
+import { createEpoch, rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { testApp } from '../../support/development-kms.js';
 import { Replica } from '../../support/kms/replica.js';
@@ -85,4 +86,25 @@ it('replicas agree about an application that their policy has dropped', async ()
   for (const replica of [a, b]) await replica.key(APP);
   a.policy = b.policy = JSON.stringify({ ...JSON.parse(a.policy), apps: {} });
   expect((await b.epochs()).problems).toEqual([]);
+}, 120_000);
+
+it('a replica that lacks the registered root is named before the activation, and is told to fetch it after', async () => {
+  const lacking = await Replica.bootstrap([APP], { identity: { issuer: 'https://id.example.com' } });
+  const [first, maker] = [await lacking.newest(), await lacking.join()];
+  const next = await maker.newest('CreateRootEpoch');
+  for (const { owner } of [maker, lacking]) await owner.register(next);
+  expect((await maker.epochs()).problems).toContainEqual(containing(`${lacking.url} lacks the registered root`));
+  expect((await createEpoch(maker.call, false)).text.join('\n')).toContain(`\n${lacking.url} lacks`);
+  await lacking.epochs();
+  await expect(fetchTokenKeys(lacking.url, Buffer.from(first.ca_pubkey, 'hex'))).rejects.toThrow(
+    'lacks the registered',
+  );
+
+  for (const { owner } of [maker, lacking]) await owner.activate(next);
+  expect((await maker.epochs()).problems).toEqual([containing('it lacks this root')]);
+  lacking.core = { audit: { peers: [maker.url] } };
+  await lacking.start();
+  const said = [...(await lacking.epochs()).problems, ...(await lacking.complaints())].join('\n');
+  expect(said).toContain('this KMS lacks that root');
+  expect(said).not.toMatch(/rollback|policy does not allow/);
 }, 120_000);

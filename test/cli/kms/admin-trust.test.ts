@@ -12,6 +12,7 @@ import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import { NO_DSTACK_EXTENSIONS, SPECIAL_USAGE } from '../../../src/lib/x509/dstack-extensions.js';
 import { issueCertificate } from '../../../src/lib/x509/issue.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { issueRootLinks } from '../../../src/lib/x509/root-links.js';
 import { defaultValidity } from '../../../src/lib/x509/validity.js';
 import { NOW } from '../../support/development-kms.js';
 
@@ -21,7 +22,8 @@ const [own, other] = [generateRootKeys(randomBytes, NOW), generateRootKeys(rando
 const rootCa = join(folder, 'root-ca.crt');
 writeFileSync(rootCa, own.rootCa.certificatePem);
 
-interface Case extends Partial<Pick<AdminPlace, 'token' | 'rootCa'>> {
+interface Case extends Partial<Pick<AdminPlace, 'token' | 'rootCa' | 'warn'>> {
+  readonly links?: readonly string[];
   readonly issuer?: typeof own;
   readonly usage?: string | null;
   readonly name?: string;
@@ -36,6 +38,7 @@ async function outcome({
   name = 'localhost',
   user = '',
   message = {},
+  links = [],
   ...place
 }: Case): Promise<string> {
   const leaf = {
@@ -48,7 +51,10 @@ async function outcome({
     dstack: { ...NO_DSTACK_EXTENSIONS, specialUsage: usage },
   };
   let requests = 0;
-  const files = { key: p256KeyToPem(own.rpcKey), cert: certificatePem(issueCertificate(leaf, issuer.rootCa)) };
+  const files = {
+    key: p256KeyToPem(own.rpcKey),
+    cert: certificatePem(issueCertificate(leaf, issuer.rootCa)) + links.join(''),
+  };
   const server = createServer(files, (_, response) => void response.end(`{"requests":${++requests}}`));
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   onTestFinished(() => void server.close().closeAllConnections());
@@ -87,4 +93,13 @@ it('plain http carries a secret on loopback only', () => {
     expect(() => adminAuthority(new URL(`http://${host}:8001`), null, true)).toThrow('no secret is sent');
   expect(adminAuthority(new URL('http://192.0.2.1:8001'), null, false)).toBeNull();
   expect(() => adminAuthority(new URL('http://localhost'), rootCa, true)).toThrow('needs an https address');
+});
+
+it('warns when only a link certificate leads from --root-ca to the KMS', async () => {
+  const warnings: string[] = [];
+  const warn = (text: string): void => void warnings.push(text);
+  expect([await outcome({ rootCa, warn }), warnings]).toEqual(['sent', []]);
+  const links = issueRootLinks([own.rootCa, other.rootCa], defaultValidity(NOW));
+  expect(await outcome({ rootCa, warn, issuer: other, links })).toBe('sent');
+  expect(warnings).toEqual([expect.stringContaining('is a retired root')]);
 });

@@ -5,6 +5,7 @@ import { hex, readHex } from '../../../lib/encoding/hex.js';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { VerifyInputError } from '../../../lib/errors/verify-input-error.js';
+import { readExpectedRoot } from '../../../kms/config/expected-root.js';
 import type { CommandIo } from '../../command-io.js';
 import type { CommandResult } from '../../command-result.js';
 import { addPlaceOptions } from '../../online-options.js';
@@ -33,7 +34,7 @@ function verifyBackupCommand(): Command {
   return new Command('verify-backup')
     .description('check offline that a backup is intact, and that your key opens your share')
     .argument('<file>', 'the backup file')
-    .requiredOption('--expected-root <hex>', 'root public key, as in core.expected_root', hexOf(33))
+    .requiredOption('--expected-root <hex>', 'root public key, as in core.expected_root', optionValue(readExpectedRoot))
     .option('-i, --identity <file>', IDENTITY)
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', '\nExit status: 0 intact, 1 damaged, of another root or not for your key, 2 used wrongly.')
@@ -58,7 +59,7 @@ function restoreCommand(): Command {
     .option(
       '--expected-root <hex>',
       'root public key that you mean to restore; a backup of another is refused',
-      hexOf(33),
+      optionValue(readExpectedRoot),
     )
     .option('--domain <name>', 'name for its certificate, unless configured (default: that of the address)')
     .addOption(repeated('--accept-tcb-status <status>', 'accept this besides UpToDate', status))

@@ -1,4 +1,5 @@
 import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { isChainHash } from '../../../kms/config/expected-root.js';
 import { isJsonObject } from '../../../lib/encoding/json-fields.js';
 import { parseBoundedJson } from '../../../lib/encoding/json-limits.js';
 import { callUrl } from '../../call-url.js';
@@ -34,10 +35,11 @@ export function trySources(config: KmsConfig): readonly Promise<Trial>[] {
       const meta: unknown = parseBoundedJson(Buffer.from(body).toString('utf8'));
       const root = isJsonObject(meta) ? meta['k256_pubkey'] : undefined;
       if (typeof root !== 'string') return { status: 'failed', says: 'gives no answer of a KMS with root keys' };
-      const roots = [root, isJsonObject(meta) ? [meta['earlier_k256_pubkeys'], meta['later_k256_pubkeys']] : []].flat(
-        2,
-      );
-      return expectedRoots?.some((expected) => roots.includes(expected)) === false
+      const lists = ['earlier_k256_pubkeys', 'later_k256_pubkeys', 'held_root_hashes'];
+      const [earlier, later, hashes] = lists.map((name) => (isJsonObject(meta) ? meta[name] : undefined));
+      const roots = [root, earlier, later, hashes].flat();
+      // A KMS before 0.4 publishes no chain hashes.
+      return expectedRoots?.some((pin) => roots.includes(pin) || (hashes === undefined && isChainHash(pin))) === false
         ? { status: 'failed', says: `has root ${root}, which core.expected_root does not name` }
         : {
             says: `has root ${root}, as it says; its evidence and its policy were not checked`,

@@ -17,6 +17,7 @@ import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.
 import { foldersSetAside } from '../../../kms/store/add-root.js';
 import { EARLIER, readEpochMarker } from '../../../kms/store/earlier-roots.js';
 import { readOptionalText, readPublicFile } from '../../../kms/store/key-files.js';
+import { isPinned } from '../../../kms/roots/root-pins.js';
 import { servedBefore } from '../../../kms/store/served-before.js';
 import { hasRoomForRecord } from '../../../kms/store/served-epochs-file.js';
 import { protectMemory } from '../../../daemon/exec.js';
@@ -48,7 +49,7 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
     return [{ status: 'failed', says: `the KMS cannot load them: ${withAccessAdvice(error)}` }];
   }
   const names = roots.map(({ k256 }) => hex(k256.publicKey));
-  if (config.expectedRoots?.some((expected) => names.includes(expected)) === false)
+  if (config.expectedRoots !== null && !isPinned(roots, config.expectedRoots))
     return [
       {
         status: 'failed',

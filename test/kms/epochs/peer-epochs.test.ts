@@ -1,0 +1,35 @@
+import { expect, it } from 'vitest';
+import { withLeakMark } from '../../../src/kms/epochs/leak-mark.js';
+import { PeerEpochs } from '../../../src/kms/epochs/peer-epochs.js';
+import { Keyring } from '../../../src/kms/keyring.js';
+import { K256Key } from '../../../src/lib/crypto/sign-message.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { JsonFields } from '../../../src/lib/encoding/json-fields.js';
+import { SILENT } from '../../../src/lib/log/log.js';
+import { hashOf, registryOf, rootOf } from '../../support/kms/held-roots.js';
+
+const marked = { ...rootOf('B'), k256: new K256Key(withLeakMark(rootOf('B').k256.scalar)) };
+const STAY = { oldestRootEpoch: 0 };
+
+it.each([
+  ['holds the root', ['A', 'AB'], rootOf('B'), STAY, /^;$/],
+  ['holds another one', ['A', 'AX'], rootOf('B'), {}, /lacks the registered root.*;$/],
+  ['is of 0.3', [], rootOf('B'), {}, /^;.*does not say whether it holds/],
+  ['is of 0.3 beside a stay', [], rootOf('B'), STAY, /cannot keep an application.*;$/],
+  ['is of 0.3 after a leak', [], marked, {}, /after a leak: upgrade it;$/],
+])('problems and notes about a peer that %s', async (_, held, next, stay, expected) => {
+  const meta = { k256_pubkey: hex(rootOf('A').k256.publicKey), held_root_hashes: held.map(hashOf) };
+  const peers = new PeerEpochs({
+    peers: ['https://peer.example'],
+    ask: async () => new JsonFields(meta, 'GetMeta', (text) => new Error(text)),
+    keyring: () => new Keyring([rootOf('A'), next], 0),
+    appIds: () => [],
+    appEpoch: async () => 0,
+    clock: () => 0,
+    timing: { now: () => 0 },
+    log: SILENT,
+  });
+  await peers.look();
+  const { problems, notes } = peers.unprepared({ ...registryOf('A|B'), ...stay });
+  expect(`${problems.join()};${notes.join()}`).toMatch(expected);
+});
