@@ -1,4 +1,6 @@
 import { isSilentAboutDevices } from '../../kms/policy/file/file-denial-reasons.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { oldestStay } from '../../kms/policy/file/stays.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
 import { decodeText } from '../../lib/encoding/text.js';
@@ -20,6 +22,7 @@ export interface PolicyOptions {
   readonly composeHash?: string;
   readonly osImage?: readonly string[];
   readonly device?: readonly string[];
+  readonly rootEpoch?: number;
   readonly dryRun?: boolean;
   readonly json: boolean;
 }
@@ -27,6 +30,8 @@ export interface PolicyOptions {
 const MAX_BYTES = 16 * 1024 * 1024;
 const NO_DEVICE =
   'Note: the entry of this application names no device, so a KMS with core.profile = "strict-2" refuses it. Repeat this command with --device <id>, or put "allowAnyDevice": true into the entry.';
+/** Matches the lines of `review` about fields that release 0.3 does not know. */
+const NEWER_FIELD = /^apps\.\w+\.(rootEpoch|leak)\b/;
 
 export async function allow(file: string | undefined, options: PolicyOptions): Promise<CommandResult> {
   const { osImage: images = [], device: devices = [] } = options;
@@ -43,14 +48,48 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
       const entry = appId === undefined ? [] : (policy.apps(appId)[0] ?? ['apps', appId]);
       const isNew = policy.get(entry) === undefined;
       if (isNew && hash === undefined) throw usage(`the policy has no application ${appId}: name its app-compose.json`);
+      if (hash !== undefined && policy.lists([...entry, 'leak', 'composeHashes'], hash))
+        throw new CommandError(
+          'REFUSED',
+          `version ${hash} had keys that leaked, and gets nothing again: change the application, so that its compose hash is new`,
+        );
       if (hash !== undefined) policy.add([...entry, 'composeHashes'], hash);
       for (const image of images) policy.add([...entry, 'osImages'], image);
       for (const device of devices) policy.add([...entry, 'devices'], device);
       if (isNew || devices.length > 0) policy.set([...entry, 'allowAnyDevice'], devices.length === 0);
-      return isNew || hash === undefined ? notes : [`This version gets the keys of the existing application ${appId}.`];
+      if (appId === undefined || hash === undefined) return notes;
+      const pin = file === undefined ? '' : hex(readAppCompose(file).keyProviderId);
+      return [
+        ...(isNew ? notes : [`This version gets the keys of the existing application ${appId}.`]),
+        ...bootNotes(policy.review().parts, appId, pin),
+      ];
     },
-    appId,
+    { allowed: appId, verb: 'allows' },
   );
+}
+
+/** A boot flow sends no pin, so the policy and the address must lead it to its root. @param pin hex; empty for none */
+function bootNotes(parts: PolicyParts, appId: string, pin: string): string[] {
+  const entry = parts.apps?.get(appId);
+  if (parts.general === null || typeof entry !== 'object') return [];
+  const { rootEpochs, currentRootEpoch: current } = parts.general;
+  const own = Math.min(entry.rootEpoch ?? current, current);
+  const root = pin === '' ? own : rootEpochs.findIndex(({ caPubkey }) => caPubkey === pin);
+  if (root > current) return [`Note: this version pins root epoch ${root}, and gets no keys before its activation.`];
+  if (root >= 0 && root < own)
+    return [
+      `Note: this version pins root epoch ${root}, but the application is on ${own}, so a dstack guest does not boot with it. Pin the root that \`dstack kms epochs\` shows as current.`,
+    ];
+  const shown = shownRoot(parts);
+  if (root <= shown) return [];
+  return [
+    `Note: the usual address of the KMS shows root epoch ${shown}. A dstack guest with this version needs kms_urls like https://root-${root}.<name of the KMS>:<port>.`,
+  ];
+}
+
+/** The oldest root in use, which the usual address of the KMS shows. */
+export function shownRoot({ general, apps }: PolicyParts): number {
+  return Math.min(general?.currentRootEpoch ?? 0, oldestStay(apps).oldestRootEpoch ?? Infinity);
 }
 
 /** An entry stays when its last version goes: it holds the key epoch and the restrictions of the application. */
@@ -85,11 +124,12 @@ export async function listPolicy(options: PolicyOptions, isTerminal = false): Pr
 /**
  * @param change returns notes for the operator
  * @param allowed the application that is to get keys
+ * @param verb what a file that needs no change does already
  */
-async function edit(
+export async function edit(
   options: PolicyOptions,
   change: (policy: PolicyDocument) => string[],
-  allowed?: string,
+  { allowed, verb = 'says' }: { readonly allowed?: string | undefined; readonly verb?: string } = {},
 ): Promise<CommandResult> {
   const path = pathOf(options);
   const { dryRun = false } = options;
@@ -100,13 +140,18 @@ async function edit(
     const { lines: after, problems, parts } = policy.review();
     const [added, removed] = [without(after, before), without(before, after)];
     const changed = policy.text !== text;
+    const newer = added.map((line) => NEWER_FIELD.exec(line)?.[1]).find((field) => field !== undefined);
+    if (newer !== undefined)
+      process.stderr.write(
+        `Warning: a KMS of release 0.3 or earlier refuses every application whose entry has "${newer}". Upgrade all replicas that read this policy.\n`,
+      );
     if (changed && !dryRun) await replaceUserFile(path, policy.text);
     const outcome = dryRun ? `dry run: ${path} was not written` : `wrote ${path}`;
     const report = [...removed.map((line) => `- ${line}`), ...added.map((line) => `+ ${line}`), outcome, ...notes];
     const json = { policy: path, added, removed, written: changed && !dryRun };
     const entry = allowed === undefined ? undefined : parts.apps?.get(allowed);
     const caveats = typeof entry === 'object' && isSilentAboutDevices(entry) ? [NO_DEVICE] : [];
-    const unchanged = `${path} ${caveats.length === 0 ? 'allows' : 'lists'} this already`;
+    const unchanged = `${path} ${caveats.length === 0 ? verb : 'lists'} this already`;
     return withProblems([...(changed ? report : [unchanged]), ...caveats], json, problems);
   };
   return dryRun ? apply() : withEditLock(path, apply);
@@ -150,4 +195,4 @@ function load(path: string): PolicyDocument {
   return readNamed(path, () => new PolicyDocument(decodeText(readWholeFileSync(path, MAX_BYTES))));
 }
 
-const usage = (message: string): CommandError => new CommandError('USAGE', message);
+export const usage = (message: string): CommandError => new CommandError('USAGE', message);

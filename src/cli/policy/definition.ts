@@ -1,8 +1,9 @@
 import { Command } from 'commander';
-import { hexArgument, hexArguments } from '../option-values.js';
+import { epochArgument, hexArgument, hexArguments } from '../option-values.js';
 import type { PolicyOptions } from './command.js';
 
-const EXIT_STATUS = 'Exit status: 0 done, 1 nothing to revoke or the file has mistakes, 2 unreadable or used wrongly.';
+const EXIT_STATUS =
+  'Exit status: 0 done, 1 refused, nothing to revoke or the file has mistakes, 2 unreadable or used wrongly.';
 
 export function policyCommand(): Command {
   const allow = editCommand('allow', 'give keys to a version of an application, or allow an OS image')
@@ -21,10 +22,19 @@ export function policyCommand(): Command {
     const [{ listPolicy }, { runCommand }] = await load();
     await runCommand(options.json, () => listPolicy(options, process.stdout.isTTY));
   });
+  const stay = epochCommand('stay', 'keep applications on their root when the next one is activated')
+    .option('--app-id <hex>', 'the application (default: all that do not stay yet)', hexArgument(20))
+    .option('--root-epoch <number>', 'the root that they boot under; needed after an activation', epochArgument);
+  const move = epochCommand('move', 'end the stay of an application, so that it follows the current root');
+  const leaked = epochCommand('leaked', 'give an application new keys, and refuse all its versions so far for good');
+  for (const command of [move, leaked]) command.requiredOption('--app-id <hex>', 'the application', hexArgument(20));
   return new Command('policy')
     .description('the policy file of a KMS')
     .addCommand(allow)
     .addCommand(revoke)
+    .addCommand(stay)
+    .addCommand(move)
+    .addCommand(leaked)
     .addCommand(list);
 }
 
@@ -38,6 +48,15 @@ function editCommand(name: 'allow' | 'revoke', description: string): Command {
     .action(async (file: string | undefined, options: PolicyOptions) => {
       const [commands, { runCommand }] = await load();
       await runCommand(options.json, () => commands[name](file, options));
+    });
+}
+
+function epochCommand(name: 'stay' | 'move' | 'leaked', description: string): Command {
+  return fileCommand(name, description)
+    .option('--dry-run', 'show the change, and write nothing', false)
+    .action(async (options: PolicyOptions & { appId: string }) => {
+      const [commands, { runCommand }] = await Promise.all([import('./epochs.js'), import('../run-command.js')]);
+      await runCommand(options.json, () => commands[name](options));
     });
 }
 

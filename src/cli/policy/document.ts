@@ -42,6 +42,7 @@ export class PolicyDocument {
     return path.reduce((parent, key) => (isJsonObject(parent) ? parent[key] : undefined), this.#json);
   }
 
+  /** @param value undefined removes the field */
   set(path: Path, value: unknown): void {
     const parent = this.get(path.slice(0, -1));
     if (parent !== undefined && !isJsonObject(parent))
@@ -52,10 +53,15 @@ export class PolicyDocument {
     this.#json = JSON.parse(this.#text);
   }
 
+  lists(path: Path, hash: string): boolean {
+    const list = this.get(path);
+    return Array.isArray(list) && list.some((item) => isSameHex(item, hash));
+  }
+
   add(path: Path, hash: string): void {
     const list = this.get(path) ?? [];
     if (!Array.isArray(list)) throw new FormatError(`must have a list at ${path.join('.')}`);
-    if (!list.some((item) => isSameHex(item, hash))) this.set(path, [...list, hash]);
+    if (!this.lists(path, hash)) this.set(path, [...list, hash]);
   }
 
   /** Removes a hash, or all of them. False if there was none. */

@@ -1,6 +1,6 @@
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import type { AppRules, PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { readManifest } from '../dev/folder.js';
 import { APP_COMPOSE, plainHex, readAppCompose, readExpectIn } from '../init/project.js';
 import { table } from '../table.js';
@@ -16,7 +16,7 @@ export async function overview(path: string, { general, statuses, kms, apps }: P
   const entries = [...(apps ?? [])].map(([id, rules]) =>
     section(
       `Application ${id}${names.has(id) ? `: ${names.get(id)}` : ''}`,
-      typeof rules === 'string' ? { refused: 'its entry has a mistake' } : rules,
+      typeof rules === 'string' ? { refused: 'its entry has a mistake' } : flattened(rules),
     ),
   );
   return [
@@ -25,6 +25,16 @@ export async function overview(path: string, { general, statuses, kms, apps }: P
     ...section('KMSs, which get the root keys', kms ?? {}),
     ...(entries.length === 0 ? ['', 'No application gets keys.'] : entries.flat()),
   ];
+}
+
+/** These epochs become text, because 0 is not their default. */
+function flattened({ rootEpoch, leak, ...rest }: AppRules): object {
+  return {
+    ...rest,
+    rootEpoch: String(rootEpoch ?? ''),
+    'leak.appEpoch': String(leak?.appEpoch ?? ''),
+    'leak.composeHashes': leak?.composeHashes ?? [],
+  };
 }
 
 function section(title: string, rules: object): string[] {

@@ -1,0 +1,94 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { expect, it, onTestFinished, vi } from 'vitest';
+import type { CommandResult } from '../../src/cli/command-result.js';
+import { allow, listPolicy } from '../../src/cli/policy/command.js';
+import { leaked, move, stay } from '../../src/cli/policy/epochs.js';
+import { scratch } from '../support/native/addon.js';
+
+const [A, B] = ['ab'.repeat(20), 'cd'.repeat(20)];
+const hash = (n: number): string => `c${n}`.repeat(32);
+const ROOTS = [0, 1].map((n) => ({ caPubkey: `a${n}`.repeat(91), k256Pubkey: `02${hash(n)}` }));
+const said = async (result: Promise<CommandResult>): Promise<string> => (await result).text.join('\n');
+
+async function policyWith(currentRootEpoch: number, a: object = {}, b: object = {}) {
+  const policy = join(await scratch(), 'policy.json');
+  const entry = { composeHashes: [hash(0)], allowAnyDevice: true };
+  const apps = { [`0x${A.toUpperCase()}`]: { ...entry, ...a }, [B]: { ...entry, ...b } };
+  writeFileSync(policy, JSON.stringify({ rootEpochs: ROOTS, currentRootEpoch, apps }));
+  const text = (): string => readFileSync(policy, 'utf8');
+  const warnings: { says: unknown; file: string }[] = [];
+  const spy = vi.spyOn(process.stderr, 'write').mockImplementation((says) => warnings.push({ says, file: text() }) > 0);
+  onTestFinished(() => spy.mockRestore());
+  return { file: { policy, json: true }, text, warnings };
+}
+
+it.each([
+  ['rootEpoch', stay],
+  ['leak', leaked],
+])('warns of older replicas before it writes %s, and refuses unknown and malformed entries', async (field, command) => {
+  const { file, text, warnings } = await policyWith(0, {}, { typo: 1 });
+  const before = text();
+  await expect(command({ ...file, appId: B })).rejects.toThrow('has a mistake');
+  await expect(command({ ...file, appId: '00'.repeat(20) })).rejects.toThrow('has no application');
+  await command({ ...file, appId: A, dryRun: true });
+  await command({ ...file, appId: A });
+  const warning = { says: expect.stringMatching(`0.3 or earlier refuses .*"${field}"`), file: before };
+  expect(warnings).toEqual([warning, warning]);
+  expect(text()).toContain(`"${field}"`);
+});
+
+it('lets all applications stay, once, and lists that', async () => {
+  const { file } = await policyWith(0);
+  const added = [A, B].map((id) => `apps.${id}.rootEpoch 0`);
+  expect(await stay(file)).toMatchObject({ status: 0, json: { added } });
+  expect((await stay(file)).json).toMatchObject({ written: false });
+  expect(await said(listPolicy(file, true))).toMatch(/rootEpoch +0/);
+});
+
+it('does not guess the root after an activation, and changes a stay only by name', async () => {
+  const { file } = await policyWith(1, {}, { rootEpoch: 1 });
+  await expect(stay(file)).rejects.toThrow('give --root-epoch 0 if');
+  await expect(stay({ ...file, rootEpoch: 2 })).rejects.toThrow('later than the current one');
+  expect(await said(stay({ ...file, rootEpoch: 0 }))).toContain('`dstack kms epochs rollback --root-epoch 0`');
+  expect((await stay({ ...file, appId: B, rootEpoch: 0 })).json).toMatchObject({ removed: [`apps.${B}.rootEpoch 1`] });
+});
+
+it('says which move ends the last stay', async () => {
+  const { file, text, warnings } = await policyWith(1, { rootEpoch: 0 }, { rootEpoch: 0 });
+  const first = await said(move({ ...file, appId: A }));
+  expect(first).toContain('https://root-1.');
+  expect(first).not.toContain('last stay');
+  expect(await said(move({ ...file, appId: B }))).toMatch(/last stay on root epoch 0.*\n.*gateway/);
+  expect((await move({ ...file, appId: B })).json).toMatchObject({ written: false });
+  expect(text()).not.toContain('"rootEpoch"');
+  expect(warnings).toEqual([]);
+});
+
+it('collects the versions of every leak, and allows none of them again', async () => {
+  const { file } = await policyWith(0, { composeHashes: [`0x${hash(0).toUpperCase()}`, 'abcd'] });
+  const app = { ...file, appId: A };
+  await leaked(app);
+  expect(await said(listPolicy(file, true))).toMatch(/leak.appEpoch +0\n +leak.composeHashes +c0/);
+  await allow(undefined, { ...app, composeHash: hash(1) });
+  await leaked(app);
+  await expect(allow(undefined, { ...app, composeHash: hash(0) })).rejects.toThrow('had keys that leaked');
+  expect((await listPolicy(file)).json).toMatchObject({
+    apps: { [A]: { composeHashes: [], currentAppEpoch: 2, leak: { appEpoch: 1, composeHashes: [hash(0), hash(1)] } } },
+    problems: [],
+  });
+});
+
+it.each([
+  [1, { rootEpoch: 0 }, 1, /needs kms_urls like https:\/\/root-1\./],
+  [1, {}, -1, /needs kms_urls like https:\/\/root-1\./],
+  [1, {}, 0, /a dstack guest does not boot/],
+  [0, {}, 1, /no keys before its activation/],
+  [1, { rootEpoch: 0 }, 0, /existing application \w+\.$/],
+])('says what a guest needs under root %i with %j and pin %i', async (current, entry, pin, note) => {
+  const { file } = await policyWith(current, entry, { rootEpoch: 0 });
+  const compose = join(dirname(file.policy), 'app-compose.json');
+  const manifest = { manifest_version: 2, name: 'a', runner: 'docker-compose', key_provider: 'kms' };
+  writeFileSync(compose, JSON.stringify({ ...manifest, key_provider_id: ROOTS[pin]?.caPubkey }));
+  expect(await said(allow(compose, { ...file, appId: A }))).toMatch(note);
+});
