@@ -46,6 +46,7 @@ export const EXAMPLES = {
   'dstack.kms.v1.KMS/GetSessionEvidence': { nonce: '00'.repeat(32) },
   'dstack.kms.v1.KMS/BindSession': { attestation: '' },
   'dstack.kms.v1.Admin/ClearImageCache': { image_hash: '00'.repeat(32), config_hash: '' },
+  'dstack.kms.v1.Admin/CheckAppEpoch': { app_id: '11'.repeat(20) },
   'dstack.kms.v1.Admin/CreateRootEpoch': { replace: false },
   'dstack.kms.v1.Admin/FetchRootEpochs': { source_url: '' },
   'dstack.kms.v1.Admin/RollBackEpoch': { root_epoch: 0 },

@@ -219,6 +219,14 @@ follows(['dstack kms epochs fetch'], 'a replica lacks a root', async (advised) =
   await mendKeys(second, (text) => advised(text, 'dstack kms epochs fetch').replace(/<.*>/, first.url));
 });
 
+follows(['dstack policy stay'], 'an activation would strand an application', async (advised) => {
+  const kms = await Replica.bootstrap([APP]);
+  await kms.owner.register(await kms.newest('CreateRootEpoch'));
+  const [problem] = (await kms.epochs()).problems;
+  await succeeds(advised(problem, 'dstack policy stay').replace('<file>', 'policy.json'), kms.path());
+  expect((await kms.epochs()).problems).toEqual([]);
+});
+
 follows(['dstack kms epochs discard'], 'a root was never active', async (advised) => {
   const kms = await Replica.bootstrap([APP]);
   const registered = kms.policy;

@@ -51,7 +51,7 @@ describe.each(PAGES)('docs/%s', (name) => {
 
   it("saves one certificate only from a KMS's unauthenticated GetMeta, since the check of its key reads no more", () => {
     const saving = commandsOf(page, () => true).filter((command) => /GetMeta[^]*\.ca_cert/.test(command));
-    expect(saving.filter((command) => !/\| openssl x509 > \S+$/.test(command))).toEqual([]);
+    expect(saving.filter((command) => !/\| openssl x509 > \S+( \\\n +&&|$)/.test(command))).toEqual([]);
   });
 
   it('marks its commands only in ways that a test knows', () => {

@@ -59,11 +59,15 @@ it('the service of the page allows one application and denies another, and does 
   setRules({ apps: { [appId]: { ...app, currentAppEpoch: 1 } } });
   expect(await boot()).toMatch(new RegExp(`^(?!${first})[0-9a-f]{64}$`));
 
+  const { composeHashes } = app as { composeHashes: string[] };
+  setRules({ apps: { [appId]: { ...app, currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes } } } });
+  expect(await boot()).toContain('This version had keys that leaked');
+
   const roots = [...rules.roots, JSON.parse(await admin('kms-keys', 'epochs', 'create', '--json')) as object];
-  setRules({ roots, apps: {} });
+  setRules({ roots, apps: { [appId]: { ...app, currentAppEpoch: 1, rootEpoch: 0 } } });
   expect(await admin('kms-keys', 'epochs')).toMatch(/1 +registered/);
-  setRules({ roots, apps: {}, currentRootEpoch: 1 });
-  expect(await admin('kms-keys', 'epochs')).toMatch(/1 +current/);
+  setRules({ roots, apps: { [appId]: { ...app, currentAppEpoch: 1, rootEpoch: 0 } }, currentRootEpoch: 1 });
+  expect(await admin('kms-keys', 'epochs')).toMatch(new RegExp(`1 +current[^]*stay on root epoch 0: ${appId}`));
 
   // "The first start of a KMS", with another KMS that has no keys.
   setRules({ roots: [] });

@@ -33,10 +33,10 @@ async function guestChanges({ interrupt }: LaptopFleet): Promise<NonNullable<Rea
     '<public key of security>': 'age19v58plhcwgqwwmf9sw8lxvpy6lqgyk5qpcry92e2yvk6nxvzudyqqsrfzh',
     '<public key of escrow>': 'age109jq6e8gjmtstetmkf4qfgc90wc9kvgwerkmxu73cl759dkt7fqs5qdf4g',
     // The step before this command shuts the old KMSs down.
-    'counters() {': () => {
+    'register new-root.json': () => {
       interrupt('kms-a');
       interrupt('kms-b');
-      return 'counters() {';
+      return 'register new-root.json';
     },
   };
 }
@@ -61,6 +61,7 @@ it('whoever practises the page rotates the root in a policy file, on a chain and
       'dstack chain register --config kms-a.toml': `dstack chain register --config ${config}`,
       'dstack chain revoke --config kms-a.toml': `dstack chain revoke --config ${config}`,
       'sh send.sh': `PATH=${dirname(foundryProgram('cast'))}:$PATH sh send.sh`,
+      'dstack kms epochs create --leaked': 'mv root.json root-1.json; dstack kms epochs create --leaked',
       '--ledger': '--unlocked',
     },
   });
@@ -75,6 +76,6 @@ it('whoever practises the page rotates the root in a policy file, on a chain and
   for (const input of ['other', 'missing'])
     expect(spawnSync('bash', ['reencrypt.sh', input, 'data.1.enc'], { cwd: folder, env }).status).toBe(1);
   expect(readFileSync(join(folder, 'data.1.enc'))).toEqual(converted);
-  const entries = { roots: join(folder, 'root.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
+  const entries = { roots: join(folder, 'root-1.json'), osImage: [IMAGE], mrAggregated: [MR], kmsDevice: [DEVICE] };
   expect(await runChainCommand('check', { config, ...entries }, {})).toMatchObject({ status: 0 });
 }, 400_000);

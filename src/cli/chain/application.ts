@@ -1,4 +1,5 @@
 import { CommandError } from '../../lib/errors/command-error.js';
+import { appEpochFindings, type KeyHistory } from '../../kms/epochs/key-history.js';
 import { contractFunction, type Hex, keccak, ZERO_ADDRESS, ZERO_HASH } from '../../kms/policy/chain/abi.js';
 import { APP, KMS } from '../../kms/policy/chain/functions.js';
 import { anyMachineCall } from '../../kms/policy/chain/requests.js';
@@ -24,7 +25,12 @@ const RESTRICTIONS = [
   ['allowAnyTeeVariant()', false, 'allows only some platforms'],
 ] as const;
 
-export async function registerApp(plan: Plan, kms: Rows, options: ChainOptions): Promise<void> {
+export async function registerApp(
+  plan: Plan,
+  kms: Rows,
+  options: ChainOptions,
+  history: () => Promise<KeyHistory>,
+): Promise<void> {
   const { head } = plan.view;
   const { appId, composeHash, device, anyDevice = false, appEpoch, activate = false } = options;
   if (appId === undefined || !(await head.hasCode(appId))) return deployApp(plan, kms, options);
@@ -51,6 +57,12 @@ export async function registerApp(plan: Plan, kms: Rows, options: ChainOptions):
         'USAGE',
         '--activate needs the --compose-hash and --device that get keys in the new epoch',
       );
+    const { problems, notes } = appEpochFindings(await history(), appId.slice(2).toLowerCase());
+    plan.note(
+      problems.length === 0 ? 'ok' : 'warning',
+      'guests',
+      [problems[0] ?? 'none in the audit log would be stranded', ...notes].join('. '),
+    );
     plan.add('owner', appId, 'advanceAppEpoch(uint256)', rows.current);
   }
 }

@@ -14,7 +14,7 @@ import { addEntries, compareNextRow, kmsRows, removeEntries, type Rows } from '.
 import type { ChainAction, ChainOptions } from './options.js';
 import { checkOwner } from './owners.js';
 import { Plan } from './plan.js';
-import { activateRoot, compareRoots, registerRoots, withdrawRoot } from './roots.js';
+import { activateRoot, compareRoots, registerRoots, warnOfStranded, withdrawRoot } from './roots.js';
 import { writeSafeBatches } from './safe-batch.js';
 import { cancelScheduled } from './scheduled.js';
 import { transactionsOf } from './transactions.js';
@@ -59,15 +59,18 @@ async function check(plan: Plan, options: ChainOptions, inputs: Inputs): Promise
     await checkOwner(plan, 'app owner', options.appId);
 }
 
-async function register(plan: Plan, options: ChainOptions, { roots, localCa, servedImages }: Inputs): Promise<void> {
+async function register(plan: Plan, options: ChainOptions, inputs: Inputs): Promise<void> {
+  const { roots, localCa, servedImages, history } = inputs;
   const { appId, composeHash, device, anyDevice, activate, rootEpoch } = options;
   const kms = await kmsRows(plan);
   if (roots !== null) await registerRoots(plan, kms, roots, options);
   await addEntries(plan, kms, options, roots !== null);
-  if (kms.hasEpochs && BigInt(rootEpoch ?? 0) === kms.current + 1n)
+  if (kms.hasEpochs && BigInt(rootEpoch ?? 0) === kms.current + 1n) {
     await compareNextRow(plan, kms, options, await servedImages());
+    warnOfStranded(plan, await history());
+  }
   if (activate === true && rootEpoch !== undefined) await activateRoot(plan, kms, BigInt(rootEpoch), options, localCa);
-  if ((appId ?? composeHash ?? device ?? anyDevice) !== undefined) await registerApp(plan, kms, options);
+  if ((appId ?? composeHash ?? device ?? anyDevice) !== undefined) await registerApp(plan, kms, options, history);
 }
 
 async function revoke(plan: Plan, options: ChainOptions, quorum: Quorum): Promise<void> {

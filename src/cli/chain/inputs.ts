@@ -9,6 +9,8 @@ import { hex, readHex } from '../../lib/encoding/hex.js';
 import { readJson } from '../../lib/encoding/json.js';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { keyHistory } from '../../kms/audit/epoch-log-files.js';
+import { type KeyHistory, NO_HISTORY } from '../../kms/epochs/key-history.js';
 import { logDirectories } from '../../kms/audit/epoch-logs.js';
 import { lastReleases } from '../../kms/audit/read-log.js';
 import { CommandError } from '../../lib/errors/command-error.js';
@@ -32,6 +34,7 @@ export interface Inputs {
   readonly localCa: Hex | null;
   /** The OS images of the applications that this KMS has served lately; null where its audit log cannot be read. */
   readonly servedImages: () => Promise<readonly Hex[] | null>;
+  readonly history: () => Promise<KeyHistory>;
   readonly roots: Roots | null;
 }
 
@@ -47,12 +50,19 @@ export async function readInputs(
     const roots = options.roots === undefined ? null : await readRoots(options.roots);
     const file = options.config ?? developmentConfig(options);
     if (file === null)
-      return { config: fromOptions(options, environment), localCa: null, servedImages: async () => null, roots };
+      return {
+        config: fromOptions(options, environment),
+        localCa: null,
+        servedImages: async () => null,
+        history: async () => NO_HISTORY,
+        roots,
+      };
     const document = readKmsConfig(file);
     const { authApi, certDir, keyringDir, audit } = parseKmsConfig(document.value, sourceOf(document), environment);
     if (authApi.type !== 'chain') throw new Error(`${file}: core.auth_api.type is "${authApi.type}", not "chain"`);
-    const servedImages = () => imagesIn(audit.directory || join(keyringDir ?? certDir, 'audit'));
-    return { config: authApi, localCa: await localCa(certDir, keyringDir), servedImages, roots };
+    const logs = audit.directory || join(keyringDir ?? certDir, 'audit');
+    const [servedImages, history] = [() => imagesIn(logs), () => keyHistory(logs)];
+    return { config: authApi, localCa: await localCa(certDir, keyringDir), servedImages, history, roots };
   } catch (error) {
     throw new CommandError('USAGE', messageChain(error));
   }

@@ -80,7 +80,13 @@ export async function addEntries(plan: Plan, rows: Rows, options: ChainOptions, 
     throw new CommandError('REFUSED', `--${kind}-epoch ${row}: ${contract} takes entries up to epoch ${last}`);
   for (const { option, name, getter, setter, value } of entries(rows, options)) {
     const loss = WITHOUT_EARLIER[option];
-    const unlisted = loss === undefined ? [] : await earlierRowsWithout(plan, contract, row, getter, value);
+    const { listed, unlisted } = await earlierRows(plan, contract, loss === undefined ? 0n : row, getter, value);
+    if (option === 'composeHash' && options.appEpoch !== undefined && listed.length > 0)
+      plan.note(
+        'warning',
+        name,
+        `${value} is in app epoch ${listed.join(', ')} too. After a leak that is unsafe if this version ever had those keys, since the thief can pose as it: register a new version`,
+      );
     if (unlisted.length > 0)
       plan.note(
         'warning',
@@ -96,16 +102,18 @@ export async function addEntries(plan: Plan, rows: Rows, options: ChainOptions, 
   }
 }
 
-async function earlierRowsWithout(
+async function earlierRows(
   plan: Plan,
   contract: Hex,
   row: bigint,
   getter: string,
   value: Hex,
-): Promise<bigint[]> {
-  const rows: bigint[] = [];
-  for (let earlier = row > EARLIER_ROWS ? row - EARLIER_ROWS : 0n; earlier < row; earlier++)
-    if ((await plan.view.head.probe(contract, isListed(getter, earlier, value))) === false) rows.push(earlier);
+): Promise<Record<'listed' | 'unlisted', bigint[]>> {
+  const rows = { listed: new Array<bigint>(), unlisted: new Array<bigint>() };
+  for (let earlier = row > EARLIER_ROWS ? row - EARLIER_ROWS : 0n; earlier < row; earlier++) {
+    const isThere = await plan.view.head.probe(contract, isListed(getter, earlier, value));
+    if (isThere !== null) rows[isThere ? 'listed' : 'unlisted'].push(earlier);
+  }
   return rows;
 }
 

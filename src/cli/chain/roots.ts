@@ -1,4 +1,5 @@
 import { CommandError } from '../../lib/errors/command-error.js';
+import { appList, type KeyHistory, LOG_LIMITS } from '../../kms/epochs/key-history.js';
 import type { Hex } from '../../kms/policy/chain/abi.js';
 import { KMS } from '../../kms/policy/chain/functions.js';
 import { generationAt } from '../../kms/policy/chain/kms-contract.js';
@@ -103,6 +104,16 @@ export async function activateRoot(
     );
   else plan.note('ok', SUBJECT, `the key directory has the root of epoch ${epoch}`);
   plan.add('owner', contract, 'activateRootEpoch(uint256,bytes32)', epoch, hash);
+}
+
+export function warnOfStranded(plan: Plan, { apps, extent }: KeyHistory): void {
+  const ids = [...apps].flatMap(([id, { isPinned }]) => (isPinned ? [] : [id]));
+  const named = ids.length === 0 ? '' : ` These are not known to send their pin: ${appList(ids)}.`;
+  plan.note(
+    'warning',
+    'applications',
+    `a contract cannot let them stay on their root, so the activation strands every dstack guest, and the gateway, until it has the new pin. An image before dstack 0.6.4 also loses its disk.${named} ${LOG_LIMITS[extent]}`,
+  );
 }
 
 /** Takes back the registration of a root that was never current. Its lists are emptied with it. */

@@ -48,13 +48,19 @@ export function kmsAdminCommands(): readonly Command[] {
 function epochsCommand(): Command {
   const epochs = () => import('./epochs.js');
   const exitStatus = '\nExit status: 0 no problem, 1 a problem or refused, 2 used wrongly, 3 no answer.';
-  const list = adminCommand('list', 'the roots of this KMS, and the next step of a rotation').action(
-    (options: AdminOptions) => administer(options, async (call) => (await epochs()).listEpochs(call)),
-  );
+  const list = adminCommand('list', 'the roots of this KMS, and the next step of a rotation')
+    .option('--app-id <hex>', 'say instead what raising the epoch of this application would break', hexArgument(20))
+    .action(({ appId, ...options }: AdminOptions & { appId?: string }) =>
+      administer(options, async (call) => {
+        const { listEpochs, checkAppEpoch } = await epochs();
+        return appId === undefined ? listEpochs(call) : checkAppEpoch(call, appId);
+      }),
+    );
   const create = adminCommand('create', 'make the next root; nothing uses it until the policy activates it')
     .option('--replace', 'set aside a pending root that is not registered, and make another', false)
-    .action((options: AdminOptions & { replace: boolean }) =>
-      administer(options, async (call) => (await epochs()).createEpoch(call, options.replace)),
+    .option('--leaked', 'mark all earlier roots as leaked; nothing from before gets keys of the new one', false)
+    .action((options: AdminOptions & { replace: boolean; leaked: boolean }) =>
+      administer(options, async (call) => (await epochs()).createEpoch(call, options.replace, options.leaked)),
     );
   const get = adminCommand('fetch', 'get the registered roots that this KMS lacks from another replica')
     .argument('<url>', 'https URL of that replica')

@@ -12,13 +12,34 @@ const CALL_MS = 35_000;
 const MAX_ROWS = 1000;
 /** A contract starts each epoch with empty allow lists. */
 const ENTRIES = '--os-image <hash> --mr-aggregated <hash> --kms-device <hash>';
+const UPGRADE = 'upgrade every replica to release 0.4 or later';
 
 export async function listEpochs(call: AdminCall): Promise<CommandResult> {
   return resultOf(await call('ListRootEpochs', {}, CALL_MS));
 }
 
-export async function createEpoch(call: AdminCall, replace: boolean): Promise<CommandResult> {
-  return resultOf(await call('CreateRootEpoch', { replace }, CALL_MS));
+export async function checkAppEpoch(call: AdminCall, appId: string): Promise<CommandResult> {
+  const json = await call('CheckAppEpoch', { app_id: appId }, CALL_MS);
+  const answer = fieldsOf(json);
+  const problems = answer.strings('problems', MAX_ROWS).map((text) => `PROBLEM: ${text}`);
+  const safe = `The audit log shows no guest of ${appId} that a new app epoch would strand.`;
+  return {
+    text: [...(problems.length === 0 ? [safe] : problems), ...answer.strings('notes', MAX_ROWS)],
+    json,
+    status: problems.length === 0 ? 0 : 1,
+  };
+}
+
+export async function createEpoch(call: AdminCall, replace: boolean, leaked = false): Promise<CommandResult> {
+  if (!leaked) return resultOf(await call('CreateRootEpoch', { replace }, CALL_MS));
+  // An older KMS would ignore the field, and make a root that only seems to be safe.
+  const before = fieldsOf(await call('ListRootEpochs', {}, CALL_MS)).objects('epochs', MAX_ROWS);
+  if (before[0]?.has('leaked') !== true)
+    throw new CommandError('REFUSED', `this KMS cannot mark a leak, so no root was made: ${UPGRADE}`);
+  const json = await call('CreateRootEpoch', { replace, leaked }, CALL_MS);
+  if (fieldsOf(json).objects('epochs', MAX_ROWS).at(-2)?.boolean('leaked', false) !== true)
+    throw new CommandError('REFUSED', `the newest root does not mark the leak, so do not register it: ${UPGRADE}`);
+  return resultOf(json);
 }
 
 export async function discardEpoch(call: AdminCall): Promise<CommandResult> {
@@ -38,13 +59,13 @@ export async function rollBackEpoch(
   const isOfRoot = rootEpoch !== undefined && appId === undefined && appEpoch === undefined;
   const isOfApp = rootEpoch === undefined && appId !== undefined && appEpoch !== undefined;
   if (!isOfRoot && !isOfApp) throw new CommandError('USAGE', 'name either --root-epoch, or --app-id and --app-epoch');
-  const result = resultOf(
-    await call('RollBackEpoch', { root_epoch: rootEpoch, app_id: appId, app_epoch: appEpoch }, CALL_MS),
-  );
+  const json = await call('RollBackEpoch', { root_epoch: rootEpoch, app_id: appId, app_epoch: appEpoch }, CALL_MS);
+  const result = resultOf(json);
+  const isOfStay = fieldsOf(json).objects('epochs', MAX_ROWS)[rootEpoch ?? -1]?.string('state') === 'retired';
   const done = isOfRoot ? `root epoch ${rootEpoch}` : `app epoch ${appEpoch} of ${appId}`;
   const text = [
     `This KMS serves ${done} again. Do the same on every replica.`,
-    ...(isOfRoot ? ['Applications that pin a later root get no keys.'] : []),
+    ...(isOfRoot && !isOfStay ? ['Applications that pin a later root get no keys.'] : []),
     '',
     ...result.text,
   ];
@@ -72,16 +93,26 @@ function credentialsOf({ tokenFile, ticketFile }: CredentialOptions): ReturnType
   }
 }
 
+function fieldsOf(json: unknown): JsonFields {
+  return new JsonFields(json, 'the answer', (detail) => new CommandError('REFUSED', detail));
+}
+
 function resultOf(json: Readonly<Record<string, unknown>>): CommandResult {
-  const answer = new JsonFields(json, 'the answer', (detail) => new CommandError('REFUSED', detail));
+  const answer = fieldsOf(json);
   const epochs = answer.objects('epochs', MAX_ROWS);
   const problems = answer.strings('problems', MAX_ROWS);
-  const rows = epochs.map((root, epoch) => [String(epoch), root.string('state'), root.string('k256_pubkey')]);
+  const ofApps = answer.strings('application_problems', MAX_ROWS, 'optional');
+  const ofKms = problems.filter((text) => !ofApps.includes(text));
+  const rows = epochs.map((root, epoch) => [
+    String(epoch),
+    root.string('state'),
+    `${root.string('k256_pubkey')}${root.boolean('leaked', false) ? '  leaked' : ''}`,
+  ]);
   const newest = epochs.at(-1);
-  const advice =
-    problems.length > 0 || newest === undefined
-      ? problems.map((text) => `PROBLEM: ${text}`)
-      : nextStep(newest, epochs.length - 1);
+  const advice = [
+    ...[...ofKms, ...ofApps].map((text) => `PROBLEM: ${text}`),
+    ...(ofKms.length > 0 || newest === undefined ? [] : nextStep(newest, epochs.length - 1, ofApps.length === 0)),
+  ];
   return {
     text: [
       ...table([['epoch', 'state', 'root public key'], ...rows]),
@@ -98,7 +129,7 @@ function resultOf(json: Readonly<Record<string, unknown>>): CommandResult {
   };
 }
 
-function nextStep(root: JsonFields, epoch: number): readonly string[] {
+function nextStep(root: JsonFields, epoch: number, mayActivate: boolean): readonly string[] {
   const [ca, k256] = [root.string('ca_pubkey'), root.string('k256_pubkey')];
   const register = [
     `Register epoch ${epoch}:`,
@@ -116,7 +147,7 @@ function nextStep(root: JsonFields, epoch: number): readonly string[] {
     case 'unregistered':
       return register;
     case 'registered':
-      return activate;
+      return mayActivate ? activate : [];
     case 'pending':
       return [`Epoch ${epoch} is registered in a block that is not confirmed yet. Wait for that.`];
     case 'served':
@@ -125,6 +156,10 @@ function nextStep(root: JsonFields, epoch: number): readonly string[] {
         ...register,
       ];
     default:
-      return ['The policy does not say whether the newest root is registered.', ...register, ...activate];
+      return [
+        'The policy does not say whether the newest root is registered.',
+        ...register,
+        ...(mayActivate ? activate : []),
+      ];
   }
 }

@@ -67,7 +67,7 @@ export function leaked(options: AppOptions): Promise<CommandResult> {
     return [
       `Every copy of the policy must name app epoch ${appEpoch + 1}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
-      'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0. Upgrade such an image.',
+      `Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image. \`dstack kms epochs --app-id ${options.appId}\` looks for one.`,
     ];
   });
 }

@@ -1,22 +1,31 @@
 import { randomBytes } from 'node:crypto';
 import { mkdir, open, readdir, rename, rm, rmdir, truncate } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
+import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import type { KmsConfig } from '../config/kms-config.js';
+import { type KeyHistory, NO_HISTORY } from '../epochs/key-history.js';
 import type { EpochLogs } from '../epochs/next-activation.js';
 import { RELEASING_METHODS } from '../release-log.js';
 import { lockIfPossible } from '../store/open-key-store.js';
 import { logDirectory, loggedEpochs } from './epoch-logs.js';
+import { LogReader } from './log-reader.js';
 import { lastReleases, readLogFile } from './read-log.js';
-import { headerOf, parseRecord, type SegmentHeader, writtenAfter } from './segment.js';
+import { headerOf, type LogRecord, parseRecord, type SegmentHeader, writtenAfter } from './segment.js';
 import { SegmentFiles, segmentNames } from './segment-files.js';
 
 // What a rotation needs of the audit logs that are not being written.
 
 /** How far back the log of one root epoch is searched. */
 const SEARCHED = { releases: 20_000, files: 8 };
+/** The newest logs that a history covers. */
+const SEARCHED_LOGS = 4;
 /** Bytes that hold the first record of a file. */
 const HEADER_BYTES = 2048;
 const OPERATIONS = new Map<unknown, string>(Object.entries(RELEASING_METHODS));
+const BOOT_FLOWS = new Map<unknown, 'old' | 'new'>([
+  ['unpinned', 'old'],
+  ['self-signed', 'new'],
+]);
 
 /** For a KMS that records in the log of its process. */
 export const NO_EPOCH_LOGS: EpochLogs = {
@@ -24,6 +33,7 @@ export const NO_EPOCH_LOGS: EpochLogs = {
   release: async () => undefined,
   appsHeldTo: async () => [],
   hasBackup: async () => null,
+  history: async () => NO_HISTORY,
 };
 
 export function epochLogs(base: string, segmentBytes: number): EpochLogs {
@@ -55,7 +65,40 @@ export function epochLogs(base: string, segmentBytes: number): EpochLogs {
         if ((await readLogFile(directory, name)).includes(`"latestRootEpochHash":"${chainHash}"`)) return true;
       return false;
     },
+    history: () => keyHistory(base),
   };
+}
+
+/** Never rejects. @param releases how many are read in the log of each root epoch */
+export async function keyHistory(base: string, releases = SEARCHED.releases): Promise<KeyHistory> {
+  const epochs = await loggedEpochs(base).catch(() => []);
+  const logs: (readonly LogRecord[])[] = [];
+  let isWhole = epochs.length <= SEARCHED_LOGS;
+  for (const epoch of epochs.slice(-SEARCHED_LOGS)) {
+    const reader = new LogReader();
+    const records = await lastReleases(logDirectory(base, epoch), releases, reader).catch(() => null);
+    if (records !== null) logs.push(records);
+    isWhole &&=
+      (records?.length ?? releases) < releases && reader.first?.before.count === 0 && reader.problems.length === 0;
+  }
+  return logs.length === 0 ? NO_HISTORY : { extent: isWhole ? 'whole' : 'part', ...callersIn(logs.flat()) };
+}
+
+function callersIn(records: readonly LogRecord[]): Omit<KeyHistory, 'extent'> {
+  const apps = new Map<string, { isPinned: boolean; bootFlows: Map<string, 'old' | 'new' | 'unknown'> }>();
+  const gatewayRoots = new Map<string, number>();
+  for (const { release, appId, instanceId, client, certificate, rootEpoch = 0 } of records) {
+    if (typeof appId !== 'string' || !/^[0-9a-f]{40}$/.test(appId)) continue;
+    if (isJsonObject(certificate) && certificate['subject'] === 'dstack-gateway')
+      gatewayRoots.set(appId, Number(rootEpoch));
+    if (OPERATIONS.get(release) !== 'app_get_key') continue;
+    const app = apps.get(appId) ?? { isPinned: true, bootFlows: new Map() };
+    apps.set(appId, app);
+    if (client === 'pinned') continue;
+    app.isPinned = false;
+    if (release === 'GetAppKey') app.bootFlows.set(String(instanceId), BOOT_FLOWS.get(client) ?? 'unknown');
+  }
+  return { apps, gatewayRoots };
 }
 
 /**

@@ -10,11 +10,14 @@ export interface EpochRow {
   readonly chainHash: Uint8Array;
   /** Empty for a retired root, and where none is known. */
   readonly attestation: Uint8Array;
+  readonly leaked: boolean;
 }
 
 export interface EpochReport {
   readonly epochs: EpochRow[];
   readonly problems: string[];
+  /** Applications that an activation would strand, or that stay on a leaked root. They fail no step of this KMS. */
+  readonly applicationProblems: string[];
   /** Worth knowing, and no reason to stop. */
   readonly notes: string[];
 }
@@ -37,6 +40,7 @@ export function epochRows(keyring: Keyring, registries: Registries, served: Serv
     k256Pubkey: k256.publicKey,
     chainHash: Buffer.from(keyring.hashAt(epoch) ?? '', 'hex'),
     attestation: epoch < keyring.currentEpoch ? new Uint8Array() : attestation,
+    leaked: epoch < keyring.firstSafeEpoch(),
   }));
 }
 

@@ -1,6 +1,7 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import type { Keyring } from '../keyring.js';
+import type { KeyHistory } from './key-history.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedRecordStore } from './served-epochs.js';
 
@@ -14,6 +15,8 @@ export interface EpochLogs {
   appsHeldTo(rootEpoch: number, currentEpoch: number): Promise<readonly string[]>;
   /** Whether a backup of these roots was recorded lately; null without a log on the disk. */
   hasBackup(chainHash: string, currentEpoch: number): Promise<boolean | null>;
+  /** Never rejects. */
+  history(): Promise<KeyHistory>;
 }
 
 /** Ids that a message names. */

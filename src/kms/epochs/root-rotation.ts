@@ -20,6 +20,7 @@ import {
   unconfirmedProblem,
 } from './epoch-report.js';
 import { rollBackApp, rollBackRoot, type RollbackServices } from './epoch-rollback.js';
+import { appEpochFindings, type Findings } from './key-history.js';
 import type { LiveKeyring } from './live-keyring.js';
 import { nextEpoch } from './next-epoch.js';
 import type { PeerEpochs } from './peer-epochs.js';
@@ -90,6 +91,11 @@ export class RootRotation {
   /** The applications whose epoch went back, a sentence each. */
   appSetbacks(): readonly string[] {
     return appSetbacks(this.#services.guard);
+  }
+
+  /** What raising the epoch of an application would break. Never rejects. */
+  async checkAppEpoch(appId: string): Promise<Findings> {
+    return appEpochFindings(await this.#services.logs.history(), appId);
   }
 
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */

@@ -1,8 +1,11 @@
+import type { Timing } from '../../lib/async/timing.js';
 import type { AdmissionRules } from '../admit.js';
 import type { Keyring } from '../keyring.js';
+import { applicationReport } from './application-report.js';
 import { describeSetback, type EpochGuard } from './epoch-guard.js';
 import { type EpochReport, epochRows, type Registries, registryProblem, unconfirmedProblem } from './epoch-report.js';
-import type { NextActivation } from './next-activation.js';
+import { NAMED_APPS } from './key-history.js';
+import type { EpochLogs, NextActivation } from './next-activation.js';
 import type { ServedEpochs } from './served-epochs.js';
 
 export interface ReportSources {
@@ -17,10 +20,12 @@ export interface ReportSources {
     readonly nextEpochInUse: string | null;
   };
   readonly rules: AdmissionRules;
+  readonly logs: EpochLogs;
+  readonly timing: Timing;
 }
 
-/** Applications that a report names. */
-const NAMED_APPS = 100;
+/** The states from which a root may be activated. */
+const AWAITING = new Set(['registered', 'pending', 'unknown']);
 const NO_EPOCHS =
   'The policy names no root epoch. A policy service or contract from before dstack 0.6.4 cannot, and then no key can be rotated.';
 const FORGETFUL =
@@ -34,7 +39,7 @@ export async function reportOf(
   keyring: Keyring,
   registries: Registries,
   problems: readonly string[],
-  { served, guard, next, peers, rules }: ReportSources,
+  { served, guard, next, peers, rules, logs, timing }: ReportSources,
 ): Promise<EpochReport> {
   const { confirmed: registry, head } = registries;
   const mismatch =
@@ -44,8 +49,14 @@ export async function reportOf(
         unconfirmedProblem(keyring, head) ??
         served.rivalry(keyring, keyring.epochs.length - 1));
   const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
+  const epochs = epochRows(keyring, registries, served);
+  const awaited = epochs.slice(keyring.currentEpoch + 1).find(({ state }) => AWAITING.has(state))?.epoch;
+  const sources = { policy: rules.authorizer, history: () => logs.history(), timing };
+  const apps =
+    registry?.rootEpoch === keyring.currentEpoch ? await applicationReport(keyring, registry, awaited, sources) : null;
   return {
-    epochs: epochRows(keyring, registries, served),
+    epochs,
+    applicationProblems: apps?.problems ?? [],
     problems: [
       ...(mismatch === null ? [] : [mismatch]),
       ...problems,
@@ -55,6 +66,7 @@ export async function reportOf(
       ...next.problems,
     ],
     notes: [
+      ...(apps?.notes ?? []),
       ...(await next.notes(keyring)),
       ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
       ...peers.silent.map((url) => `${url} gave no answer, so its epochs were not compared with these.`),

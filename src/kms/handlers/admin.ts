@@ -111,7 +111,15 @@ export function adminService({
         postOnly: true,
       }),
 
-      listRootEpochs: anonymous(() => serving().rotation.report(true)),
+      listRootEpochs: anonymous(async () => {
+        const report = await serving().rotation.report(true);
+        return { ...report, problems: [...report.problems, ...report.applicationProblems] };
+      }),
+
+      checkAppEpoch: anonymous(({ appId }) => {
+        if (appId.length !== 20) throw invalidArgument('app_id must have 20 bytes');
+        return serving().rotation.checkAppEpoch(hex(appId));
+      }),
 
       createRootEpoch: anonymous(
         async ({ replace, leaked }) => {

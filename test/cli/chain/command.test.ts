@@ -244,6 +244,7 @@ it('warns of what the next root epoch lacks, and closes a retired one', async ()
   );
   const whole = { ...next, osImage: [inUse, filled(9)], config, activate: true };
   expect((await run('register', whole)).output).not.toMatch(/is in use|serves now|no audit log/);
+  expect(await run('register', whole)).toMatchObject(says(0, `send their pin: ${release.admission.bootInfo.appId}`));
   await send('register', whole);
   await send('revoke', { osImage: [inUse], rootEpoch: 0 });
   expect(await run('revoke', { osImage: [inUse] })).toMatchObject(says(0, `${inUse} in root epoch 1\n`));
@@ -252,7 +253,10 @@ it('warns of what the next root epoch lacks, and closes a retired one', async ()
 it('warns of an entry that earlier epochs lack', async () => {
   const version = { appId: APP_ID, composeHash: [filled(2)], appEpoch: 1 };
   expect(await run('register', { ...version, activate: true })).toMatchObject(says(0, 'is not in app epoch 0'));
-  expect((await run('register', { ...VERSION, appEpoch: 1 })).output).not.toContain('is not in');
+  const { output } = await run('register', { ...VERSION, appEpoch: 1, activate: true });
+  expect(output).not.toContain('is not in');
+  expect(output).toMatch(/is in app epoch 0 too. After a leak that is unsafe[^]*a new app epoch may strand/);
+  expect((await run('register', version)).output).not.toContain('unsafe');
   await addRoot(node, 1);
   await activateRoot(node, 1);
   await send('register', IMAGE);

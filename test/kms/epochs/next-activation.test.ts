@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 import { NextActivation } from '../../../src/kms/epochs/next-activation.js';
 import { hashOf, holding, registryOf } from '../../support/kms/held-roots.js';
 
@@ -6,6 +7,7 @@ async function preparing(held: string) {
   const kms = await holding(held);
   const audit = { reserved: new Set<number>(), isFull: false, pinning: [] as string[], backup: null as string | null };
   const logs = {
+    ...NO_EPOCH_LOGS,
     async reserve(epoch: number) {
       if (audit.isFull) throw new Error('full');
       audit.reserved.add(epoch);

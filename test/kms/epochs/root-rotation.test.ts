@@ -4,6 +4,8 @@ import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 import type { AppAuthorizer } from '../../../src/kms/app-authorizer.js';
 import { EpochGuard } from '../../../src/kms/epochs/epoch-guard.js';
 import type { RollbackRecord } from '../../../src/kms/epochs/epoch-rollback.js';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
+import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
 import { NextActivation } from '../../../src/kms/epochs/next-activation.js';
 import { RootRotation } from '../../../src/kms/epochs/root-rotation.js';
 import { storedRoot } from '../../../src/kms/roots/generate-keys.js';
@@ -63,19 +65,14 @@ async function rotating(given: Situation) {
     },
   };
   const nothing = async () => undefined;
-  const logs = { reserve: nothing, release: nothing, appsHeldTo: async () => [], hasBackup: async () => null };
   const audit = { records: [] as RollbackRecord[], isFull: false };
   const rotation = new RootRotation(kms.live, {
     ...kms,
     guard: new EpochGuard(kms.served, authorizer, kms.log, undefined),
-    next: new NextActivation(kms.live, logs, kms.disk),
-    peers: {
-      look: nothing,
-      problems: [],
-      silent: [],
-      nextEpochInUse: null,
-      unprepared: () => ({ problems: [], notes: [] }),
-    },
+    next: new NextActivation(kms.live, NO_EPOCH_LOGS, kms.disk),
+    logs: NO_EPOCH_LOGS,
+    timing: SYSTEM_TIMING,
+    peers: { look: nothing, problems: [], silent: [], nextEpochInUse: null, unprepared: () => ({ problems: [], notes: [] }) },
     config: { enforceSelfAuthorization: true, persist: true, ...given.config },
     rules: { ...rules, authorizer },
     verifier: { verify: async () => replica },

@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLjAQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIjkKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCBIOCgZsZWFrZWQYAiABKAgiWQoWRmV0Y2hSb290RXBvY2hzUmVxdWVzdBISCgpzb3VyY2VfdXJsGAEgASgJEhQKDHNvdXJjZV90b2tlbhgCIAEoCRIVCg1sYXVuY2hfdGlja2V0GAMgASgJInQKFFJvbGxCYWNrRXBvY2hSZXF1ZXN0EhcKCnJvb3RfZXBvY2gYASABKA1IAIgBARIOCgZhcHBfaWQYAiABKAwSFgoJYXBwX2Vwb2NoGAMgASgNSAGIAQFCDQoLX3Jvb3RfZXBvY2hCDAoKX2FwcF9lcG9jaCJfChJSb290RXBvY2hzUmVzcG9uc2USKAoGZXBvY2hzGAEgAygLMhguZHN0YWNrLmttcy52MS5Sb290RXBvY2gSEAoIcHJvYmxlbXMYAiADKAkSDQoFbm90ZXMYAyADKAkiegoJUm9vdEVwb2NoEg0KBWVwb2NoGAEgASgNEg0KBXN0YXRlGAIgASgJEhEKCWNhX3B1YmtleRgDIAEoDBITCgtrMjU2X3B1YmtleRgEIAEoDBISCgpjaGFpbl9oYXNoGAUgASgMEhMKC2F0dGVzdGF0aW9uGAYgASgMMpEKCgVBZG1pbhJQCg9DbGVhckltYWdlQ2FjaGUSJS5kc3RhY2sua21zLnYxLkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSRQoJR2V0U3RhdHVzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiAuZHN0YWNrLmttcy52MS5HZXRTdGF0dXNSZXNwb25zZRI/CgZSZWxvYWQSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLlJlbG9hZFJlc3BvbnNlEjwKBURyYWluEhsuZHN0YWNrLmttcy52MS5EcmFpblJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSSwoMTGlzdFJlZnVzYWxzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5MaXN0UmVmdXNhbHNSZXNwb25zZRJLCgxDcmVhdGVCYWNrdXASFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkNyZWF0ZUJhY2t1cFJlc3BvbnNlElQKEVNldEhhbmRvdmVyV2luZG93EicuZHN0YWNrLmttcy52MS5TZXRIYW5kb3ZlcldpbmRvd1JlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSSwoOTGlzdFJvb3RFcG9jaHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJbCg9DcmVhdGVSb290RXBvY2gSJS5kc3RhY2sua21zLnYxLkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJbCg9GZXRjaFJvb3RFcG9jaHMSJS5kc3RhY2sua21zLnYxLkZldGNoUm9vdEVwb2Noc1JlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJNChBEaXNjYXJkUm9vdEVwb2NoEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USVwoNUm9sbEJhY2tFcG9jaBIjLmRzdGFjay5rbXMudjEuUm9sbEJhY2tFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLjAQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIiYKFENoZWNrQXBwRXBvY2hSZXF1ZXN0Eg4KBmFwcF9pZBgBIAEoDCI4ChVDaGVja0FwcEVwb2NoUmVzcG9uc2USEAoIcHJvYmxlbXMYASADKAkSDQoFbm90ZXMYAiADKAkiOQoWQ3JlYXRlUm9vdEVwb2NoUmVxdWVzdBIPCgdyZXBsYWNlGAEgASgIEg4KBmxlYWtlZBgCIAEoCCJZChZGZXRjaFJvb3RFcG9jaHNSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSFAoMc291cmNlX3Rva2VuGAIgASgJEhUKDWxhdW5jaF90aWNrZXQYAyABKAkidAoUUm9sbEJhY2tFcG9jaFJlcXVlc3QSFwoKcm9vdF9lcG9jaBgBIAEoDUgAiAEBEg4KBmFwcF9pZBgCIAEoDBIWCglhcHBfZXBvY2gYAyABKA1IAYgBAUINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIn0KElJvb3RFcG9jaHNSZXNwb25zZRIoCgZlcG9jaHMYASADKAsyGC5kc3RhY2sua21zLnYxLlJvb3RFcG9jaBIQCghwcm9ibGVtcxgCIAMoCRINCgVub3RlcxgDIAMoCRIcChRhcHBsaWNhdGlvbl9wcm9ibGVtcxgEIAMoCSKKAQoJUm9vdEVwb2NoEg0KBWVwb2NoGAEgASgNEg0KBXN0YXRlGAIgASgJEhEKCWNhX3B1YmtleRgDIAEoDBITCgtrMjU2X3B1YmtleRgEIAEoDBISCgpjaGFpbl9oYXNoGAUgASgMEhMKC2F0dGVzdGF0aW9uGAYgASgMEg4KBmxlYWtlZBgHIAEoCDLtCgoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWgoNQ2hlY2tBcHBFcG9jaBIjLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlcXVlc3QaJC5kc3RhY2sua21zLnYxLkNoZWNrQXBwRXBvY2hSZXNwb25zZRJbCg9DcmVhdGVSb290RXBvY2gSJS5kc3RhY2sua21zLnYxLkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJbCg9GZXRjaFJvb3RFcG9jaHMSJS5kc3RhY2sua21zLnYxLkZldGNoUm9vdEVwb2Noc1JlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJNChBEaXNjYXJkUm9vdEVwb2NoEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USVwoNUm9sbEJhY2tFcG9jaBIjLmRzdGFjay5rbXMudjEuUm9sbEJhY2tFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -461,6 +461,55 @@ export const PolicyEntrySchema: GenMessage<PolicyEntry> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_admin, 10);
 
 /**
+ * CheckAppEpochRequest names an application.
+ *
+ * @generated from message dstack.kms.v1.CheckAppEpochRequest
+ */
+export type CheckAppEpochRequest = Message<"dstack.kms.v1.CheckAppEpochRequest"> & {
+  /**
+   * Application id, 20 bytes.
+   *
+   * @generated from field: bytes app_id = 1;
+   */
+  appId: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.CheckAppEpochRequest.
+ * Use `create(CheckAppEpochRequestSchema)` to create a new message.
+ */
+export const CheckAppEpochRequestSchema: GenMessage<CheckAppEpochRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 11);
+
+/**
+ * CheckAppEpochResponse says whether its guests survive new keys.
+ *
+ * @generated from message dstack.kms.v1.CheckAppEpochResponse
+ */
+export type CheckAppEpochResponse = Message<"dstack.kms.v1.CheckAppEpochResponse"> & {
+  /**
+   * Why they may not.
+   *
+   * @generated from field: repeated string problems = 1;
+   */
+  problems: string[];
+
+  /**
+   * What the audit log cannot know.
+   *
+   * @generated from field: repeated string notes = 2;
+   */
+  notes: string[];
+};
+
+/**
+ * Describes the message dstack.kms.v1.CheckAppEpochResponse.
+ * Use `create(CheckAppEpochResponseSchema)` to create a new message.
+ */
+export const CheckAppEpochResponseSchema: GenMessage<CheckAppEpochResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 12);
+
+/**
  * CreateRootEpochRequest asks for the next root.
  *
  * @generated from message dstack.kms.v1.CreateRootEpochRequest
@@ -486,7 +535,7 @@ export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochReque
  * Use `create(CreateRootEpochRequestSchema)` to create a new message.
  */
 export const CreateRootEpochRequestSchema: GenMessage<CreateRootEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 11);
+  messageDesc(file_dstack_kms_v1_admin, 13);
 
 /**
  * FetchRootEpochsRequest names a replica, as OnboardRequest does.
@@ -521,7 +570,7 @@ export type FetchRootEpochsRequest = Message<"dstack.kms.v1.FetchRootEpochsReque
  * Use `create(FetchRootEpochsRequestSchema)` to create a new message.
  */
 export const FetchRootEpochsRequestSchema: GenMessage<FetchRootEpochsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 12);
+  messageDesc(file_dstack_kms_v1_admin, 14);
 
 /**
  * RollBackEpochRequest names either a root epoch, or an application and its epoch. The policy must name the same.
@@ -556,7 +605,7 @@ export type RollBackEpochRequest = Message<"dstack.kms.v1.RollBackEpochRequest">
  * Use `create(RollBackEpochRequestSchema)` to create a new message.
  */
 export const RollBackEpochRequestSchema: GenMessage<RollBackEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 13);
+  messageDesc(file_dstack_kms_v1_admin, 15);
 
 /**
  * RootEpochsResponse lists the roots of a KMS.
@@ -584,6 +633,14 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
    * @generated from field: repeated string notes = 3;
    */
   notes: string[];
+
+  /**
+   * Applications that the next activation would strand, or that stay on a leaked root. Only ListRootEpochs repeats
+   * these sentences in `problems`.
+   *
+   * @generated from field: repeated string application_problems = 4;
+   */
+  applicationProblems: string[];
 };
 
 /**
@@ -591,7 +648,7 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
  * Use `create(RootEpochsResponseSchema)` to create a new message.
  */
 export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 14);
+  messageDesc(file_dstack_kms_v1_admin, 16);
 
 /**
  * RootEpoch is the public part of one root.
@@ -641,6 +698,13 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
    * @generated from field: bytes attestation = 6;
    */
   attestation: Uint8Array;
+
+  /**
+   * A later root marks this one as leaked.
+   *
+   * @generated from field: bool leaked = 7;
+   */
+  leaked: boolean;
 };
 
 /**
@@ -648,7 +712,7 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
  * Use `create(RootEpochSchema)` to create a new message.
  */
 export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 15);
+  messageDesc(file_dstack_kms_v1_admin, 17);
 
 /**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.
@@ -736,6 +800,16 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof EmptySchema;
     output: typeof RootEpochsResponseSchema;
+  },
+  /**
+   * CheckAppEpoch says, by the audit log of this KMS, what raising the epoch of an application would break.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.CheckAppEpoch
+   */
+  checkAppEpoch: {
+    methodKind: "unary";
+    input: typeof CheckAppEpochRequestSchema;
+    output: typeof CheckAppEpochResponseSchema;
   },
   /**
    * CreateRootEpoch stores a new root for the next epoch. If one is pending already, it changes nothing.

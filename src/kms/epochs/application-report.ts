@@ -1,0 +1,164 @@
+import type { Timing } from '../../lib/async/timing.js';
+import { ServiceError } from '../../lib/errors/service-error.js';
+import { type AppAuthorizer, type CurrentRoot, type EpochSource, oldestRootOf } from '../app-authorizer.js';
+import type { Keyring } from '../keyring.js';
+import { PUBLIC_ANSWER_MS } from '../self-authorization.js';
+import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS, survivesNewKeys } from './key-history.js';
+
+export interface ApplicationSources {
+  readonly policy: Pick<AppAuthorizer, 'epochSource' | 'appRootEpoch' | 'info'>;
+  readonly history: () => Promise<KeyHistory>;
+  readonly timing: Pick<Timing, 'sleep'>;
+}
+
+interface Applications {
+  readonly history: KeyHistory;
+  readonly gateway: string | undefined;
+  /** Those that may boot. */
+  readonly candidates: readonly string[];
+  readonly stays: ReadonlyMap<string, number>;
+  /** What is not known about them. */
+  readonly limits: readonly string[];
+}
+
+type Roots = Pick<Keyring, 'currentEpoch' | 'firstSafeEpoch'>;
+
+/** A policy service is asked about a limited number of applications in a second. */
+const ROUNDS = 10;
+const NOTHING: Findings = { problems: [], notes: [] };
+const WITHOUT_STAY =
+  'stop their guests and the gateway, and deploy all with the new pin after the activation, or withdraw the root';
+const REMEDIES: Readonly<Record<EpochSource['kind'], string>> = {
+  listed: 'Let them stay on their root first: run `dstack policy stay --policy <file>` for every copy of the policy',
+  asked: `Have the policy service send appRootEpoch and oldestRootEpoch first. Upstream's services cannot express such a stay: with those, ${WITHOUT_STAY}`,
+  monotonic: `A contract cannot let an application stay on its root: ${WITHOUT_STAY}`,
+};
+
+/**
+ * Whom the next activation would strand, and who stays on an earlier root. Never rejects.
+ * @param next the root epoch that awaits its activation
+ */
+export async function applicationReport(
+  roots: Roots,
+  registry: CurrentRoot,
+  next: number | undefined,
+  sources: ApplicationSources,
+): Promise<Findings> {
+  const oldest = oldestRootOf(registry);
+  if (next === undefined && oldest >= roots.currentEpoch) return NOTHING;
+  const apps = await applications(registry, sources);
+  const isUrgent = roots.firstSafeEpoch() > roots.currentEpoch;
+  const parts = [
+    next === undefined ? NOTHING : await stranded(apps, next, isUrgent, sources.policy.epochSource),
+    oldest < roots.currentEpoch && !isUrgent ? staying(apps, roots, oldest) : NOTHING,
+  ];
+  return {
+    problems: parts.flatMap(({ problems }) => problems),
+    notes: [...parts.flatMap(({ notes }) => notes), ...apps.limits],
+  };
+}
+
+async function applications(registry: CurrentRoot, sources: ApplicationSources): Promise<Applications> {
+  const { epochSource: source } = sources.policy;
+  const [history, info] = await Promise.all([sources.history(), sources.policy.info().catch(() => null)]);
+  const gateway = /^(?:0x)?([0-9a-f]{40})$/.exec(info?.gatewayAppId?.toLowerCase() ?? '')?.[1];
+  const seen = [...new Set([...(gateway === undefined ? [] : [gateway]), ...history.apps.keys()])];
+  // An entry without a version cannot boot, but its stay still decides which root is shown.
+  const known = source.kind === 'listed' ? [...(source.appEpochs()?.keys() ?? [])] : seen;
+  const { stays, silent } = await staysOf(registry.oldestRootEpoch === undefined ? [] : known, sources);
+  const limits = [
+    ...(info === null ? ['The policy did not say whether there is a gateway.'] : []),
+    ...sentence(silent, gateway, (names) => `The policy did not say whether these applications stay: ${names}.`),
+    LOG_LIMITS[history.extent],
+  ];
+  return { history, gateway, candidates: source.kind === 'listed' ? source.deployable() : seen, stays, limits };
+}
+
+async function staysOf(ids: readonly string[], { policy, timing }: ApplicationSources) {
+  const stays = new Map<string, number>();
+  const open = new Set(ids);
+  const ask = async (id: string): Promise<void> => {
+    const stay = await policy.appRootEpoch(id, 'report');
+    if (stay !== undefined) stays.set(id, stay);
+    open.delete(id);
+  };
+  for (let round = 1; ; round++) {
+    const failures = await Promise.all([...open].map((id) => ask(id).catch((error: unknown) => error)));
+    const isLimited = failures.some((error) => error instanceof ServiceError && error.code === 'RESOURCE_EXHAUSTED');
+    if (!isLimited || round === ROUNDS) return { stays, silent: [...open] };
+    await timing.sleep(PUBLIC_ANSWER_MS + 10);
+  }
+}
+
+/** An application is safe if it stays, or is known to send its pin. */
+async function stranded(apps: Applications, next: number, isUrgent: boolean, source: EpochSource): Promise<Findings> {
+  const { history, gateway, candidates, stays } = apps;
+  const unsafe = candidates.filter((id) => (stays.get(id) ?? next) >= next && history.apps.get(id)?.isPinned !== true);
+  const dropped = await droppedOf(unsafe, source);
+  const ids = unsafe.filter((id) => !dropped.includes(id));
+  const notes = sentence(dropped, gateway, (names) => `The policy service no longer knows ${names}.`);
+  if (isUrgent) {
+    const needs = (names: string): string =>
+      `Once root epoch ${next} is active, these applications need a new pin and a fresh disk: ${names}. Copy their data out while they run.`;
+    const others = `Root epoch ${next} follows a leak, so do not delay it. An application that stays or sends an old pin keeps its leaked keys until it moves.`;
+    return { problems: [], notes: [...sentence(ids, gateway, needs), others, ...notes] };
+  }
+  const isBlind = history.extent === 'none' && source.kind !== 'listed';
+  const who = isBlind
+    ? ['this KMS has no audit log on a disk, and cannot name them']
+    : sentence(ids, gateway, (names) => names);
+  const problems = who.map(
+    (names) =>
+      `activating root epoch ${next} would strand applications that do not stay, and are not known to send their pin: ${names}. Their guests would get other keys, or no longer boot. ${REMEDIES[source.kind]}`,
+  );
+  return { problems, notes: [...(source.kind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
+}
+
+async function droppedOf(ids: readonly string[], source: EpochSource): Promise<readonly string[]> {
+  if (source.kind !== 'asked') return [];
+  const answers = await Promise.all(ids.slice(0, NAMED_APPS).map((id) => source.hasDropped(id).catch(() => false)));
+  return ids.filter((_, at) => answers[at]);
+}
+
+function staying(apps: Applications, roots: Roots, oldest: number): Findings {
+  const { history, gateway, stays } = apps;
+  const [current, firstSafe] = [roots.currentEpoch, roots.firstSafeEpoch()];
+  const behind = [...stays].flatMap(([id, epoch]) => (epoch < current ? [id] : []));
+  const { problems, notes }: Findings = { problems: [], notes: [] };
+  for (let epoch = oldest; epoch < current; epoch++) {
+    const ids = behind.filter((id) => stays.get(id) === epoch);
+    if (ids.length === 0 && epoch > oldest) continue;
+    const names = appList(ids, gateway) || 'this KMS cannot name them';
+    if (epoch >= firstSafe) notes.push(`Applications stay on root epoch ${epoch}: ${names}.`);
+    else
+      problems.push(
+        `applications stay on root epoch ${epoch}, which has leaked: ${names}. Deploy them with the new pin on a fresh disk, and end their stay`,
+      );
+  }
+  const movable = behind.filter((id) => (stays.get(id) ?? 0) >= firstSafe);
+  notes.push(
+    ...diskNotes(movable, apps),
+    `The usual address shows root epoch ${oldest}. A guest that pins root epoch ${current} needs kms_urls like https://root-${current}.<name of the KMS>:<port>.`,
+  );
+  if (gateway !== undefined && history.gatewayRoots.get(gateway) !== current) {
+    const action = (stays.get(gateway) ?? current) < firstSafe ? 'Move' : 'Restart';
+    notes.push(
+      `${action} the gateway before the first guest moves: the audit log shows no certificate for it under root epoch ${current}.`,
+    );
+  }
+  return { problems, notes };
+}
+
+function diskNotes(ids: readonly string[], { history, gateway }: Applications): string[] {
+  const those = (answer: string): string[] => ids.filter((id) => survivesNewKeys(history, id) === answer);
+  const old = (names: string): string =>
+    `These probably boot an image before dstack 0.6.4, and cannot move their disk: ${names}. Upgrade the image first, or use a fresh disk.`;
+  const unknown = (names: string): string =>
+    `The audit log does not say whether these can move their disk, which takes an image of dstack 0.6.4 or later: ${names}.`;
+  return [...sentence(those('no'), gateway, old), ...sentence(those('unknown'), gateway, unknown)];
+}
+
+/** None without an application. */
+function sentence(ids: readonly string[], gateway: string | undefined, text: (names: string) => string): string[] {
+  return ids.length === 0 ? [] : [text(appList(ids, gateway))];
+}

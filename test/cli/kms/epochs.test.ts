@@ -1,0 +1,58 @@
+import { afterEach, expect, it } from 'vitest';
+import type { CommandResult } from '../../../src/cli/command-result.js';
+import type { AdminCall } from '../../../src/cli/kms/admin-client.js';
+import { checkAppEpoch, createEpoch, discardEpoch, listEpochs } from '../../../src/cli/kms/epochs.js';
+import { stay } from '../../../src/cli/policy/epochs.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { testApp } from '../../support/development-kms.js';
+import { Replica } from '../../support/kms/replica.js';
+import { stopAll } from '../../support/kms/replicas.js';
+import { pinnedClient } from '../../support/kms/rotation.js';
+import { portOf } from '../../support/recorded-kms.js';
+
+afterEach(stopAll);
+
+const [GUEST, AGENT] = [testApp('guest'), testApp('agent')];
+const shown = (result: Promise<CommandResult>): Promise<string> =>
+  result.then(({ status, text }) => `${status} ${text.join('\n')}`);
+
+it('advises an activation only when it strands nobody, or follows a leak', async () => {
+  const kms = await Replica.bootstrap([GUEST, AGENT]);
+  const { call, owner } = kms;
+  const guest = hex(GUEST.appId);
+  await pinnedClient(portOf(kms.app), AGENT, await kms.newest()).getKey('a');
+  expect(await shown(checkAppEpoch(call, guest))).toMatch(/^1 PROBLEM: a new app epoch may strand/);
+  expect(await shown(checkAppEpoch(call, hex(AGENT.appId)))).toMatch(/^0 /);
+  await expect(checkAppEpoch(call, 'ab')).rejects.toThrow('20 bytes');
+
+  await owner.register(await kms.newest('CreateRootEpoch'));
+  const listed = await shown(listEpochs(call));
+  expect(listed).toMatch(new RegExp(`^1 .*PROBLEM: activating .* their pin: ${guest}\\.`, 's'));
+  expect(listed).not.toContain('activate it');
+  expect(await shown(createEpoch(call, false))).toBe(listed.replace('1', '0'));
+  expect(await kms.complaints()).toEqual([]);
+
+  await stay({ policy: kms.workspace.policyFile, json: true, appId: guest });
+  expect(await shown(listEpochs(call))).toMatch(/^0 .*activate it/s);
+  await owner.activate(await kms.newest());
+  expect(await shown(listEpochs(call))).toMatch(new RegExp(`^0 .*stay on root epoch 0: ${guest}.*//root-1`, 's'));
+
+  expect(await shown(createEpoch(call, false, true))).toMatch(/^0 .*current +\w+ +leaked\n +2 +unregistered +\w+\n/s);
+  await kms.key(AGENT);
+  await owner.register(await kms.newest());
+  expect(await shown(listEpochs(call))).toMatch(/^0 .*activate it.*a new pin and a fresh disk/s);
+  await owner.activate(await kms.newest());
+  expect(await shown(listEpochs(call))).toMatch(new RegExp(`^1 .*which has leaked: ${guest}`, 's'));
+  expect(await shown(createEpoch(call, false))).toMatch(/^0 .*which has leaked.*Register epoch 3/s);
+  expect(await shown(discardEpoch(call))).toMatch(/^0 /);
+});
+
+it.each([
+  [{}, 'no root was made', ['ListRootEpochs']],
+  [{ leaked: false }, 'do not register it', ['ListRootEpochs', 'CreateRootEpoch']],
+])('fails to create a root after a leak where the rows are %j', async (row, refusal, methods) => {
+  const called: string[] = [];
+  const call: AdminCall = async (method) => (called.push(method), { epochs: [row, row], problems: [] });
+  await expect(createEpoch(call, false, true)).rejects.toThrow(refusal);
+  expect(called).toEqual(methods);
+});

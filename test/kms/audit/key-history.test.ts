@@ -1,0 +1,32 @@
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { keyHistory } from '../../../src/kms/audit/epoch-log-files.js';
+import { survivesNewKeys } from '../../../src/kms/epochs/key-history.js';
+import type { Release } from '../../../src/kms/release-log.js';
+import { openLog, releaseOf } from '../../support/kms/audit-log.js';
+import { scratch } from '../../support/native/addon.js';
+
+const certificate = { subject: 'dstack-gateway' } as NonNullable<Release['certificate']>;
+const CALLS: [calls: Partial<Release>[], isPinned: boolean, survives: string][] = [
+  [[{ client: 'pinned' }, { method: 'SignCert', certificate }], true, 'yes'],
+  [[{ client: 'unpinned' }, { client: 'pinned' }], false, 'no'],
+  [[{ client: 'unpinned' }, { client: 'self-signed' }], false, 'yes'],
+  [[{ method: 'GetKey', client: 'unpinned' }], false, 'yes'],
+  [[{}, { client: 'pinned' }], false, 'unknown'],
+];
+const idOf = (row: number): string => String(row).repeat(40);
+
+it('reads from the log how each application fetches its keys, and says when it has not read all', async () => {
+  const directory = join(await scratch(), 'audit');
+  expect((await keyHistory(directory)).extent).toBe('none');
+  const { audit } = await openLog(directory);
+  for (const [row, [calls]] of CALLS.entries())
+    for (const call of calls) await audit.append({ ...releaseOf(idOf(row), 'peer'), ...call });
+  await audit.close();
+  const history = await keyHistory(directory);
+  expect([...history.apps].map(([id, { isPinned }]) => [isPinned, survivesNewKeys(history, id)])).toEqual(
+    CALLS.map((row) => row.slice(1)),
+  );
+  expect(history).toMatchObject({ extent: 'whole', gatewayRoots: new Map([[idOf(0), 0]]) });
+  expect((await keyHistory(directory, 3)).extent).toBe('part');
+});

@@ -1,0 +1,113 @@
+import { expect, it } from 'vitest';
+import type { AuthorizerInfo, EpochSource } from '../../../src/kms/app-authorizer.js';
+import { applicationReport } from '../../../src/kms/epochs/application-report.js';
+import { appEpochFindings, type KeyHistory, NO_HISTORY } from '../../../src/kms/epochs/key-history.js';
+import { boundedAppEpochs } from '../../../src/kms/policy/app-epochs.js';
+import { AS_SERVICE, asChain, asFile } from '../../support/kms/held-roots.js';
+
+const GATEWAY = 'ab'.repeat(20);
+const guest = (flow: 'old' | 'new' | 'unknown') => ({ isPinned: false, bootFlows: new Map([['1', flow]]) });
+const HISTORY: KeyHistory = {
+  extent: 'whole',
+  apps: new Map([
+    ['agent', { isPinned: true, bootFlows: new Map() }],
+    ...(['old', 'new', 'unknown'] as const).map((flow) => [flow, guest(flow)] as const),
+  ]),
+  gatewayRoots: new Map(),
+};
+const FILE = asFile(new Map(['agent', 'old', 'new', 'unseen', GATEWAY].map((id) => [id, 0])));
+const ALL = { old: 0, new: 0, unseen: 0, [GATEWAY]: 0 };
+
+interface Situation {
+  readonly epochSource: EpochSource;
+  /** Root 1 is active, and not only registered. */
+  readonly active?: boolean;
+  readonly leak?: boolean;
+  readonly stays?: Readonly<Record<string, number>>;
+  readonly history?: Partial<KeyHistory>;
+}
+
+async function report({ epochSource, active = false, leak = false, stays, history }: Situation) {
+  let now = 0;
+  const rootEpoch = Number(active);
+  const appRootEpoch = boundedAppEpochs(
+    async (id) => stays?.[id],
+    0.25,
+    () => now,
+  );
+  const info = async () => ({ gatewayAppId: `0x${GATEWAY.toUpperCase()}` }) as AuthorizerInfo;
+  const { problems, notes } = await applicationReport(
+    { currentEpoch: rootEpoch, firstSafeEpoch: () => Number(leak) },
+    { rootEpoch, rootEpochHash: '', oldestRootEpoch: stays && 0 },
+    active ? undefined : 1,
+    {
+      policy: { epochSource, appRootEpoch, info },
+      history: async () => ({ ...HISTORY, ...history }),
+      timing: { sleep: async (ms) => void (now += ms) },
+    },
+  );
+  return { problems: problems.join('\n'), notes: notes.join('\n') };
+}
+
+it.each<[string, Situation, RegExp, RegExp]>([
+  ['a file', FILE, /pin: old, new, unseen, \w+ \(the gateway\)\..*dstack policy stay/, /ask every replica/],
+  ['stays', { ...FILE, stays: ALL, history: { extent: 'part' } }, /^$/, /Only a part/],
+  ['a stay on the next root', { ...FILE, stays: { ...ALL, new: 1 } }, /pin: new\./, /replica/],
+  ['a file and no log', { ...FILE, stays: ALL, history: NO_HISTORY }, /pin: agent\./, /No audit log/],
+  ['a service and no log', { ...AS_SERVICE, history: NO_HISTORY }, /cannot name them.*appRootEpoch/, /No audit log/],
+  [
+    'a contract',
+    asChain(async () => undefined),
+    /gateway\), old, new, unknown\..*contract cannot/,
+    /their disk: old\./,
+  ],
+  [
+    'dropped ones',
+    { epochSource: { kind: 'asked', hasDropped: async (id) => id !== 'new' } },
+    /pin: new\./,
+    /no longer knows/,
+  ],
+  ['a leak', { ...FILE, leak: true }, /^$/, /new pin and a fresh disk: old, new, unseen/],
+  [
+    'an activation',
+    { ...FILE, active: true, stays: ALL },
+    /^$/,
+    /epoch 0: old, new.*disk: old\..*later: unseen.*root-1\..*Restart the gateway/s,
+  ],
+  [
+    'a restarted gateway',
+    { ...FILE, active: true, stays: ALL, history: { gatewayRoots: new Map([[GATEWAY, 1]]) } },
+    /^$/,
+    /<port>\.\nThe audit log/,
+  ],
+  [
+    'a stay on a leaked root',
+    { ...FILE, active: true, leak: true, stays: ALL },
+    /has leaked: old, new/,
+    /Move the gateway/,
+  ],
+  ['no rotation', { ...FILE, active: true }, /^$/, /^$/],
+])('reports on %s', async (_, situation, problems, notes) => {
+  expect(await report(situation)).toEqual({
+    problems: expect.stringMatching(problems),
+    notes: expect.stringMatching(notes),
+  });
+});
+
+it.each([
+  [100, /^$/],
+  [1000, /and \d+ more/],
+])(
+  'asks a service about %i applications within its limit, and takes no silence for a stay',
+  async (count, problems) => {
+    const ids = [GATEWAY, ...Array.from({ length: count }, (_, at) => String(at))];
+    const history = { apps: new Map(ids.map((id) => [id, guest('new')])) };
+    const stays = Object.fromEntries(ids.map((id) => [id, 0]));
+    expect((await report({ ...AS_SERVICE, history, stays })).problems).toMatch(problems);
+  },
+);
+
+it('calls a new app epoch safe only where the log shows no boot flow that may be old', () => {
+  const ids = [...HISTORY.apps.keys(), 'unseen'];
+  expect(ids.filter((id) => appEpochFindings(HISTORY, id).problems.length === 0)).toEqual(['agent', 'new']);
+});
