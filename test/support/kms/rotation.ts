@@ -16,7 +16,7 @@ export type ListedRoot = Readonly<
   Record<'state' | 'ca_pubkey' | 'k256_pubkey' | 'chain_hash' | 'attestation', string>
 > & { readonly epoch: number };
 
-/** Calls one of the epoch methods of Admin. @returns the newest root, and the problems */
+/** Calls one of the epoch methods of Admin. @returns the newest root, and the problems of the KMS itself */
 export async function newestRoot(
   { directory }: Workspace,
   method = 'ListRootEpochs',
@@ -24,8 +24,9 @@ export async function newestRoot(
 ): Promise<ListedRoot & { readonly problems: string[] }> {
   const answer = await callAdmin(`${directory}/admin.sock`, method, message);
   expect(answer.status, answer.text).toBe(200);
-  const { epochs, problems } = answer.json() as { epochs: ListedRoot[]; problems: string[] };
-  return { ...(epochs.at(-1) as ListedRoot), problems };
+  const report = answer.json() as { epochs: ListedRoot[]; problems: string[]; application_problems?: string[] };
+  const problems = report.problems.filter((text) => report.application_problems?.includes(text) !== true);
+  return { ...(report.epochs.at(-1) as ListedRoot), problems };
 }
 
 /** The owner of a policy. */
