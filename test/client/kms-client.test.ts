@@ -105,13 +105,13 @@ describe('createKmsClient', () => {
     const answer = await client.getAppKey('{"a":1}');
     expect(Buffer.from(answer.k256Key).toString('hex')).toBe(APP_KEY_ANSWER.k256_key);
     expect(Buffer.from(answer.osImageHash).toString('hex')).toBe(APP_KEY_ANSWER.os_image_hash);
-    expect(server.calls.map(({ method }) => method)).toEqual(['GetTempCaCert', 'GetAppKey']);
-    expect(server.calls[1]?.body).toEqual({
+    expect(server.calls.map(({ method }) => method)).toEqual(['GetTempCaCert', 'GetSessionChallenge', 'GetAppKey']);
+    expect(server.calls[2]?.body).toEqual({
       api_version: 1,
       vm_config: '{"a":1}',
       pinned_ca_pubkey: Buffer.from(ROOT_KEY.spki).toString('hex'),
     });
-    const shown = await verifyCertificate(server.calls[1]?.client ?? new Uint8Array(), verifier);
+    const shown = await verifyCertificate(server.calls[2]?.client ?? new Uint8Array(), verifier);
     expect(shown.variant).toBe('dstack-tdx');
   });
 
@@ -124,6 +124,7 @@ describe('createKmsClient', () => {
     await client.signCert(csr, signature, '');
     expect(server.calls.map(({ method, body }) => [method, body['launch_ticket']])).toEqual([
       ['GetTempCaCert', undefined],
+      ['GetSessionChallenge', undefined],
       ['GetAppKey', launchTicket],
       ['GetKey', launchTicket],
       ['SignCert', launchTicket],

@@ -93,7 +93,11 @@ async function staysOf(ids: readonly string[], { policy, timing }: ApplicationSo
 /** An application is safe if it stays, or is known to send its pin. */
 async function stranded(apps: Applications, next: number, isUrgent: boolean, source: EpochSource): Promise<Findings> {
   const { history, gateway, candidates, stays } = apps;
-  const unsafe = candidates.filter((id) => (stays.get(id) ?? next) >= next && history.apps.get(id)?.isPinned !== true);
+  // After a leak its certificates end, and a gateway stops trusting a root on which nobody stays.
+  const isPinEnough = !isUrgent && gateway === undefined;
+  const unsafe = candidates.filter(
+    (id) => (stays.get(id) ?? next) >= next && !(isPinEnough && history.apps.get(id)?.isPinned),
+  );
   const dropped = await droppedOf(unsafe, source);
   const ids = unsafe.filter((id) => !dropped.includes(id));
   const notes = sentence(dropped, gateway, (names) => `The policy service no longer knows ${names}.`);

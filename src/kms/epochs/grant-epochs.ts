@@ -84,7 +84,7 @@ function newestWithoutLeak(from: number, keyring: Keyring): number {
 function assertNoWayAcrossLeak(
   { verified, operation, sessionBound = false, isFresh = false }: AdmissionRequest,
   granted: KeyEpochs,
-  { epochs, leakedAppEpoch = -1 }: Authorization,
+  { leakedAppEpoch = -1 }: Authorization,
   keyring: Keyring,
 ): void {
   const { stage, root, isMeasured, isRootMeasured } = bootStateOf(verified, keyring);
@@ -99,10 +99,11 @@ function assertNoWayAcrossLeak(
     throw notBound('a root has leaked, and this evidence may be from before that');
   if (operation !== 'app_get_key') return;
 
-  // Evidence names no app epoch. A boot flow must still get earlier keys, to move its disk and its variables.
-  const isLatest = granted.appEpoch === epochs?.appEpoch && granted.rootEpoch >= (root ?? 0);
-  if (leakedAppEpoch >= 0 && isLatest && isMeasured && !isOwnKey)
-    throw notBound('keys of this application have leaked, and this evidence may be from before that');
+  // Evidence names no app epoch, so only its stage can show that no application had its key.
+  if (leakedAppEpoch >= 0 && granted.appEpoch > leakedAppEpoch && isMeasured && stage === 'running' && !isOwnKey)
+    throw notBound(
+      'keys of this application have leaked, and this evidence may be from before that. A guest that boots needs its variables sealed again',
+    );
   const isLeaked = granted.rootEpoch < keyring.firstSafeEpoch(root ?? 0) || granted.appEpoch <= leakedAppEpoch;
   if (isLeaked && stage === 'opening its disk')
     throw leaked('the key of this disk has leaked, and a new key slot would not protect it: boot on an empty disk');

@@ -145,8 +145,8 @@ export class RootRotation {
       if (setback !== null) throw invalidArgument(setback);
       keyring.assertCurrent(confirmed);
       const isMarked = keyring.firstSafeEpoch() > keyring.currentEpoch;
-      // A root that was pending before the leak has leaked too.
-      if (keyring.epochs.length > keyring.currentEpoch + 1 && !replace && (isMarked || !afterLeak)) return;
+      // A pending root has leaked too, also one that was made after an earlier leak.
+      if (keyring.epochs.length > keyring.currentEpoch + 1 && !replace && !afterLeak) return;
       const epoch = nextEpoch(confirmed, config.persist, afterLeak);
       assertUnlisted(epoch, head);
       await peers.look();

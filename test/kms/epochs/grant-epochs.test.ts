@@ -84,6 +84,7 @@ it.each<Row>([
   ['a boot flow', {}, 'accepted'],
   ['a machine of root 2', {}, NOT_BOUND],
   ['a machine of root 1', { epochs: { rootEpoch: 1 } }, NOT_BOUND],
+  ['a machine of root 2', { epochs: { rootEpoch: 0, appEpoch: 1 } }, NOT_BOUND],
   ['a machine of root 2', BOUND, 'accepted'],
   ['a machine of root 2', CERTIFICATE, 'accepted'],
   ['a machine of root 2', { epochs: { appEpoch: 0 } }, 'accepted'],

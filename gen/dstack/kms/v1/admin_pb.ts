@@ -523,7 +523,7 @@ export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochReque
   replace: boolean;
 
   /**
-   * The new root marks all earlier ones as leaked, and replaces a pending one without that mark.
+   * The new root marks all earlier ones as leaked, and replaces one that is not registered.
    *
    * @generated from field: bool leaked = 2;
    */
