@@ -113,7 +113,7 @@ async function stranded(apps: Applications, next: number, isUrgent: boolean, sou
     : sentence(ids, gateway, (names) => names);
   const problems = who.map(
     (names) =>
-      `activating root epoch ${next} would strand applications that do not stay, and are not known to send their pin: ${names}. Their guests would get other keys, or no longer boot. ${REMEDIES[source.kind]}`,
+      `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot. ${REMEDIES[source.kind]}`,
   );
   return { problems, notes: [...(source.kind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
 }

@@ -16,18 +16,26 @@ const HISTORY: KeyHistory = {
   gatewayRoots: new Map(),
 };
 const FILE = asFile(new Map(['agent', 'old', 'new', 'unseen', GATEWAY].map((id) => [id, 0])));
-const ALL = { old: 0, new: 0, unseen: 0, [GATEWAY]: 0 };
+const ALL = { agent: 0, old: 0, new: 0, unseen: 0, [GATEWAY]: 0 };
 
 interface Situation {
   readonly epochSource: EpochSource;
   /** Root 1 is active, and not only registered. */
   readonly active?: boolean;
+  readonly gatewayAppId?: string;
   readonly leak?: boolean;
   readonly stays?: Readonly<Record<string, number>>;
   readonly history?: Partial<KeyHistory>;
 }
 
-async function report({ epochSource, active = false, leak = false, stays, history }: Situation) {
+async function report({
+  epochSource,
+  active = false,
+  leak = false,
+  stays,
+  history,
+  gatewayAppId = `0x${GATEWAY.toUpperCase()}`,
+}: Situation) {
   let now = 0;
   const rootEpoch = Number(active);
   const appRootEpoch = boundedAppEpochs(
@@ -35,7 +43,7 @@ async function report({ epochSource, active = false, leak = false, stays, histor
     0.25,
     () => now,
   );
-  const info = async () => ({ gatewayAppId: `0x${GATEWAY.toUpperCase()}` }) as AuthorizerInfo;
+  const info = async () => ({ gatewayAppId }) as AuthorizerInfo;
   const { problems, notes } = await applicationReport(
     { currentEpoch: rootEpoch, firstSafeEpoch: () => Number(leak) },
     { rootEpoch, rootEpochHash: '', oldestRootEpoch: stays && 0 },
@@ -50,15 +58,16 @@ async function report({ epochSource, active = false, leak = false, stays, histor
 }
 
 it.each<[string, Situation, RegExp, RegExp]>([
-  ['a file', FILE, /pin: old, new, unseen, \w+ \(the gateway\)\..*dstack policy stay/, /ask every replica/],
+  ['a file', FILE, /pin: agent, old, new, unseen, \w+ \(the gateway\)\..*dstack policy stay/, /ask every replica/],
   ['stays', { ...FILE, stays: ALL, history: { extent: 'part' } }, /^$/, /Only a part/],
   ['a stay on the next root', { ...FILE, stays: { ...ALL, new: 1 } }, /pin: new\./, /replica/],
-  ['a file and no log', { ...FILE, stays: ALL, history: NO_HISTORY }, /pin: agent\./, /No audit log/],
+  ['a file without a gateway', { ...FILE, gatewayAppId: '' }, /pin: old/, /replica/],
+  ['the same and no log', { ...FILE, gatewayAppId: '', history: NO_HISTORY }, /pin: agent, old/, /No audit log/],
   ['a service and no log', { ...AS_SERVICE, history: NO_HISTORY }, /cannot name them.*appRootEpoch/, /No audit log/],
   [
     'a contract',
     asChain(async () => undefined),
-    /gateway\), old, new, unknown\..*contract cannot/,
+    /gateway\), agent, old, new, unknown\..*contract cannot/,
     /their disk: old\./,
   ],
   [
@@ -67,12 +76,12 @@ it.each<[string, Situation, RegExp, RegExp]>([
     /pin: new\./,
     /no longer knows/,
   ],
-  ['a leak', { ...FILE, leak: true }, /^$/, /new pin and a fresh disk: old, new, unseen/],
+  ['a leak', { ...FILE, gatewayAppId: '', leak: true }, /^$/, /new pin and a fresh disk: agent, old, new, unseen/],
   [
     'an activation',
     { ...FILE, active: true, stays: ALL },
     /^$/,
-    /epoch 0: old, new.*disk: old\..*later: unseen.*root-1\..*Restart the gateway/s,
+    /epoch 0: agent, old, new.*disk: old\..*later: unseen.*root-1\..*Restart the gateway/s,
   ],
   [
     'a restarted gateway',
@@ -83,7 +92,7 @@ it.each<[string, Situation, RegExp, RegExp]>([
   [
     'a stay on a leaked root',
     { ...FILE, active: true, leak: true, stays: ALL },
-    /has leaked: old, new/,
+    /has leaked: agent, old, new/,
     /Move the gateway/,
   ],
   ['no rotation', { ...FILE, active: true }, /^$/, /^$/],
