@@ -1,4 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { LOCAL_KEY_PROVIDER } from '../support/machine/guest/launch.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES, type OsImageName } from '../support/machine/os-images.js';
 import { KMS_URL, Production, type Terminal } from '../support/machine/production.js';
@@ -54,6 +55,14 @@ describe('production', () => {
       await operator.follow('docs/reference/kms-configuration.md');
     });
 
+    it('registers no measurement where the inputs allow several', async () => {
+      const reader = await production.terminal('~/kms');
+      await reader.run(`jq '.key_provider_id = "${LOCAL_KEY_PROVIDER}"' app-compose.json >~/app-compose.json; cd`);
+      const step = { from: '2. Register it', to: '3. Deploy it' };
+      await expect(reader.follow('docs/guides/kms-in-containers.md', step)).rejects.toThrow(/^MR=.*\n.*\n: expected 4/);
+      expect(await reader.run('rm app-compose.json; echo "[$MR]"')).toBe('[]');
+    });
+
     it('is told by `kms check` that its user could not store the root keys', async () => {
       production.write(
         'check.toml',
@@ -106,14 +115,18 @@ describe('production', () => {
 
   describe('before dstack 0.6.4', () => {
     const sign = (host: string, token: string): Promise<string> =>
-      operator.run(`curl -sSk -H 'Authorization: Bearer ${token}' '${host}/sign?message=hello'`);
+      operator.run(
+        `curl -sk --retry 3 --retry-all-errors -H 'Authorization: Bearer ${token}' '${host}/sign?message=hello'`,
+      );
     let mac: string;
+    let owner: Terminal;
+    beforeAll(() => production.deployGateway());
 
     it('the guide deploys the Python example on an image of 0.5, which the KMS downloads and keeps', async () => {
       const { hash } = OS_IMAGES['dstack-0.5.11'];
       await operator.run(`dstack policy allow --os-image ${hash} --policy ~/policy.json`);
-      vmm.knowsSealedEnv = false;
-      const owner = await production.terminal('~', {
+      vmm.release = '0.5';
+      owner = await production.terminal('~', {
         '<hash of the OS image>': hash,
         'dstack-0.6.4': 'dstack-0.5.11',
         'env seal': 'env seal --legacy',
@@ -131,15 +144,26 @@ describe('production', () => {
     });
 
     it('it keeps its key, its secret and its disk on another OS image', async () => {
+      vmm.release = '0.6';
       const builder = await production.terminal('~', { 'dstack-0.6.4': 'dstack-0.6.1' });
-      await builder.follow('docs/guides/os-image.md');
+      production.write('vmm.sh', await owner.run('declare -f vmm'));
+      await builder.run('. ~/vmm.sh; cd ~/signer');
       const guest = vmm.guest('signer');
       await guest.run('echo kept >/dstack/persistent/note');
-      guest.deployment.image = 'dstack-0.6.1';
-      expect(await guest.reboot()).toEqual([]);
-      await portsAnswer(guest);
+      const early = await builder.run(`jq '.image = "dstack-0.6.1"' vm-id.json | vmm UpdateVm || true`);
+      expect(early).toContain('vm should be stopped before resize');
+      await builder.follow('docs/guides/os-image.md');
+      expect(guest.deployment.image).toBe('dstack-0.6.1');
       expect(await sign(`https://${guest.hostname}:8443`, 'correct horse')).toBe(mac);
       expect(await guest.run('cat /dstack/persistent/note')).toBe('kept');
+    });
+
+    it('its pin needs a host that sets MRCONFIGID, in a version that the image knows', async () => {
+      vmm.startsPinned = false;
+      await expect(vmm.restart('signer')).rejects.toThrow('use_mrconfigid is disabled');
+      vmm.startsPinned = true;
+      await owner.run(`jq '.image = "dstack-0.5.11"' vm-id.json | vmm UpdateVm`);
+      await expect(owner.run('vmm StartVm <vm-id.json')).rejects.toThrow('Error: Invalid mr_config_id version');
       await vmm.remove('signer');
     });
 
@@ -216,7 +240,7 @@ describe('production', () => {
 
     it('an older image ignores .sealed-env, and `:?` makes that a failed boot', async () => {
       await vmm.remove('values');
-      vmm.knowsSealedEnv = true;
+      vmm.release = '0.6.4';
       await operator.run('mkdir ~/strict && cd ~/strict && echo TOKEN=secret >.env');
       const services = { app: { image: 'busybox', environment: { TOKEN: '${TOKEN:?}' } } };
       production.write('strict/docker-compose.yaml', JSON.stringify({ services }));

@@ -1,16 +1,40 @@
-import { createHmac } from 'node:crypto';
+import { createHash, createHmac } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { Guest } from '../support/machine/guest.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES } from '../support/machine/os-images.js';
-import { KMS_URL, Production, type Terminal } from '../support/machine/production.js';
+import { GATEWAY_APP_ID, KMS_URL, Production, type Terminal } from '../support/machine/production.js';
 import { GCP_PCR0, VENDOR_OPTIONS } from '../support/machine/vendors.js';
 
 const DEPLOYING = 'docs/guides/deploying.md';
+const ADMIN_TOKEN = 'ad'.repeat(32);
+
+/** The edits by which the KMS's guide adds an admin port. */
+const ADMIN_TABLE = [
+  '[core.admin]',
+  'enabled = true',
+  'address = "0.0.0.0"',
+  `auth_token_hash = "${createHash('sha256').update(ADMIN_TOKEN).digest('hex')}"`,
+  'tls = {}',
+];
+const WITH_ADMIN_PORT = {
+  'docker compose config': String.raw`sed -i 's/\[core.image]/${ADMIN_TABLE.join(String.raw`\n  `)}\n  [core.image]/; /8000:8000/ { p; s/8000/8001/g }' docker-compose.yaml && docker compose config`,
+  '"vm_port": 8000 }':
+    '"vm_port": 8000 }, { "protocol": "tcp", "host_address": "0.0.0.0", "host_port": 13001, "vm_port": 8001 }',
+};
+
+/** A second service, which serves the data disk. */
+const DISK_SERVICE = JSON.stringify({
+  image: 'busybox',
+  init: true,
+  command: 'httpd -f -h /disk',
+  ports: ['8080:80'],
+  volumes: ['/dstack/persistent:/disk:ro'],
+});
 
 /** The first call of the API reference, on the socket that it mounts. */
-async function keyOf(guest: Guest): Promise<string> {
-  const call = `curl -sS --unix-socket /var/run/dstack.sock http://localhost/GetKey -d '{"path":"my-api-key"}'`;
+async function keyOf(guest: Guest, epochs = {}): Promise<string> {
+  const call = `curl -sS --unix-socket /var/run/dstack.sock http://localhost/GetKey -d '${JSON.stringify({ path: 'my-api-key', ...epochs })}'`;
   return guest.run(`${call} | jq -er .key`);
 }
 
@@ -19,6 +43,7 @@ const macWith = (key: string): string => createHmac('sha256', Buffer.from(key, '
 describe('the main job', () => {
   const production = new Production();
   const { vmm } = production;
+  let operator: Terminal;
   let owner: Terminal;
   let key: string;
   beforeAll(() => production.start());
@@ -27,17 +52,26 @@ describe('the main job', () => {
   const sign = (token: string, host = '$DOMAIN'): Promise<string> =>
     owner.run(`curl -sSk -H 'Authorization: Bearer ${token}' "https://${host}/sign?message=hello"`);
 
+  const editPolicy = (filter: string): Promise<string> =>
+    operator.run(`jq '${filter}' ~/policy.json >~/policy.new && mv ~/policy.new ~/policy.json`);
+  const registerRoot = async (file: string): Promise<string> =>
+    editPolicy(
+      `.rootEpochs += [${await operator.run(`jq -c '{caPubkey: .ca_pubkey, k256Pubkey: .k256_pubkey}' ${file}`)}]`,
+    );
+
   it('the KMS container is bootstrapped as the API reference says', async () => {
-    const operator = await production.terminal(CHECKOUT);
+    operator = await production.terminal(CHECKOUT, WITH_ADMIN_PORT);
     await operator.follow('docs/guides/kms-in-containers.md', { to: 'Replace a KMS' });
     const answer = JSON.parse(await operator.run('cat bootstrap.json')) as Record<string, string>;
     expect(answer).toMatchObject({ measurement: await operator.run('echo $MR'), publicKey: answer['k256_pubkey'] });
     const meta = await operator.run(`curl -sS --cacert kms-ca.pem '${KMS_URL}/prpc/GetMeta?json' -d '{}'`);
     expect(JSON.parse(meta)).toMatchObject({ k256_pubkey: answer['publicKey'] });
     await operator.run('cp kms-ca.pem ~');
+    await registerRoot('bootstrap.json');
   });
 
   it('the Python example starts from its Compose file, and dstack verify accepts it', async () => {
+    await production.deployGateway();
     owner = await production.terminal('~', { '<hash of the OS image>': OS_IMAGES['dstack-0.6.4'].hash });
     await owner.follow(DEPLOYING, { to: 'Upgrade' });
     const mounts = `docker inspect --format '{{json .HostConfig.Binds}}' dstack-signer-1`;
@@ -69,8 +103,9 @@ describe('the main job', () => {
     expect(await greeting()).toBe('hello');
     await guest.run('echo kept >/dstack/persistent/note; touch /run/lost');
     await owner.run(`sed -i 's/GREETING: .*/GREETING: welcome/' docker-compose.yaml; cp expect.json first.json`);
+    await owner.run(`echo '  disk: ${DISK_SERVICE}' >>docker-compose.yaml`);
 
-    await owner.follow(DEPLOYING, { from: 'Upgrade' });
+    await owner.follow(DEPLOYING, { from: 'Upgrade', to: 'Move to a new root' });
 
     expect(await guest.run('cat /dstack/persistent/note; test ! -e /run/lost')).toBe('kept');
     expect(await keyOf(guest)).toBe(key);
@@ -99,5 +134,94 @@ describe('the main job', () => {
     const expected = `--strict --accept simulated --compose app-compose.json --app-id $APP_ID --os-image ${hash} --gcp-pcr0 ${GCP_PCR0}`;
     const verdict = await owner.run(`dstack verify https://${guest.hostname}:8443 ${expected} ${VENDOR_OPTIONS}`);
     expect(verdict).toMatch(/^SIMULATED, application/);
+  });
+
+  // `signer` has the boot flow of dstack 0.6.4, and `gcp` an earlier one. Both are machines of the same application.
+  describe('a planned rotation of the root', () => {
+    const BOTH = ['signer', 'gcp'];
+    const NEW_URL = KMS_URL.replace('//', '//root-1.');
+    const epochs = (words: string): Promise<string> =>
+      operator.run(
+        `DSTACK_KMS_ADMIN_TOKEN=${ADMIN_TOKEN} dstack kms epochs ${words} --admin https://kms.example.com:13001 --root-ca kms-ca.pem`,
+      );
+    const metaAt = (url: string): string => `curl -sSk '${url}/prpc/GetMeta?json' -d '{}'`;
+    const showsNewRoot = (url: string): Promise<void> =>
+      expect
+        .poll(() => operator.run(`${metaAt(url)} | jq -r .k256_pubkey`), { timeout: 60_000, interval: 500 })
+        .toBe((JSON.parse(production.read('kms/root.json')) as Record<string, string>)['k256_pubkey']);
+
+    async function expectNotesThroughGateway(...names: readonly string[]): Promise<void> {
+      for (const name of names) {
+        const url = `https://${vmm.guest(name).instanceId}-8080.gateway.example.com/note`;
+        expect(await owner.run(`curl -sf --retry 3 --retry-all-errors ${url}`)).toBe(`written by ${name}`);
+      }
+    }
+
+    async function registerBoth(certificate: 'cached' | 'renewed'): Promise<void> {
+      await Promise.all(BOTH.map((name) => vmm.guest(name).register(certificate)));
+      await expectNotesThroughGateway(...BOTH);
+    }
+
+    it('makes a new root current while the applications stay', async () => {
+      for (const name of BOTH) await vmm.guest(name).run(`echo written by ${name} >/dstack/persistent/note`);
+      await expectNotesThroughGateway(...BOTH);
+      await epochs('create --json >root.json');
+      await registerRoot('root.json');
+      await editPolicy('.apps[].rootEpoch = 0');
+      await editPolicy('.currentRootEpoch = 1');
+      await showsNewRoot(NEW_URL);
+      await operator.run(`${metaAt(NEW_URL)} | jq -r .ca_cert >~/kms-ca-1.pem`);
+    });
+
+    it('running guests renew their certificates, and keep their gateway', () => registerBoth('renewed'));
+
+    it('they boot again, with their disks, keys and secrets', async () => {
+      await vmm.restart(...BOTH);
+      await expectNotesThroughGateway(...BOTH);
+      for (const name of BOTH)
+        expect(JSON.parse(await sign('correct horse', `${vmm.guest(name).hostname}:8443`))).toEqual({
+          mac: macWith(key),
+        });
+    });
+
+    it('they keep their gateway when that restarts', async () => {
+      await production.restartGateway();
+      await registerBoth('cached');
+    });
+
+    it('one machine moves by the guide and keeps its disk, beside the other on the old root', async () => {
+      await owner.follow(DEPLOYING, { from: 'Move to a new root', to: '3. Finish the move' });
+      await expectNotesThroughGateway('signer');
+      expect(await keyOf(vmm.guest('signer'))).not.toBe(key);
+      expect(await keyOf(vmm.guest('signer'), { root_epoch: 0, app_epoch: 0 })).toBe(key);
+      await registerBoth('renewed');
+    });
+
+    it('a disk before dstack 0.6.4 does not open under the new root', async () => {
+      const { composeFile, kmsUrls } = vmm.guest('signer').deployment;
+      Object.assign(vmm.guest('gcp').deployment, { composeFile, kmsUrls });
+      await expect(vmm.restart('gcp')).rejects.toThrow('Error: Failed to open encrypted data disk');
+      await vmm.remove('gcp');
+    });
+
+    it('the move is finished by the guide', async () => {
+      await owner.follow(DEPLOYING, { from: '3. Finish the move' });
+      expect(JSON.parse(await sign('correct horse'))).toEqual({ mac: macWith(await keyOf(vmm.guest('signer'))) });
+    });
+
+    it('the gateway moves last, with the secret that it had, and the usual address serves the new root', async () => {
+      await operator.run(
+        '(cd ~/gateway && dstack init --force --root-ca ~/kms-ca-1.pem && dstack policy allow app-compose.json --policy ~/policy.json)',
+      );
+      await editPolicy(`del(.apps["${GATEWAY_APP_ID}"].rootEpoch)`);
+      await showsNewRoot(KMS_URL);
+      const { deployment } = vmm.guest('gateway');
+      deployment.composeFile = production.read('gateway/app-compose.json');
+      await production.restartGateway();
+      expect(JSON.parse(String(deployment.sealed['.sealed-env']))).toMatchObject({ root_epoch: 1 });
+      await vmm.guest('signer').register('cached');
+      await vmm.restart('signer');
+      await expectNotesThroughGateway('signer');
+    });
   });
 });

@@ -1,15 +1,22 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type IncomingMessage, request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join, resolve } from 'node:path';
 import { stringify } from 'smol-toml';
 import { configDigestV2 } from '../../../src/attestation/launch/config-id.js';
-import { type Launch, LAUNCH_FILE } from './guest/launch.js';
+import { GATEWAY_URL } from './gateway.js';
+import { GATEWAY_CERTIFICATE, type Launch, LAUNCH_FILE, TO_HOST, TUNNEL_KEY } from './guest/launch.js';
 import { Machine } from './machine.js';
 import { OS_IMAGES, type OsImageName, type Shape, vmConfigs } from './os-images.js';
 import { VENDOR_SETTINGS, vendorFiles } from './vendors.js';
 
 const checkout = resolve(import.meta.dirname, '../../..');
+/** The agent's API for the host. It is not on vsock, which a network namespace is not known to confine. */
+const GUEST_API = '/run/guest-api.sock';
+
+const sha256 = (data: Uint8Array | string): Buffer => createHash('sha256').update(data).digest();
 
 /** What a host knows about a guest. A change takes effect at the next boot. */
 export interface Deployment extends Shape {
@@ -26,6 +33,8 @@ export interface Deployment extends Shape {
 /** A dstack guest on simulated hardware, with the agent of `npm run image -- --lean`. */
 export class Guest extends Machine {
   readonly deployment: Deployment;
+  /** The version of MRCONFIGID that the host sets for an application with a pin. */
+  pinVersion: 2 | 3 = 3;
   readonly #host: string;
   readonly #instanceSeed = randomBytes(20).toString('hex');
 
@@ -45,8 +54,13 @@ export class Guest extends Machine {
       },
       files: {
         ...vendorFiles(),
-        // A network namespace is not known to confine vsock.
-        '/etc/dstack/dstack.toml': stringify({ default: { core: VENDOR_SETTINGS }, 'guest-api': { enabled: false } }),
+        '/etc/dstack/dstack.toml': stringify({
+          default: { core: VENDOR_SETTINGS },
+          'guest-api': { address: `unix:${GUEST_API}` },
+        }),
+        // The agent's `systemctl poweroff` only ends this systemd, and starts no unit that looks for hardware.
+        '/etc/systemd/system/systemd-poweroff.service.d/guest.conf': '[Unit]\nSuccessAction=exit-force\n',
+        '/etc/systemd/system/systemd-logind.service': '',
       },
       diskAt: '/mnt/disk',
       units: ['dstack-guest-agent.service', 'docker.service', 'app-compose.service'],
@@ -56,27 +70,91 @@ export class Guest extends Machine {
     this.#host = host;
   }
 
-  override boot(): Promise<readonly string[]> {
+  /** Hex. */
+  get instanceId(): string {
+    return sha256(Buffer.from(this.#instanceSeed + this.deployment.appId, 'hex')).toString('hex', 0, 20);
+  }
+
+  override async boot(): Promise<readonly string[]> {
     const { image: imageName, composeFile, appId, kmsUrls, userConfig, sealed } = this.deployment;
     const image = OS_IMAGES[imageName];
     const { written, measured } = vmConfigs(image, this.deployment);
-    const mrConfigId = image.platform === 'tdx' ? configId(this.deployment) : Buffer.alloc(48);
+    const { mrConfigId, document } = this.#configId();
     const { platform, release, hash: imageHash } = image;
     const launch: Launch = { platform, release, imageHash, measured, mrConfigId: mrConfigId.toString('hex') };
     this.#write('launch', { [basename(LAUNCH_FILE)]: JSON.stringify(launch) });
     this.#write('shared', {
       'app-compose.json': composeFile,
-      '.sys-config.json': JSON.stringify({ kms_urls: kmsUrls, gateway_urls: [], vm_config: written }),
+      '.sys-config.json': JSON.stringify({
+        kms_urls: kmsUrls,
+        gateway_urls: [GATEWAY_URL],
+        vm_config: written,
+        mr_config: document,
+      }),
       '.instance_info': JSON.stringify({ app_id: appId, instance_id_seed: this.#instanceSeed }),
       '.user-config': userConfig,
       ...sealed,
     });
-    return super.boot();
+    const failed = await super.boot();
+    const resealed = this.#read(`${TO_HOST}/.sealed-env`);
+    if (resealed !== '') this.deployment.sealed = { '.sealed-env': Buffer.from(resealed) };
+    return failed;
+  }
+
+  /** What the boot flow reported to the host before it went on; empty if nothing. */
+  bootError(): string {
+    return this.#read(`${TO_HOST}/boot.error`);
+  }
+
+  /** Empty unless the guest has registered with the gateway since its boot. */
+  tunnelKey(): string {
+    return this.#read(TUNNEL_KEY);
+  }
+
+  /** Registers with the gateway again, as a real guest does every few minutes, and with a new certificate within ten days. */
+  async register(certificate: 'cached' | 'renewed'): Promise<void> {
+    if (certificate === 'renewed') rmSync(this.path(GATEWAY_CERTIFICATE));
+    await this.run('test-program gateway-refresh');
+  }
+
+  /** Resolves when the agent has agreed to shut the machine down. */
+  async askForShutdown(): Promise<void> {
+    const sent = request({ socketPath: this.path(GUEST_API), path: '/api/Shutdown', method: 'POST', agent: false });
+    const [response] = (await once(sent.end(), 'response')) as [IncomingMessage];
+    if (response.resume().statusCode !== 200)
+      throw new Error(`the agent answered Shutdown with ${response.statusCode}`);
   }
 
   /** The contents of the keys file that the boot flow wrote. */
   keysFile(): Record<string, unknown> {
     return JSON.parse(readFileSync(this.path('/dstack/.host-shared/.appkeys.json'), 'utf8')) as Record<string, unknown>;
+  }
+
+  /** MRCONFIGID, and the document of its version 3 (spec/attestation.md section 5.5). */
+  #configId(): { readonly mrConfigId: Buffer; readonly document?: string } {
+    const { image, composeFile, appId } = this.deployment;
+    const of = (version: number, digest: Uint8Array) => ({
+      mrConfigId: Buffer.concat([Buffer.of(version), digest], 48),
+    });
+    if (OS_IMAGES[image].platform !== 'tdx') return { mrConfigId: Buffer.alloc(48) };
+    const composeHash = sha256(composeFile);
+    const { key_provider, key_provider_id: pin, no_instance_id } = JSON.parse(composeFile) as Record<string, string>;
+    if (!pin) return of(1, composeHash);
+    const ids = { appId: Buffer.from(appId, 'hex'), keyProviderId: Buffer.from(pin, 'hex') };
+    if (this.pinVersion === 2) return of(2, configDigestV2({ composeHash, keyProvider: 'kms', ...ids }));
+    const document = JSON.stringify({
+      app_id: appId,
+      compose_hash: composeHash.toString('hex'),
+      instance_id: no_instance_id ? undefined : this.instanceId,
+      key_provider,
+      key_provider_id: pin,
+      version: 3,
+    });
+    return { ...of(3, sha256(`dstack-mr-config-v3:\0${document}`)), document };
+  }
+
+  #read(file: string): string {
+    return existsSync(this.path(file)) ? readFileSync(this.path(file), 'utf8') : '';
   }
 
   #write(name: string, files: Readonly<Record<string, string | Uint8Array>>): void {
@@ -85,13 +163,4 @@ export class Guest extends Machine {
     mkdirSync(folder);
     for (const [file, content] of Object.entries(files)) writeFileSync(join(folder, file), content);
   }
-}
-
-/** MRCONFIGID, of version 2 for an application that pins its KMS and else of version 1 (spec/attestation.md section 5.5). */
-function configId({ composeFile, appId }: Deployment): Buffer {
-  const composeHash = createHash('sha256').update(composeFile).digest();
-  const { key_provider_id: pin } = JSON.parse(composeFile) as { key_provider_id?: string };
-  if (!pin) return Buffer.concat([Buffer.of(1), composeHash], 48);
-  const ids = { appId: Buffer.from(appId, 'hex'), keyProviderId: Buffer.from(pin, 'hex') };
-  return Buffer.concat([Buffer.of(2), configDigestV2({ composeHash, keyProvider: 'kms', ...ids })], 48);
 }

@@ -98,14 +98,14 @@ export class Machine {
 
   async shutDown(): Promise<void> {
     await this.attempt('systemctl --no-block start exit.target', 'root');
-    await this.#whenOff();
+    await this.whenOff();
   }
 
   /** Like pulling the plug. The disk stays. */
   async powerOff(): Promise<void> {
     if (this.#running !== undefined && existsSync(`/proc/${this.#running.pid}`))
       process.kill(this.#running.pid, 'SIGKILL');
-    await this.#whenOff();
+    await this.whenOff();
   }
 
   /** Ends the machine with its disk, and frees its name. */
@@ -155,7 +155,8 @@ export class Machine {
     return join(SITE, 'cgroup', this.#options.name);
   }
 
-  async #whenOff(): Promise<void> {
+  /** Waits until the machine has ended, and clears up after it. */
+  async whenOff(): Promise<void> {
     if (this.#running === undefined) return;
     await this.#running.off;
     this.#running = undefined;

@@ -6,6 +6,7 @@ import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
 import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
 import { simulatedVerdict } from '../simulated-verdict.js';
 import { IMAGE_URL, startFront } from './front.js';
+import { Gateway } from './gateway.js';
 import { LOCAL_KEY_PROVIDER } from './guest/launch.js';
 import { CHECKOUT, startLaptop } from './laptop.js';
 import type { Machine } from './machine.js';
@@ -14,6 +15,7 @@ import { GCP_PCR0, VENDOR_FOLDER, VENDOR_OPTIONS, VENDOR_SETTINGS, vendorFiles }
 import { Vmm, VMM_TOKEN, VMM_URL } from './vmm.js';
 
 export const KMS_URL = 'https://kms.example.com:12001';
+export const GATEWAY_APP_ID = '9a'.repeat(20);
 
 /** What every reader of the guides puts in place of their words. */
 const OWN = {
@@ -39,6 +41,7 @@ interface Part {
 /** A reader's laptop, a dstack host with its gateway, and a policy service that reads ~/policy.json of the laptop. */
 export class Production {
   readonly vmm = new Vmm();
+  readonly #gateway = new Gateway();
   readonly #home = mkdtempSync(join(tmpdir(), 'home-'));
   #laptop: Machine | undefined;
   #stopFront: (() => void) | undefined;
@@ -49,7 +52,7 @@ export class Production {
   }
 
   async start(): Promise<void> {
-    const policy = { gatewayAppId: '9a'.repeat(20), osImages: [], kms: { mrAggregated: [] }, apps: {} };
+    const policy = { gatewayAppId: GATEWAY_APP_ID, osImages: [], kms: { mrAggregated: [] }, apps: {} };
     this.write('policy.json', JSON.stringify(policy));
     for (const [name, { hash, files }] of Object.entries(OS_IMAGES))
       for (const [file, content] of Object.entries({ ...files, 'digest.txt': `${hash}\n` }))
@@ -58,12 +61,42 @@ export class Production {
     await this.laptop.run('chown -R user: /home/user', 'root');
     await this.vmm.start();
     this.#stopFront = await startFront({
-      guests: () => this.vmm.guests(),
+      guestOf: (id) => this.#gateway.route(id, this.vmm.guests()),
       policyFile: join(this.#home, 'policy.json'),
     });
   }
 
+  /** Deploys the gateway from ~/gateway, as an application with a secret that pins the KMS of ~/kms-ca.pem. */
+  async deployGateway(): Promise<void> {
+    const { hash } = OS_IMAGES['dstack-0.6.4'];
+    const services = { gateway: { image: 'busybox', command: ['true'], environment: { TOKEN: '${TOKEN:?}' } } };
+    const machine = {
+      name: 'gateway',
+      image: 'dstack-0.6.4',
+      vcpu: 2,
+      memory: 2048,
+      kms_urls: [KMS_URL],
+      app_id: GATEWAY_APP_ID,
+    };
+    await this.laptop.run(`mkdir gateway && cd gateway
+      echo '${JSON.stringify({ services })}' >docker-compose.yaml
+      echo TOKEN=secret >.env
+      dstack init --app-id ${GATEWAY_APP_ID} --root-ca ~/kms-ca.pem --os-image ${hash}
+      dstack policy allow app-compose.json --policy ~/policy.json
+      dstack env seal --kms-url ${KMS_URL}
+      jq -Rs --arg sealed "$(basenc --base16 -w0 .sealed-env)" '{compose_file: ., sealed_env: $sealed} + ${JSON.stringify(machine)}' app-compose.json |
+        curl -fsS -H 'Authorization: Bearer ${VMM_TOKEN}' --data-binary @- '${VMM_URL}/prpc/CreateVm?json' >vm-id.json`);
+    await this.vmm.settle();
+    await this.#gateway.startOn(this.vmm.guest('gateway'));
+  }
+
+  async restartGateway(): Promise<void> {
+    await this.vmm.restart('gateway');
+    await this.#gateway.startOn(this.vmm.guest('gateway'));
+  }
+
   async stop(): Promise<void> {
+    this.#gateway.stop();
     this.#stopFront?.();
     await this.vmm.stop();
     await this.#laptop?.stop();

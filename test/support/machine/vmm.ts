@@ -5,6 +5,7 @@ import { connect, createServer, type Server, type Socket } from 'node:net';
 import { json } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Guest } from './guest.js';
+import type { Launch } from './guest/launch.js';
 import { SITE_ADDRESS } from './machine.js';
 import { OS_IMAGES, type OsImageName } from './os-images.js';
 
@@ -20,6 +21,7 @@ interface VmRequest {
   readonly app_id?: string | null;
   readonly vcpu?: number;
   readonly memory?: number;
+  readonly disk_size?: number;
   readonly kms_urls?: readonly string[];
   readonly update_kms_urls?: boolean;
   readonly ports?: readonly { protocol: string; host_address: string; host_port: number; vm_port: number }[];
@@ -48,8 +50,10 @@ export function forward(from: Socket, host: string, port: number): void {
 
 /** Stands in for dstack-vmm: its JSON API over guests of this site. As there, no call waits for a boot or a shutdown. */
 export class Vmm {
-  /** False for a VMM before dstack 0.6.4, which drops that field without an error. */
-  knowsSealedEnv = true;
+  /** Before 0.6.4, `sealed_env` is dropped without an error. From 0.6, a pin takes MRCONFIGID of version 3, on every image. */
+  release: Launch['release'] = '0.6.4';
+  /** False for a host with `use_mrconfigid` off, which starts no application with a pin. */
+  startsPinned = true;
   readonly #vms = new Map<string, Vm>();
   #created = 0;
   readonly #server = createHttpServer((request, response) => {
@@ -68,13 +72,24 @@ export class Vmm {
     for (const id of this.#vms.keys()) await this.#remove(id);
   }
 
-  /** Those that run. */
+  /** Those that have booted and run. */
   guests(): readonly Guest[] {
-    return [...this.#vms.values()].filter(({ status }) => status === 'running').map(({ guest }) => guest);
+    return [...this.#vms.values()]
+      .filter((vm) => vm.status === 'running' && vm.progress === 'done')
+      .map(({ guest }) => guest);
   }
 
   guest(name: string): Guest {
-    return this.#vm([...this.#vms].find(([, vm]) => vm.name === name)?.[0]).guest;
+    return this.#named(name).guest;
+  }
+
+  /** `ShutdownVm` and `StartVm` for each, side by side. Rejects if a boot fails. */
+  async restart(...names: readonly string[]): Promise<void> {
+    const vms = names.map((name) => this.#named(name));
+    for (const vm of vms) await this.#shutDown(vm);
+    await this.settle();
+    for (const vm of vms) this.#start(vm);
+    await this.settle();
   }
 
   async remove(name: string): Promise<void> {
@@ -83,10 +98,10 @@ export class Vmm {
 
   /** Waits, as a person would, until boots and shutdowns are over. Rejects if a boot failed. */
   async settle(): Promise<void> {
-    for (const vm of this.#vms.values()) {
-      await vm.busy;
-      if (vm.error !== '') throw new Error(`${vm.name} did not boot: ${vm.error}`);
-    }
+    for (const { busy } of this.#vms.values()) await busy;
+    const failed = [...this.#vms.values()].filter(({ error }) => error !== '');
+    if (failed.length > 0)
+      throw new Error(failed.map(({ name, error }) => `${name} did not boot: ${error}`).join('\n'));
   }
 
   async #answer(request: IncomingMessage): Promise<object | null> {
@@ -105,7 +120,7 @@ export class Vmm {
     }
     if (method === 'UpdateVm' || method === 'UpgradeApp') return { id: this.#update(vm, message) };
     if (method === 'StartVm') this.#start(vm);
-    else if (method === 'ShutdownVm') vm.busy = vm.guest.shutDown().then(() => (vm.status = 'stopped'));
+    else if (method === 'ShutdownVm') await this.#shutDown(vm);
     else throw new Error(`Service not found: ${method}`);
     return null;
   }
@@ -114,6 +129,15 @@ export class Vmm {
     const vm = this.#vms.get(id ?? '');
     if (vm === undefined) throw new Error('VM not found');
     return vm;
+  }
+
+  #named(name: string): Vm {
+    return this.#vm([...this.#vms].find(([, vm]) => vm.name === name)?.[0]);
+  }
+
+  async #shutDown(vm: Vm): Promise<void> {
+    await vm.guest.askForShutdown();
+    vm.busy = vm.guest.whenOff().then(() => (vm.status = 'stopped'));
   }
 
   async #create(request: VmRequest): Promise<string> {
@@ -144,17 +168,20 @@ export class Vmm {
   }
 
   /** @returns what would be the id of a new application with that compose file; the guest keeps its own */
-  #update({ guest: { deployment } }: Vm, request: VmRequest): string {
+  #update({ guest: { deployment }, status }: Vm, request: VmRequest): string {
     deployment.composeFile = request.compose_file || deployment.composeFile;
     deployment.sealed = this.#sealedFiles(request) ?? deployment.sealed;
     deployment.userConfig = request.user_config || deployment.userConfig;
+    // As on a real host, the files above are written even if the call is refused here.
+    if ((request.image ?? request.vcpu ?? request.memory ?? request.disk_size) !== undefined && status !== 'stopped')
+      throw new Error('vm should be stopped before resize');
     if (request.image !== undefined) deployment.image = imageOf(request.image);
     if (request.update_kms_urls === true) deployment.kmsUrls = request.kms_urls ?? [];
     return request.compose_file ? firstAppId(request.compose_file) : '';
   }
 
   #sealedFiles({ encrypted_env: legacy, sealed_env }: VmRequest): Record<string, Buffer> | null {
-    const sealed = this.knowsSealedEnv ? sealed_env : undefined;
+    const sealed = this.release === '0.6.4' ? sealed_env : undefined;
     if (legacy && sealed) throw new Error('give sealed_env or encrypted_env, not both');
     const hex = sealed || legacy;
     if (!hex) return null;
@@ -164,12 +191,18 @@ export class Vmm {
 
   #start(vm: Vm): void {
     if (vm.status === 'running') throw new Error('VM is already running');
+    if (
+      !this.startsPinned &&
+      (JSON.parse(vm.guest.deployment.composeFile) as Record<string, unknown>)['key_provider_id']
+    )
+      throw new Error('key provider ID requires MrConfigV3, but use_mrconfigid is disabled');
+    vm.guest.pinVersion = this.release === '0.5' ? 2 : 3;
     Object.assign(vm, { status: 'running', progress: 'booting', error: '' });
     const boot = async (): Promise<void> => {
       const failed = await vm.guest.boot();
       if (failed.length > 0) throw new Error(`${failed.join(' ')}\n${await vm.guest.journal(...failed)}`);
       await portsAnswer(vm.guest);
-      vm.progress = 'done';
+      Object.assign(vm, { progress: 'done', error: vm.guest.bootError() });
     };
     vm.busy = boot().catch((error: unknown) => (vm.error = String(error)));
   }
@@ -197,6 +230,8 @@ export async function portsAnswer(guest: Guest): Promise<void> {
   );
   const deadline = Date.now() + 120_000;
   for (const port of published.match(/\d+/g) ?? []) {
+    // The admin port of a KMS opens only when that has its keys.
+    if (port === '8001') continue;
     for (;;) {
       const socket = connect(Number(port), guest.address);
       const isOpen = await once(socket, 'connect').then(Boolean, () => false);

@@ -1,15 +1,17 @@
-// Stands in for `dstack-util setup` and the script around it, in the order of spec/guest-agent.md section 13. It has no
-// LUKS, no WireGuard and no host API, and knows the first epoch only.
+// Stands in for `dstack-util setup` and the script around it, in the order of spec/guest-agent.md section 13. The OS
+// image decides whether it knows epochs (spec/epochs.md sections 13 and 14). Files stand in for LUKS and the host's API.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { deviceEvidence } from '../../../../src/attester/device-evidence.js';
-import { fromKms, fromLocalProvider, type ProvidedKeys } from './key-providers.js';
-import { readLaunch } from './launch.js';
-import { allowedValues, environmentFile, openEncryptedEnv, openSealedEnv } from './secrets.js';
+import { type Epochs, epochsOf, fromKms, keysAt, type ProvidedKeys } from './kms.js';
+import { readLaunch, TO_HOST } from './launch.js';
+import { fromLocalProvider } from './local-provider.js';
+import { register } from './registration.js';
+import { allowedValues, environmentFile, openEncryptedEnv, openSealedEnv, type SealedEnv, sealEnv } from './secrets.js';
+import { SHARED, shared, sharedJson, sysConfig } from './shared-files.js';
 
 const FROM_HOST = '/mnt/host-shared';
-const SHARED = '/dstack/.host-shared';
 const DISK = '/mnt/disk';
 const KIB = 1024;
 
@@ -17,17 +19,16 @@ interface AppCompose {
   readonly docker_compose_file: string;
   readonly key_provider?: string;
   readonly key_provider_id?: string;
+  readonly gateway_enabled?: boolean;
   readonly no_instance_id?: boolean;
   readonly allowed_envs?: readonly string[];
   readonly storage_fs?: string;
 }
 
-const { release } = readLaunch();
+const { release, mrConfigId } = readLaunch();
+const knowsEpochs = release === '0.6.4';
 const sha256 = (data: Uint8Array | string): Buffer => createHash('sha256').update(data).digest();
 const bytes = (hex: unknown): Buffer => Buffer.from(String(hex ?? ''), 'hex');
-const shared = (name: string): Buffer | null =>
-  existsSync(`${SHARED}/${name}`) ? readFileSync(`${SHARED}/${name}`) : null;
-const sharedJson = <T>(name: string): T => JSON.parse(String(shared(name) ?? '{}')) as T;
 
 /** No other file of the host ever reaches a guest. */
 function copyHostFiles(): void {
@@ -37,7 +38,7 @@ function copyHostFiles(): void {
     '.instance_info': 10 * KIB,
     '.encrypted-env': 256 * KIB,
     '.user-config': 50 * KIB * KIB,
-    ...(release === '0.6.4' && { '.sealed-env': 384 * KIB }),
+    ...(knowsEpochs && { '.sealed-env': 384 * KIB }),
   };
   mkdirSync(SHARED, { recursive: true });
   for (const [name, limit] of Object.entries(limits)) {
@@ -47,11 +48,25 @@ function copyHostFiles(): void {
   }
 }
 
-/** Like LUKS, the disk opens only with the key of its first boot. */
-function openDisk(key: Buffer): void {
+/** The host has put the pin into MRCONFIGID, which is compared first. */
+function verifyPin({ provider }: ProvidedKeys, pin = ''): void {
+  if (release === '0.5' && mrConfigId.startsWith('03')) throw new Error('Invalid mr_config_id version');
+  if (pin === '' || bytes(pin).equals(bytes(provider.id))) return;
+  if (mrConfigId.startsWith('03')) throw new Error('Invalid mr_config key_provider_id');
+  throw new Error(mrConfigId.startsWith('02') ? 'Invalid mr_config_id' : 'Unexpected key provider id');
+}
+
+/** Like LUKS, the disk opens only with the key of its slot. A flow with epochs records them in a token, and replaces the slot. */
+async function openDisk(keys: ProvidedKeys): Promise<void> {
   const header = `${DISK}/header`;
-  if (!existsSync(header)) writeFileSync(header, sha256(key));
-  if (!readFileSync(header).equals(sha256(key))) throw new Error('Failed to open encrypted data disk');
+  const slotOf = (file: ProvidedKeys['file']): string => sha256(bytes(file['disk_crypt_key'])).toString('hex');
+  if (existsSync(header)) {
+    const { slot, token } = JSON.parse(readFileSync(header, 'utf8')) as { slot: string; token?: Epochs };
+    if (token !== undefined && !knowsEpochs) throw new Error('the header of the data disk has an unknown token');
+    if (slot !== slotOf(await keysAt(epochsOf(token ?? {}), keys, evidence)))
+      throw new Error('Failed to open encrypted data disk');
+  }
+  writeFileSync(header, JSON.stringify({ slot: slotOf(keys.file), token: keys.epochs }));
   for (const place of ['', '/var/lib/docker', '/var/lib/containerd']) {
     const [source, target] = [`${DISK}/data${place}`, place || '/dstack/persistent'];
     for (const folder of [source, target]) mkdirSync(folder, { recursive: true });
@@ -59,16 +74,29 @@ function openDisk(key: Buffer): void {
   }
 }
 
-function unseal({ file: keys }: ProvidedKeys, allowed: readonly string[]): Record<string, string> {
-  const [sealed, encrypted] = [shared('.sealed-env'), shared('.encrypted-env')];
-  if (sealed !== null) return allowedValues(openSealedEnv(bytes(keys['sealed_env_key']), sealed), allowed);
-  if (encrypted === null || encrypted.length === 0 || keys['env_crypt_key'] === '') return {};
-  return allowedValues(openEncryptedEnv(bytes(keys['env_crypt_key']), encrypted), allowed);
+/** Only .sealed-env names its epochs. If they are earlier ones, the host gets it back under those of this boot. */
+async function unseal(keys: ProvidedKeys, allowed: readonly string[]): Promise<Record<string, string>> {
+  const { file, epochs } = keys;
+  if (shared('.sealed-env') !== null) {
+    const sealed = sharedJson<SealedEnv>('.sealed-env');
+    const opening = await keysAt(epochsOf(sealed), keys, evidence);
+    const plaintext = openSealedEnv(bytes(opening['sealed_env_key']), sealed);
+    if (opening !== file && epochs !== undefined)
+      writeFileSync(
+        `${TO_HOST}/.sealed-env`,
+        JSON.stringify(sealEnv(bytes(file['sealed_env_key']), epochs, plaintext)),
+      );
+    return allowedValues(plaintext, allowed);
+  }
+  const encrypted = shared('.encrypted-env');
+  if (encrypted === null || encrypted.length === 0 || file['env_crypt_key'] === '') return {};
+  return allowedValues(openEncryptedEnv(bytes(file['env_crypt_key']), encrypted), allowed);
 }
 
 copyHostFiles();
+mkdirSync(TO_HOST);
 const compose = sharedJson<AppCompose>('app-compose.json');
-const { kms_urls, vm_config: vmConfig } = sharedJson<{ kms_urls: string[]; vm_config: string }>('.sys-config.json');
+const { vm_config: vmConfig, mr_config: mrConfig = '' } = sysConfig();
 const instance = sharedJson<Record<string, string>>('.instance_info');
 const composeHash = sha256(shared('app-compose.json') ?? '');
 const appId = instance['app_id'] ? bytes(instance['app_id']) : composeHash.subarray(0, 20);
@@ -76,7 +104,7 @@ const instanceId = sha256(Buffer.concat([bytes(instance['instance_id_seed']), ap
 
 mkdirSync('/run/log/dstack', { recursive: true });
 writeFileSync('/run/log/dstack/runtime_event_version', '1');
-const evidence = await deviceEvidence({ vmConfig, mrConfig: '', appId: null, environment: {} });
+const evidence = await deviceEvidence({ vmConfig, mrConfig, appId: null, environment: {} });
 const measure = async (name: string, payload: Uint8Array | string = ''): Promise<void> =>
   evidence.emitEvent?.(name, Buffer.from(payload));
 
@@ -88,21 +116,17 @@ await measure('instance-id', compose.no_instance_id === true ? '' : instanceId);
 await measure('boot-mr-done');
 
 if (!['kms', 'local'].includes(compose.key_provider ?? '')) throw new Error('this stand-in has no such key provider');
-const keys =
-  compose.key_provider === 'kms'
-    ? await fromKms(kms_urls, { evidence, vmConfig, knowsEpochs: release === '0.6.4' })
-    : fromLocalProvider();
+const keys = compose.key_provider === 'kms' ? await fromKms(evidence, knowsEpochs) : fromLocalProvider();
 if (keys.osImageHash !== undefined) await measure('os-image-hash', bytes(keys.osImageHash));
-if (compose.key_provider_id && !bytes(compose.key_provider_id).equals(bytes(keys.provider.id)))
-  throw new Error('Unexpected key provider id');
+verifyPin(keys, compose.key_provider_id);
 await measure('key-provider', JSON.stringify(keys.provider));
 writeFileSync(`${SHARED}/.appkeys.json`, JSON.stringify(keys.file));
 await measure('storage-fs', compose.storage_fs ?? 'zfs');
 if (release !== '0.5') await measure('storage-encrypted', '1');
-openDisk(bytes(keys.file['disk_crypt_key']));
+await openDisk(keys);
 await measure('system-ready');
 
-const values = unseal(keys, compose.allowed_envs ?? []);
+const values = await unseal(keys, compose.allowed_envs ?? []);
 writeFileSync(`${SHARED}/.decrypted-env`, environmentFile(values));
 writeFileSync(`${SHARED}/.decrypted-env.json`, JSON.stringify(values));
 symlinkSync('.host-shared/app-compose.json', '/dstack/app-compose.json');
@@ -110,3 +134,10 @@ symlinkSync('.host-shared/.user-config', '/dstack/user_config');
 mkdirSync('/run/dstack');
 writeFileSync('/dstack/agent.json', JSON.stringify({ default: { core: { data_disks: ['/', '/dstack/persistent'] } } }));
 writeFileSync('/dstack/docker-compose.yaml', `${compose.docker_compose_file}\n`);
+
+try {
+  if (compose.gateway_enabled === true) await register(evidence);
+} catch (error) {
+  if (release === '0.5') throw error;
+  writeFileSync(`${TO_HOST}/boot.error`, `the app has no ingress route: ${error}`);
+}

@@ -1,6 +1,12 @@
 import { readFileSync } from 'node:fs';
 
 export const LAUNCH_FILE = '/opt/test/launch/launch.json';
+/** Stands in for the host's API: the boot flow leaves `boot.error` and a newer `.sealed-env` here. */
+export const TO_HOST = '/run/to-host';
+/** A guest registers with this certificate until it is due for renewal. */
+export const GATEWAY_CERTIFICATE = '/run/gateway-certificate.json';
+/** Stands in for WireGuard: a guest has a tunnel while this file has the key that it registered. */
+export const TUNNEL_KEY = '/run/tunnel-key';
 
 /** What the hardware and the OS image of a guest know without the host's files. */
 export interface Launch {

@@ -1,6 +1,15 @@
 // How the boot flow opens sealed files and hands their values on (spec/guest-agent.md section 14, spec/epochs.md section
 // 13). It shares no code with the product, so that a mistake there cannot hide behind the same one here.
-import { createDecipheriv, createHmac, createPrivateKey, createPublicKey, diffieHellman } from 'node:crypto';
+import {
+  createCipheriv,
+  createDecipheriv,
+  createHmac,
+  createPrivateKey,
+  createPublicKey,
+  diffieHellman,
+  generateKeyPairSync,
+} from 'node:crypto';
+import type { Epochs } from './kms.js';
 
 const PKCS8_X25519 = Buffer.from('302e020100300506032b656e04220420', 'hex');
 const SPKI_X25519 = Buffer.from('302a300506032b656e032100', 'hex');
@@ -22,7 +31,11 @@ function aesGcm(key: Buffer, nonce: Buffer, sealed: Buffer): Buffer {
 }
 
 export function openEncryptedEnv(key: Buffer, file: Buffer): Buffer {
-  return aesGcm(x25519(key, file.subarray(0, 32)).shared, file.subarray(32, 44), file.subarray(44));
+  try {
+    return aesGcm(x25519(key, file.subarray(0, 32)).shared, file.subarray(32, 44), file.subarray(44));
+  } catch (cause) {
+    throw new Error('Failed to decrypt env file', { cause });
+  }
 }
 
 /** LabeledExtract and LabeledExpand of RFC 9180 section 4, for at most one block of output. */
@@ -38,19 +51,37 @@ function labelled(suite: Buffer) {
   };
 }
 
-export function openSealedEnv(key: Buffer, file: Buffer): Buffer {
-  const sealed = JSON.parse(file.toString()) as Record<string, unknown>;
-  if (sealed['version'] !== 1) throw new Error('unknown version of .sealed-env');
-  const enc = Buffer.from(String(sealed['enc']), 'base64');
+function keyAndNonce(key: Buffer, enc: Buffer, { root_epoch, app_epoch }: Epochs): [Buffer, Buffer] {
   const { shared, own } = x25519(key, enc);
   const kem = labelled(joined('KEM', Buffer.of(0, 0x20)));
   const agreed = kem.expand(kem.extract(NONE, 'eae_prk', shared), 'shared_secret', joined(enc, own), 32);
   const { extract, expand } = labelled(joined('HPKE', Buffer.of(0, 0x20, 0, 1, 0, 2)));
-  const info = `dstack-sealed-env-v1:${sealed['root_epoch']}:${sealed['app_epoch']}`;
+  const info = `dstack-sealed-env-v1:${root_epoch}:${app_epoch}`;
   const context = joined(Buffer.of(0), extract(NONE, 'psk_id_hash', ''), extract(NONE, 'info_hash', info));
   const secret = extract(agreed, 'secret', '');
-  const ciphertext = Buffer.from(String(sealed['ciphertext']), 'base64');
-  return aesGcm(expand(secret, 'key', context, 32), expand(secret, 'base_nonce', context, 12), ciphertext);
+  return [expand(secret, 'key', context, 32), expand(secret, 'base_nonce', context, 12)];
+}
+
+export interface SealedEnv extends Epochs {
+  readonly version: number;
+  readonly enc: string;
+  readonly ciphertext: string;
+}
+
+export function openSealedEnv(key: Buffer, sealed: SealedEnv): Buffer {
+  if (sealed.version !== 1) throw new Error('unknown version of .sealed-env');
+  return aesGcm(
+    ...keyAndNonce(key, Buffer.from(sealed.enc, 'base64'), sealed),
+    Buffer.from(sealed.ciphertext, 'base64'),
+  );
+}
+
+/** @param key the receiver's secret key, with which the sender's is not needed */
+export function sealEnv(key: Buffer, epochs: Epochs, plaintext: Buffer): SealedEnv {
+  const enc = generateKeyPairSync('x25519').publicKey.export({ format: 'der', type: 'spki' }).subarray(-32);
+  const cipher = createCipheriv('aes-256-gcm', ...keyAndNonce(key, enc, epochs));
+  const ciphertext = joined(cipher.update(plaintext), cipher.final(), cipher.getAuthTag());
+  return { version: 1, ...epochs, enc: enc.toString('base64'), ciphertext: ciphertext.toString('base64') };
 }
 
 /** Other names are dropped without a word. */
