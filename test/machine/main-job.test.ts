@@ -1,5 +1,5 @@
 import { createHash, createHmac } from 'node:crypto';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { Guest } from '../support/machine/guest.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES } from '../support/machine/os-images.js';
@@ -162,12 +162,15 @@ describe('the main job', () => {
       await expectNotesThroughGateway(...BOTH);
     }
 
-    it('makes a new root current while the applications stay', async () => {
+    it('is advised only once the applications stay, and makes a new root current', async () => {
       for (const name of BOTH) await vmm.guest(name).run(`echo written by ${name} >/dstack/persistent/note`);
       await expectNotesThroughGateway(...BOTH);
       await epochs('create --json >root.json');
       await registerRoot('root.json');
-      await editPolicy('.apps[].rootEpoch = 0');
+      const stranded = new RegExp(`would\\s+strand[^.]*${vmm.guest('signer').deployment.appId}`);
+      await vi.waitFor(() => expect(epochs('')).rejects.toThrow(stranded), 60_000);
+      await operator.run('dstack policy stay --policy ~/policy.json');
+      await vi.waitFor(() => epochs(''), 60_000);
       await editPolicy('.currentRootEpoch = 1');
       await showsNewRoot(NEW_URL);
       await operator.run(`${metaAt(NEW_URL)} | jq -r .ca_cert >~/kms-ca-1.pem`);
@@ -213,7 +216,7 @@ describe('the main job', () => {
       await operator.run(
         '(cd ~/gateway && dstack init --force --root-ca ~/kms-ca-1.pem && dstack policy allow app-compose.json --policy ~/policy.json)',
       );
-      await editPolicy(`del(.apps["${GATEWAY_APP_ID}"].rootEpoch)`);
+      await operator.run(`dstack policy move --app-id ${GATEWAY_APP_ID} --policy ~/policy.json`);
       await showsNewRoot(KMS_URL);
       const { deployment } = vmm.guest('gateway');
       deployment.composeFile = production.read('gateway/app-compose.json');
