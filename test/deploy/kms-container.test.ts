@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { afterAll, beforeEach, describe, expect, inject, test, type TestContext } from 'vitest';
 import { requireProgram } from '../support/require-program.js';
 import { attestedClient, createWorkspace, machineOf, testApp } from '../support/development-kms.js';
-import { startKms } from '../support/kms-process.js';
+import { Replica } from '../support/kms/replica.js';
 
 // The container image of the KMS (`npm run container`), built and started without a container engine.
 
@@ -100,11 +100,13 @@ describe('the container image of the KMS', () => {
     const { directory } = workspace;
     for (const name of ['', ...readdirSync(directory)]) chownSync(join(directory, name), NOBODY, NOBODY);
     chmodSync(directory, 0o700);
-    const kms = await startKms(workspace, {
+    const kms = await new Replica({
+      workspace,
       core: {
         auth_api: { type: 'dev' },
         onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
       },
+    }).spawn({
       program: ['unshare', '--mount', 'bash', join(root, 'test/support/run-in-container.sh'), files, directory],
     });
     try {

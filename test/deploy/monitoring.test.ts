@@ -8,7 +8,7 @@ import { parse } from 'yaml';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
-import { startKms } from '../support/kms-process.js';
+import { Replica } from '../support/kms/replica.js';
 import { LISTED, observedWorkspace } from '../support/observed-kms.js';
 import { sparePort } from '../support/spare-port.js';
 
@@ -63,8 +63,7 @@ describe('with Prometheus', { timeout: 120_000 }, () => {
 
   it('the guide scrapes KMS and agent, every panel has data, and alerts see an outage', async () => {
     const workspace = observedWorkspace();
-    const kms = await startKms(workspace);
-    onTestFinished(() => kms.kill('SIGKILL'));
+    const kms = await new Replica({ workspace }).spawn();
     const [directory, agentPort] = [agentDirectory(), await sparePort()];
     const sockets = parseToml(guideBlock('toml').replace('0.0.0.0', '127.0.0.1').replace('9464', String(agentPort)));
     const agent = createGuestAgentApp(directory.config(sockets), {

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { createDevelopmentTdx } from '../../src/simulator/tdx-platform.js';
 import { attestedClient, testApp } from '../support/development-kms.js';
-import { documentedFleet, startReplica } from '../support/documented-fleet.js';
+import { documentedFleet, joinFleet } from '../support/documented-fleet.js';
 import { follow } from '../support/page.js';
 
 const app = testApp('of the audit log');
@@ -17,7 +17,7 @@ it('the commands read the log of a KMS with a disk, and that of one without', as
   const policy = JSON.parse(readFileSync(at('policy.json'), 'utf8')) as { osImages: string[] };
   const apps = { [APP_ID]: { composeHashes: [app.composeHash.toString('hex')], allowAnyDevice: true } };
   writeFileSync(at('policy.json'), JSON.stringify({ ...policy, apps }));
-  const pod = await startReplica(fleet, 'kms-c', 'kms-a', { audit: { directory: '' } });
+  const pod = await joinFleet(fleet, 'kms-c', 'kms-a', { audit: { directory: '' } });
 
   const machine = createDevelopmentTdx({
     seed: Buffer.from(readFileSync(at('machine/seed'), 'latin1'), 'hex'),
@@ -38,7 +38,7 @@ it('the commands read the log of a KMS with a disk, and that of one without', as
   await pod.ended;
   writeFileSync(at('output of the pod'), pod.log());
 
-  await startReplica(fleet, 'kms-b', 'kms-a', { audit: { peers: [`https://localhost:${portOf('kms-a')}`] } });
+  await joinFleet(fleet, 'kms-b', 'kms-a', { audit: { peers: [`https://localhost:${portOf('kms-a')}`] } });
 
   const stop = await follow('docs/guides/audit-log.md', {
     folder,

@@ -7,7 +7,7 @@ import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { createAgentDirectory } from '../support/agent-directory.js';
 import { createWorkspace, SEED } from '../support/development-kms.js';
-import { startKms } from '../support/kms-process.js';
+import { Replica } from '../support/kms/replica.js';
 import { serveEntry } from '../support/native/tsm-entry.js';
 import { call, startAgent } from '../support/running-agent.js';
 import { TlsClient } from '../support/tls-client.js';
@@ -39,8 +39,7 @@ describe('the lean KMS', () => {
   it('refuses simulated evidence at its start and in both checks, and says why', async () => {
     const workspace = createWorkspace();
     writeFileSync(workspace.policyFile, '{}');
-    const kms = await startKms(workspace, { program: [KMS] });
-    onTestFinished(() => kms.kill('SIGKILL'));
+    const kms = await new Replica({ workspace }).spawn({ program: [KMS] });
     const file = join(workspace.directory, 'config.json');
     const refusal = { status: 1, text: expect.stringContaining(`needs the simulator, ${REMEDY}`) as string };
     expect(kms).toMatchObject(refusal);
@@ -69,8 +68,7 @@ describe('the lean KMS', () => {
       onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
       backup: { threshold: 2, holders },
     };
-    const kms = await startKms(workspace, { program: [KMS], core });
-    onTestFinished(() => kms.kill('SIGKILL'));
+    const kms = await new Replica({ workspace, core }).spawn({ program: [KMS] });
     expect(kms.text).toBe('');
     // Not `run`: the agent answers in this process.
     const dstack = async (...args: string[]): Promise<string> => (await promisify(execFile)(KMS, args)).stdout;
@@ -92,8 +90,10 @@ describe('the lean KMS', () => {
     const workspace = createWorkspace();
     writeFileSync(workspace.policyFile, '{}');
     const before = `export DCAP_TDX_QUOTE_CONFIGFS_PATH='${await serveEntry()}'`;
-    const kms = await startKms(workspace, { program: [KMS], before, core: { evidence: { source: 'device' } } });
-    onTestFinished(() => kms.kill('SIGKILL'));
+    const kms = await new Replica({ workspace, core: { evidence: { source: 'device' } } }).spawn({
+      program: [KMS],
+      before,
+    });
     expect(kms).toMatchObject({ text: '', port: expect.any(Number) as number });
   });
 

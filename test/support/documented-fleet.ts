@@ -61,7 +61,7 @@ export async function documentedFleet(name: string): Promise<DocumentedFleet> {
  * Starts one more KMS of the fleet, which is told once where to get the keys and so has no `core.join`.
  * @param core more of its settings
  */
-export async function startReplica(
+export async function joinFleet(
   { folder, own }: Pick<DocumentedFleet, 'folder' | 'own'>,
   name: string,
   source: string,

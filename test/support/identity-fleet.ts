@@ -1,12 +1,11 @@
 import { X509Certificate } from 'node:crypto';
-import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createGuestAgentApp } from '../../src/app/agent/guest-agent.js';
-import { createKmsApp } from '../../src/app/kms/kms.js';
 import { DEVELOPMENT_ROOT_FILES } from '../../src/simulator/roots.js';
 import { createAgentDirectory } from './agent-directory.js';
-import { configOf, createWorkspace, IMAGE, SEED, type TestApp, testApp } from './development-kms.js';
-import { portOf } from './recorded-kms.js';
+import { IMAGE, SEED, type TestApp, testApp } from './development-kms.js';
+import { Replica, STANDALONE } from './kms/replica.js';
 
 export interface FleetMember {
   readonly app: TestApp;
@@ -29,9 +28,10 @@ export const ISSUER = 'https://issuer.fleet.test';
 
 /** A KMS with a policy file, and agents that get their identities from it, all in this process. */
 export class IdentityFleet {
-  readonly workspace = createWorkspace();
   readonly #apps = new Map<string, object>();
-  readonly #closing: (() => unknown)[] = [() => rmSync(this.workspace.directory, { recursive: true })];
+  readonly #closing: (() => unknown)[] = [];
+  readonly #kms = new Replica({ overrides: { clock: () => Date.now() / 1000 + this.skew }, endsWith: this.#closing });
+  readonly workspace = this.#kms.workspace;
   port = 0;
   /** Seconds by which the clock of the KMS is ahead. */
   skew = 0;
@@ -39,16 +39,13 @@ export class IdentityFleet {
   /** @param core further settings of the KMS */
   async start(svidLifetime: number, core: Record<string, object> = {}): Promise<void> {
     this.#writePolicy();
-    const config = configOf(this.workspace, {
-      enforce_self_authorization: false,
-      onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
+    this.#kms.core = {
+      ...STANDALONE,
       ...core,
       identity: { trust_domain: TRUST_DOMAIN, svid_lifetime: svidLifetime, issuer: ISSUER, ...core['identity'] },
-    });
-    const kms = createKmsApp(config, { clock: () => Date.now() / 1000 + this.skew });
-    this.#closing.push(() => kms.stop(500));
-    await kms.start();
-    this.port = portOf(kms);
+    };
+    await this.#kms.start();
+    this.port = this.#kms.port;
   }
 
   allow({ appId, composeHash }: TestApp, rules: object = {}): void {

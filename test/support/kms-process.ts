@@ -1,10 +1,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
-import type { Workspace } from './development-kms.js';
 
 /** This Node and the compiled program. */
 export const DSTACK = [process.execPath, fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url))];
@@ -20,24 +17,6 @@ export interface KmsProcess {
   /** Output that is not log lines. */
   readonly text: string;
   kill(signal: NodeJS.Signals): Promise<void>;
-}
-
-export interface KmsProcessOptions {
-  readonly core?: Readonly<Record<string, unknown>>;
-  /** Bash commands to run first in the same process, e.g. to set a limit. */
-  readonly before?: string;
-  /** Command that runs `dstack`; this Node and the compiled program by default. */
-  readonly program?: readonly string[];
-}
-
-/** Starts `dstack kms --config` on a workspace; resolves when it listens or has ended. */
-export async function startKms(
-  { directory, core }: Workspace,
-  { core: more = {}, before, program }: KmsProcessOptions = {},
-): Promise<KmsProcess> {
-  const config = join(directory, 'config.json');
-  writeFileSync(config, JSON.stringify({ rpc: { address: '127.0.0.1', port: 0 }, core: { ...core, ...more } }));
-  return runKms(['--config', config], directory, before, program);
 }
 
 /** Starts `dstack kms` with `args` in `directory`. */

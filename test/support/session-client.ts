@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto';
 import { request } from 'node:http';
 import { connect as connectHttp2, type ClientHttp2Session } from 'node:http2';
-import { connect, type TLSSocket } from 'node:tls';
+import { connect, type ConnectionOptions, type TLSSocket } from 'node:tls';
 import { encodeAttestation } from '../../src/attestation/wire/decode.js';
 import type { EvidenceSource } from '../../src/attestation/evidence/evidence-source.js';
 import { SESSION_EXPORTER, sessionReportData } from '../../src/lib/crypto/session-report-data.js';
@@ -15,7 +15,7 @@ export interface SessionAnswer {
   bytes(field: string): Uint8Array;
 }
 
-type Message = Record<string, Uint8Array | string | number>;
+export type Message = Record<string, Uint8Array | string | number | string[]>;
 
 export type Dialect = 'prpc over HTTP/1.1' | 'Connect over HTTP/2';
 
@@ -28,11 +28,24 @@ export interface SessionClient {
   close(): void;
 }
 
-export async function openSession(dialect: Dialect, port: number, identity: ClientIdentity): Promise<SessionClient> {
+/** @param token the admin token, for calls of prpc */
+export async function openSession(
+  dialect: Dialect,
+  port: number,
+  identity: ClientIdentity,
+  { token, ...tls }: ConnectionOptions & { readonly token?: string } = {},
+): Promise<SessionClient> {
   const isHttp2 = dialect === 'Connect over HTTP/2';
   const socket = await new Promise<TLSSocket>((resolve, reject) => {
     const made = connect(
-      { host: 'localhost', port, rejectUnauthorized: false, ALPNProtocols: [isHttp2 ? 'h2' : 'http/1.1'], ...identity },
+      {
+        host: 'localhost',
+        port,
+        rejectUnauthorized: false,
+        ALPNProtocols: [isHttp2 ? 'h2' : 'http/1.1'],
+        ...identity,
+        ...tls,
+      },
       () => resolve(made),
     );
     made.once('error', reject);
@@ -47,7 +60,7 @@ export async function openSession(dialect: Dialect, port: number, identity: Clie
     socket,
     exporter,
     call: (method, message = {}) =>
-      http2 === null ? prpc(socket, method, message) : connectUnary(http2, method, message),
+      http2 === null ? prpc(socket, method, message, token) : connectUnary(http2, method, message),
     close: () => {
       http2?.destroy();
       socket.destroy();
@@ -82,9 +95,14 @@ function answer(status: number, text: string, encoding: 'hex' | 'base64'): Sessi
   return { status, json, bytes: (field) => Uint8Array.from(Buffer.from(String(json[field]), encoding)) };
 }
 
-function prpc(socket: TLSSocket, method: string, message: Message): Promise<SessionAnswer> {
+function prpc(socket: TLSSocket, method: string, message: Message, token?: string): Promise<SessionAnswer> {
   const payload = body(message, 'hex');
-  const headers = { 'content-type': 'application/json', 'content-length': payload.length, connection: 'keep-alive' };
+  const headers = {
+    'content-type': 'application/json',
+    'content-length': payload.length,
+    connection: 'keep-alive',
+    ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
+  };
   const stream = borrow(socket);
   return new Promise<SessionAnswer>((resolve, reject) => {
     const sent = request(

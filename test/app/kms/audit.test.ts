@@ -20,7 +20,8 @@ import {
   testApp,
   type Workspace,
 } from '../../support/development-kms.js';
-import { DSTACK, runKms, startKms } from '../../support/kms-process.js';
+import { DSTACK, runKms } from '../../support/kms-process.js';
+import { Replica } from '../../support/kms/replica.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
 
@@ -139,11 +140,9 @@ it.for(['with', 'without'])(
     expect(existsSync(join(keys, 'audit'))).toBe(true);
     if (folder === 'without') rmSync(join(keys, 'audit'), { recursive: true });
     const readOnly = 'mount --bind "$0" "$0" && mount -o remount,bind,ro "$0" && exec "$@"';
-    const kms = await startKms(workspace, {
-      core: own,
+    const kms = await new Replica({ workspace, core: own }).spawn({
       program: ['unshare', '--mount', 'bash', '-c', readOnly, keys, ...DSTACK],
     });
-    onTestFinished(() => kms.kill('SIGKILL'));
     const client = await attestedClient(kms.port ?? 0, machineOf(caller));
     onTestFinished(() => client.close());
     expect((await client.call('GetAppKey')).json()).toMatchObject({ k256_key: expect.any(String) });
@@ -210,7 +209,7 @@ describe('a KMS killed by SIGKILL under load', () => {
     const workspace = workspaceOfCaller();
     let answers = 0;
     for (const patience of [20, 60, 130]) {
-      const kms = await startKms(workspace, { core: own });
+      const kms = await new Replica({ workspace, core: own }).spawn();
       const port = kms.port ?? 0;
       const clients = await Promise.all(Array.from({ length: 8 }, () => attestedClient(port, machineOf(caller))));
       const enough = answers + patience;

@@ -12,7 +12,7 @@ import { bootedMachine } from '../../support/attestation/booted-machine.js';
 import { testApp } from '../../support/development-kms.js';
 import { snpGuest, tdxLiteGuest } from '../../support/images/small-image-guests.js';
 import { archiveOf, hashOf, serveArchive, SMALL_IMAGE, temporaryFolder } from '../../support/images/small-image.js';
-import { getKey, reconfigured, startKms } from '../../support/images/verifying-kms.js';
+import { getKey, reconfigured, verifyingKms } from '../../support/images/verifying-kms.js';
 import { vector } from '../../support/vectors.js';
 
 // Machines ask a KMS that has no list of images for a key.
@@ -25,7 +25,7 @@ describe.each([
   ['SEV-SNP', await snpGuest()],
 ])('%s', (_name, guest) => {
   it('gets a key from a KMS without a list of images', async () => {
-    expect(await getKey(await startKms(), guest)).toHaveProperty('key');
+    expect(await getKey(await verifyingKms(), guest)).toHaveProperty('key');
   });
 
   it('gets none with the name of another image', async () => {
@@ -34,7 +34,7 @@ describe.each([
         /("os_image_hash":")(..)/,
         (_, name: string, byte: string) => name + (byte === '00' ? '01' : '00'),
       );
-    expect(await getKey(await startKms(), reconfigured(guest, other))).toMatchObject({ code: 'UNAUTHORIZED' });
+    expect(await getKey(await verifyingKms(), reconfigured(guest, other))).toMatchObject({ code: 'UNAUTHORIZED' });
   });
 });
 
@@ -42,7 +42,7 @@ it('a KMS that cannot store images says so at its start, and serves the machines
   const file = join(temporaryFolder({ file: new Uint8Array() }), 'file');
   const errors: string[] = [];
   const image = { download_url: 'http://127.0.0.1:1/{OS_IMAGE_HASH}', cache_dir: file };
-  const port = await startKms(image, {}, { ...SILENT, error: (_, text) => void errors.push(text ?? '') });
+  const port = await verifyingKms(image, {}, { ...SILENT, error: (_, text) => void errors.push(text ?? '') });
   expect(errors).toContain(
     `core.image.cache_dir: ${file} is not a folder, so machines whose OS image must be downloaded get no keys`,
   );
@@ -54,11 +54,11 @@ it('ACPI tables that do not fit the machine are refused, unless the operator all
   const machine = reconfigured(tdxLiteGuest(), moreCpus);
   const { stack } = await machine.attest(new Uint8Array(64));
   const { os_image_hash: hash } = JSON.parse(stack.config) as { os_image_hash: string };
-  expect(await getKey(await startKms(), machine)).toMatchObject({
+  expect(await getKey(await verifyingKms(), machine)).toMatchObject({
     code: 'UNAUTHORIZED',
     error: expect.stringContaining('acpi-loader mismatch') as string,
   });
-  expect(await getKey(await startKms({ insecure_allow_any_acpi_tables: [hash] }, {}, log), machine)).toHaveProperty(
+  expect(await getKey(await verifyingKms({ insecure_allow_any_acpi_tables: [hash] }, {}, log), machine)).toHaveProperty(
     'key',
   );
   expect(warnings).toContain('accepted without a check, as core.image allows for this image');
@@ -78,11 +78,11 @@ describe('a machine that brings no measurements of its image', () => {
   it('gets a key from a KMS that fetches the image', async () => {
     const server = await serveArchive(archiveOf(SMALL_IMAGE));
     const image = { download_url: `${server.url}/mr_{OS_IMAGE_HASH}.tar.gz`, cache_dir: temporaryFolder() };
-    expect(await getKey(await startKms(image), await legacyMachine())).toHaveProperty('key');
+    expect(await getKey(await verifyingKms(image), await legacyMachine())).toHaveProperty('key');
     expect(server.asked).toEqual([`/mr_${vmConfig.os_image_hash}.tar.gz`]);
     server.close();
     // Another KMS, or the same after a restart, finds it in the directory.
-    expect(await getKey(await startKms(image), await legacyMachine())).toHaveProperty('key');
+    expect(await getKey(await verifyingKms(image), await legacyMachine())).toHaveProperty('key');
   });
 
   it('is told that its image cannot be fetched, but not the address of the server', async () => {
@@ -93,22 +93,22 @@ describe('a machine that brings no measurements of its image', () => {
       code: 'INTERNAL_ERROR',
       error: expect.stringMatching(`OS image ${vmConfig.os_image_hash}: the image server ${reason}$`) as string,
     });
-    expect(await getKey(await startKms(image), await legacyMachine())).toMatchObject(told('answered 404'));
+    expect(await getKey(await verifyingKms(image), await legacyMachine())).toMatchObject(told('answered 404'));
     server.respond = (request) => void request.socket.destroy();
-    expect(await getKey(await startKms(image), await legacyMachine())).toMatchObject(told('does not answer'));
+    expect(await getKey(await verifyingKms(image), await legacyMachine())).toMatchObject(told('does not answer'));
   });
 
   it('gets none without the files of its image, and causes no download if the policy does not allow the image', async () => {
     const machine = await legacyMachine();
     const cacheDir = temporaryFolder();
-    expect(await getKey(await startKms({ cache_dir: cacheDir }), machine)).toMatchObject({ code: 'UNAUTHORIZED' });
+    expect(await getKey(await verifyingKms({ cache_dir: cacheDir }), machine)).toMatchObject({ code: 'UNAUTHORIZED' });
     const server = await serveArchive(archiveOf(SMALL_IMAGE));
     const image = { download_url: `${server.url}/{OS_IMAGE_HASH}`, cache_dir: cacheDir };
     const policy = join(temporaryFolder(), 'policy.json');
     const { appId, composeHash } = testApp('of dstack 0.5');
     const apps = { [appId.toString('hex')]: { composeHashes: [composeHash.toString('hex')], allowAnyDevice: true } };
     writeFileSync(policy, JSON.stringify({ osImages: ['00'.repeat(32)], apps }));
-    const strict = await startKms(image, { auth_api: { type: 'file', file: { path: policy } } });
+    const strict = await verifyingKms(image, { auth_api: { type: 'file', file: { path: policy } } });
     expect(await getKey(strict, machine)).toMatchObject({ code: 'MEASUREMENT_NOT_FOUND' });
     expect(server.asked).toEqual([]);
   });

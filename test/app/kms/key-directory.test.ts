@@ -9,7 +9,8 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import { loadRootKeys } from '../../../src/kms/load-root-keys.js';
 import { storedKeys } from '../../support/key-directory.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
-import { type KmsProcess, type KmsProcessOptions, runKms, startKms } from '../../support/kms-process.js';
+import { type KmsProcess, runKms } from '../../support/kms-process.js';
+import { type ChildOptions, Replica, type ReplicaOptions } from '../../support/kms/replica.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
 
@@ -40,10 +41,8 @@ async function start(
   return { app, lines };
 }
 
-async function startProcess(workspace: Workspace, options: KmsProcessOptions): Promise<KmsProcess> {
-  const kms = await startKms(workspace, options);
-  stops.push(() => kms.kill('SIGKILL'));
-  return kms;
+function startProcess(workspace: Workspace, options: ReplicaOptions & ChildOptions): Promise<KmsProcess> {
+  return new Replica({ ...options, workspace, endsWith: stops }).spawn(options);
 }
 
 /** The root public key of the KMS on `port`. */

@@ -1,13 +1,12 @@
 import { execFileSync } from 'node:child_process';
-import { cpSync, renameSync, writeFileSync } from 'node:fs';
+import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { expect, it, onTestFinished } from 'vitest';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { messageChain } from '../../../src/lib/errors/base.js';
-import { attestedClient, createWorkspace, machineOf, type Workspace } from '../../support/development-kms.js';
-import { type KmsProcess, runKms } from '../../support/kms-process.js';
-import { start, stopAll } from '../../support/kms/replicas.js';
+import { attestedClient, machineOf } from '../../support/development-kms.js';
+import { Replica, STANDALONE } from '../../support/kms/replica.js';
 import { chainGovernance, fileGovernance, newestRoot, pinnedClient } from '../../support/kms/rotation.js';
 import { sparePort } from '../../support/spare-port.js';
 
@@ -21,45 +20,16 @@ const RELEASED_KEY = '22ff4b9ee32501cce2632e014135ff2d2f9d7c8a50c2b3b1ca7be94a13
 const KILL_ALL = process.env['ROTATION_KILLS'] === 'all';
 const SOON = { timeout: 90_000, interval: 200 };
 
-class Replica {
-  readonly workspace = createWorkspace();
-  readonly port: number;
-  #process: KmsProcess | undefined;
-
-  constructor(port: number, template: Workspace) {
-    this.port = port;
-    cpSync(join(template.directory, 'images.json'), this.path('images.json'));
-    onTestFinished(() => this.#process?.kill('SIGKILL'));
-  }
-
-  path(name: string): string {
-    return join(this.workspace.directory, name);
-  }
-
-  start(core: object): Promise<void> {
-    const rpc = { address: '127.0.0.1', port: this.port };
-    const onboard = { ...rpc, auto_bootstrap_domain: 'localhost' };
-    writeFileSync(
-      this.path('config.json'),
-      JSON.stringify({ rpc, core: { ...this.workspace.core, onboard, ...core } }),
-    );
-    return this.killAndRestart();
-  }
-
-  async killAndRestart(): Promise<void> {
-    await this.#process?.kill('SIGKILL');
-    const started = await runKms(['--config', 'config.json'], this.workspace.directory);
-    this.#process = started;
-    expect(started.status, started.text).toBeNull();
-    await expect
-      .poll(() => started.log.map(({ msg }) => msg).join('\n'), SOON)
-      .toContain('serving the KMS over RA-TLS');
-  }
-
-  lists(epoch: number, state: string): Promise<void> {
-    return expect.poll(() => newestRoot(this.workspace), SOON).toMatchObject({ epoch, state, problems: [] });
-  }
+/** Kills the process of a replica, if it has one, and starts another. */
+async function respawn(replica: Replica, core: object = {}): Promise<void> {
+  Object.assign(replica.core, core);
+  const started = await replica.spawn();
+  expect(started.status, started.text).toBeNull();
+  await expect.poll(() => started.log.map(({ msg }) => msg).join('\n'), SOON).toContain('serving the KMS over RA-TLS');
 }
+
+const lists = ({ workspace }: Replica, epoch: number, state: string): Promise<void> =>
+  expect.poll(() => newestRoot(workspace), SOON).toMatchObject({ epoch, state, problems: [] });
 
 /** Gets one key, as `root/app key`. */
 type Call = () => Promise<string>;
@@ -127,10 +97,13 @@ it.each([
   'three replicas rotate the root and an application under load, by %s',
   { timeout: 480_000 },
   async (name, govern) => {
-    const { workspace: template } = await start({}, [APP]);
-    await stopAll();
-    const owner = await govern(template.policyFile, APP);
-    const replica = async (): Promise<Replica> => new Replica(await sparePort(), template);
+    const template = await Replica.onboarding([APP]);
+    await template.stop();
+    const owner = await govern(template.workspace.policyFile, APP);
+    const replica = async (): Promise<Replica> => {
+      const port = await sparePort();
+      return new Replica({ port, core: { onboard: { ...STANDALONE.onboard, port } } });
+    };
     const fleet = [await replica(), await replica(), await replica()] as const;
     const [a, b, c] = fleet;
 
@@ -143,15 +116,15 @@ it.each([
       tls: {},
       auth_token: 'token',
     };
-    await a.start({ auth_api: owner.authApi, admin });
+    await respawn(a, { auth_api: owner.authApi, admin });
     const first = await newestRoot(a.workspace);
     await owner.register(first);
-    await a.lists(0, 'current');
+    await lists(a, 0, 'current');
     writeFileSync(c.path('token'), 'token\n');
     const common = { auth_api: owner.authApi, expected_root: first.k256_pubkey };
     await Promise.all([
-      b.start({ ...common, join: [`https://localhost:${a.port}`], keyring_dir: b.path('keyring') }),
-      c.start({ ...common, join: [`https://localhost:${admin.port}`], join_token_file: c.path('token') }),
+      respawn(b, { ...common, join: [`https://localhost:${a.port}`], keyring_dir: b.path('keyring') }),
+      respawn(c, { ...common, join: [`https://localhost:${admin.port}`], join_token_file: c.path('token') }),
     ]);
 
     const current = new Load(await Promise.all(fleet.map(unpinned)));
@@ -162,7 +135,7 @@ it.each([
     );
     const crash = async (likeliest: Replica): Promise<void> => {
       for (const victim of KILL_ALL ? fleet : [likeliest]) {
-        await victim.killAndRestart();
+        await respawn(victim);
         await Promise.all([current.round(), oldData.round()]);
       }
     };
@@ -173,7 +146,7 @@ it.each([
     expect(await newestRoot(a.workspace)).toEqual(next);
     await owner.register(next);
     await crash(b);
-    await Promise.all(fleet.map((each) => each.lists(1, 'registered')));
+    await Promise.all(fleet.map((each) => lists(each, 1, 'registered')));
     expect([...current.keys]).toEqual([`0/0 ${RELEASED_KEY}`]);
     await owner.activate(next);
     await crash(c);

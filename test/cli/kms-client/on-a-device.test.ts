@@ -18,7 +18,7 @@ import { DevelopmentTrustDomain } from '../../../src/simulator/trust-domain.js';
 import { firmwareLog, record } from '../../support/attestation/firmware-logs.js';
 import { clock, createWorkspace, IMAGE, machineOf, SEED, testApp } from '../../support/development-kms.js';
 import { temporaryFolder } from '../../support/images/small-image.js';
-import { getKey, startKms } from '../../support/images/verifying-kms.js';
+import { getKey, verifyingKms } from '../../support/images/verifying-kms.js';
 import { makeEntry } from '../../support/native/tsm-entry.js';
 
 // The commands get no evidence handed in. They find a TDX device and the host's files, as on a machine.
@@ -71,7 +71,7 @@ it('get-keys and get-key get keys from a KMS that verifies images', async ({ ski
   const variant = await detectPlatform({ ...PLATFORM_PATHS, tsmOverride: await bootGuest() }, 'probe');
   if (variant !== 'dstack-tdx') skip(`this is a machine of another kind: ${variant}`);
   const { directory, keys } = createWorkspace();
-  const port = await startKms({}, { cert_dir: keys });
+  const port = await verifyingKms({}, { cert_dir: keys });
   const options = {
     kmsUrl: [`https://localhost:${port}`],
     rootCa: join(keys, 'root-ca.crt'),

@@ -10,7 +10,7 @@ import { Trace } from '../../../src/lib/log/trace.js';
 import { startTracing } from '../../../src/daemon/telemetry/tracing.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { attestedIdentity, machineOf } from '../../support/development-kms.js';
-import { startKms } from '../../support/kms-process.js';
+import { Replica } from '../../support/kms/replica.js';
 import { LISTED, observedWorkspace } from '../../support/observed-kms.js';
 
 const traceId = '0af7651916cd43dd8448eb211c80319c';
@@ -38,11 +38,10 @@ it('a release is one trace from client to policy service, and in the log, withou
     gatewayAppId: '',
     reason: '',
   });
-  const kms = await startKms(observedWorkspace(), {
+  const kms = await new Replica({
+    workspace: observedWorkspace(),
     core: { auth_api: { type: 'webhook', webhook: { url: policy.url } }, audit: { directory: '' } },
-    before: `export OTEL_EXPORTER_OTLP_ENDPOINT=${collector.url} OTEL_EXPORTER_OTLP_PROTOCOL=http/json`,
-  });
-  onTestFinished(() => kms.kill('SIGKILL'));
+  }).spawn({ before: `export OTEL_EXPORTER_OTLP_ENDPOINT=${collector.url} OTEL_EXPORTER_OTLP_PROTOCOL=http/json` });
   const identity = await attestedIdentity(kms.port ?? 0, machineOf(LISTED));
   const dispatcher = new Agent({ connect: { ...identity, rejectUnauthorized: false } });
   for (const path of ['/health', '/prpc/GetKey?name=private-name', '/prpc/private-name'])

@@ -2,10 +2,12 @@ import { spawn } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
+import { SILENT } from '../../../src/lib/log/log.js';
 import { cleanups } from '../../support/cleanups.js';
 import { agentLoad, failedCalls, grpcLoad, type Load, moreCalls } from '../../support/cluster/load.js';
 import { eventually, inRepository, run } from '../../support/cluster/programs.js';
-import { type Replica, rootOf, startReplica } from '../../support/cluster/replica.js';
+import { rootOf } from '../../support/cluster/root.js';
+import { Replica } from '../../support/kms/replica.js';
 import { PolicyService } from '../../support/policy-service.js';
 import { call } from '../../support/running-agent.js';
 import { sparePort } from '../../support/spare-port.js';
@@ -13,23 +15,29 @@ import { sparePort } from '../../support/spare-port.js';
 const PROXY = '127.0.0.9';
 const VISITOR = '127.0.0.77';
 
-async function replica(port: number, core: object = {}): Promise<Replica & { readonly policy: PolicyService }> {
+/** A replica with its policy service, and every peer that its log has named. */
+async function replica(port: number, core: object = {}) {
   const policy = new PolicyService();
   policy.withoutAuthorize = 404;
   cleanups.push(() => policy.stop());
-  const started = await startReplica({
-    listeners: {
-      default: { address: '127.0.0.1', port, proxy_protocol: true, trusted_proxies: [PROXY] },
-      guest: { alt_names: ['kms.example.com', '127.0.0.1'] },
+  const peers = new Set<string>();
+  const info = (fields: object): void => void ('peer' in fields && peers.add(String(fields.peer)));
+  const started = await Replica.start({
+    overrides: { log: { ...SILENT, info } },
+    listen: {
+      listeners: {
+        default: { address: '127.0.0.1', port, proxy_protocol: true, trusted_proxies: [PROXY] },
+        guest: { alt_names: ['kms.example.com', '127.0.0.1'] },
+      },
     },
     core: {
       handover: 'policy',
       auth_api: { type: 'webhook', webhook: { url: await policy.start() } },
-      onboard: { port, auto_bootstrap_domain: `kms-${port}.example.com` },
+      onboard: { address: '127.0.0.1', port, auto_bootstrap_domain: `kms-${port}.example.com` },
       ...core,
     },
   });
-  return { ...started, policy };
+  return Object.assign(started, { policy, peers });
 }
 
 /** Three replicas behind the shipped configuration, with faster checks. The third cannot join while its policy service fails. */

@@ -13,7 +13,8 @@ import { loadImage, makeImage } from '../../support/cluster/images.js';
 import { agentLoad, failedCalls, grpcLoad, moreCalls, repeat } from '../../support/cluster/load.js';
 import { startPrometheus } from '../../support/cluster/pod-monitor.js';
 import { eventually, inRepository, run } from '../../support/cluster/programs.js';
-import { replicaWorkspace, type Root, rootOf, startReplica } from '../../support/cluster/replica.js';
+import { type Root, rootOf } from '../../support/cluster/root.js';
+import { Replica, replicaWorkspace, STANDALONE } from '../../support/kms/replica.js';
 import { proxyService, readyEndpoints } from '../../support/cluster/service-proxy.js';
 import { blocksOf } from '../../support/page.js';
 import { PolicyService } from '../../support/policy-service.js';
@@ -36,7 +37,7 @@ const rootCa = join(folder, 'root-ca.crt');
 
 /** The shipped kms.toml, filled in, with simulated hardware. */
 async function configuredImage(root: Root, policyUrl: string): Promise<string> {
-  const { directory, core } = await replicaWorkspace();
+  const { directory, core } = replicaWorkspace();
   const { image, evidence, attestation } = core;
   const shipped = readFileSync(inRepository('deploy/kms/kubernetes/kms.toml'), 'utf8')
     .replace('<root public key>', root.publicKey)
@@ -126,9 +127,13 @@ test(
     policy.withoutAuthorize = 404;
     const url = await policy.start(NODE);
     onTestFinished(() => policy.stop());
-    const outside = await startReplica({
-      rpc: { port: OUTSIDE_PORT },
-      core: { auth_api: { type: 'webhook', webhook: { url } }, onboard: { auto_bootstrap_domain: NODE } },
+    const outside = await Replica.start({
+      listen: { rpc: { port: OUTSIDE_PORT } },
+      overrides: {},
+      core: {
+        auth_api: { type: 'webhook', webhook: { url } },
+        onboard: { ...STANDALONE.onboard, auto_bootstrap_domain: NODE },
+      },
     });
     const root = await rootOf(outside, OUTSIDE_PORT);
     writeFileSync(rootCa, root.pem);

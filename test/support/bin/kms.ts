@@ -1,8 +1,7 @@
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
 import { createWorkspace, type Workspace } from '../development-kms.js';
+import { Replica, STANDALONE } from '../kms/replica.js';
 import { sparePort } from '../spare-port.js';
 import { TlsClient } from '../tls-client.js';
 import { type RunningService, type ServiceOptions, startService } from './service.js';
@@ -22,16 +21,13 @@ export async function startKms(
   more: Readonly<Record<string, unknown>> = {},
 ): Promise<RunningKms> {
   const workspace = createWorkspace();
-  const configFile = join(workspace.directory, 'kms.json');
   const port = await sparePort();
   const core = {
-    ...workspace.core,
+    ...STANDALONE,
     auth_api: { ...(workspace.core['auth_api'] as object), ...authApi },
-    enforce_self_authorization: false,
-    onboard: { auto_bootstrap_domain: 'localhost' },
     ...more,
   };
-  writeFileSync(configFile, JSON.stringify({ rpc: { address: '127.0.0.1', port }, core }));
+  const configFile = new Replica({ workspace, core, port }).writeConfig('kms.json');
   const service = startService(['kms', '-c', configFile], options);
   const client = new TlsClient(port);
   onTestFinished(() => client.close());

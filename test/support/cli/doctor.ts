@@ -1,12 +1,11 @@
 import { once } from 'node:events';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { onTestFinished } from 'vitest';
 import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
-import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { DEFAULT_AMD_KDS_URL } from '../../../src/attestation/certificate-fetcher.js';
 import { runDoctor, type Surroundings } from '../../../src/cli/doctor/command.js';
 import type { DoctorOptions } from '../../../src/cli/doctor/settings.js';
@@ -15,8 +14,8 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import { readRootPin } from '../../../src/client/root-pin.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import type { DirectoryOptions } from '../agent-directory.js';
-import { configOf, createWorkspace, IMAGE, SEED } from '../development-kms.js';
-import { portOf } from '../recorded-kms.js';
+import { IMAGE, SEED } from '../development-kms.js';
+import { Replica, STANDALONE } from '../kms/replica.js';
 import { agentDirectory, clock } from '../running-agent.js';
 
 /** Nothing listens on this port. */
@@ -47,18 +46,9 @@ export async function doctor(
 
 /** A KMS that allows everybody, and the files of a guest that pins it. The agent is not started yet. */
 export async function site(files: DirectoryOptions = {}, core: Record<string, unknown> = {}) {
-  const workspace = createWorkspace();
+  const open = { ...STANDALONE, auth_api: { type: 'dev' } };
+  const { app: kms, url: kmsUrl, workspace } = await Replica.start({ core: open, overrides: {} });
   const at = (name: string): string => join(workspace.directory, name);
-  const onboard = { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' };
-  const kms = createKmsApp(
-    configOf(workspace, { onboard, enforce_self_authorization: false, auth_api: { type: 'dev' } }),
-  );
-  onTestFinished(async () => {
-    await kms.stop(500);
-    rmSync(workspace.directory, { recursive: true });
-  });
-  await kms.start();
-  const kmsUrl = `https://localhost:${portOf(kms)}`;
   const pin = hex(readRootPin(readFileSync(join(workspace.keys, 'root-ca.crt'), 'utf8')));
   const directory = agentDirectory({
     withKeys: false,

@@ -10,7 +10,7 @@ import { cleanups } from '../cleanups.js';
 import { IMAGE, SEED } from '../development-kms.js';
 import { onSocket, startAgent } from '../running-agent.js';
 import { eventually, inRepository } from './programs.js';
-import type { Replica, Root } from './replica.js';
+import type { Replica, Root } from './root.js';
 
 export interface Load {
   readonly name: string;

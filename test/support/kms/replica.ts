@@ -1,23 +1,81 @@
-import { cpSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+// The one fixture that starts a KMS for a test, in this process or as a child. `join` makes a fleet of it.
+import { cpSync, lstatSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { expect } from 'vitest';
 import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import type { KmsOverrides } from '../../../src/app/kms/services.js';
+import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
 import { createAdminCall, type AdminCall } from '../../../src/cli/kms/admin-client.js';
 import { tryKeyDirectory } from '../../../src/cli/kms/check/key-directory.js';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
+import { cleanups } from '../cleanups.js';
 import {
   attestedClient,
   clock,
-  configOf,
   createWorkspace,
+  IMAGE,
+  launchMeasurements,
   machineOf,
   type TestApp,
   type Workspace,
 } from '../development-kms.js';
+import { type KmsProcess, runKms } from '../kms-process.js';
 import { portOf } from '../recorded-kms.js';
-import { serving } from './onboard-client.js';
-import { startSource, stops, unattended } from './replicas.js';
+import { post, register, serving } from './onboard-client.js';
 import { fileGovernance, type Governance, type ListedRoot } from './rotation.js';
+
+/** Called by `stopAll`. */
+export const stops: (() => Promise<unknown>)[] = [];
+
+/** Stops what the test has started. */
+export async function stopAll(): Promise<void> {
+  await Promise.all(stops.splice(0).map((stop) => stop()));
+}
+
+/** `core.…` of a KMS that makes its own keys at its first start, and needs no entry in its policy. */
+export const STANDALONE = {
+  enforce_self_authorization: false,
+  onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
+};
+
+/** `core.…` of a KMS that gets its keys without an operator. @param root secp256k1 root public key, hex */
+export const unattended = (root: string, urls: readonly string[]): Record<string, unknown> => ({
+  join: urls,
+  expected_root: root,
+  onboard: STANDALONE.onboard,
+});
+
+/** A workspace that knows the OS images of applications and of other replicas. */
+export function replicaWorkspace(): Workspace {
+  const workspace = createWorkspace();
+  const images = [DEVELOPMENT_KMS_IMAGE, IMAGE].map((image) => [hex(image), [launchMeasurements(image)]]);
+  writeFileSync(join(workspace.directory, 'images.json'), JSON.stringify(Object.fromEntries(images)));
+  return workspace;
+}
+
+export interface ReplicaOptions {
+  /** Each key replaces that of the workspace. */
+  readonly core?: Record<string, unknown>;
+  /** Of 127.0.0.1; any free one unless given. */
+  readonly port?: number;
+  /** The tables `rpc` or `listeners`, in place of `port`. */
+  readonly listen?: object;
+  /** The clock stands at `NOW` unless these are given. A child takes none. */
+  readonly overrides?: KmsOverrides;
+  /** A workspace that is given is never deleted. */
+  readonly workspace?: Workspace;
+  /** The list that gets `remove`. Unless it is given, the replica ends with the test. */
+  readonly endsWith?: { push(remove: () => Promise<void>): unknown };
+}
+
+export interface ChildOptions {
+  /** Bash commands to run first in the same process, e.g. to set a limit. */
+  readonly before?: string;
+  /** Command that runs `dstack`; this Node and the compiled program by default. */
+  readonly program?: readonly string[];
+}
 
 export interface Epochs {
   readonly epochs: readonly ListedRoot[];
@@ -31,7 +89,7 @@ export interface ServedKey {
   readonly appEpoch: number;
 }
 
-/** A KMS in this process with a policy file of its own, as an operator drives it. `stopAll` stops it. */
+/** A KMS with a policy file of its own, as an operator drives it. */
 export class Replica {
   readonly workspace: Workspace;
   /** Edits the policy file of this replica. */
@@ -39,36 +97,55 @@ export class Replica {
   readonly call: AdminCall;
   /** `core.…` of the next start, beyond that of the workspace. */
   core: Record<string, unknown>;
-  overrides: KmsOverrides = { clock };
-  #app: KmsApp | null;
+  overrides: KmsOverrides;
+  readonly #options: ReplicaOptions;
+  #app: KmsApp | null = null;
+  #child: KmsProcess | null = null;
 
-  private constructor(workspace: Workspace, core: Record<string, unknown>, app: KmsApp | null) {
-    this.workspace = workspace;
-    this.core = core;
-    this.#app = app;
-    this.owner = fileGovernance(workspace.policyFile);
+  /** Starts nothing. */
+  constructor(options: ReplicaOptions = {}) {
+    this.#options = options;
+    this.workspace = options.workspace ?? replicaWorkspace();
+    this.core = options.core ?? {};
+    this.overrides = options.overrides ?? { clock };
+    this.owner = fileGovernance(this.workspace.policyFile);
     this.call = createAdminCall({
       config: null,
       address: `unix:${this.path('admin.sock')}`,
       token: null,
       rootCa: null,
     });
-    stops.push(() => this.stop().then(() => rmSync(workspace.directory, { recursive: true, force: true })));
+    (options.endsWith ?? cleanups).push(() => this.remove());
   }
 
-  /** The first replica, with its root registered. */
+  static async start(options: ReplicaOptions = {}): Promise<Replica> {
+    const replica = new Replica(options);
+    await replica.start();
+    return replica;
+  }
+
+  /** A replica that serves Onboard. Its policy allows itself and `apps`. */
+  static async onboarding(apps: readonly TestApp[], options: ReplicaOptions = {}): Promise<Replica> {
+    const replica = new Replica(options);
+    replica.policy = '{}';
+    await replica.start();
+    await register(replica.port, replica.workspace, apps);
+    return replica;
+  }
+
+  /** The first replica, with its root registered. `stopAll` stops it and its siblings. */
   static async bootstrap(apps: readonly TestApp[], core: Record<string, unknown> = {}): Promise<Replica> {
-    const { workspace, app } = await startSource(core, apps);
-    const replica = new Replica(workspace, core, app);
+    const replica = await Replica.onboarding(apps, { core, endsWith: stops });
+    await replica.makeKeys();
     await replica.owner.register(await replica.newest());
     return replica;
   }
 
   /** A replica with a copy of this one's policy and no keys, not started. */
   sibling(core: Record<string, unknown> = {}): Replica {
-    const workspace = createWorkspace();
-    for (const name of ['images.json', 'policy.json']) cpSync(this.path(name), join(workspace.directory, name));
-    return new Replica(workspace, { ...this.core, ...core }, null);
+    const replica = new Replica({ core: { ...this.core, ...core }, endsWith: this.#options.endsWith ?? cleanups });
+    for (const name of ['images.json', 'policy.json']) cpSync(this.path(name), replica.path(name));
+    return replica;
   }
 
   /** A sibling that has got its keys from this one. */
@@ -84,8 +161,22 @@ export class Replica {
     return this.#app;
   }
 
+  /** Of a replica in this process. */
+  get isServing(): boolean {
+    return this.#app?.life === 'serving';
+  }
+
+  get port(): number {
+    return this.#options.port ?? this.#child?.port ?? portOf(this.app);
+  }
+
+  get #settings(): Record<string, unknown> {
+    const { port = 0, listen = { rpc: { address: '127.0.0.1', port } } } = this.#options;
+    return { ...listen, core: { ...this.workspace.core, ...this.core } };
+  }
+
   get url(): string {
-    return `https://localhost:${portOf(this.app)}`;
+    return `https://localhost:${this.port}`;
   }
 
   /** The text of the policy file: keep it, and put it back later or give it to another replica. */
@@ -112,24 +203,72 @@ export class Replica {
   /** Stops it first if it runs. */
   async start(): Promise<KmsApp> {
     await this.stop();
-    const app = createKmsApp(configOf(this.workspace, this.core), this.overrides);
+    const app = createKmsApp(parseKmsConfig(this.#settings, 'test configuration'), this.overrides);
     await app.start();
     return (this.#app = app);
   }
 
-  async stop(): Promise<void> {
-    const app = this.#app;
-    this.#app = null;
-    await app?.stop(0);
+  /** Writes the configuration for `dstack kms --config`. @returns its path */
+  writeConfig(name = 'config.json'): string {
+    writeFileSync(this.path(name), JSON.stringify(this.#settings));
+    return this.path(name);
   }
 
-  /** Stops it, and leaves the key directory as it was at this moment, which is what SIGKILL would leave. */
+  /** As `start`, but runs `dstack kms`. Resolves when that listens or has ended. */
+  async spawn({ before, program }: ChildOptions = {}): Promise<KmsProcess> {
+    await this.stop();
+    return (this.#child = await runKms(['--config', this.writeConfig()], this.path(), before, program));
+  }
+
+  /** Bootstraps through Onboard. @returns the secp256k1 root public key, hex */
+  async makeKeys(): Promise<string> {
+    const { body } = await post(this.port, 'Bootstrap', { domain: 'localhost' });
+    expect(await this.finish(), 'the KMS serves its new keys').toBe(true);
+    return String(body['k256_pubkey']);
+  }
+
+  /** Ends Onboard. False if the KMS then fails to start. */
+  async finish(): Promise<boolean> {
+    if ((await post(this.port, 'Finish', {})).status !== 200) return false;
+    while (this.#app?.life === 'onboarding') await delay(5);
+    return this.isServing;
+  }
+
+  /** A child gets SIGKILL. */
+  async stop(): Promise<void> {
+    const [app, child] = [this.#app, this.#child];
+    this.#app = this.#child = null;
+    await app?.stop(0);
+    await child?.kill('SIGKILL');
+  }
+
+  /** As SIGKILL: the key directory stays as it is at this instant, whatever is being written. */
   async kill(): Promise<void> {
+    if (this.#app === null) return this.stop();
     const { keys } = this.workspace;
-    cpSync(keys, `${keys}.killed`, { recursive: true });
+    const copy = `${keys}.killed`;
+    const filter = (path: string): boolean => lstatSync(path, { throwIfNoEntry: false })?.isSocket() === false;
+    const listing = (): string => readdirSync(keys, { recursive: true }).join();
+    // A rename that was handed to the kernel may still move a file away. Then the instant is the one after it.
+    for (let isWhole = false; !isWhole;) {
+      rmSync(copy, { recursive: true, force: true });
+      try {
+        const before = listing();
+        cpSync(keys, copy, { recursive: true, filter });
+        isWhole = listing() === before;
+      } catch (error) {
+        const { code, path } = error as NodeJS.ErrnoException;
+        if (code !== 'ENOENT' || path === keys) throw error;
+      }
+    }
     await this.stop();
     rmSync(keys, { recursive: true });
-    renameSync(`${keys}.killed`, keys);
+    renameSync(copy, keys);
+  }
+
+  async remove(): Promise<void> {
+    await this.stop();
+    if (this.#options.workspace === undefined) rmSync(this.path(), { recursive: true, force: true });
   }
 
   /** Calls one of the epoch methods of Admin. Rejects with the text of a refusal. */
@@ -151,7 +290,7 @@ export class Replica {
 
   /** The key `a` of an application. Rejects with the text of a refusal. */
   async key(app: TestApp, epochs: { root_epoch?: number; app_epoch?: number } = {}): Promise<ServedKey> {
-    const client = await attestedClient(portOf(this.app), machineOf(app));
+    const client = await attestedClient(this.port, machineOf(app));
     const answer = (await client.call('GetKey', { name: 'a', ...epochs }).finally(() => client.close())).json();
     if (typeof answer['key'] !== 'string') throw new Error(String(answer['error']));
     return {
@@ -174,7 +313,7 @@ export class Replica {
 
   /** What `dstack kms check` says of the key directory, as `status text`. */
   async check(): Promise<string> {
-    const { status, says } = await tryKeyDirectory(configOf(this.workspace, this.core));
+    const { status, says } = await tryKeyDirectory(parseKmsConfig(this.#settings, 'test configuration'));
     return `${status} ${says}`;
   }
 }

@@ -1,27 +1,12 @@
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
-import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
-import { DEVELOPMENT_KMS_IMAGE } from '../../../src/app/kms/simulated-evidence.js';
-import { hex } from '../../../src/lib/encoding/hex.js';
-import {
-  clock,
-  configOf,
-  createWorkspace,
-  IMAGE,
-  launchMeasurements,
-  type TestApp,
-  type Workspace,
-} from '../development-kms.js';
-import { portOf } from '../recorded-kms.js';
-import { post, register, serving } from './onboard-client.js';
+// Shorthands for tests that hold the app of a `Replica` and drive it themselves. `stopAll` leaves their files.
+import type { KmsApp } from '../../../src/app/kms/kms.js';
+import type { TestApp, Workspace } from '../development-kms.js';
+import { Replica, replicaWorkspace, stops } from './replica.js';
 
-/** Called by `stopAll`. */
-export const stops: (() => Promise<unknown>)[] = [];
+export { stopAll, stops, unattended } from './replica.js';
 
-/** Stops what the test has started. */
-export async function stopAll(): Promise<void> {
-  await Promise.all(stops.splice(0).map((stop) => stop()));
-}
+const onboarding = (core: Record<string, unknown>, apps: readonly TestApp[]): Promise<Replica> =>
+  Replica.onboarding(apps, { core, workspace: replicaWorkspace(), endsWith: stops });
 
 export interface Started {
   readonly app: KmsApp;
@@ -31,15 +16,7 @@ export interface Started {
 
 /** A KMS on an empty directory, which its policy and `apps` are registered for. */
 export async function start(core: Record<string, unknown> = {}, apps: readonly TestApp[] = []): Promise<Started> {
-  const workspace = createWorkspace();
-  writeFileSync(workspace.policyFile, '{}');
-  const images = [DEVELOPMENT_KMS_IMAGE, IMAGE].map((image) => [hex(image), [launchMeasurements(image)]]);
-  writeFileSync(join(workspace.directory, 'images.json'), JSON.stringify(Object.fromEntries(images)));
-  const app = createKmsApp(configOf(workspace, core), { clock });
-  stops.push(() => app.stop(500));
-  await app.start();
-  const port = portOf(app);
-  await register(port, workspace, apps);
+  const { app, port, workspace } = await onboarding(core, apps);
   return { app, port, workspace };
 }
 
@@ -51,25 +28,14 @@ export interface Source extends Started {
 
 /** A KMS with keys of its own. */
 export async function startSource(core: Record<string, unknown> = {}, apps: readonly TestApp[] = []): Promise<Source> {
-  const started = await start(core, apps);
-  const made = await post(started.port, 'Bootstrap', { domain: 'localhost' });
-  await post(started.port, 'Finish', {});
-  const port = await serving(started.app);
-  return { ...started, port, url: `https://localhost:${port}`, root: String(made.body['k256_pubkey']) };
+  const replica = await onboarding(core, apps);
+  const root = await replica.makeKeys();
+  const { app, port, workspace, url } = replica;
+  return { app, port, workspace, url, root };
 }
-
-/** `core.…` of a KMS that gets its keys without an operator. @param root secp256k1 root public key, hex */
-export const unattended = (root: string, urls: readonly string[]): Record<string, unknown> => ({
-  join: urls,
-  expected_root: root,
-  onboard: { address: '127.0.0.1', port: 0, auto_bootstrap_domain: 'localhost' },
-});
 
 /** Stops a KMS and starts it again on the same files. */
 export async function restart({ app, workspace }: Started, core: Record<string, unknown> = {}): Promise<KmsApp> {
   await app.stop(500);
-  const again = createKmsApp(configOf(workspace, core), { clock });
-  stops.push(() => again.stop(500));
-  await again.start();
-  return again;
+  return new Replica({ core, workspace, endsWith: stops }).start();
 }

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { createFixtureEvidence } from '../../../../src/simulator/fixture-platform.js';
 import { captureJson } from '../../../support/conformance.js';
 import { clock, SEED } from '../../../support/development-kms.js';
-import { getKey, reconfigured, startKms } from '../../../support/images/verifying-kms.js';
+import { getKey, reconfigured, verifyingKms } from '../../../support/images/verifying-kms.js';
 import { unhex } from '../../../support/vectors.js';
 
 // Recorded machines, signed anew by the development vendors, ask a KMS that has no list of images for a key.
@@ -12,7 +12,7 @@ describe.each(['tdx-lite-attestation.json', 'sev-snp-attestation.json'])('%s', (
   const guest = createFixtureEvidence({ attestation: unhex(attestation), patchReportData: true, seed: SEED, clock });
 
   it('gets a key from a KMS without a list of images', async () => {
-    expect(await getKey(await startKms(), guest)).toHaveProperty('key');
+    expect(await getKey(await verifyingKms(), guest)).toHaveProperty('key');
   });
 
   it('gets none with the name of another image', async () => {
@@ -21,6 +21,6 @@ describe.each(['tdx-lite-attestation.json', 'sev-snp-attestation.json'])('%s', (
         /("os_image_hash":")(..)/,
         (_, name: string, byte: string) => name + (byte === '00' ? '01' : '00'),
       );
-    expect(await getKey(await startKms(), reconfigured(guest, other))).toMatchObject({ code: 'UNAUTHORIZED' });
+    expect(await getKey(await verifyingKms(), reconfigured(guest, other))).toMatchObject({ code: 'UNAUTHORIZED' });
   });
 });
