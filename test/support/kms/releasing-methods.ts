@@ -10,7 +10,7 @@ import { signCsr } from '../../../src/lib/x509/csr.js';
 
 export interface Asker {
   /** Makes the evidence in a request, given the report data; null to send none. */
-  readonly machine: EvidenceSource | null;
+  readonly machine: Pick<EvidenceSource, 'attest'> | null;
   /** As from GetIdentityBundle. */
   readonly challenge: Uint8Array;
 }

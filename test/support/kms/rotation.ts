@@ -3,6 +3,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { expect, onTestFinished } from 'vitest';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { createKmsClient, type KmsClient } from '../../../src/client/kms-client.js';
 import { developmentRoots } from '../../../src/simulator/roots.js';
@@ -105,13 +106,18 @@ export const verifier = createAttestationVerifier({
 
 /** The client that the agent and `DstackKms` use. */
 export function pinnedClient(port: number, app: TestApp, pin: ListedRoot): KmsClient {
+  return clientOn(port, machineOf(app), pin.ca_pubkey);
+}
+
+/** The same on any machine. @param pin hex; null for none */
+export function clientOn(port: number, evidence: EvidenceSource, pin: string | null): KmsClient {
   return createKmsClient({
     url: `https://localhost:${port}`,
-    evidence: machineOf(app),
+    evidence,
     verifier,
     appraisal: STRICT_POLICY,
     rootPem: null,
-    rootSpki: Buffer.from(pin.ca_pubkey, 'hex'),
+    rootSpki: pin === null ? null : Buffer.from(pin, 'hex'),
     insecureAllowUnattestedKms: false,
     bindSession: false,
     clock,

@@ -8,15 +8,16 @@ import { readBackup } from '../../../src/kms/backup/backup-file.js';
 import { openBackup } from '../../../src/kms/backup/seal.js';
 import { encryptShare } from '../../../src/kms/backup/share-transport.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
-import { attestedIdentity, machineOf, NOW } from '../development-kms.js';
+import { NOW } from '../development-kms.js';
 import { keyDirectory } from '../key-directory.js';
 import { post } from '../kms/onboard-client.js';
 import { sparePort } from '../spare-port.js';
-import { type ClientIdentity, TlsClient } from '../tls-client.js';
-import { APP, type Policy, Replica } from './replica.js';
+import { connected, type Connection, demand, USUAL_HOST } from './connection.js';
+import { Machine } from './machine.js';
+import { type Entry, type Floor, Member, oldestRoot, type Policy, versionOf } from './member.js';
 
 const IDENTITIES = [await generateX25519Identity(), await generateX25519Identity()];
-const HOLDERS = await Promise.all(
+export const HOLDERS = await Promise.all(
   IDENTITIES.map(async (identity, at) => ({ name: `holder-${at}`, recipient: await identityToRecipient(identity) })),
 );
 const FIRST = generateRootKeys(randomBytes, NOW);
@@ -28,40 +29,33 @@ const FIRST_KEYS = await storedKeySet(FIRST, {
   now: NOW,
 });
 const SLOTS = 3;
-let identity: ClientIdentity = null;
+
+/** The application whose named key `probe` asks for. */
+export const PROBE = 'probe';
+const { context } = (await new Machine(PROBE, versionOf(PROBE), null).credential()).tls();
 
 interface SavedBackup {
   readonly text: string;
   readonly shares: readonly Uint8Array[];
-  /** The policy of the replica that made it. */
+  /** Both of the replica that made it. */
   readonly policy: Policy;
-}
-
-/** What one replica has answered since it got its keys. */
-export interface History {
-  /** By `<root epoch>/<app epoch>`. */
-  readonly keys: Map<string, string>;
-  /** The lowest epochs that it may serve as the current ones. */
-  readonly floor: { root: number; app: number };
-  readonly records: Record<'"release":"GetKey"' | '"release":"CreateBackup"', number>;
+  readonly floor: Floor;
 }
 
 export class Fleet {
-  /** Seconds that the clock of every machine is ahead. */
-  clockError = 0;
   /** Every version that the owner has published, the present one last. */
-  readonly policies: Policy[] = [
-    {
-      roots: [{ caPubkey: hex(FIRST.rootCaKey.spki), k256Pubkey: hex(FIRST.k256.publicKey) }],
-      rootEpoch: 0,
-      appEpoch: 0,
-    },
-  ];
-  readonly replicas = new Map<Replica, History>();
+  readonly policies: Policy[] = [];
+  /** Whether the owner has ever published an earlier version again. */
+  hasGoneBack = false;
+  readonly replicas: Member[] = [];
   readonly backups: SavedBackup[] = [];
   /** By `<registered root>/<app epoch>`, over all replicas. */
   readonly #keys = new Map<string, string>();
-  readonly #ports: number[] = [];
+  /** The main port and the admin port of each slot. */
+  readonly #ports: (readonly [number, number])[] = [];
+  readonly #probed = new Map<Member, number>();
+  /** Seconds that the clock of every replica is ahead. */
+  #clockError = 0;
   readonly #count: (event: string) => void;
 
   /** @param count told what has succeeded, so that a test can see that its sequences reach something */
@@ -73,57 +67,90 @@ export class Fleet {
     return this.policies.at(-1) as Policy;
   }
 
-  async start(): Promise<void> {
-    while (new Set(this.#ports).size < SLOTS)
-      this.#ports.splice(0, SLOTS, await sparePort(), await sparePort(), await sparePort());
+  earlierPolicy(versions: number): Policy {
+    return this.policies.at(-1 - versions) ?? (this.policies[0] as Policy);
+  }
+
+  /** What every guide takes for granted: all replicas give keys, under one policy and the right time. */
+  get isInOrder(): boolean {
+    return this.#clockError === 0 && this.replicas.every(({ answers, rules }) => answers && rules === this.policy);
+  }
+
+  /** The replica that guests reach: the newest one that gives keys. @throws Stopped */
+  get front(): Member {
+    const serving = this.replicas.filter(({ isServing }) => isServing);
+    const replica = serving.findLast(({ answers }) => answers) ?? serving[0];
+    demand(replica, 'no replica serves');
+    return replica;
+  }
+
+  setClock(error: number): void {
+    if (error !== this.#clockError) for (const replica of this.replicas) replica.changes++;
+    this.#clockError = error;
+  }
+
+  async start(apps: readonly string[]): Promise<void> {
+    const entries = [PROBE, 'kms', ...apps].map((app): [string, Entry] => [
+      app,
+      { composeHashes: [versionOf(app)], currentAppEpoch: 0 },
+    ]);
+    const roots = [{ caPubkey: hex(FIRST.rootCaKey.spki), k256Pubkey: hex(FIRST.k256.publicKey) }];
+    this.policies.push({ roots, rootEpoch: 0, apps: Object.fromEntries(entries) });
+    while (this.#ports.length < SLOTS) this.#ports.push([await sparePort(), await sparePort()]);
     const first = await this.#emptySlot(this.policy);
     const store = keyDirectory(first.workspace.keys);
     await store.create(FIRST_KEYS);
     await store.close();
     await first.start();
-    identity ??= await attestedIdentity(first.port, machineOf(APP));
+    await this.probe();
   }
 
   async stop(): Promise<void> {
-    await Promise.all([...this.replicas.keys()].map((replica) => replica.remove()));
+    await Promise.all(this.replicas.map((replica) => replica.remove()));
   }
 
   /** Any number names a replica. */
-  at(index: number): Replica {
-    return [...this.replicas.keys()][index % this.replicas.size] as Replica;
+  at(index: number): Member {
+    return this.replicas[index % this.replicas.length] as Member;
   }
 
   /** @param only the one replica that gets the new file; null for all */
-  publish(policy: Policy, only: Replica | null): void {
+  publish(policy: Policy, only: number | null): void {
     this.policies.push(policy);
-    for (const replica of only === null ? this.replicas.keys() : [only]) replica.publish(policy);
+    for (const replica of only === null ? this.replicas : [this.at(only)]) replica.publish(policy);
   }
 
-  /** Asks every replica for the current key and for earlier ones, and holds each answer against all before it. */
+  /** Asks every changed replica for the current key and for earlier ones, and holds each answer against all before it. */
   async probe(): Promise<void> {
-    for (const [replica, history] of this.replicas) {
-      if (replica.isServing) await this.#askForKeys(replica, history);
-      for (const [text, released] of Object.entries(history.records))
-        if (released > 0)
-          expect(replica.recorded(text), `no key without a record: ${text}`).toBeGreaterThanOrEqual(released);
+    for (const replica of this.replicas) {
+      if (this.#probed.get(replica) === replica.changes) continue;
+      this.#probed.set(replica, replica.changes);
+      replica.answers = false;
+      if (replica.isServing)
+        await connected({ port: replica.port, host: USUAL_HOST }, context, (kms) => this.#askForKeys(replica, kms));
+      for (const [method, released] of Object.entries(replica.released)) {
+        const recorded = released === 0 ? 0 : replica.recorded(method, method === 'GetKey' ? PROBE : undefined);
+        expect(recorded, `no key without a record: ${method}`).toBeGreaterThanOrEqual(released);
+      }
     }
   }
 
-  async #askForKeys(replica: Replica, { keys, floor, records }: History): Promise<void> {
-    const { roots, rootEpoch, appEpoch } = replica.policy;
-    const client = new TlsClient(replica.port, identity);
+  async #askForKeys(replica: Member, client: Connection): Promise<void> {
+    const { keys, floor, rules } = replica;
+    const { roots } = rules;
+    const { rootEpoch = rules.rootEpoch, currentAppEpoch: appEpoch } = rules.apps[PROBE] as Entry;
     const earlier = [0, 1, 2]
       .filter((epoch) => epoch < rootEpoch)
       .map((epoch) => ({ root_epoch: epoch, app_epoch: 0 }));
     for (const wanted of [undefined, ...earlier]) {
       const answer = await client.call('GetKey', { name: 'key', ...wanted });
       if (answer.status !== 200) continue;
-      records['"release":"GetKey"']++;
+      replica.released.GetKey++;
       const {
         key,
         root_epoch: root = 0,
         app_epoch: app = 0,
-      } = answer.json() as { key: string; root_epoch?: number; app_epoch?: number };
+      } = answer.json as { key: string; root_epoch?: number; app_epoch?: number };
       expect([root, app], 'the epochs that were asked for').toEqual(
         wanted === undefined ? [rootEpoch, appEpoch] : [wanted.root_epoch, 0],
       );
@@ -135,21 +162,24 @@ export class Fleet {
         known.set(name, key);
       }
       if (wanted !== undefined) continue;
-      expect(root >= floor.root && app >= floor.app, 'going back takes a command').toBe(true);
-      Object.assign(floor, { root, app });
+      expect(
+        rules.rootEpoch >= floor.root && root >= floor.oldest && app >= floor.app,
+        'going back takes a command',
+      ).toBe(true);
+      Object.assign(floor, { root: rules.rootEpoch, oldest: Math.max(floor.oldest, oldestRoot(rules)), app });
+      replica.answers = true;
       this.#count(root > 0 ? 'key of a later root' : 'key');
     }
-    client.close();
   }
 
   /** A backup that is reported as good has every registered root, and its holders can open it. */
-  async backUp(replica: Replica): Promise<void> {
+  async backUp(replica: Member): Promise<void> {
     const answer = await replica.admin('CreateBackup');
     if (answer.status !== 200) return;
-    (this.replicas.get(replica) as History).records['"release":"CreateBackup"']++;
+    replica.released.CreateBackup++;
     const { backup: text, problems = [] } = answer.json() as { backup: string; problems?: string[] };
     const backup = readBackup(text);
-    const { roots } = replica.policy;
+    const { roots } = replica.rules;
     expect(backup.roots.slice(0, roots.length), 'a backup has the registered roots').toEqual(roots);
     // A root that was current before a rollback keeps its number, so a backup with it stays good.
     const wereCurrent = this.policies.map(({ roots: listed, rootEpoch }) => listed[rootEpoch]);
@@ -163,13 +193,13 @@ export class Fleet {
       }),
     );
     await openBackup(backup, shares);
-    this.backups.push({ text, shares, policy: replica.policy });
+    this.backups.push({ text, shares, policy: replica.rules, floor: { ...replica.floor } });
     this.#count('backup');
   }
 
   /** Restores on a new machine. That must work under the policy for which the backup was made. */
-  async restore({ text, shares, policy: madeUnder }: SavedBackup, policy: Policy): Promise<void> {
-    const serves = await this.#setUp(policy, async ({ port }) => {
+  async restore({ text, shares, policy: madeUnder, floor }: SavedBackup, policy: Policy): Promise<void> {
+    const serves = await this.#setUp(policy, floor, async ({ port }) => {
       const { recipient } = (await post(port, 'GetRestoreKey', { challenge: '00'.repeat(32) })).body;
       if (typeof recipient !== 'string') return false;
       let restored = false;
@@ -179,18 +209,25 @@ export class Fleet {
       }
       return restored;
     });
-    if (policy === madeUnder && this.clockError === 0) expect(serves, 'a good backup restores').toBe(true);
+    if (policy === madeUnder && this.#clockError === 0) expect(serves, 'a good backup restores').toBe(true);
     if (serves) this.#count('restore');
   }
 
-  async join(source: Replica): Promise<void> {
-    const onboard = async ({ port }: Replica): Promise<boolean> =>
+  async join(source: Member, policy: Policy): Promise<void> {
+    const onboard = async ({ port }: Member): Promise<boolean> =>
       (await post(port, 'Onboard', { source_url: source.url, domain: 'localhost' })).status === 200;
-    if (await this.#setUp(this.policy, onboard, source)) this.#count('join');
+    if (await this.#setUp(policy, source.floor, onboard, source)) this.#count('join');
   }
 
-  async #setUp(policy: Policy, getKeys: (replica: Replica) => Promise<boolean>, keep?: Replica): Promise<boolean> {
+  /** A new replica inherits the floor of its source. */
+  async #setUp(
+    policy: Policy,
+    floor: Floor,
+    getKeys: (replica: Member) => Promise<boolean>,
+    keep?: Member,
+  ): Promise<boolean> {
     const replica = await this.#emptySlot(policy, keep);
+    replica.floor = { ...floor };
     await replica.start();
     if ((await getKeys(replica)) && (await replica.finish())) return true;
     await this.#lose(replica);
@@ -198,23 +235,24 @@ export class Fleet {
   }
 
   /** With all slots taken, the oldest machine but `keep` is lost. */
-  async #emptySlot(policy: Policy, keep?: Replica): Promise<Replica> {
-    if (this.replicas.size === SLOTS) await this.#lose(this.at(this.at(0) === keep ? 1 : 0));
-    const port = this.#ports.find((one) => [...this.replicas.keys()].every((other) => other.port !== one)) as number;
-    const peers = this.#ports.filter((one) => one !== port).map((one) => `https://localhost:${one}`);
+  async #emptySlot(policy: Policy, keep?: Member): Promise<Member> {
+    if (this.replicas.length === SLOTS) await this.#lose(this.at(this.at(0) === keep ? 1 : 0));
+    const ports = this.#ports.find(([one]) => this.replicas.every(({ port }) => port !== one)) as [number, number];
+    const peers = this.#ports.filter((other) => other !== ports).map(([port]) => `https://localhost:${port}`);
     const core = {
       expected_root: hex(FIRST.k256.publicKey),
+      identity: { trust_domain: 'model.test', issuer: 'https://issuer.model.test' },
       backup: { threshold: 2, holders: HOLDERS },
       audit: { peers, segment_mib: 1, retention_days: 400 },
     };
-    const replica = new Replica(port, core, () => NOW + this.clockError, policy);
-    const records = { '"release":"GetKey"': 0, '"release":"CreateBackup"': 0 };
-    this.replicas.set(replica, { keys: new Map(), floor: { root: 0, app: 0 }, records });
+    const replica = new Member(ports, core, () => NOW + this.#clockError);
+    replica.publish(policy);
+    this.replicas.push(replica);
     return replica;
   }
 
-  async #lose(replica: Replica): Promise<void> {
-    this.replicas.delete(replica);
+  async #lose(replica: Member): Promise<void> {
+    this.replicas.splice(this.replicas.indexOf(replica), 1);
     await replica.remove();
   }
 }

@@ -1,0 +1,185 @@
+// One short sequence of the model for each rule of rotation. `play` checks all invariants after every step.
+import { describe, expect, it, onTestFinished } from 'vitest';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { connected, hostOfRoot, leadsTo } from '../../support/model/connection.js';
+import { PROBE } from '../../support/model/fleet.js';
+import type { Guest } from '../../support/model/guest.js';
+import { Machine } from '../../support/model/machine.js';
+import { versionOf } from '../../support/model/member.js';
+import { play, type Step } from '../../support/model/steps.js';
+import { type Cast, World } from '../../support/model/world.js';
+
+const ROTATION: Step[] = [['prepare'], ['stay'], ['activateIfAdvised']];
+const ROOT_LEAK: Step[] = [['stealDirectory'], ['prepareAfterLeak'], ['activate']];
+const APP_LEAK: Step[] = [
+  ['stealKeys', 'app'],
+  ['markLeaked', 'app'],
+];
+
+async function after(cast: Cast, ...steps: Step[]): Promise<World> {
+  const world = new World();
+  onTestFinished(() => world.fleet.stop());
+  await world.start(cast);
+  await play(world, ...steps);
+  return world;
+}
+
+const running = (world: World, app = 'app') => world.guest(app).running as NonNullable<Guest['running']>;
+const trouble = (world: World): Promise<string | null> => world.trouble(world.guest('app'));
+const loot = ({ thief }: World): string[] => thief.loot.map(({ what }) => what);
+const answering = ({ fleet }: World): boolean[] => fleet.replicas.map(({ answers }) => answers);
+
+function rootOfGateway(world: World): number {
+  const trusted = hex(running(world, 'gateway').chain?.at(-1)?.spki ?? new Uint8Array());
+  return world.fleet.policy.roots.findIndex(({ caPubkey }) => caPubkey === trusted);
+}
+
+describe('a planned rotation', () => {
+  it.each(['F1', 'F3 without a pin'] as const)('is not advised while it would strand %s', async (app) => {
+    const world = await after({ gateway: 'F3', app }, ['prepare'], ['stay', 'gateway'], ['activateIfAdvised']);
+    expect(world.fleet.policy.rootEpoch).toBe(0);
+    await play(world, ['activate']);
+    expect(await trouble(world)).toContain('root-1.');
+  });
+
+  it('is not advised while nobody stays', async () => {
+    const world = await after({ app: 'F1' }, ['prepare'], ['activateIfAdvised'], ['activate']);
+    expect(await trouble(world)).toBe('the key provider is not the pinned one');
+  });
+
+  it.each(['F1', 'F2', 'F3', 'own'] as const)('lets %s stay, and then move', async (app) => {
+    const world = await after({ gateway: 'F2', app }, ...ROTATION);
+    const { files } = world.guest('app');
+    expect(await world.guest('app').seal(world.fleet.front.port)).toEqual(files.env);
+    await play(world, ['move', 'app'], ['settle']);
+    expect([running(world).keys.rootEpoch, rootOfGateway(world)]).toEqual([1, 0]);
+    expect(await world.guest('app').certificate(world.fleet.front.port, running(world), 'app.example')).toHaveLength(3);
+  });
+
+  it('keeps guests of three roots on one gateway, which ends its trust in the old ones last', async () => {
+    const world = await after({ gateway: 'F3', app: 'F3' }, ...ROTATION, ['move', 'gateway'], ...ROTATION, [
+      'move',
+      'app',
+    ]);
+    expect(rootOfGateway(world)).toBe(0);
+    await play(world, ['move', 'gateway'], ['settle'], ['reboot', 'gateway']);
+    expect(rootOfGateway(world)).toBe(2);
+  });
+
+  it('returns to a root that everybody has left only by a command', async () => {
+    const world = await after({}, ...ROTATION, ['settle'], ['rollBackPolicy', 2], ['restart']);
+    expect(answering(world)).toEqual([false]);
+    await play(world, ['confirmRollback']);
+    expect(answering(world)).toEqual([true]);
+  });
+
+  it('of an application keeps the disk and the env file of a guest that knows epochs', async () => {
+    const world = await after({ app: 'F2', old: 'F1' }, ['rotateApp', 'app'], ['reboot', 'app'], ['rotateApp', 'old']);
+    expect(running(world).files).toMatchObject({ disk: { appEpoch: 1 }, env: { appEpoch: 1 } });
+    expect(await world.trouble(world.guest('old'))).toBe('the disk does not open');
+  });
+
+  it('does not shut out a thief', async () => {
+    const world = await after({ app: 'F3' }, ['stealKeys', 'app'], ['rotate'], ['stealDirectory'], ['rotate']);
+    expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 1/0, by a derived TLS key');
+    expect(loot(world)).toContain('Admin.GetKmsKey of root 2, by rpc.key');
+  });
+});
+
+describe('after the leak of a root', () => {
+  it('a guest of that root gets nothing under a later one, bound or not', async () => {
+    const world = await after({ app: 'F1' }, ...ROOT_LEAK, ['rotate'], ['restart']);
+    expect(loot(world)).toContain('KMS.IssueJwtSvid of app at epochs 0/0, by a running guest');
+  });
+
+  it('old evidence of another key provider gets nothing under the new root', async () => {
+    const world = await after({ app: 'F3' });
+    const credential = await new Machine('app', versionOf('app'), { name: 'local-sgx', id: '22' }).credential();
+    world.thefts.push('app');
+    world.thief.take({ name: 'a copied TLS key', app: 'app', credential });
+    await play(world, ['prepareAfterLeak'], ['activate']);
+    expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 0/0, by a copied TLS key');
+  });
+
+  it('replicas get the new root with its mark, and the admin token does not', async () => {
+    const world = await after({}, ['create'], ...ROOT_LEAK, ['join'], ['restore', 0, null]);
+    expect(answering(world)).toEqual([true, true, true]);
+    expect(loot(world)).toContain('Admin.GetKmsKey of root 0, by rpc.key');
+  });
+
+  it('no link leads from the leaked root, and the new gateway does not trust it', async () => {
+    const world = await after({ gateway: 'F3', app: 'F1' }, ['stay'], ...ROOT_LEAK, ['reboot', 'gateway']);
+    expect(await trouble(world), 'an application can stay to save its data').toBeNull();
+    const { anchor } = running(world);
+    await play(world, ['recover']);
+    const ofKms = await connected({ port: world.fleet.front.port, host: hostOfRoot(1) }, null, async (kms) =>
+      kms.shown(),
+    );
+    const chains = [ofKms, running(world).chain, running(world, 'gateway').chain];
+    expect(chains.map((chain) => chain && leadsTo(chain, anchor))).toEqual([false, false, false]);
+    expect(rootOfGateway(world)).toBe(1);
+  });
+});
+
+describe('after the leak of an application', () => {
+  it('its old versions are refused, even if they are listed again', async () => {
+    const world = await after({ app: 'F3' }, ...APP_LEAK, ['allowOldVersions', 'app']);
+    world.guest('app').files = { disk: null, env: null };
+    expect(await trouble(world)).toMatch(/^GetAppKey: .*leak/);
+  });
+
+  it('old evidence of a version that the mark does not name gets nothing new', async () => {
+    const world = await after(
+      { app: 'F3' },
+      ['deploy', 'app', 'same disk'],
+      ['revoke', 'app'],
+      ...APP_LEAK,
+      ['allowOldVersions', 'app'],
+      ['rotateApp', 'app'],
+    );
+    expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 0/0, by a derived TLS key');
+  });
+
+  it('our client binds its session, and so gets the new keys while it runs', async () => {
+    const world = await after({ app: 'own' }, ...APP_LEAK, ['deploy', 'app', 'same disk']);
+    const { keys } = running(world);
+    expect(await world.guest('app').keys(world.fleet.front.port, running(world), keys)).toEqual({
+      ...keys,
+      appEpoch: 1,
+    });
+  });
+
+  it('a planned rotation still keeps the disk', async () => {
+    const world = await after(
+      { app: 'F3' },
+      ...APP_LEAK,
+      ['recover'],
+      ['rotateApp', 'app'],
+      ['reboot', 'app'],
+      ...ROTATION,
+      ['move', 'app'],
+    );
+    expect(running(world).keys).toMatchObject({ rootEpoch: 1, appEpoch: 2 });
+  });
+});
+
+it.each([
+  ['a root', ROOT_LEAK],
+  ['an application', APP_LEAK],
+])('after the leak of %s, a guest gets the old keys only once it runs on a fresh disk', async (_, leak) => {
+  const world = await after({ app: 'F2' });
+  const { keys } = running(world);
+  await play(world, ...leak, ['deploy', 'app', 'same disk']);
+  expect(await trouble(world)).toMatch(/^GetAppKey: .*leak/);
+  await play(world, ['recover']);
+  expect(await world.guest('app').keys(world.fleet.front.port, running(world), keys)).toEqual(keys);
+});
+
+it.each<[string, Step[], number]>([
+  ['root', [['rotate']], 1],
+  ['oldest root in use', [...ROTATION, ['settle']], 2],
+  ['app epoch', [['rotateApp', PROBE]], 1],
+])('a joined or restored replica under an old policy serves no earlier %s', async (_, steps, versions) => {
+  const world = await after({}, ...steps, ['join', 0, versions], ['restore', 0, versions]);
+  expect(answering(world).slice(1)).not.toContain(true);
+});

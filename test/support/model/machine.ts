@@ -1,0 +1,81 @@
+// A simulated TDX machine at one point of its boot, and the keys that it attests.
+import { randomBytes } from 'node:crypto';
+import { createSecureContext, type SecureContext } from 'node:tls';
+import type { EvidenceSource } from '../../../src/attestation/evidence/evidence-source.js';
+import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
+import { stripForCertificate } from '../../../src/attestation/wire/strip.js';
+import { type P256Key, randomP256Key } from '../../../src/lib/crypto/p256.js';
+import { p256KeyToPem } from '../../../src/lib/crypto/p256-pem.js';
+import { certificateReportData } from '../../../src/lib/crypto/report-data.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { issuerOf } from '../../../src/lib/x509/certificate-authority.js';
+import { signCsr } from '../../../src/lib/x509/csr.js';
+import type { CertificateIssuer } from '../../../src/lib/x509/issue.js';
+import { certificatePem } from '../../../src/lib/x509/pem.js';
+import { issueRaClient, RA_CLIENT_NAME } from '../../../src/lib/x509/profiles.js';
+import { defaultValidity } from '../../../src/lib/x509/validity.js';
+import { bootEvents, type DevelopmentApp } from '../../../src/simulator/boot-events.js';
+import { machineOf, NOW, testApp } from '../development-kms.js';
+
+export const INSTANCE_ID = Buffer.alloc(20, 0x10);
+export const appIdOf = (app: string): string => hex(testApp(app).appId);
+
+/** The subjects of a guest's certificate for the gateway, of the gateway's own, and of any other. */
+export type Subject = 'dstack-guest-agent' | 'dstack-gateway' | 'app.example';
+
+/** A private key and the evidence for it: all that a caller of the KMS needs. */
+export class Credential {
+  readonly key: P256Key;
+  readonly attestation: Uint8Array;
+  #tls: { readonly cert: string; readonly context: SecureContext } | undefined;
+
+  constructor(key: P256Key, attestation: Uint8Array) {
+    this.key = key;
+    this.attestation = attestation;
+  }
+
+  /** Its client certificate, made at the first call. Self-signed without an issuer. */
+  tls(issuer = (): CertificateIssuer => issuerOf(RA_CLIENT_NAME, this.key)) {
+    if (this.#tls !== undefined) return this.#tls;
+    const { key, attestation } = this;
+    const cert = certificatePem(
+      issueRaClient({ spki: key.spki, attestation, validity: defaultValidity(NOW) }, issuer()),
+    );
+    return (this.#tls = { cert, context: createSecureContext({ cert, key: p256KeyToPem(key) }) });
+  }
+
+  /** The request of SignCert. */
+  request(subject: Subject) {
+    const registers = subject === 'dstack-guest-agent';
+    const names = { organization: null, subject, subjectAltNames: [], notBefore: null, notAfter: null };
+    const usage = { serverAuth: !registers, clientAuth: true, withAttestation: false, withAppInfo: true };
+    return { api_version: 2, ...signCsr(this.key, { ...names, ...usage }, this.attestation) };
+  }
+}
+
+export class Machine {
+  readonly app: string;
+  readonly evidence: EvidenceSource;
+  #credential: Promise<Credential> | undefined;
+
+  /** @param until the last event that it has measured */
+  constructor(app: string, composeHash: string, keyProvider: DevelopmentApp['keyProvider'], until = 'system-ready') {
+    const version = { appId: testApp(app).appId, composeHash: Buffer.from(composeHash, 'hex') };
+    const all = bootEvents({ ...version, instanceId: INSTANCE_ID, keyProvider, storageFs: 'zfs' }, 1);
+    const events = keyProvider === null ? all : all.slice(0, all.findIndex(({ event }) => event === until) + 1);
+    this.app = app;
+    this.evidence = machineOf(version, { app: { events } });
+  }
+
+  async attest(spki: Uint8Array): Promise<Uint8Array> {
+    return encodeAttestation(stripForCertificate(await this.evidence.attest(certificateReportData(spki))));
+  }
+
+  /** With a random key. It is made once, so that each replica verifies its evidence once. */
+  credential(): Promise<Credential> {
+    return (this.#credential ??= (async () => {
+      const key = randomP256Key(randomBytes);
+      return new Credential(key, await this.attest(key.spki));
+    })());
+  }
+}
