@@ -181,5 +181,5 @@ it.each<[string, Step[], number]>([
   ['app epoch', [['rotateApp', PROBE]], 1],
 ])('a joined or restored replica under an old policy serves no earlier %s', async (_, steps, versions) => {
   const world = await after({}, ...steps, ['join', 0, versions], ['restore', 0, versions]);
-  expect(answering(world).slice(1)).not.toContain(true);
+  expect(answering(world).lastIndexOf(true), 'only their source gives keys').toBe(0);
 });

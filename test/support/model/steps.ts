@@ -200,8 +200,11 @@ const REPLICAS = {
     await register(world, index, reader);
     activate(world, reader);
   }),
-  rollBackPolicy: unadvised(({ fleet }, versions: number, reader: Reader = null) => {
+  rollBackPolicy: unadvised(({ fleet, marks }, versions: number, reader: Reader = null) => {
     fleet.hasGoneBack = true;
+    // The policy is trusted: an owner who takes a mark out of it gives up what the mark promised.
+    for (const [app, { leak }] of Object.entries(fleet.policy.apps))
+      if (fleet.earlierPolicy(versions).apps[app]?.leak !== leak) marks.delete(leak);
     fleet.publish(fleet.earlierPolicy(versions), reader);
   }),
   confirmRollback: unadvised(async (world, index: number = 0) => {

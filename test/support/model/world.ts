@@ -109,7 +109,8 @@ export class World {
     for (const guest of deployed()) {
       const { app } = guest.deployment;
       if (!worked.has(guest === this.guest(app) ? before.get(app) : guest)) continue;
-      expect(await this.trouble(guest), `an advised step stops no guest: ${app}`).toBeNull();
+      const trouble = await this.trouble(guest);
+      expect(trouble, `an advised step stops no guest: ${app}: ${trouble}`).toBeNull();
       this.#troubles.set(guest, null);
       this.count('guest outlives an advised step');
     }
@@ -140,7 +141,7 @@ export class World {
     const trusted = gateway?.chain?.at(-1);
     if (gateway && trusted && this.isSafe(this.#instances.get(gateway) as Secret) && thief.roots.has(hex(trusted.spki)))
       held.push('the root that the gateway trusts');
-    expect([...new Set(held)].join('; '), 'the thief holds nothing safe').toBe('');
+    expect(held.length, `the thief holds nothing safe: ${[...new Set(held)].join('; ')}`).toBe(0);
   }
 
   #certificate(guest: Guest, instance: Instance): Promise<Chain> {
