@@ -15,7 +15,7 @@ export interface SessionAnswer {
   bytes(field: string): Uint8Array;
 }
 
-export type Message = Record<string, Uint8Array | string | number | string[]>;
+export type Message = Record<string, Uint8Array | string | number | boolean | string[]>;
 
 export type Dialect = 'prpc over HTTP/1.1' | 'Connect over HTTP/2';
 

@@ -36,7 +36,7 @@ function rootOfGateway(world: World): number {
 
 describe('a planned rotation', () => {
   it.each(['F1', 'F3 without a pin'] as const)('is not advised while it would strand %s', async (app) => {
-    const world = await after({ gateway: 'F3', app }, ['prepare'], ['stay', 'gateway'], ['activateIfAdvised']);
+    const world = await after({ app }, ['prepare'], ['stay', 'kms'], ['stay', PROBE], ['activateIfAdvised']);
     expect(world.fleet.policy.rootEpoch).toBe(0);
     await play(world, ['activate']);
     expect(await trouble(world)).toContain('root-1.');

@@ -50,7 +50,11 @@ const ofReplicas = fc.oneof(
   step('setClock', fc.constantFrom(0, 0, 0, 6 * HOUR, -6 * HOUR, 20 * DAY, 730 * DAY, -730 * DAY)),
 );
 
-const stay = step('stay', mostly<string | null>(fc.constant(null), app));
+const stayOf = (name: string | null): Steps => step('stay', fc.constant(name));
+const stay = mostly(
+  stayOf(null),
+  inTurn(stayOf('kms'), stayOf(PROBE), step('stay', fc.constantFrom('app', 'gateway'))),
+);
 const rotation = inTurn(step('prepare'), mostly(stay, inTurn()), step('activateIfAdvised'));
 const planned = fc.oneof(
   rotation,

@@ -14,7 +14,7 @@ import { post } from '../kms/onboard-client.js';
 import { sparePort } from '../spare-port.js';
 import { connected, type Connection, demand, USUAL_HOST } from './connection.js';
 import { Machine } from './machine.js';
-import { type Entry, type Floor, Member, oldestRoot, type Policy, versionOf } from './member.js';
+import { type Entry, type Floor, Member, oldestRoot, type Policy, verifyWithoutThreads, versionOf } from './member.js';
 
 const IDENTITIES = [await generateX25519Identity(), await generateX25519Identity()];
 export const HOLDERS = await Promise.all(
@@ -90,6 +90,7 @@ export class Fleet {
   }
 
   async start(apps: readonly string[]): Promise<void> {
+    verifyWithoutThreads();
     const entries = [PROBE, 'kms', ...apps].map((app): [string, Entry] => [
       app,
       { composeHashes: [versionOf(app)], currentAppEpoch: 0 },

@@ -1,10 +1,14 @@
 // A replica of the model: the policy file that it has been given, and what it has answered.
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { vi } from 'vitest';
+import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
+import { VerifierCache } from '../../../src/attestation/evidence/verifier-cache.js';
 import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
 import { encodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { SYSTEM_TIMING } from '../../../src/lib/async/timing.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
+import * as pool from '../../../src/verifier/pool/threaded-verifier.js';
 import { IMAGE, testApp } from '../development-kms.js';
 import { type AdminAnswer, callAdmin } from '../kms/admin-client.js';
 import { Replica } from '../kms/replica.js';
@@ -15,6 +19,17 @@ export const versionOf = (app: string, serial = 0): string => hex(testApp(`${app
 
 const { evidence } = new Machine('kms', versionOf('kms'), { name: 'local-sgx', id: '11'.repeat(32) });
 const MEASUREMENT = hex(aggregatedMeasurement(encodeAttestation(await evidence.attest(new Uint8Array(64)))));
+
+const cache = new VerifierCache();
+
+/** Until the test ends, replicas run their verifier on this thread. A thread for each start would cost more than its calls. */
+export function verifyWithoutThreads(): void {
+  vi.spyOn(pool, 'createThreadedVerifier')
+    .mockClear()
+    .mockImplementation((options) =>
+      Object.assign(createAttestationVerifier({ ...options, cache }), { start() {}, async close() {} }),
+    );
+}
 
 export interface Entry {
   readonly composeHashes: readonly string[];
@@ -79,7 +94,7 @@ export class Member extends Replica {
   }
 
   admin(method: string, message: object = {}): Promise<AdminAnswer> {
-    if (method !== 'ListRootEpochs') this.changes++;
+    if (method !== 'ListRootEpochs' && method !== 'CheckAppEpoch') this.changes++;
     return callAdmin(this.path('admin.sock'), method, message);
   }
 

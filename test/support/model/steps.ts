@@ -113,14 +113,17 @@ const PLANNED = {
     ]);
     fleet.publish({ ...policy, apps: Object.fromEntries(apps) }, null);
   }),
-  /** `dstack kms epochs` advises it when every replica lists the root without a problem. */
+  /** `dstack kms epochs` advises it when every replica lists the root without a problem, and after a leak in any case. */
   async activateIfAdvised(world: World) {
+    let warning = '';
     for (const replica of world.fleet.replicas) {
       const report = await administer(world, replica, 'ListRootEpochs');
       if (report?.epochs[world.fleet.policy.rootEpoch + 1]?.state !== 'registered') return;
       if (report.problems.length > 0) return world.count('advice against an activation');
+      warning += report.notes.filter((note) => note.includes('need a new pin')).join();
     }
-    await world.advised(() => activate(world));
+    const warnedOf = [...world.guests.keys()].filter((app) => warning.includes(appIdOf(app)));
+    await world.advised(() => activate(world), warnedOf);
     world.count('advised activation');
   },
   reboot: advised((world, app: string) => world.boot(world.guest(app))),
@@ -144,10 +147,13 @@ const PLANNED = {
       edit(world, app, () => ({ rootEpoch: undefined }));
     }
   }),
-  /** Only a guest that knows epochs is said to outlive this. */
-  rotateApp(world: World, app: string, reader: Reader = null) {
-    const flow = world.guests.get(app)?.deployment.flow ?? 'F1';
-    return world[flow === 'F1' || reader !== null ? 'unadvised' : 'advised'](() =>
+  /** Advised for a guest that knows epochs, and for any other of which a replica sees no problem. */
+  async rotateApp(world: World, app: string, reader: Reader = null) {
+    let isAdvised = world.guests.get(app)?.deployment.flow !== 'F1';
+    for (const replica of world.fleet.replicas)
+      isAdvised ||=
+        (await administer(world, replica, 'CheckAppEpoch', { app_id: appIdOf(app) }))?.problems.length === 0;
+    await world[isAdvised && reader === null ? 'advised' : 'unadvised'](() =>
       edit(world, app, ({ currentAppEpoch }) => ({ currentAppEpoch: currentAppEpoch + 1 }), reader),
     );
   },

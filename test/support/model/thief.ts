@@ -166,8 +166,12 @@ export class Thief {
     const selectors = [
       {},
       { pinned_ca_pubkey: rootsUpTo(rules, rules.rootEpoch).at(-1) ?? '' },
-      ...rules.roots.flatMap((_, root_epoch) =>
-        Array.from({ length: current + 2 }, (__, app_epoch) => ({ root_epoch, app_epoch })),
+      { app_epoch: current + 1 },
+      // The keys under its own roots it derives.
+      ...rules.roots.flatMap(({ caPubkey }, root_epoch) =>
+        this.roots.has(caPubkey)
+          ? []
+          : Array.from({ length: current + 1 }, (_, app_epoch) => ({ root_epoch, app_epoch })),
       ),
     ];
     const keys = (request: object) =>
@@ -187,7 +191,10 @@ export class Thief {
     };
     const handover = async (method: string): Promise<void> => {
       let earlier: readonly string[] = [];
-      for (const root of (await kms.get(method))['keys'] as Record<'ca_key' | 'k256_key', string>[])
+      for (const root of (await kms.get(method, { knows_leak_mark: true }))['keys'] as Record<
+        'ca_key' | 'k256_key',
+        string
+      >[])
         earlier = this.#takeRoot(
           root.ca_key,
           Buffer.from(root.k256_key, 'hex'),

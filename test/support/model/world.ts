@@ -94,9 +94,15 @@ export class World {
     });
   }
 
-  /** Takes a step that the product advises. A guest that worked before it, or that replaces such a one, works after it. */
-  async advised(step: () => unknown): Promise<void> {
-    const deployed = (): Guest[] => [...this.guests.values(), ...this.leaving.values()];
+  /**
+   * Takes a step that the product advises. A guest that worked before it, or that replaces such a one, works after it.
+   * @param warnedOf the applications of which the product has said that they will stop
+   */
+  async advised(step: () => unknown, warnedOf: readonly string[] = []): Promise<void> {
+    const deployed = (): Guest[] =>
+      [...this.guests.values(), ...this.leaving.values()].filter(
+        ({ deployment }) => !warnedOf.includes(deployment.app),
+      );
     const worked = new Set<Guest | undefined>();
     for (const guest of this.fleet.isInOrder ? deployed() : [])
       if ((this.#troubles.has(guest) ? this.#troubles.get(guest) : await this.trouble(guest)) === null)
