@@ -79,6 +79,13 @@ describe('a planned rotation', () => {
     expect(await world.trouble(world.guest('old'))).toBe('the disk does not open');
   });
 
+  it('keeps the gateway for a client that sends its pin and does not stay', async () => {
+    const others = ['kms', PROBE, 'gateway'].map((app): Step => ['stay', app]);
+    const world = await after({ gateway: 'F3', app: 'own' }, ['prepare'], ...others, ['activateIfAdvised']);
+    await play(world, ['move', 'gateway'], ['settle'], ['reboot', 'gateway']);
+    expect(await trouble(world)).toBeNull();
+  });
+
   it('does not shut out a thief', async () => {
     const world = await after({ app: 'F3' }, ['stealKeys', 'app'], ['rotate'], ['stealDirectory'], ['rotate']);
     expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 1/0, by a derived TLS key');
@@ -105,6 +112,17 @@ describe('after the leak of a root', () => {
     const world = await after({}, ['create'], ...ROOT_LEAK, ['join'], ['restore', 0, null]);
     expect(answering(world)).toEqual([true, true, true]);
     expect(loot(world)).toContain('Admin.GetKmsKey of root 0, by rpc.key');
+  });
+
+  it('a root that was made for an earlier leak is not passed off as new', async () => {
+    const world = await after({}, ['create', 0, 'leaked'], ['stealDirectory'], ['prepareAfterLeak']);
+    await play(world, ['stealDirectory'], ['prepareAfterLeak']);
+    expect(world.thief.roots.size).toBeGreaterThan(1);
+  });
+
+  it('the report names a client that keeps its keys by its pin, but loses its certificates', async () => {
+    const world = await after({ app: 'own' }, ['prepareAfterLeak'], ['activateIfAdvised']);
+    expect(await trouble(world)).toContain('which has leaked');
   });
 
   it('no link leads from the leaked root, and the new gateway does not trust it', async () => {
@@ -138,6 +156,17 @@ describe('after the leak of an application', () => {
       ['rotateApp', 'app'],
     );
     expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 0/0, by a derived TLS key');
+  });
+
+  it('an epoch that was served before a rollback is not safe', async () => {
+    const world = await after(
+      { app: 'F3' },
+      ['stealKeys', 'app'],
+      ['rotateApp', 'app'],
+      ['rollBackPolicy', 1],
+      ['markLeaked', 'app'],
+    );
+    expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 0/1, by a derived TLS key');
   });
 
   it('our client binds its session, and so gets the new keys while it runs', async () => {
