@@ -146,7 +146,7 @@ describe('after the leak of an application', () => {
     expect(await trouble(world)).toMatch(/^GetAppKey: .*leak/);
   });
 
-  it('old evidence of a version that the mark does not name gets nothing new', async () => {
+  it('old evidence of a version that the mark does not name gets a certificate, but no new key', async () => {
     const world = await after(
       { app: 'F3' },
       ['deploy', 'app', 'same disk'],
@@ -155,7 +155,7 @@ describe('after the leak of an application', () => {
       ['allowOldVersions', 'app'],
       ['rotateApp', 'app'],
     );
-    expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 0/0, by a derived TLS key');
+    expect(loot(world)).toContain('KMS.SignCert of app at epochs 0/2, by a derived TLS key');
   });
 
   it('an epoch that was served before a rollback is not safe', async () => {

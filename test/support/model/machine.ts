@@ -55,6 +55,7 @@ export class Credential {
 
 export class Machine {
   readonly app: string;
+  readonly composeHash: string;
   readonly evidence: EvidenceSource;
   #credential: Promise<Credential> | undefined;
 
@@ -64,6 +65,7 @@ export class Machine {
     const all = bootEvents({ ...version, instanceId: INSTANCE_ID, keyProvider, storageFs: 'zfs' }, 1);
     const events = keyProvider === null ? all : all.slice(0, all.findIndex(({ event }) => event === until) + 1);
     this.app = app;
+    this.composeHash = composeHash;
     this.evidence = machineOf(version, { app: { events } });
   }
 

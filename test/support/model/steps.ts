@@ -153,9 +153,13 @@ const PLANNED = {
     for (const replica of world.fleet.replicas)
       isAdvised ||=
         (await administer(world, replica, 'CheckAppEpoch', { app_id: appIdOf(app) }))?.problems.length === 0;
-    await world[isAdvised && reader === null ? 'advised' : 'unadvised'](() =>
-      edit(world, app, ({ currentAppEpoch }) => ({ currentAppEpoch: currentAppEpoch + 1 }), reader),
-    );
+    await world[isAdvised && reader === null ? 'advised' : 'unadvised'](async () => {
+      const { fleet, guests, leaving } = world;
+      edit(world, app, ({ currentAppEpoch }) => ({ currentAppEpoch: currentAppEpoch + 1 }), reader);
+      // Once an application has leaked, its owner seals again at every rotation.
+      for (const guest of fleet.policy.apps[app]?.leak ? [guests.get(app), leaving.get(app)] : [])
+        if (guest) guest.files = { ...guest.files, env: await guest.seal(fleet.front.port) };
+    });
   },
 };
 
@@ -174,7 +178,11 @@ const LEAKS = {
   markLeaked: unadvised((world, app: string, reader: Reader = null) => {
     const { currentAppEpoch: appEpoch, composeHashes, leak: earlier } = world.fleet.policy.apps[app] as Entry;
     const leak = { appEpoch, composeHashes: [...new Set([...(earlier?.composeHashes ?? []), ...composeHashes])] };
-    world.marks.set(leak, world.thefts.length);
+    // After a rollback the file does not know which epochs were served, so its mark promises nothing.
+    if (world.fleet.policies.every(({ apps }) => (apps[app] as Entry).currentAppEpoch <= appEpoch))
+      world.marks.set(leak, world.thefts.length);
+    for (const version of world.versions.get(app) ?? [])
+      if (!leak.composeHashes.includes(version)) world.unmarked.add(version);
     edit(world, app, () => ({ currentAppEpoch: appEpoch + 1, composeHashes: [], leak }), reader);
   }),
   deploy: unadvised(deploy),

@@ -25,6 +25,8 @@ export interface Secret {
   readonly roots: readonly string[];
   readonly app?: string;
   readonly appEpoch?: number;
+  /** For a certificate from SignCert, the version whose evidence got it. */
+  readonly certifies?: string | undefined;
 }
 
 export const rootsUpTo = ({ roots }: Policy, epoch: number): string[] =>
@@ -33,6 +35,7 @@ export const rootsUpTo = ({ roots }: Policy, epoch: number): string[] =>
 interface Means {
   readonly name: string;
   readonly app: string;
+  readonly composeHash?: string;
   readonly credential: Credential;
   /** A machine that makes fresh evidence for the thief. */
   readonly machine?: Machine;
@@ -106,7 +109,7 @@ export class Thief {
 
   async #derive(instance: Instance): Promise<void> {
     const { keys, machine, anchor, files } = instance;
-    const { app } = machine;
+    const { app, composeHash } = machine;
     const { appId } = testApp(app);
     const { imitated, seized } = this.#machines;
     for (const root of this.roots.values())
@@ -118,17 +121,27 @@ export class Thief {
     if (this.#keys.has(keys.k256) && !imitated.has(machine)) {
       imitated.add(machine);
       const key = p256ChildKey(Buffer.from(keys.k256, 'hex'), [Buffer.from('tls')]);
-      this.take({ name: 'a derived TLS key', app, credential: new Credential(key, await machine.attest(key.spki)) });
+      this.take({
+        name: 'a derived TLS key',
+        app,
+        composeHash,
+        credential: new Credential(key, await machine.attest(key.spki)),
+      });
     }
     for (const writer of this.opensDiskOf(instance) ? files.disk.volume.stored : []) {
       if (imitated.has(writer)) continue;
       imitated.add(writer);
-      this.take({ name: 'a TLS key from a disk', app, credential: await writer.credential() });
+      this.take({
+        name: 'a TLS key from a disk',
+        app,
+        composeHash: writer.composeHash,
+        credential: await writer.credential(),
+      });
     }
     // Whoever has a guest's root can play its KMS and write to its disk, and so run code in it.
     if (this.roots.has(hex(anchor.spki)) && !seized.has(machine)) {
       seized.add(machine);
-      this.take({ name: 'a running guest', app, credential: await machine.credential(), machine });
+      this.take({ name: 'a running guest', app, composeHash, credential: await machine.credential(), machine });
     }
   }
 
@@ -157,11 +170,12 @@ export class Thief {
   }
 
   /** A new releasing method does not compile until it is tried here. */
-  #calls({ name, app, credential, machine }: Means, rules: Policy, kms: Connection) {
+  #calls({ name, app, composeHash, credential, machine }: Means, rules: Policy, kms: Connection) {
     const current = rules.apps[app]?.currentAppEpoch ?? 0;
     const got = (method: string, rootEpoch: number, appEpoch = current): void => {
       const what = `${method} of ${app} at epochs ${rootEpoch}/${appEpoch}, by ${name}`;
-      this.loot.push({ what, app, appEpoch, roots: rootsUpTo(rules, rootEpoch) });
+      const certifies = method === 'KMS.SignCert' ? composeHash : undefined;
+      this.loot.push({ what, app, appEpoch, certifies, roots: rootsUpTo(rules, rootEpoch) });
     };
     const selectors = [
       {},

@@ -25,6 +25,8 @@ export class World {
   readonly thefts: (string | null)[] = [];
   /** The number of thefts before each mark of a leak. A root is named by its CA's public key. */
   readonly marks = new Map<string | Entry['leak'], number>();
+  /** Versions that were revoked before a mark, which so does not name them. Listed again, they get certificates. */
+  readonly unmarked = new Set<string | undefined>();
   /** The current root at the gateway's last start. */
   gatewayStartedAt = 0;
   /** Told what has happened, so that a test can see that its sequences reach something. */
@@ -128,10 +130,11 @@ export class World {
   }
 
   /** Whether a leak was marked after every theft that concerns this secret, and before the secret's epoch. */
-  isSafe({ roots, app, appEpoch = 0 }: Secret): boolean {
+  isSafe({ roots, app, appEpoch = 0, certifies }: Secret): boolean {
     const byRoot = Math.max(0, ...roots.map((root) => this.marks.get(root) ?? 0));
     const leak = app === undefined ? undefined : this.fleet.policy.apps[app]?.leak;
-    const byApp = leak !== undefined && appEpoch > leak.appEpoch ? (this.marks.get(leak) ?? 0) : 0;
+    const isAfterMark = leak !== undefined && appEpoch > leak.appEpoch && !this.unmarked.has(certifies);
+    const byApp = isAfterMark ? (this.marks.get(leak) ?? 0) : 0;
     return this.thefts.every((of, at) => at < byRoot || (of !== null && (of !== app || at < byApp)));
   }
 
