@@ -21,7 +21,6 @@ import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { encryptShare, restoreReportData } from '../../../src/kms/backup/share-transport.js';
 import { aggregatedMeasurement } from '../../../src/attestation/wire/aggregated-measurement.js';
 import { NOTHING_SERVED } from '../../../src/kms/epochs/served-epochs.js';
-import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-keys.js';
 import { createMachine, type MachineName } from '../../../src/simulator/machines.js';
 import { pccsAnswer } from '../../../src/simulator/pccs-answers.js';
@@ -190,11 +189,7 @@ it('a restored KMS knows the served epochs, and says what a stripped file has lo
   const admin = createAdminCall({ config: null, address: adminOf(await start('with keys')), token: null });
   const whole = readBackup(String((await admin('CreateBackup'))['backup']));
   const { served = '', ...stripped } = whole;
-  const verify = (file: Backup, expectedRoot = rootEpochHash(roots)) =>
-    verifyBackupFile(fileOf(file), { expectedRoot }, io);
-  await expect(verify(whole, rootEpochHash([{ ...first, rootCaKey: foreign.rootCaKey }]))).rejects.toThrow(
-    'is of root',
-  );
+  const verify = (file: Backup) => verifyBackupFile(fileOf(file), { expectedRoot: hex(first.k256.publicKey) }, io);
   expect((await verify(whole)).json).toMatchObject({ domain: 'localhost' });
   await expect(verify(stripped)).rejects.toThrow('has lost its record');
   await expect(verify({ ...whole, served: served.replace(':1}', ':0}') })).rejects.toThrow('not the signed one');
@@ -397,20 +392,5 @@ describe('a holder', async () => {
     writeFileSync(at('minimum'), JSON.stringify(minimum));
     expect(await outcome(evidence, { root, sevSnpTcbRequirements: at('minimum') })).toBe('sent');
     expect(await outcome(evidence, { root, measurement })).toContain('expected measurement');
-  });
-
-  it('is told what is wrong with an identity file, and not its content', async () => {
-    const key = await generateX25519Identity();
-    for (const [text, reason] of [
-      [key, 'no share for your key'],
-      [`\n${key.slice(0, -1)}`, 'in line 2'],
-      ['age-encryption.org/v1\n', 'is encrypted'],
-      ['', 'has no age secret key'],
-    ] as const) {
-      writeFileSync(at('key'), text);
-      const error = await ownShare(backup, at('key'), io).catch(String);
-      expect(error).toContain(reason);
-      expect(error).not.toContain(key.slice(20, 40));
-    }
   });
 });

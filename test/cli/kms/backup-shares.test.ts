@@ -1,13 +1,16 @@
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { generateX25519Identity } from 'age-encryption';
 import { expect, it, onTestFinished } from 'vitest';
 import type { CommandIo } from '../../../src/cli/command-io.js';
+import { ownShare } from '../../../src/cli/kms/backup/inputs.js';
 import { restoreKms, type RestoreOptions } from '../../../src/cli/kms/backup/restore.js';
 import { verifyBackupFile } from '../../../src/cli/kms/backup/verify.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { type Backup, readBackup, writeBackup } from '../../../src/kms/backup/backup-file.js';
 import { sealBackup } from '../../../src/kms/backup/seal.js';
 import { signBackup } from '../../../src/kms/backup/signatures.js';
+import { rootEpochHash } from '../../../src/kms/keyring.js';
 import { generateRootKeys } from '../../../src/kms/roots/generate-keys.js';
 import { startFakeServer } from '../../support/http-fake.js';
 
@@ -79,4 +82,32 @@ it('format 1 opens with a warning', async () => {
     asked: 1,
     warnings: [warning, warning],
   });
+});
+
+const reading = (text: string): CommandIo => ({
+  readFile: async () => Buffer.from(text),
+  now: () => 0,
+  out() {},
+  err() {},
+});
+
+it('the chain hash as the expected root covers the CA key too', async () => {
+  const verify = (root: typeof retired) =>
+    verifyBackupFile('file', { expectedRoot: rootEpochHash([root]) }, reading(writeBackup(production)));
+  expect((await verify(retired)).text[0]).toContain('intact');
+  await expect(verify({ ...retired, rootCaKey: drill.rootCaKey })).rejects.toThrow('is of root');
+});
+
+it('a holder is told what is wrong with an identity file, and not its content', async () => {
+  const key = await generateX25519Identity();
+  for (const [text, reason] of [
+    [key, 'no share for your key'],
+    [`\n${key.slice(0, -1)}`, 'in line 2'],
+    ['age-encryption.org/v1\n', 'is encrypted'],
+    ['', 'has no age secret key'],
+  ] as const) {
+    const error = await ownShare(production, 'key', reading(text)).catch(String);
+    expect(error).toContain(reason);
+    expect(error).not.toContain(key.slice(20, 40));
+  }
 });
