@@ -44,9 +44,9 @@ export function foundTcbStatus({ platform, tcbStatus }: VerifiedAttestation): st
 
 /**
  * How a caller asked for keys, which tells what a rotation does to it. Of boot flows, only those since dstack 0.6.4 sign
- * their own certificate.
+ * their own certificate. `application` is such a certificate from after the boot, which says nothing about the flow.
  */
-export type KeyClient = 'pinned' | 'self-signed' | 'unpinned';
+export type KeyClient = 'pinned' | 'self-signed' | 'application' | 'unpinned';
 
 /** Something that is about to leave this KMS. */
 export interface Release {

@@ -96,7 +96,8 @@ function callersIn(records: readonly LogRecord[]): Omit<KeyHistory, 'extent'> {
     apps.set(appId, app);
     if (client === 'pinned') continue;
     app.isPinned = false;
-    if (release === 'GetAppKey') app.bootFlows.set(String(instanceId), BOOT_FLOWS.get(client) ?? 'unknown');
+    if (release === 'GetAppKey' && client !== 'application')
+      app.bootFlows.set(String(instanceId), BOOT_FLOWS.get(client) ?? 'unknown');
   }
   return { apps, gatewayRoots };
 }

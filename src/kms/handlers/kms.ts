@@ -37,6 +37,8 @@ import type { ClientHello } from '../../http/caller/tls-session.js';
 import { perObject } from '../../lib/async/per-object.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
+import { isSystemReady } from '../../attestation/event-log/boundary.js';
+import type { KeyClient } from '../release-log.js';
 
 export interface KmsDependencies extends HandoverDependencies {
   readonly release: ReleaseDependencies &
@@ -71,7 +73,10 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
       getKey: bound(
         APP_NOT_ATTESTED,
         (request, verified, call) =>
-          releaseNamedKey({ name: request.name, verified, ...keyRequest(request, call, dependencies) }, release),
+          releaseNamedKey(
+            { name: request.name, verified, ...keyRequest(request, verified, call, dependencies) },
+            release,
+          ),
         {
           maxBody: APP_KEY_BODY,
           mainFields: ['name'],
@@ -85,7 +90,7 @@ export function kmsService(dependencies: KmsDependencies, metrics: MetricsText |
         APP_NOT_ATTESTED,
         async (request, verified, call) => {
           const { apiVersion, vmConfig } = request;
-          const asked = { apiVersion, vmConfig, verified, ...keyRequest(request, call, dependencies) };
+          const asked = { apiVersion, vmConfig, verified, ...keyRequest(request, verified, call, dependencies) };
           const { rootCaCert, gatewayAppId, ...keys } = await releaseAppKey(asked, release);
           return { caCert: rootCaCert, tproxyAppId: gatewayAppId, gatewayAppId, ...keys };
         },
@@ -163,25 +168,30 @@ function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {
 /** What GetKey and GetAppKey have in common. */
 function keyRequest(
   request: Pick<GetAppKeyRequest, 'launchTicket' | 'gpuBootRecord' | 'rootEpoch' | 'appEpoch' | 'pinnedCaPubkey'>,
+  verified: VerifiedAttestation,
   { caller, session }: CallContext,
   { release, sessions, shown }: KmsDependencies,
 ): Omit<AppKeyRequest, 'apiVersion' | 'vmConfig' | 'verified'> {
   const { launchTicket, gpuBootRecord, rootEpoch, appEpoch, pinnedCaPubkey } = request;
-  const certificate = session?.peerCertificate;
   return {
     launchTicket,
     gpuBootRecord,
     epochs: epochsUnderPin(release.keyring, pinnedCaPubkey, { rootEpoch, appEpoch }),
-    ...(pinnedCaPubkey.length > 0 ? { client: 'pinned' } : certificate && unpinnedClient(certificate)),
+    client: pinnedCaPubkey.length > 0 ? 'pinned' : unpinnedClient(session?.peerCertificate, verified),
     shownRoot: shown.epochFor(session?.hello),
     sessionBound: sessions.boundMachine(session) !== null,
     peer: peerText(caller.peer),
   };
 }
 
-const unpinnedClient = perObject((certificate: Uint8Array): Pick<AppKeyRequest, 'client'> => {
+function unpinnedClient(certificate: Uint8Array | null | undefined, { attestation }: VerifiedAttestation): KeyClient {
+  if (!certificate || !issuance(certificate).isSelfIssued) return 'unpinned';
+  return isSystemReady(attestation.stack.runtimeEvents) ? 'application' : 'self-signed';
+}
+
+const issuance = perObject((certificate: Uint8Array) => {
   const { issuerRaw, subjectRaw } = parseCertificate(certificate);
-  return { client: equalBytes(issuerRaw, subjectRaw) ? 'self-signed' : 'unpinned' };
+  return { isSelfIssued: equalBytes(issuerRaw, subjectRaw) };
 });
 
 /** Where a request that carries its own evidence comes from. */

@@ -212,3 +212,8 @@ it.each<[string, Step[], number]>([
   const world = await after({}, ...steps, ['join', 0, versions], ['restore', 0, versions]);
   expect(answering(world).lastIndexOf(true), 'only their source gives keys').toBe(0);
 });
+
+it('a running caller does not pass for a newer boot flow', async () => {
+  const world = await after({ app: 'F1' }, ['stealKeys', 'app'], ['rotateApp', 'app'], ['reboot', 'app']);
+  expect(running(world).keys).toMatchObject({ appEpoch: 0 });
+});
