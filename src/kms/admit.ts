@@ -5,19 +5,12 @@ import type { BootInfo } from '../attestation/evidence/boot-info.js';
 import type { VerifiedAttestation } from '../attestation/evidence/verified.js';
 import { AppraisalError } from '../lib/errors/appraisal-error.js';
 import { PolicyError } from '../lib/errors/policy-error.js';
-import type {
-  AppAuthorizer,
-  AppOperation,
-  Authorization,
-  KeyEpochs,
-  KmsOperation,
-  WantedEpochs,
-} from './app-authorizer.js';
+import type { AppAuthorizer, AppOperation, Authorization, KeyEpochs, KmsOperation } from './app-authorizer.js';
 import { productOf } from '../attestation/sev-snp/product.js';
 import { CollateralError } from '../lib/errors/collateral-error.js';
 import { callerBootInfo } from './caller-boot-info.js';
 import { denialInContext, isDenial } from './denial.js';
-import { grantEpochs } from './epochs/grant-epochs.js';
+import { type EpochRequest, grantEpochs } from './epochs/grant-epochs.js';
 import type { ReleasePolicy } from './epochs/release-policy.js';
 import type { ImageRules } from '../attestation/appraisal/known-images.js';
 import type { Unchecked } from '../attestation/launch/tdx-launch.js';
@@ -49,30 +42,14 @@ export interface ReleaseRules extends AdmissionRules {
   readonly authorizer: ReleasePolicy;
 }
 
-export interface AdmissionRequest {
-  readonly verified: VerifiedAttestation;
+export interface AdmissionRequest extends EpochRequest {
   /** VM configuration of the request; "" to use the one embedded in the evidence. */
   readonly vmConfig: string;
   readonly view: MeasurementView;
-  readonly operation: AppOperation | KmsOperation;
   /** Presented by the machine; "" or missing for none. */
   readonly launchTicket?: string;
   /** Empty or missing for none. */
   readonly gpuBootRecord?: Uint8Array | undefined;
-  /** Missing for the current keys. */
-  readonly epochs?: WantedEpochs;
-  /** True when the connection is bound to this machine. */
-  readonly sessionBound?: boolean;
-  /** True when the evidence answers a recent challenge. */
-  readonly isFresh?: boolean;
-  /** The epoch of the root that the connection shows; missing for the current one. */
-  readonly shownRoot?: number | undefined;
-  /** True when the caller has sent its pin. */
-  readonly isPinned?: boolean;
-  /** True when the caller takes the shown root for the root of its keys. */
-  readonly isForBoot?: boolean;
-  /** That of the certificate that is asked for. */
-  readonly subject?: string;
   /** Those of the token that is asked for. */
   readonly audiences?: readonly string[] | undefined;
 }

@@ -19,7 +19,7 @@ const LIGHT =
   /^(commander\/|src\/(bin|lib\/errors)\/|src\/(cli\/([a-z/-]+\/(admin-)?definition|program|root-command|run-program|command-habits|online-options|terminal-io)|daemon\/(heap-limits|log-destination)|lib\/files\/build-version|attestation\/certificate-fetcher|http\/client\/bounded-body|lib\/config\/(proxy-address|quick-start)|lib\/encoding\/printable)\.js)/;
 /** Readers of option values. */
 const READERS =
-  /^src\/(cli\/option-values|lib\/encoding\/(hex|enum)|lib\/files\/path|daemon\/config\/log-level|attestation\/dcap\/(tcb-status|pccs-pin))\.js/;
+  /^src\/(cli\/option-values|lib\/encoding\/(hex|enum)|lib\/files\/path|daemon\/config\/log-level|kms\/config\/expected-root|attestation\/dcap\/(tcb-status|pccs-pin))\.js/;
 
 it.each([
   '--version',

@@ -262,21 +262,16 @@ follows(['openssl s_client'], 'a PCCS has a self-signed certificate', async (adv
   expect(await asking(`${url}#sha256=${fingerprint}`)).toMatch(/ok +collateral/);
 });
 
-it('names bind_session to an agent whose KMS requires it', async () => {
+it('does not blame bind_session for a refusal, since the agent binds its session unasked', async () => {
   const kms = await Replica.bootstrap([APP]);
   kms.core['require_session_binding'] = true;
   await kms.start();
-  for (const [bind_session, remedy] of [
-    [false, 'bind_session = true'],
-    [true, 'dstack kms refused'],
-  ] as const) {
-    const { config, startAgent } = await site(
-      { kmsUrls: [kms.url], compose: { key_provider_id: '' } },
-      { provisioning: { insecure_allow_unpinned_kms: true, bind_session } },
-    );
-    await startAgent();
-    expect((await doctor({ config })).mend?.remedy).toContain(remedy);
-  }
+  const { config, startAgent } = await site(
+    { kmsUrls: [kms.url], compose: { key_provider_id: '' } },
+    { provisioning: { insecure_allow_unpinned_kms: true } },
+  );
+  await startAgent();
+  expect((await doctor({ config })).mend?.remedy).toContain('dstack kms refused');
 });
 
 it('fails a dead source of core.join only for a KMS without keys', async () => {

@@ -10,7 +10,7 @@ import type { Audit } from '../../http/audit-record.js';
 import type { HandlerOptions } from '../../http/handler-options.js';
 import type { Listener, ListenOptions } from '../../http/listen/listener.js';
 import type { TcpPlace } from '../../http/listen/tcp.js';
-import { listenTls, type TlsIdentity } from '../../http/listen/tls.js';
+import { listenTls } from '../../http/listen/tls.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import type { AgentServices } from './services.js';
 import { appVersionHeader } from '../../lib/files/build-version.js';
@@ -20,6 +20,7 @@ import { workerMounts } from '../../guest-agent/handlers/mounts.js';
 import { hasTdx } from '../../guest-agent/quote.js';
 import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { pageUrls } from '../../http/rest/page-urls.js';
+import type { TlsIdentity } from '../../http/caller/tls-session.js';
 
 export interface ListenerInputs extends Transports {
   readonly config: AgentConfig;

@@ -12,7 +12,7 @@ import { administratorsOnly } from '../../http/administrators-only.js';
 import type { RequestHandler } from '../../http/connection.js';
 import type { Listener, ListenOptions } from '../../http/listen/listener.js';
 import { listenTcp } from '../../http/listen/tcp.js';
-import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
+import { listenTls, type TlsListener } from '../../http/listen/tls.js';
 import { listenUnix } from '../../http/listen/unix.js';
 import { createRequestHandler } from '../../http/request-handler.js';
 import { htpasswdCheck } from '../../kms/handlers/htpasswd.js';
@@ -23,6 +23,7 @@ import { openapiUrl } from '../../http/rest/openapi-url.js';
 import { peerCredentials } from '../../daemon/peer-credentials.js';
 import { auditAndCount } from '../../kms/handlers/release-audit.js';
 import type { KmsServices } from './services.js';
+import type { TlsIdentity } from '../../http/caller/tls-session.js';
 
 /** Every client that can connect is an administrator. */
 const SOCKET_MODE = 0o600;

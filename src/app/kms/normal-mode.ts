@@ -1,7 +1,7 @@
 import { type KmsDependencies, kmsService, readOnlyService } from '../../kms/handlers/kms.js';
 import { together, urls } from '../../http/rpcs.js';
 import { listenTcp, type TcpPlace } from '../../http/listen/tcp.js';
-import { listenTls, type TlsIdentity, type TlsListener } from '../../http/listen/tls.js';
+import { listenTls, type TlsListener } from '../../http/listen/tls.js';
 import { loadConnectLibrary } from '../../http/connect/library-door.js';
 import { ONBOARDING_IS_OVER } from '../../http/hints/route-hints.js';
 import { createRequestHandler } from '../../http/request-handler.js';
@@ -46,7 +46,7 @@ import { acrossActivation } from '../../kms/handlers/across-activation.js';
 import { trustsSimulatedHardware } from '../../kms/config/weaknesses.js';
 import { readAdminTls } from '../../kms/config/admin-tls.js';
 import type { ShownRoots } from '../../kms/epochs/shown-roots.js';
-import type { ClientHello } from '../../http/caller/tls-session.js';
+import type { ClientHello, TlsIdentity } from '../../http/caller/tls-session.js';
 
 /**
  * The pause after decoding a large body, as a multiple of the time it took. Reading the body before, judging it

@@ -91,7 +91,7 @@ function kmsRootOf({ key_provider_info: text }: InfoResponse): Uint8Array | null
 
 function outage(error: unknown, { endpoint, developmentCommand, developmentSocket }: Settings): Finding {
   const start = `Start ${developmentCommand ?? 'the guest agent, whose systemd unit is dstack-guest-agent'}`;
-  // The agent passes the KMS's refusal on as text only.
+  // An agent before 0.4 binds only by that setting, and passes the KMS's refusal on as text.
   if (codeOf(error) === 'NOT_READY' && messageChain(error).includes('session is not bound'))
     return failure(
       'agent',

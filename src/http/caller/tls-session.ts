@@ -19,3 +19,15 @@ export interface TlsSession {
   /** Filled in only by a listener with several certificates. */
   readonly hello?: ClientHello;
 }
+
+export interface TlsIdentity {
+  /** PEM, PKCS#8. */
+  readonly key: string;
+  /** PEM, leaf first, then the CA certificates a client needs. */
+  readonly cert: string;
+  /**
+   * True to ask clients for a certificate. None is needed, and any is accepted: who issued it proves nothing, and the
+   * evidence in it is judged at the first call (spec/prpc.md section 11).
+   */
+  readonly askForCertificate: boolean;
+}

@@ -12,25 +12,13 @@ import { TcpEntrance } from './tcp-entrance.js';
 import { tcpAddress } from './tcp.js';
 import type { TcpPlace } from './tcp.js';
 import { choosingByHello, HTTP_PROTOCOLS } from './client-hello.js';
-import { type ClientHello, NO_HELLO } from '../caller/tls-session.js';
+import { type ClientHello, NO_HELLO, type TlsIdentity } from '../caller/tls-session.js';
 import { perObject } from '../../lib/async/per-object.js';
 
 /** Milliseconds that the first piece of work in a batch waits for others. */
 const BATCH_WAIT_MS = 10;
 /** Bounds the time for which a batch blocks the event loop. */
 const MAX_BATCH_SIZE = 16;
-
-export interface TlsIdentity {
-  /** PEM, PKCS#8. */
-  readonly key: string;
-  /** PEM, leaf first, then the CA certificates a client needs. */
-  readonly cert: string;
-  /**
-   * True to ask clients for a certificate. None is needed, and any is accepted: who issued it proves nothing, and the
-   * evidence in it is judged at the first call (spec/prpc.md section 11).
-   */
-  readonly askForCertificate: boolean;
-}
 
 export interface TlsListener extends Listener {
   /** Presents another certificate to new connections; open ones keep theirs. Throws OpenSSL's error for a bad one. */

@@ -1,13 +1,33 @@
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
+import type { VerifiedAttestation } from '../../attestation/evidence/verified.js';
 import { AppraisalError } from '../../lib/errors/appraisal-error.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
-import type { AdmissionRequest } from '../admit.js';
-import type { Authorization, KeyEpochs } from '../app-authorizer.js';
+import type { AppOperation, Authorization, KeyEpochs, KmsOperation, WantedEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import { bootStateOf } from './boot-state.js';
 import { gatewayRole } from './gateway-chains.js';
 import type { ServedEpochs } from './served-epochs.js';
+
+/** The part of a request that decides its epochs. */
+export interface EpochRequest {
+  readonly verified: VerifiedAttestation;
+  readonly operation: AppOperation | KmsOperation;
+  /** Missing for the current keys. */
+  readonly epochs?: WantedEpochs;
+  /** True when the connection is bound to this machine. */
+  readonly sessionBound?: boolean;
+  /** True when the evidence answers a recent challenge. */
+  readonly isFresh?: boolean;
+  /** The epoch of the root that the connection shows; missing for the current one. */
+  readonly shownRoot?: number | undefined;
+  /** True when the caller has sent its pin. */
+  readonly isPinned?: boolean;
+  /** True when the caller takes the shown root for the root of its keys. */
+  readonly isForBoot?: boolean;
+  /** That of the certificate that is asked for. */
+  readonly subject?: string;
+}
 
 export interface GrantRules {
   readonly keyring: Keyring;
@@ -22,7 +42,7 @@ export interface GrantRules {
  * @throws ServiceError INVALID_ARGUMENT; AppraisalError SESSION_NOT_BOUND, KEYS_LEAKED; PolicyError EPOCH_NOT_HELD
  */
 export function grantEpochs(
-  request: AdmissionRequest,
+  request: EpochRequest,
   info: BootInfo,
   decision: Authorization,
   rules: GrantRules,
@@ -50,7 +70,7 @@ export function applicationRoot(current: number, shown: number, stay = current):
   return Math.min(current, Math.max(shown, stay));
 }
 
-function defaultRoot(request: AdmissionRequest, decision: Authorization, { keyring, served }: GrantRules): number {
+function defaultRoot(request: EpochRequest, decision: Authorization, { keyring, served }: GrantRules): number {
   const current = decision.epochs?.rootEpoch ?? 0;
   const { shownRoot = current, isPinned = false, isForBoot = false, subject } = request;
   // The pin of an earlier root is in the wanted epochs.
@@ -82,7 +102,7 @@ function newestWithoutLeak(from: number, keyring: Keyring): number {
  * expires. So nothing from before a leak gets anything from after it.
  */
 function assertNoWayAcrossLeak(
-  { verified, operation, sessionBound = false, isFresh = false }: AdmissionRequest,
+  { verified, operation, sessionBound = false, isFresh = false }: EpochRequest,
   granted: KeyEpochs,
   { leakedAppEpoch = -1 }: Authorization,
   keyring: Keyring,

@@ -1,5 +1,4 @@
-import { type ClientHello, NO_HELLO } from '../../http/caller/tls-session.js';
-import type { TlsIdentity } from '../../http/listen/tls.js';
+import { type ClientHello, NO_HELLO, type TlsIdentity } from '../../http/caller/tls-session.js';
 import { BoundedMap } from '../../lib/async/bounded-map.js';
 import { p256KeyToPem } from '../../lib/crypto/p256-pem.js';
 import { certificateEnd } from '../../lib/x509/certificate-end.js';

@@ -4,7 +4,7 @@ import { hex } from '../../../src/lib/encoding/hex.js';
 import { connected, hostOfRoot, leadsTo } from '../../support/model/connection.js';
 import { PROBE } from '../../support/model/fleet.js';
 import type { Guest } from '../../support/model/guest.js';
-import { Machine } from '../../support/model/machine.js';
+import { appIdOf, Machine } from '../../support/model/machine.js';
 import { versionOf } from '../../support/model/member.js';
 import { play, type Step } from '../../support/model/steps.js';
 import { type Cast, World } from '../../support/model/world.js';
@@ -214,6 +214,7 @@ it.each<[string, Step[], number]>([
 });
 
 it('a running caller does not pass for a newer boot flow', async () => {
-  const world = await after({ app: 'F1' }, ['stealKeys', 'app'], ['rotateApp', 'app'], ['reboot', 'app']);
-  expect(running(world).keys).toMatchObject({ appEpoch: 0 });
+  const world = await after({ app: 'F1' }, ['stealKeys', 'app']);
+  const report = await world.fleet.at(0).admin('CheckAppEpoch', { app_id: appIdOf('app') });
+  expect(report.json()['problems']).toEqual([expect.stringContaining('an older boot flow')]);
 });

@@ -9,7 +9,6 @@ import { trustRoots } from '../../../src/verifier/config/trust.js';
 import { STRICT_POLICY } from '../../../src/attestation/appraisal/policy.js';
 import { NO_CERTIFICATES } from '../../../src/attestation/certificate-fetcher.js';
 import { createAttestationVerifier } from '../../../src/attestation/evidence/attestation-verifier.js';
-import type { TlsIdentity } from '../../../src/http/listen/tls.js';
 import { checkKmsServer } from '../../../src/client/kms-server-trust.js';
 import { createDevelopmentNitro, developmentPcrs } from '../../../src/simulator/nitro-platform.js';
 import { certificatePem } from '../../../src/lib/x509/pem.js';
@@ -18,6 +17,7 @@ import { createAgentDirectory } from '../../support/agent-directory.js';
 import { configOf, createWorkspace, IMAGE, NOW, SEED, testApp, type Workspace } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import type { TlsIdentity } from '../../../src/http/caller/tls-session.js';
 
 const HOUR = 3_600;
 

@@ -5,7 +5,8 @@ import { join } from 'node:path';
 import { IMAGE, SEED } from '../development-kms.js';
 import { buildah, loadImage, makeImage } from './images.js';
 import { inRepository, run } from './programs.js';
-import type { Replica, Root } from './root.js';
+import type { Replica } from '../kms/replica.js';
+import type { Root } from './root.js';
 import { proxyService } from './service-proxy.js';
 
 /** By scripts/test-cluster.ts. */

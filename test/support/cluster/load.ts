@@ -10,7 +10,8 @@ import { cleanups } from '../cleanups.js';
 import { IMAGE, SEED } from '../development-kms.js';
 import { onSocket, startAgent } from '../running-agent.js';
 import { eventually, inRepository } from './programs.js';
-import type { Replica, Root } from './root.js';
+import type { Replica } from '../kms/replica.js';
+import type { Root } from './root.js';
 
 export interface Load {
   readonly name: string;

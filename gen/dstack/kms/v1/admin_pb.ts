@@ -812,7 +812,7 @@ export const Admin: GenService<{
     output: typeof CheckAppEpochResponseSchema;
   },
   /**
-   * CreateRootEpoch stores a new root for the next epoch. If one is pending already, it changes nothing.
+   * CreateRootEpoch stores a new root for the next epoch. A pending one remains, unless the request says otherwise.
    *
    * @generated from rpc dstack.kms.v1.Admin.CreateRootEpoch
    */
