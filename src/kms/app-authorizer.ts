@@ -97,6 +97,7 @@ export type EpochSource =
       appEpochs(): ReadonlyMap<string, number> | undefined;
       /** The ids of the applications that have an allowed version. */
       deployable(): readonly string[];
+      leakMarks(): readonly LeakMark[];
     }
   | {
       /** A service, which answers about one application at a time. */
@@ -110,6 +111,17 @@ export type EpochSource =
       /** `currentRoot` by the newest block, whose entries may not be confirmed yet. */
       unconfirmedRoot(): Promise<CurrentRoot | undefined>;
     };
+
+/** What a policy file says of an application whose keys have leaked. */
+export interface LeakMark {
+  readonly appId: string;
+  /** The last one that has leaked. */
+  readonly appEpoch: number;
+  /** Compose hashes that get nothing again. */
+  readonly barred: readonly string[];
+  /** Those that the entry lists now. */
+  readonly allowed: readonly string[];
+}
 
 /**
  * Port: decides whether a measured machine may have keys. Every method throws unless the answer is a clear yes:

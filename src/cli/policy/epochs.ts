@@ -65,9 +65,10 @@ export function leaked(options: AppOptions): Promise<CommandResult> {
     policy.set([...path, 'currentAppEpoch'], appEpoch + 1);
     policy.set([...path, 'leak'], { appEpoch, composeHashes: [...new Set(versions)] });
     return [
-      `Every copy of the policy must name app epoch ${appEpoch + 1}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
+      `Run this command for every copy of the policy, so that all have the mark and app epoch ${appEpoch + 1}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
-      `Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image. \`dstack kms epochs --app-id ${options.appId}\` looks for one.`,
+      'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
+      `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for versions and epochs that this mark misses.`,
     ];
   });
 }

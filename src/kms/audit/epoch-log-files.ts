@@ -3,7 +3,7 @@ import { mkdir, open, readdir, rename, rm, rmdir, truncate } from 'node:fs/promi
 import { join, resolve } from 'node:path';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import type { KmsConfig } from '../config/kms-config.js';
-import { type KeyHistory, NO_HISTORY } from '../epochs/key-history.js';
+import { type KeyHistory, NO_HISTORY, type VersionHistory } from '../epochs/key-history.js';
 import type { EpochLogs } from '../epochs/next-activation.js';
 import { RELEASING_METHODS } from '../release-log.js';
 import { lockIfPossible } from '../store/open-key-store.js';
@@ -81,10 +81,12 @@ export async function keyHistory(base: string, releases = SEARCHED.releases): Pr
     isWhole &&=
       (records?.length ?? releases) < releases && reader.first?.before.count === 0 && reader.problems.length === 0;
   }
-  return logs.length === 0 ? NO_HISTORY : { extent: isWhole ? 'whole' : 'part', ...callersIn(logs.flat()) };
+  if (logs.length === 0) return NO_HISTORY;
+  const all = logs.flat();
+  return { extent: isWhole ? 'whole' : 'part', ...callersIn(all), versions: versionsIn(all) };
 }
 
-function callersIn(records: readonly LogRecord[]): Omit<KeyHistory, 'extent'> {
+function callersIn(records: readonly LogRecord[]): Pick<KeyHistory, 'apps' | 'gatewayRoots'> {
   const apps = new Map<string, { isPinned: boolean; bootFlows: Map<string, 'old' | 'new' | 'unknown'> }>();
   const gatewayRoots = new Map<string, number>();
   for (const { release, appId, instanceId, client, certificate, rootEpoch = 0 } of records) {
@@ -100,6 +102,22 @@ function callersIn(records: readonly LogRecord[]): Omit<KeyHistory, 'extent'> {
       app.bootFlows.set(String(instanceId), BOOT_FLOWS.get(client) ?? 'unknown');
   }
   return { apps, gatewayRoots };
+}
+
+function versionsIn(records: readonly LogRecord[]): KeyHistory['versions'] {
+  const apps = new Map<string, Map<string, VersionHistory>>();
+  for (const { release, appId, composeHash, appEpoch = 0, currentAppEpoch = appEpoch } of records) {
+    if (OPERATIONS.get(release)?.startsWith('app_') !== true) continue;
+    const versions = apps.get(String(appId)) ?? new Map<string, VersionHistory>();
+    const epoch = Number(currentAppEpoch);
+    const { firstEpoch = epoch, lastEpoch = epoch } = versions.get(String(composeHash)) ?? {};
+    versions.set(String(composeHash), {
+      firstEpoch: Math.min(firstEpoch, epoch),
+      lastEpoch: Math.max(lastEpoch, epoch),
+    });
+    apps.set(String(appId), versions);
+  }
+  return apps;
 }
 
 /**

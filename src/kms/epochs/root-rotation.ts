@@ -25,6 +25,7 @@ import type { LiveKeyring } from './live-keyring.js';
 import { nextEpoch } from './next-epoch.js';
 import type { PeerEpochs } from './peer-epochs.js';
 import { appSetbacks, reportOf, type ReportSources } from './rotation-report.js';
+import { leakGaps } from './leak-gaps.js';
 
 export interface RotationServices extends ReportSources, Pick<RollbackServices, 'record' | 'log'> {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
@@ -93,9 +94,13 @@ export class RootRotation {
     return appSetbacks(this.#services.guard);
   }
 
-  /** What raising the epoch of an application would break. Never rejects. */
+  /** What raising the epoch of an application would break, and what the mark of its leak misses. Never rejects. */
   async checkAppEpoch(appId: string): Promise<Findings> {
-    return appEpochFindings(await this.#services.logs.history(), appId);
+    const { logs, rules } = this.#services;
+    const history = logs.history();
+    const { problems, notes } = appEpochFindings(await history, appId);
+    const gap = (await leakGaps(rules.authorizer.epochSource, () => history)).get(appId);
+    return { problems: gap === undefined ? problems : [gap, ...problems], notes };
   }
 
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */

@@ -5,6 +5,7 @@ import { applicationReport } from './application-report.js';
 import { describeSetback, type EpochGuard } from './epoch-guard.js';
 import { type EpochReport, epochRows, type Registries, registryProblem, unconfirmedProblem } from './epoch-report.js';
 import { NAMED_APPS } from './key-history.js';
+import { leakGaps } from './leak-gaps.js';
 import type { EpochLogs, NextActivation } from './next-activation.js';
 import type { ServedEpochs } from './served-epochs.js';
 
@@ -54,9 +55,10 @@ export async function reportOf(
   const sources = { policy: rules.authorizer, history: () => logs.history(), timing };
   const apps =
     registry?.rootEpoch === keyring.currentEpoch ? await applicationReport(keyring, registry, awaited, sources) : null;
+  const gaps = await leakGaps(rules.authorizer.epochSource, sources.history);
   return {
     epochs,
-    applicationProblems: apps?.problems ?? [],
+    applicationProblems: [...(apps?.problems ?? []), ...[...gaps.values()].slice(0, NAMED_APPS)],
     problems: [
       ...(mismatch === null ? [] : [mismatch]),
       ...problems,

@@ -29,6 +29,14 @@ const trouble = (world: World): Promise<string | null> => world.trouble(world.gu
 const loot = ({ thief }: World): string[] => thief.loot.map(({ what }) => what);
 const answering = ({ fleet }: World): boolean[] => fleet.replicas.map(({ answers }) => answers);
 
+/** What both forms of `dstack kms epochs` say of the application's mark. */
+async function gaps({ fleet }: World): Promise<string> {
+  const { problems } = await fleet.at(0).epochs();
+  const ofApp = await fleet.at(0).epochs('CheckAppEpoch', { app_id: appIdOf('app') });
+  expect(ofApp.problems.filter((text) => text.includes('leak'))).toEqual(problems);
+  return problems.join();
+}
+
 function rootOfGateway(world: World): number {
   const trusted = hex(running(world, 'gateway').chain?.at(-1)?.spki ?? new Uint8Array());
   return world.fleet.policy.roots.findIndex(({ caPubkey }) => caPubkey === trusted);
@@ -156,6 +164,16 @@ describe('after the leak of an application', () => {
       ['rotateApp', 'app'],
     );
     expect(loot(world)).toContain('KMS.SignCert of app at epochs 0/2, by a derived TLS key');
+    expect(await gaps(world)).toContain(`${versionOf('app')} is from before it, and was served under app epoch 2`);
+    await play(world, ['markLeaked', 'app'], ['recover']);
+    expect(await gaps(world)).toBe('');
+  });
+
+  it('the report names such a version before anybody has used it', async () => {
+    const world = await after({ app: 'F3' }, ['deploy', 'app', 'same disk'], ['revoke', 'app'], ['markLeaked', 'app']);
+    expect(await gaps(world)).toBe('');
+    await play(world, ['allowOldVersions', 'app']);
+    expect(await gaps(world)).toContain(`${versionOf('app')} is from before it, and is allowed again`);
   });
 
   it('an epoch that was served before a rollback is not safe', async () => {
@@ -167,6 +185,9 @@ describe('after the leak of an application', () => {
       ['markLeaked', 'app'],
     );
     expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 0/1, by a derived TLS key');
+    expect(await gaps(world)).toContain('was served under app epoch 1');
+    await play(world, ['markLeaked', 'app']);
+    expect(await gaps(world)).toBe('');
   });
 
   it('our client binds its session, and so gets the new keys while it runs', async () => {
@@ -202,6 +223,7 @@ it.each([
   expect(await trouble(world)).toMatch(/^GetAppKey: .*leak/);
   await play(world, ['recover']);
   expect(await world.guest('app').keys(world.fleet.front.port, running(world), keys)).toEqual(keys);
+  expect(await gaps(world)).toBe('');
 });
 
 it.each<[string, Step[], number]>([

@@ -13,6 +13,7 @@ const HISTORY: KeyHistory = {
     ['agent', { isPinned: true, bootFlows: new Map() }],
     ...(['old', 'new', 'unknown'] as const).map((flow) => [flow, guest(flow)] as const),
   ]),
+  versions: new Map(),
   gatewayRoots: new Map(),
 };
 const FILE = asFile(new Map(['agent', 'old', 'new', 'unseen', GATEWAY].map((id) => [id, 0])));

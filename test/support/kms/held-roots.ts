@@ -101,7 +101,14 @@ export async function holding(held: string, before = '', appEpochs: Record<strin
 
 /** The parts of a policy that make it a file, a service or a contract. */
 export const asFile = (appEpochs: ReadonlyMap<string, number>) =>
-  ({ epochSource: { kind: 'listed', appEpochs: () => appEpochs, deployable: () => [...appEpochs.keys()] } }) as const;
+  ({
+    epochSource: {
+      kind: 'listed',
+      appEpochs: () => appEpochs,
+      deployable: () => [...appEpochs.keys()],
+      leakMarks: () => [],
+    },
+  }) as const;
 export const AS_SERVICE = { epochSource: { kind: 'asked', hasDropped: async () => false } } as const;
 export const asChain = (unconfirmedRoot: () => Promise<CurrentEpochs | undefined>) =>
   ({ epochSource: { kind: 'monotonic', unconfirmedRoot } }) as const;

@@ -34,6 +34,12 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       [...(this.#usableApps() ?? [])].flatMap(([id, entry]) =>
         typeof entry !== 'string' && entry.composeHashes.length > 0 ? [id] : [],
       ),
+    leakMarks: () =>
+      [...(this.#usableApps() ?? [])].flatMap(([appId, entry]) =>
+        typeof entry === 'string' || entry.leak === undefined
+          ? []
+          : [{ appId, appEpoch: entry.leak.appEpoch, barred: entry.leak.composeHashes, allowed: entry.composeHashes }],
+      ),
   };
   readonly #file: WatchedJsonFile<PolicyParts>;
 
