@@ -11,3 +11,13 @@ export type VerificationCode = DcapCode | NsmCode | EvidenceCode | TpmCode | Sev
 
 /** The evidence is not genuine: malformed, forged, expired, or not bound to the key or data it came with. */
 export class VerificationError extends DstackError<VerificationCode> {}
+
+/** null in place of a VerificationError. */
+export function unlessRefused<T>(read: () => T): T | null {
+  try {
+    return read();
+  } catch (error) {
+    if (error instanceof VerificationError) return null;
+    throw error;
+  }
+}

@@ -1,7 +1,7 @@
 import { isRevocationList } from '../../attestation/certificate-fetcher.js';
 import { isListOfAny, vouchedFor } from '../../attestation/chained-certificates.js';
 import type { TrustRoots } from '../../attestation/trust-roots.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { unlessRefused } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { parseCrl } from '../../lib/x509/crl.js';
 import { pathConstraintsOf } from '../../lib/x509/path-constraints.js';
@@ -42,7 +42,7 @@ export class NewestLists {
   add(responses: readonly StoredResponse[], certificates: readonly StoredResponse[] = responses): void {
     let google: readonly Certificate[] | undefined;
     for (const { url, kind, body } of responses) {
-      const list = isRevocationList(kind) ? readable(() => parseCrl(body)) : null;
+      const list = isRevocationList(kind) ? unlessRefused(() => parseCrl(body)) : null;
       if (list === null) continue;
       const key = cacheKeyOf({ url, kind });
       const known = this.#lists.get(key);
@@ -60,7 +60,7 @@ export class NewestLists {
     const authorities = certificates
       .filter(({ kind }) => kind === 'certificate')
       .flatMap(
-        ({ body }) => readable(() => [parseCertificate(body)].filter((one) => pathConstraintsOf(one).isCa)) ?? [],
+        ({ body }) => unlessRefused(() => [parseCertificate(body)].filter((one) => pathConstraintsOf(one).isCa)) ?? [],
       );
     return [...vouchedFor(parseCertificate(this.#roots.gcpTpm), authorities)];
   }
@@ -69,14 +69,5 @@ export class NewestLists {
     return Object.entries(this.#roots.sevSnp).flatMap(([product, root]) =>
       root !== null && url.endsWith(`/${product}/crl`) ? [parseCertificate(root)] : [],
     );
-  }
-}
-
-function readable<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch (error) {
-    if (error instanceof VerificationError) return null;
-    throw error;
   }
 }

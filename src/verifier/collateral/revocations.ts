@@ -3,7 +3,7 @@ import { checkPckCrl, isOlderList } from '../../attestation/dcap/accept-collater
 import { readChain } from '../../attestation/dcap/signed-document.js';
 import { isListOfAny } from '../../attestation/chained-certificates.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
-import { VerificationError } from '../../lib/errors/verification-error.js';
+import { unlessRefused } from '../../lib/errors/verification-error.js';
 import { type Certificate, parseCertificate } from '../../lib/x509/certificate.js';
 import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
 import { certificatePem } from '../../lib/x509/pem.js';
@@ -118,12 +118,3 @@ function proofOf(list: RevocationList, chain: string, anchor: Uint8Array): Pick<
 
 const revokesMore = (list: RevocationList, other: RevocationList): boolean =>
   [...list.revokedSerials].some((serial) => !other.revokedSerials.has(serial));
-
-function unlessRefused<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch (error) {
-    if (error instanceof VerificationError) return null;
-    throw error;
-  }
-}
