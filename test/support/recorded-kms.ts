@@ -2,9 +2,7 @@ import { cpSync, mkdtempSync, readFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { createKmsApp, type KmsApp } from '../../src/app/kms/kms.js';
-import type { KmsOverrides } from '../../src/app/kms/services.js';
-import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
+import type { KmsApp } from '../../src/app/kms/kms.js';
 import type { ClientIdentity } from './tls-client.js';
 
 const VECTORS = fileURLToPath(new URL('../vectors/', import.meta.url));
@@ -50,41 +48,19 @@ export const RECORDED_TRUST = {
   },
 };
 
-/** Configuration of the recorded KMS: development policy, no evidence of its own. `core` is merged over it. */
-export function recordedConfig(
-  certDir: string,
-  core: Record<string, unknown> = {},
-): Parameters<typeof createKmsApp>[0] {
-  return parseKmsConfig(
-    {
-      rpc: { address: '127.0.0.1', port: 0 },
-      core: {
-        cert_dir: certDir,
-        enforce_self_authorization: false,
-        attest_rpc_cert: false,
-        image: { verify: false },
-        auth_api: { type: 'dev' },
-        onboard: { address: '127.0.0.1', port: 0 },
-        attestation: RECORDED_TRUST,
-        ...core,
-      },
-    },
-    'test configuration',
-  );
-}
-
-export interface RunningKms {
-  readonly app: KmsApp;
-  readonly port: number;
-}
-
-export async function startKms(
-  config: Parameters<typeof createKmsApp>[0],
-  overrides: KmsOverrides = {},
-): Promise<RunningKms> {
-  const app = createKmsApp(config, { clock: () => RECORDED_AT, ...overrides });
-  await app.start();
-  return { app, port: portOf(app) };
+/** `core.…` of the recorded KMS: development policy, no evidence of its own. `core` is merged over it. */
+export function recordedCore(certDir: string, core: Record<string, unknown> = {}): Record<string, unknown> {
+  return {
+    cert_dir: certDir,
+    enforce_self_authorization: false,
+    attest_rpc_cert: false,
+    image: { verify: false },
+    auth_api: { type: 'dev' },
+    onboard: { address: '127.0.0.1', port: 0 },
+    attestation: RECORDED_TRUST,
+    evidence: {},
+    ...core,
+  };
 }
 
 export function portOf({ address }: KmsApp): number {

@@ -6,18 +6,11 @@ import { computeKmsMeasurement } from '../../../src/cli/dev/kms-measurement.js';
 import type { Hex } from '../../../src/kms/policy/chain/abi.js';
 import { type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-proxy.js';
 import { startTestChain } from '../../support/chain/test-chain.js';
-import {
-  attestedClient,
-  clock,
-  configOf,
-  createWorkspace,
-  IMAGE,
-  machineOf,
-  testApp,
-} from '../../support/development-kms.js';
-import { portOf, startKms } from '../../support/recorded-kms.js';
+import { attestedClient, createWorkspace, IMAGE, machineOf, testApp } from '../../support/development-kms.js';
+import { portOf } from '../../support/recorded-kms.js';
 import { sparePort } from '../../support/spare-port.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { Replica } from '../../support/kms/replica.js';
 
 const SECONDS = 120;
 const STEP = 3;
@@ -46,16 +39,15 @@ it.each([true, false])(
     };
 
     const readOnlyPort = await sparePort();
-    const config = configOf(workspace, {
+    const core = {
       enforce_self_authorization: enforces,
       read_only: { enabled: true, address: '127.0.0.1', port: readOnlyPort },
       auth_api: {
         type: 'chain',
         chain: { ...node.settings, rpc_urls: proxies.map(({ url }) => url), confirmations: 1 },
       },
-    });
-    const { app: kms, port } = await startKms(config, { clock });
-    onTestFinished(() => kms.stop(500));
+    };
+    const { app: kms, port } = await Replica.start({ workspace, core });
     const shown = await fetch(`http://127.0.0.1:${port}/prpc/Onboard.GetAttestationInfo?json`);
     const { device_id: device } = (await shown.json()) as { device_id: string };
     const { mrAggregated, osImageHash } = await computeKmsMeasurement(workspace);

@@ -22,7 +22,8 @@ import {
   type TestApp,
   testApp,
 } from '../../support/development-kms.js';
-import { portOf, startKms } from '../../support/recorded-kms.js';
+import { portOf } from '../../support/recorded-kms.js';
+import { Replica } from '../../support/kms/replica.js';
 
 const SOON = { timeout: 20_000 };
 
@@ -42,8 +43,7 @@ it.each(['old', 'epochs'] as const)(
       ...SILENT,
       warn: (fields: object) => void advice.push(...((fields as { toRegister?: string[] }).toRegister ?? [])),
     };
-    const { app: kms, port } = await startKms(configOf(workspace, core), { clock, log });
-    onTestFinished(() => kms.stop(500));
+    const { app: kms, port } = await Replica.start({ workspace, core, overrides: { clock, log } });
 
     const advised = async (): Promise<string> => {
       await vi.waitFor(() => expect(advice).toHaveLength(1), SOON);
@@ -104,12 +104,10 @@ it.each(['old', 'epochs'] as const)(
 it('names a wrong chain id at start and in `kms check`', async () => {
   const node = await startTestChain();
   onTestFinished(node.stop);
-  const config = configOf(createWorkspace(), {
-    auth_api: { type: 'chain', chain: { ...node.settings, chain_id: 8453 } },
-  });
+  const core = { auth_api: { type: 'chain', chain: { ...node.settings, chain_id: 8453 } } };
   const error = vi.fn<typeof SILENT.error>();
-  const { app } = await startKms(config, { clock, log: { ...SILENT, error } });
-  onTestFinished(() => app.stop(500));
+  const { workspace } = await Replica.start({ core, overrides: { clock, log: { ...SILENT, error } } });
+  const config = configOf(workspace, core);
   const says = expect.stringContaining('serves chain 31337, but chain_id is 8453');
   expect(await tryPolicy(config)).toMatchObject({ status: 'failed', says });
   await vi.waitFor(() => expect(error).toHaveBeenCalledWith({}, says), SOON);

@@ -2,8 +2,9 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { expect, it, onTestFinished } from 'vitest';
-import { recordedConfig, recordedKeyDirectory, startKms } from '../../support/recorded-kms.js';
+import { RECORDED_AT, recordedCore, recordedKeyDirectory } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { Replica } from '../../support/kms/replica.js';
 
 it('public calls say that the policy service gave no answer, without naming it', async () => {
   // It names no root, lacks the fields of GetMeta, and answers about an unregistered application as upstream's does.
@@ -11,10 +12,10 @@ it('public calls say that the policy service gave no answer, without naming it',
   await once(server.listen(0, '127.0.0.1'), 'listening');
   onTestFinished(() => server.close().closeAllConnections());
   const webhook = { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, calls: 'authorize' };
-  const { app, port } = await startKms(
-    recordedConfig(recordedKeyDirectory(), { auth_api: { type: 'webhook', webhook } }),
-  );
-  onTestFinished(() => app.stop(500));
+  const { port } = await Replica.start({
+    core: recordedCore(recordedKeyDirectory(), { auth_api: { type: 'webhook', webhook } }),
+    overrides: { clock: () => RECORDED_AT },
+  });
   const client = new TlsClient(port);
   onTestFinished(() => client.close());
   expect((await client.call('GetMeta')).json()).toEqual({

@@ -6,14 +6,13 @@ import { SILENT } from '../../../src/lib/log/log.js';
 import {
   identityOf,
   RECORDED_AT,
-  recordedConfig,
+  recordedCore,
   recordedKeyDirectory,
-  type RunningKms,
-  startKms,
   vectorText,
   recordedClient,
 } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
+import { Replica } from '../../support/kms/replica.js';
 
 interface RecordedWebhookCall {
   readonly method: string;
@@ -43,7 +42,7 @@ const named = (name: string): RecordedCase => {
 const received: { method: string; path: string; headers: Record<string, unknown>; body: string }[] = [];
 let respond: (request: IncomingMessage, response: ServerResponse) => void;
 let webhook: Server;
-let kms: RunningKms;
+let kms: Replica;
 const warned: object[] = [];
 
 const answerJson =
@@ -70,9 +69,10 @@ beforeAll(async () => {
   });
   await new Promise<void>((resolve) => webhook.listen(0, '127.0.0.1', resolve));
   const url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}`;
-  kms = await startKms(recordedConfig(recordedKeyDirectory(), { auth_api: { type: 'webhook', webhook: { url } } }), {
-    clock: () => RECORDED_AT,
-    log: { ...SILENT, warn: (fields) => void warned.push(fields) },
+  kms = await Replica.start({
+    core: recordedCore(recordedKeyDirectory(), { auth_api: { type: 'webhook', webhook: { url } } }),
+    overrides: { clock: () => RECORDED_AT, log: { ...SILENT, warn: (fields) => void warned.push(fields) } },
+    endsWith: [],
   });
 });
 
@@ -84,7 +84,7 @@ async function refusalsLogged(work: () => Promise<unknown>): Promise<readonly ob
 }
 
 afterAll(async () => {
-  await kms.app.stop(500);
+  await kms.remove();
   webhook.closeAllConnections();
   webhook.close();
 });
@@ -164,21 +164,18 @@ describe('the policy webhook', () => {
 
   it('is sent the same keys for SEV-SNP when the gate is open, the hash of the chip id for the device', async () => {
     const url = `http://127.0.0.1:${(webhook.address() as AddressInfo).port}`;
-    const open = await startKms(
-      recordedConfig(recordedKeyDirectory(), {
+    const open = await Replica.start({
+      core: recordedCore(recordedKeyDirectory(), {
         auth_api: { type: 'webhook', webhook: { url } },
         sev_snp_key_release: true,
       }),
-    );
-    try {
-      const client = new TlsClient(open.port, identityOf(named('sev-snp').client_pem));
-      const answer = await client.call('GetAppKey', named('sev-snp').request);
-      client.close();
-      expect(answer.status).toBe(200);
-      expect(Object.keys(answer.json())).toEqual([...Object.keys(named('tdx').answer), ...SINCE_THEN]);
-    } finally {
-      await open.app.stop(500);
-    }
+      overrides: { clock: () => RECORDED_AT },
+    });
+    const client = new TlsClient(open.port, identityOf(named('sev-snp').client_pem));
+    const answer = await client.call('GetAppKey', named('sev-snp').request);
+    client.close();
+    expect(answer.status).toBe(200);
+    expect(Object.keys(answer.json())).toEqual([...Object.keys(named('tdx').answer), ...SINCE_THEN]);
     expect(received.shift()).toMatchObject({ method: 'GET', path: '/sevSnpTcbRequirements' });
     const sent = JSON.parse(received[0]?.body ?? '') as Record<string, unknown>;
     expect(Object.keys(sent)).toEqual([...Object.keys(named('tdx').webhook[0]?.body ?? {}), 'attestationMode']);

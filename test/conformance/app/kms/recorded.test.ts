@@ -5,14 +5,9 @@ import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { parseCertificate } from '../../../../src/lib/x509/certificate.js';
 import { parsePemChain } from '../../../../src/lib/x509/pem.js';
 import { capture, capturePath, captureText } from '../../../support/conformance.js';
-import {
-  identityOf,
-  recordedConfig,
-  recordedKeyDirectory,
-  type RunningKms,
-  startKms,
-} from '../../../support/recorded-kms.js';
+import { identityOf, RECORDED_AT, recordedCore, recordedKeyDirectory } from '../../../support/recorded-kms.js';
 import { TlsClient } from '../../../support/tls-client.js';
+import { Replica } from '../../../support/kms/replica.js';
 
 interface RecordedCall {
   readonly case: string;
@@ -25,12 +20,12 @@ interface RecordedCall {
 
 const recorded = JSON.parse(captureText('kms/recorded.json')) as RecordedCall[];
 const directory = recordedKeyDirectory(capturePath('kms/dir'));
-let kms: RunningKms;
+let kms: Replica;
 let attested: TlsClient;
 let anonymous: TlsClient;
 
 beforeAll(async () => {
-  kms = await startKms(recordedConfig(directory));
+  kms = await Replica.start({ core: recordedCore(directory), overrides: { clock: () => RECORDED_AT }, endsWith: [] });
   attested = new TlsClient(kms.port, identityOf(captureText('kms/client.pem')));
   anonymous = new TlsClient(kms.port);
 });
@@ -38,7 +33,7 @@ beforeAll(async () => {
 afterAll(async () => {
   attested.close();
   anonymous.close();
-  await kms.app.stop(1000);
+  await kms.remove();
 });
 
 /** Compares an answer with the recorded one: it may have additional keys, but the recorded keys in the same order. */
