@@ -7,7 +7,7 @@ import { hex } from '../../lib/encoding/hex.js';
 import type { StoredResponse } from '../../verifier/collateral/certificate-store.js';
 import { certificateIn } from '../../verifier/collateral/certificate-validity.js';
 import { parseCrl, type RevocationList } from '../../lib/x509/crl.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
+import { certificatePem, parsePemChain } from '../../lib/x509/pem.js';
 import { printable } from '../../lib/encoding/printable.js';
 
 const DAY = 86_400;
@@ -46,7 +46,7 @@ export function describePublished({ url, kind, body }: StoredResponse, now: numb
   const from = `${NAMES[kind]} ${printable(url)}`;
   if (isRevocationList(kind)) return [from, `  ${describeList(parseCrl(body), now)}`];
   const { raw, notBefore, notAfter } = certificateIn(body, kind);
-  const { subject, issuer } = new X509Certificate(raw);
+  const { subject, issuer } = new X509Certificate(certificatePem(raw));
   return [
     from,
     `  subject: ${nameOf(subject)}`,
@@ -85,7 +85,7 @@ function timeLeft(end: number, now: number): string {
 /** Name of the first certificate in the chain, which made the signature. */
 function issuerOf(pem: string): string {
   const [leaf] = parsePemChain(pem, MAX_CHAIN);
-  return leaf === undefined ? 'unknown' : nameOf(new X509Certificate(leaf).subject);
+  return leaf === undefined ? 'unknown' : nameOf(new X509Certificate(certificatePem(leaf)).subject);
 }
 
 /** A distinguished name as node gives it, on one line. */

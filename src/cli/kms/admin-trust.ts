@@ -8,6 +8,7 @@ import { readPath } from '../../lib/files/path.js';
 import type { ServerAuthority } from '../../http/client/unpooled.js';
 import { parseCertificate } from '../../lib/x509/certificate.js';
 import { readSpecialUsage, SPECIAL_USAGE } from '../../lib/x509/dstack-extensions.js';
+import { certificatePem } from '../../lib/x509/pem.js';
 
 /**
  * Chooses the CAs that authenticate an admin port; null where its certificate is not verified.
@@ -59,7 +60,8 @@ function checkUnderGivenCa(
     const usage = readSpecialUsage(parseCertificate(certificate.raw));
     if (usage === null) return checkServerIdentity(host, certificate);
     if (usage !== SPECIAL_USAGE.kmsRpc) return new Error('its certificate is that of an application');
-    onKms(new X509Certificate(certificate.raw));
+    // Given DER, Node would take the first PEM inside it, which is in the quote.
+    onKms(new X509Certificate(certificatePem(certificate.raw)));
     return undefined;
   } catch (cause) {
     return new Error('its certificate cannot be read', { cause });

@@ -48,7 +48,12 @@ async function outcome({
     subjectAltNames: [name],
     extendedKeyUsage: [],
     caPathLength: null,
-    dstack: { ...NO_DSTACK_EXTENSIONS, specialUsage: usage },
+    // A quote has certificates in PEM.
+    dstack: {
+      ...NO_DSTACK_EXTENSIONS,
+      specialUsage: usage,
+      attestation: Buffer.from(`\n${other.tmpCa.certificatePem}`),
+    },
   };
   let requests = 0;
   const files = {
