@@ -185,6 +185,7 @@ export function createGuestAgentApp(config: AgentConfig, overrides: AgentOverrid
     start: () =>
       new Promise((resolve, reject) => {
         const refuse = (reason: unknown): void => {
+          clearTimeout(slow);
           sockets.refuse(reason);
           resolve(listeners());
         };
