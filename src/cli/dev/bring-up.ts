@@ -156,7 +156,7 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
     policyFile: paths.policy,
     chainUrl: workspace.chain?.node.url,
     kmsKeys: paths.keys,
-    clients: await writeClients(workspace, app, tempCa),
+    clients: await writeClients(workspace, app, tempCa, caPublicKey(workspace)),
   };
 }
 

@@ -76,9 +76,12 @@ export const kmsCaOf = ({ paths }: Workspace): string => join(paths.clients, 'km
 /** For `curl -K`: the options with which it calls the KMS as that client. */
 export const curlOptionsFile = ({ paths }: Workspace, name: string): string => join(paths.clients, `${name}.curl`);
 
-/** Writes a client for each answer of the KMS's GetKey. */
-export async function writeClients(workspace: Workspace, app: Application, tempCa: TempCaPair) {
+/** Writes a client for each answer of the KMS's GetKey. @param root the KMS's CA key, hex */
+export async function writeClients(workspace: Workspace, app: Application, tempCa: TempCaPair, root: string) {
   const write = async (name: string, machine: EvidenceSource): Promise<ClientPair> => {
+    // A key in a file is that of a running application, which the KMS shuts out after a leak.
+    await machine.emitEvent?.('key-provider', Buffer.from(JSON.stringify({ name: 'kms', id: root })));
+    await machine.emitEvent?.('system-ready', new Uint8Array());
     const { cert, key } = await attestedPair(machine, tempCa);
     const path = join(workspace.paths.clients, name);
     const pair = { cert: `${path}.pem`, key: `${path}.key` };
