@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { allowedNames, checkNames, checkValues } from '../../lib/crypto/sealed-env/allowed-envs.js';
 import { sealEnv } from '../../client/seal-env.js';
 import { decodeEnvelope, MAX_ENVELOPE_BYTES } from '../../lib/crypto/sealed-env/envelope.js';
@@ -98,6 +98,9 @@ export async function sealFile(file: string, options: SealOptions, io: CommandIo
   if (isMisplaced && basename(output) === hostFile) warnings.push(`${misplaced}, and now opens only in dstack dev`);
   if (legacy && existsSync(join(dirname(output), '.sealed-env')) && basename(output) === hostFile)
     warnings.push('an earlier .sealed-env lies beside it, and a machine that gets both opens only that one');
+  const beside = join(dirname(options.compose), hostFile);
+  if (options.output === undefined && resolve(beside) !== resolve(output) && existsSync(beside))
+    warnings.push(`${beside} was not replaced: name it with --output if that is the file that you deploy`);
   const source = sourceIn(dirname(options.compose)) ?? options.compose;
   const advice = options.appId === undefined && isDevelopmentRoot(root) ? otherAgentAdvice(appId, source) : null;
   if (advice !== null) warnings.push(advice);

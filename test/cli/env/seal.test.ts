@@ -30,6 +30,11 @@ it('seals for the system that the file pins, and says what the host needs', { ti
   });
   expect(dstack('run --sealed-env .sealed-env --service web printenv A')).toMatchObject({ status: 1, stdout: '' });
 
+  p.write('system/apps/web/.sealed-env', 'earlier');
+  expect(dstack('env seal --compose system/apps/web/app-compose.json').stderr).toContain(
+    '.sealed-env was not replaced',
+  );
+
   p.write('.env', 'D=one');
   expect(dstack('env seal')).toMatchObject({ status: 1, stderr: expect.stringContaining('breaks the rule "D: int?"') });
 
