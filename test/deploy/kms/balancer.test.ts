@@ -37,7 +37,7 @@ async function replica(port: number, core: object = {}) {
       ...core,
     },
   });
-  return Object.assign(started, { policy, peers });
+  return Object.assign(started, { service: policy, peers });
 }
 
 /** Three replicas behind the shipped configuration, with faster checks. The third cannot join while its policy service fails. */
@@ -63,7 +63,7 @@ async function cluster(change: (config: string) => string = (config) => config) 
   const second = await replica(ports[1], joining);
   await eventually(() => expect(second.app.life).toBe('serving'));
   const third = await replica(ports[2], joining);
-  third.policy.status = 503;
+  third.service.status = 503;
   return { url, front, ports, root, first, second, third, marked };
 }
 
@@ -75,15 +75,15 @@ test('no call fails behind HAProxy while a replica joins, is sick, drains or sto
   const loads = [await agentLoad(url, root, first), balanced(), direct];
   await moreCalls(loads);
   expect(third.app.life).toBe('onboarding');
-  third.policy.status = null;
+  third.service.status = null;
   await eventually(() => expect(third.app.life).toBe('serving'));
   await marked(3, 'UP');
 
-  second.policy.status = 503;
+  second.service.status = 503;
   await marked(2, 'DOWN');
   // Clients that were connected to it must finish their calls elsewhere, before it recovers.
   expect(await failedCalls(loads.splice(1, 1, balanced()))).toEqual([]);
-  second.policy.status = null;
+  second.service.status = null;
   await marked(2, 'UP');
 
   await call(join(first.workspace.directory, 'admin.sock'), 'http://localhost/prpc/Drain', {});
