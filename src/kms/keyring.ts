@@ -69,6 +69,11 @@ export class Keyring {
     );
   }
 
+  /** True if the root of this epoch is held, and was made after a leak. */
+  followsLeak(epoch: number): boolean {
+    return this.#epochs[epoch]?.followsLeak ?? false;
+  }
+
   /** The epoch of a root CA, by its SubjectPublicKeyInfo; -1 for another key. */
   epochOf(spki: Uint8Array): number {
     return this.#epochs.findIndex(({ rootCaKey }) => equalBytes(rootCaKey.spki, spki));
@@ -96,7 +101,10 @@ export class Keyring {
 
   /** The newest registered root, if it is later than the served one and this KMS does not have it. */
   missing(registry: CurrentRoot | undefined): MissingRoot | null {
-    return missingRoot(this, registry);
+    if (registry === undefined) return null;
+    const { latestRootEpoch: epoch = registry.rootEpoch, latestRootEpochHash: hash = registry.rootEpochHash } =
+      registry;
+    return epoch > this.currentEpoch && this.hashAt(epoch) !== hash ? { epoch, hash } : null;
   }
 
   /**
@@ -120,16 +128,6 @@ export class Keyring {
     if (hash !== this.hashAt(rootEpoch))
       throw notHeld(`the root keys up to epoch ${rootEpoch} are not the registered ones`);
   }
-}
-
-/** As `Keyring.missing`. */
-export function missingRoot(
-  held: Pick<Keyring, 'currentEpoch' | 'hashAt'>,
-  registry: CurrentRoot | undefined,
-): MissingRoot | null {
-  if (registry === undefined) return null;
-  const { latestRootEpoch: epoch = registry.rootEpoch, latestRootEpochHash: hash = registry.rootEpochHash } = registry;
-  return epoch > held.currentEpoch && held.hashAt(epoch) !== hash ? { epoch, hash } : null;
 }
 
 /** The chain hashes of roots that are not in a keyring. */

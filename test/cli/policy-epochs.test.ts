@@ -92,3 +92,18 @@ it.each([
   writeFileSync(compose, JSON.stringify({ ...manifest, key_provider_id: ROOTS[pin]?.caPubkey }));
   expect(await said(allow(compose, { ...file, appId: A }))).toMatch(note);
 });
+
+it('does not move an application past a root that its guests may pin', async () => {
+  const { file, text } = await policyWith(2, { rootEpoch: 0 });
+  const third = { caPubkey: 'a2'.repeat(91), k256Pubkey: `02${hash(2)}` };
+  writeFileSync(file.policy, JSON.stringify({ ...JSON.parse(text()), rootEpochs: [...ROOTS, third] }));
+  await expect(move({ ...file, appId: A })).rejects.toThrow('which of the later roots');
+  await stay({ ...file, appId: A, rootEpoch: 2 });
+  expect((await move({ ...file, appId: A })).json).toMatchObject({ written: true });
+});
+
+it('marks no leak in a file that can have no app epoch', async () => {
+  const { file, text } = await policyWith(0);
+  writeFileSync(file.policy, JSON.stringify({ ...JSON.parse(text()), rootEpochs: [] }));
+  await expect(leaked({ ...file, appId: A })).rejects.toThrow('needs the root in rootEpochs');
+});

@@ -9,6 +9,7 @@ import { servedBefore } from '../../kms/store/served-before.js';
 import { SILENT } from '../../lib/log/log.js';
 import { EpochAudits } from './epoch-audits.js';
 import type { KmsServices } from './services.js';
+import { loadRootKeys } from '../../kms/load-root-keys.js';
 
 /**
  * Connects rotation to the disk and the network. `first` are the roots to start with.
@@ -22,6 +23,8 @@ export async function openEpochs(
 ): Promise<{ readonly epochs: Epochs; readonly first: ServedRoots; readonly audits: EpochAudits }> {
   const { config, policy, rules, store, evidence, verifier, keySource, readiness, random, clock, log } = services;
   const roots = loadRoots(all);
+  // A mix in the newest root would otherwise pass for a root that has yet to be fetched.
+  loadRootKeys(all);
   const served = await servedBefore(config, roots, (text) => log.warn({}, text), all.served);
   const epoch = await awaitRootEpoch({ policy, served, readiness, log }, roots, waiting);
   const rootServices = { config, store, evidence, random, clock, log };

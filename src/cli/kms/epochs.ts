@@ -43,7 +43,12 @@ export async function createEpoch(call: AdminCall, replace: boolean, leaked = fa
 }
 
 export async function discardEpoch(call: AdminCall): Promise<CommandResult> {
-  return resultOf(await call('DiscardRootEpoch', {}, CALL_MS));
+  const before = fieldsOf(await call('ListRootEpochs', {}, CALL_MS)).objects('epochs', MAX_ROWS);
+  const result = resultOf(await call('DiscardRootEpoch', {}, CALL_MS));
+  if (before.at(-2)?.boolean('leaked', false) !== true) return result;
+  const warning =
+    'Warning: that root marked a leak, which this KMS has now forgotten. Unless it was a false alarm, run `dstack kms epochs create --leaked` again.';
+  return { ...result, text: [...result.text, warning] };
 }
 
 export interface RollbackOptions {

@@ -19,14 +19,15 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
       .filter((field) => policy.get(field) === undefined || (replaces && policy.get(field) !== epoch));
     if (fields.length > 0 && named === undefined && current > 0 && !isPending)
       throw usage(
-        `root epoch ${current} is active already, and the file does not say which root the guests booted under: give --root-epoch ${current - 1} if they have not moved, or else --root-epoch ${current}`,
+        `root epoch ${current} is active already, and the file does not say which root the guests booted under: give --root-epoch ${current - 1} if they have not moved, or else --root-epoch ${current}. If only some have moved, name each application with --app-id`,
       );
     for (const field of fields) policy.set(field, epoch);
     const notes = [`A stay on root epoch ${epoch} lasts until \`dstack policy move\` ends it.`];
     if (epoch < shown)
       notes.push(
-        `A KMS that has left root epoch ${epoch} refuses this stay until you confirm it: run \`dstack kms epochs rollback --root-epoch ${epoch}\` on every replica, and restart the gateway.`,
-        `The usual address then shows that root again, so a guest of root epoch ${shown} needs kms_urls like https://root-${shown}.<name of the KMS>:<port>.`,
+        `A KMS that has left root epoch ${epoch} refuses this stay until you confirm it, and its usual address then shows that root again.`,
+        `So first restart the guests of root epoch ${shown}, the gateway too, with kms_urls like https://root-${shown}.<name of the KMS>:<port>. \`dstack kms epochs\` names them.`,
+        `Then run \`dstack kms epochs rollback --root-epoch ${epoch}\` on every replica. Restart the gateway after that, unless that root has leaked: no later gateway accepts its guests.`,
       );
     return notes;
   });
@@ -36,9 +37,13 @@ export function move(options: AppOptions): Promise<CommandResult> {
   return edit(options, (policy) => {
     const { path, rules } = entryOf(policy, options.appId);
     if (rules.rootEpoch === undefined) return [];
-    const before = rootsOf(policy).shown;
+    const { current, shown: before } = rootsOf(policy);
+    if (rules.rootEpoch < current - 1)
+      throw refused(
+        `this application stays on root epoch ${rules.rootEpoch}, and the file does not say which of the later roots its guests pin: name that one with \`dstack policy stay --app-id ${options.appId} --root-epoch <epoch>\``,
+      );
     policy.set([...path, 'rootEpoch'], undefined);
-    const { current, shown } = rootsOf(policy);
+    const { shown } = rootsOf(policy);
     if (rules.rootEpoch >= current) return ['This application gets the next root as soon as that is activated.'];
     const notes = [`The dstack guests of this application now boot only under root epoch ${current}.`];
     if (shown > before)
@@ -59,6 +64,10 @@ export function leaked(options: AppOptions): Promise<CommandResult> {
   return edit(options, (policy) => {
     const { path, rules } = entryOf(policy, options.appId);
     const { currentAppEpoch: appEpoch, composeHashes, leak } = rules;
+    if (rootsOf(policy).count === 0)
+      throw refused(
+        'a new app epoch needs the root in rootEpochs: register it as `dstack kms epochs` shows, and repeat this command',
+      );
     // A hash of another length never matched, and would spoil the entry here.
     const versions = [...(leak?.composeHashes ?? []), ...composeHashes].filter((hash) => /^[0-9a-f]{64}$/.test(hash));
     policy.set([...path, 'composeHashes'], []);
@@ -77,7 +86,7 @@ function rootsOf(policy: PolicyDocument) {
   const { parts, problems } = policy.review();
   if (parts.general === null) throw refused(`the file has a mistake: ${problems.join('; ')}`);
   const { currentRootEpoch: current, rootEpochs } = parts.general;
-  return { current, isPending: rootEpochs.length > current + 1, shown: shownRoot(parts) };
+  return { current, count: rootEpochs.length, isPending: rootEpochs.length > current + 1, shown: shownRoot(parts) };
 }
 
 function entryOf(policy: PolicyDocument, appId: string) {

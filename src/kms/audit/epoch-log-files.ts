@@ -87,19 +87,23 @@ export async function keyHistory(base: string, releases = SEARCHED.releases): Pr
 }
 
 function callersIn(records: readonly LogRecord[]): Pick<KeyHistory, 'apps' | 'gatewayRoots'> {
-  const apps = new Map<string, { isPinned: boolean; bootFlows: Map<string, 'old' | 'new' | 'unknown'> }>();
+  const apps = new Map<
+    string,
+    { isPinned: boolean; newestRoot: number; bootFlows: Map<string, 'old' | 'new' | 'unknown'> }
+  >();
   const gatewayRoots = new Map<string, number>();
   for (const { release, appId, instanceId, client, certificate, rootEpoch = 0 } of records) {
     if (typeof appId !== 'string' || !/^[0-9a-f]{40}$/.test(appId)) continue;
     if (isJsonObject(certificate) && certificate['subject'] === 'dstack-gateway')
       gatewayRoots.set(appId, Number(rootEpoch));
     if (OPERATIONS.get(release) !== 'app_get_key') continue;
-    const app = apps.get(appId) ?? { isPinned: true, bootFlows: new Map() };
+    const app = apps.get(appId) ?? { isPinned: true, newestRoot: 0, bootFlows: new Map() };
     apps.set(appId, app);
     if (client === 'pinned') continue;
     app.isPinned = false;
-    if (release === 'GetAppKey' && client !== 'application')
-      app.bootFlows.set(String(instanceId), BOOT_FLOWS.get(client) ?? 'unknown');
+    if (release !== 'GetAppKey' || client === 'application') continue;
+    app.newestRoot = Math.max(app.newestRoot, Number(rootEpoch));
+    app.bootFlows.set(String(instanceId), BOOT_FLOWS.get(client) ?? 'unknown');
   }
   return { apps, gatewayRoots };
 }

@@ -90,21 +90,20 @@ async function staysOf(ids: readonly string[], { policy, timing }: ApplicationSo
   }
 }
 
-/** An application is safe if it stays, or is known to send its pin. */
+/** Without a leak, an application is safe if it stays, or is known to send its pin. */
 async function stranded(apps: Applications, next: number, isUrgent: boolean, source: EpochSource): Promise<Findings> {
   const { history, gateway, candidates, stays } = apps;
-  // After a leak its certificates end, and a gateway stops trusting a root on which nobody stays.
-  const isPinEnough = !isUrgent && gateway === undefined;
-  const unsafe = candidates.filter(
-    (id) => (stays.get(id) ?? next) >= next && !(isPinEnough && history.apps.get(id)?.isPinned),
-  );
+  // A gateway stops trusting a root on which nobody stays.
+  const isSafe = (id: string): boolean =>
+    (stays.get(id) ?? next) < next || (gateway === undefined && history.apps.get(id)?.isPinned === true);
+  const unsafe = candidates.filter((id) => isUrgent || !isSafe(id));
   const dropped = await droppedOf(unsafe, source);
   const ids = unsafe.filter((id) => !dropped.includes(id));
   const notes = sentence(dropped, gateway, (names) => `The policy service no longer knows ${names}.`);
   if (isUrgent) {
     const needs = (names: string): string =>
-      `Once root epoch ${next} is active, these applications need a new pin and a fresh disk: ${names}. Copy their data out while they run.`;
-    const others = `Root epoch ${next} follows a leak, so do not delay it. An application that stays or sends an old pin keeps its leaked keys until it moves.`;
+      `Once root epoch ${next} is active, these applications need a new pin and a fresh disk: ${names}. Copy their data out while they run, and before the gateway moves.`;
+    const others = `Root epoch ${next} follows a leak, so do not delay it. An application that stays or sends an old pin keeps its leaked keys until it moves. Replace the admin token and the holders' keys before the next backup, if they may have leaked too.`;
     return { problems: [], notes: [...sentence(ids, gateway, needs), others, ...notes] };
   }
   const isBlind = history.extent === 'none' && source.kind !== 'listed';
@@ -140,9 +139,16 @@ function staying(apps: Applications, roots: Roots, oldest: number): Findings {
       );
   }
   const movable = behind.filter((id) => (stays.get(id) ?? 0) >= firstSafe);
+  const later = apps.candidates.filter((id) => (history.apps.get(id)?.newestRoot ?? 0) > oldest);
   notes.push(
     ...diskNotes(movable, apps),
     `The usual address shows root epoch ${oldest}. A guest that pins root epoch ${current} needs kms_urls like https://root-${current}.<name of the KMS>:<port>.`,
+    ...sentence(
+      later,
+      gateway,
+      (names) =>
+        `These have booted under a later root, and at the usual address they get neither keys nor certificates: ${names}.`,
+    ),
   );
   if (gateway !== undefined && history.gatewayRoots.get(gateway) !== current) {
     const action = (stays.get(gateway) ?? current) < firstSafe ? 'Move' : 'Restart';

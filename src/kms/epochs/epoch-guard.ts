@@ -1,14 +1,9 @@
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import type { Log } from '../../lib/log/log.js';
-import {
-  type AppAuthorizer,
-  type Authorization,
-  type CurrentRoot,
-  type EpochSource,
-  oldestRootOf,
-} from '../app-authorizer.js';
+import type { AppAuthorizer, Authorization, CurrentRoot, EpochSource } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
-import type { ServedEpochs } from './served-epochs.js';
+import { NO_LEAK, type ServedEpochs } from './served-epochs.js';
+import { type AppSetback, describeSetback, leakedEpochs, setbackOf, setbacksIn, stayProblems } from './setbacks.js';
 
 /** A development policy admits any id. */
 const MAX_SEEN_APPS = 100_000;
@@ -16,27 +11,6 @@ const MAX_SEEN_APPS = 100_000;
 const MAX_ASKED_APPS = 10_000;
 /** Applications that a report asks a policy service about, which is what one sender may ask in a second. */
 const REPORTED_APPS = 16;
-
-/** An application whose policy names an earlier epoch than was served. */
-export interface AppSetback {
-  readonly appId: string;
-  readonly served: number;
-  readonly named: number;
-}
-
-/** @param epochs those that the policy names. An application that it does not list has not gone back */
-export function setbacksIn({ appEpochs }: ServedEpochs, epochs: ReadonlyMap<string, number>): readonly AppSetback[] {
-  const found: AppSetback[] = [];
-  for (const [appId, served] of appEpochs) {
-    const named = epochs.get(appId) ?? served;
-    if (named < served) found.push({ appId, served, named });
-  }
-  return found;
-}
-
-export function describeSetback({ appId, served, named }: AppSetback): string {
-  return `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
-}
 
 /** The other replicas. Neither method rejects. */
 export interface EpochWitnesses {
@@ -55,6 +29,8 @@ export class EpochGuard {
   readonly #witnesses: EpochWitnesses | undefined;
   /** The epoch in the last decision about each application. */
   readonly #named = new Map<string, number>();
+  /** The last leaked epoch in that decision, where it was below the record. */
+  readonly #lostMarks = new Map<string, number>();
   /** The version of a policy file whose epochs are on record. */
   #recorded: ReadonlyMap<string, number> | undefined;
   #registry: CurrentRoot | undefined;
@@ -76,7 +52,7 @@ export class EpochGuard {
 
   /** A policy file is compared as a whole. Of other policies only the last decisions are known. */
   setbacks(): readonly AppSetback[] {
-    return setbacksIn(this.#served, this.#listed ?? this.#named);
+    return setbacksIn(this.#served, this.#listed ?? this.#named, this.#leaks);
   }
 
   /** Takes what an answer of the policy says of the roots. */
@@ -84,15 +60,8 @@ export class EpochGuard {
     this.#registry = registry;
   }
 
-  /** A sentence while the policy lets an application stay on a root that this KMS has left. */
   stayProblems(): readonly string[] {
-    const registry = this.#registry;
-    if (registry?.rootEpoch !== this.#served.rootEpoch || registry.isStayUnreadable === true) return [];
-    const [named, served] = [oldestRootOf(registry), this.#served.oldestRootEpoch];
-    if (named >= served) return [];
-    return [
-      `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Guests on root epoch ${served} then need a host name that begins with "root-${served}."`,
-    ];
+    return stayProblems(this.#registry, this.#served);
   }
 
   /**
@@ -108,7 +77,7 @@ export class EpochGuard {
       if (registry === undefined || keyring.hashAt(registry.rootEpoch) !== registry.rootEpochHash) return;
       const listed = this.#listed;
       const raised = [...(listed ?? [])].filter(([, epoch]) => epoch > 0);
-      await this.#served.rememberApps(keyring, raised);
+      await this.#served.rememberApps(keyring, raised, this.#leaks);
       this.#recorded = listed;
     } catch {
       // The next round tries again.
@@ -137,7 +106,7 @@ export class EpochGuard {
   async decision(keyring: Keyring, appId: string, ask: () => Promise<Authorization>): Promise<Authorization> {
     const decision = await this.#forwards(appId, ask);
     const isLater = appEpochOf(decision) > (this.#served.appEpochs.get(appId) ?? 0);
-    await this.#served.rememberApp(keyring, appId, appEpochOf(decision));
+    await this.#served.rememberApp(keyring, appId, appEpochOf(decision), decision.leakedAppEpoch);
     if (isLater) void this.#witnesses?.mention(appId);
     return decision;
   }
@@ -155,6 +124,11 @@ export class EpochGuard {
     return this.#source.kind === 'listed' ? this.#source.appEpochs() : undefined;
   }
 
+  get #leaks(): ReadonlyMap<string, number> {
+    if (this.#source.kind === 'listed' && this.#listed !== undefined) return leakedEpochs(this.#source.leakMarks());
+    return new Map([...this.#served.leakedAppEpochs, ...this.#lostMarks]);
+  }
+
   /** An application that the policy has dropped has not gone back, and stays on record. */
   async #askAgain(appId: string, sender: string): Promise<void> {
     try {
@@ -169,24 +143,29 @@ export class EpochGuard {
 
   /** @throws PolicyError EPOCH_NOT_HELD when the application's epoch went back; what `decide` throws */
   async #forwards(appId: string, decide: () => Promise<Authorization>): Promise<Authorization> {
-    const served = (): number => this.#served.appEpochs.get(appId) ?? 0;
+    const setbackIn = (answer: Authorization): AppSetback | null =>
+      setbackOf(this.#served, appId, appEpochOf(answer), answer.leakedAppEpoch);
     let decision = await decide();
     const elsewhere = (decision.epochs && (await this.#witnesses?.highest(appId))) ?? 0;
     // While the epoch is raised, a later answer can overtake this one.
-    if (appEpochOf(decision) < Math.max(served(), elsewhere)) decision = await decide();
-    const [named, before] = [appEpochOf(decision), this.#named.get(appId)];
+    if (setbackIn(decision) !== null || appEpochOf(decision) < elsewhere) decision = await decide();
+    const [named, before, setback] = [appEpochOf(decision), this.#named.get(appId), setbackIn(decision)];
     if (before !== undefined || this.#named.size < MAX_SEEN_APPS) this.#named.set(appId, named);
-    if (named >= Math.max(served(), elsewhere)) return decision;
+    const wasMarkLost = this.#lostMarks.delete(appId);
+    if (setback === null && named >= elsewhere) return decision;
     // This is not recorded, so it ends with the rollback on that replica.
-    if (named >= served())
+    if (setback === null)
       throw new PolicyError(
         'EPOCH_NOT_HELD',
         `the policy went back from app epoch ${elsewhere}, which another replica has served, to ${named}: its owner must undo that, or the operator confirm it on that replica`,
       );
-    if (named !== before) this.#log.error({ appId }, describeSetback({ appId, served: served(), named }));
+    const { served, isMarkLost } = setback;
+    if (isMarkLost) this.#lostMarks.set(appId, decision.leakedAppEpoch ?? NO_LEAK);
+    if (named !== before || isMarkLost !== wasMarkLost) this.#log.error({ appId }, describeSetback(setback));
+    const what = named < served ? `went back from app epoch ${served} to ${named}` : 'has lost the mark of a leak';
     throw new PolicyError(
       'EPOCH_NOT_HELD',
-      `the policy went back from app epoch ${served()} to ${named}: its owner must undo that, or the operator of the KMS confirm it`,
+      `the policy ${what}: its owner must undo that, or the operator of the KMS confirm it`,
     );
   }
 }

@@ -30,8 +30,6 @@ export interface Registries {
   readonly head: CurrentRoot | undefined;
 }
 
-type ComparedRoots = Pick<Keyring, 'hashAt' | 'missing' | 'currentEpoch'>;
-
 export function epochRows(keyring: Keyring, registries: Registries, served: ServedEpochs): EpochRow[] {
   return keyring.epochs.map(({ rootCaKey, k256, attestation = new Uint8Array() }, epoch) => ({
     epoch,
@@ -46,7 +44,7 @@ export function epochRows(keyring: Keyring, registries: Registries, served: Serv
 
 /** What keeps a KMS from serving the newest registered root; null if nothing does. */
 export function registryProblem(
-  roots: ComparedRoots,
+  roots: Keyring,
   registry: CurrentRoot | undefined,
   served: ServedEpochs,
 ): string | null {
@@ -58,14 +56,14 @@ export function registryProblem(
   const rivalry = setback ?? registeredRival(registry, served);
   if (rivalry !== null) return rivalry;
   const missing = roots.missing(registry);
-  if (missing !== null) return lacking(missing.epoch);
+  if (missing !== null) return lacking(missing.epoch, roots);
   return roots.hashAt(registry.rootEpoch) === registry.rootEpochHash
     ? served.rivalry(roots, registry.rootEpoch)
     : `the root keys up to epoch ${registry.rootEpoch} are not the registered ones`;
 }
 
 /** The same for a registration that a chain has not confirmed yet. */
-export function unconfirmedProblem(roots: ComparedRoots, head: CurrentRoot | undefined): string | null {
+export function unconfirmedProblem(roots: Keyring, head: CurrentRoot | undefined): string | null {
   const missing = roots.missing(head);
   if (missing === null) return null;
   return `a root that this KMS lacks is being registered for epoch ${missing.epoch}: fetch it when the chain has confirmed that`;
@@ -79,8 +77,20 @@ export function registeredRival(registry: CurrentRoot, served: ServedEpochs): st
   return rival(rootEpoch, rootEpochHash) ?? rival(latestRootEpoch, latestRootEpochHash);
 }
 
-function lacking(epoch: number): string {
-  return `this KMS lacks the registered root of epoch ${epoch}: run \`dstack kms epochs fetch <url of a replica that has it>\``;
+function lacking(epoch: number, roots: Keyring): string {
+  const fetch = 'run `dstack kms epochs fetch <url of a replica that has it>`';
+  return roots.followsLeak(epoch)
+    ? `the registered root of epoch ${epoch} is not the one that this KMS holds since a leak. If it is older, the thief may have it: register the held one. If it is newer, ${fetch}`
+    : `this KMS lacks the registered root of epoch ${epoch}: ${fetch}`;
+}
+
+/** A sentence if `epoch` lies before a leak that this KMS has left behind once. */
+export function returnToLeak(keyring: Keyring, epoch: number, served: ServedEpochs): readonly string[] {
+  const safe = keyring.firstSafeEpoch(served.highestRootEpoch);
+  if (epoch >= safe) return [];
+  return [
+    `root epoch ${epoch} has leaked, and the thief has every key under it: make root epoch ${safe} current again. To save an application's data, let only that one stay`,
+  ];
 }
 
 export function stateOf(

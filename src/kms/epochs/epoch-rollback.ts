@@ -53,7 +53,7 @@ export async function rollBackRoot(
 /** The current root remains, and applications may stay on an earlier one again. */
 async function allowStay(to: number, peer: string, { served, record, log }: RollbackServices): Promise<void> {
   const from = served.oldestRootEpoch;
-  if (to >= from) throw invalidArgument(`root epoch ${to} is not earlier than ${from}, on which applications may stay`);
+  if (to >= from) return;
   await record({ event: 'rollback', peer, from, to, stay: true });
   await served.lowerRoot(served.rootEpoch, to).catch(notStored);
   log.warn({ from, to }, `an administrator let applications stay on root epoch ${to} again`);
@@ -63,7 +63,8 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
 export async function rollBackApp(appId: string, to: number, peer: string, services: RollbackServices): Promise<void> {
   const { served, authorizer, record, log } = services;
   const from = served.appEpochs.get(appId) ?? 0;
-  if (to >= from) throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
+  if (to >= from && !served.leakedAppEpochs.has(appId))
+    throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
   const named = await authorizer.appEpoch(appId, 'admin');
   if (named !== to)
     throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change it first`);

@@ -5,6 +5,7 @@ import type { StoredKeySet } from '../key-store.js';
 import type { Keyring } from '../keyring.js';
 import type { Problem } from '../readiness/readiness.js';
 import { EpochGuard } from './epoch-guard.js';
+import { returnToLeak } from './epoch-report.js';
 import { LiveKeyring } from './live-keyring.js';
 import { type EpochLogs, NextActivation } from './next-activation.js';
 import { PeerEpochs, type PeerEpochsOptions } from './peer-epochs.js';
@@ -138,7 +139,9 @@ export class Epochs {
 
   #problem(): Problem | null {
     const { problem } = this.served;
+    const { keyring } = this.live;
     return (
+      warning('a leaked root is current again', returnToLeak(keyring, keyring.currentEpoch, this.served)) ??
       warning('a new epoch cannot be recorded, so its keys are refused', problem === null ? [] : [problem]) ??
       warning('the policy went back to a retired epoch of an application', this.rotation.appSetbacks()) ??
       warning('replicas disagree about epochs', this.#peers.problems) ??

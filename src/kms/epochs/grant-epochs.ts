@@ -39,7 +39,8 @@ export interface GrantRules {
 /**
  * The epochs that an allowed application gets, by every releasing method. Earlier keys open what was encrypted with
  * them. Later ones do not exist yet (spec/epochs.md sections 6.2, 20 and 21).
- * @throws ServiceError INVALID_ARGUMENT; AppraisalError SESSION_NOT_BOUND, KEYS_LEAKED; PolicyError EPOCH_NOT_HELD
+ * @throws ServiceError INVALID_ARGUMENT; AppraisalError SESSION_NOT_BOUND, KEYS_LEAKED, ROOT_NOT_SHOWN;
+ *   PolicyError EPOCH_NOT_HELD
  */
 export function grantEpochs(
   request: EpochRequest,
@@ -84,8 +85,9 @@ function defaultRoot(request: EpochRequest, decision: Authorization, { keyring, 
       `the policy keeps this application on root epoch ${stay}, which this KMS has left: its owner must undo that, or the operator of the KMS confirm it`,
     );
   if (isForBoot && root > shownRoot)
-    throw invalidArgument(
-      `this application is on root epoch ${root}, and this address shows root epoch ${shownRoot}: call the KMS by a host name that begins with "root-${root}.", or let the application stay with \`dstack policy stay\``,
+    throw new AppraisalError(
+      'ROOT_NOT_SHOWN',
+      `this application is on root epoch ${root}, and this address shows root epoch ${shownRoot}: call the KMS by a host name that begins with "root-${root}.". If the guest pins the earlier root, let it stay with \`dstack policy stay\` instead`,
     );
   return root;
 }

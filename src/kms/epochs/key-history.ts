@@ -3,6 +3,8 @@
 export interface AppHistory {
   /** Every request for keys named its root. A record of release 0.3 does not say so. */
   readonly isPinned: boolean;
+  /** The latest root epoch under which a guest has booted. */
+  readonly newestRoot: number;
   /** The boot flow that each instance last used: `old` is probably from before dstack 0.6.4. */
   readonly bootFlows: ReadonlyMap<string, 'old' | 'new' | 'unknown'>;
 }

@@ -9,6 +9,7 @@ import { hashesOf, Keyring, rootEpochHash } from '../keyring.js';
 import { loadRoot } from '../load-root-keys.js';
 import { storedRoot } from '../roots/generate-keys.js';
 import type { RootEpoch } from '../root-keys.js';
+import { hasLeakMark } from './leak-mark.js';
 import type { ServedEpochs } from './served-epochs.js';
 import { loadRoots, type RootServices, type ServedRoots, serveRoots } from './served-roots.js';
 
@@ -70,6 +71,10 @@ export class LiveKeyring {
       if (epoch <= currentEpoch) throw invalidArgument(`root epoch ${epoch} has been activated and cannot be replaced`);
       const rivalry = served.rivalry(hashesOf([...epochs.slice(0, epoch), root]), epoch);
       if (rivalry !== null) throw invalidArgument(rivalry);
+      if (this.keyring.followsLeak(epoch) && !hasLeakMark(root.k256.scalar))
+        throw invalidArgument(
+          `root epoch ${epoch} of this KMS was made after a leak, and the registered one was not: register the held one`,
+        );
       await store.addRoot(epoch, storedRoot(root));
       this.#stored = await store.load();
       const roots = [...epochs.slice(0, epoch), ...loadRoots(this.#stored).slice(epoch)];
@@ -96,6 +101,8 @@ export class LiveKeyring {
   /** The root that was set aside for `epoch` and has this chain hash; undefined for none. @throws KeyStoreError */
   async findSetAside(epoch: number, hash: string): Promise<RootEpoch | undefined> {
     const { store, log } = this.#services;
+    // What a marked root has displaced was in the thief's copy.
+    if (this.keyring.followsLeak(epoch)) return undefined;
     const earlier = this.keyring.epochs.slice(0, epoch);
     for (const stored of await store.rootsSetAside(epoch)) {
       try {

@@ -2,12 +2,20 @@ import type { Timing } from '../../lib/async/timing.js';
 import type { AdmissionRules } from '../admit.js';
 import type { Keyring } from '../keyring.js';
 import { applicationReport } from './application-report.js';
-import { describeSetback, type EpochGuard } from './epoch-guard.js';
-import { type EpochReport, epochRows, type Registries, registryProblem, unconfirmedProblem } from './epoch-report.js';
+import type { EpochGuard } from './epoch-guard.js';
+import {
+  type EpochReport,
+  epochRows,
+  type Registries,
+  registryProblem,
+  returnToLeak,
+  unconfirmedProblem,
+} from './epoch-report.js';
 import { NAMED_APPS } from './key-history.js';
 import { leakGaps } from './leak-gaps.js';
 import type { EpochLogs, NextActivation } from './next-activation.js';
 import type { ServedEpochs } from './served-epochs.js';
+import { describeSetback } from './setbacks.js';
 
 export interface ReportSources {
   readonly served: ServedEpochs;
@@ -60,6 +68,7 @@ export async function reportOf(
     epochs,
     applicationProblems: [...(apps?.problems ?? []), ...[...gaps.values()].slice(0, NAMED_APPS)],
     problems: [
+      ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
       ...(mismatch === null ? [] : [mismatch]),
       ...problems,
       ...(served.problem === null ? [] : [`a new epoch cannot be recorded: ${served.problem}`]),

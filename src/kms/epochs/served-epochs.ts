@@ -14,7 +14,12 @@ export interface ServedRecord {
   readonly oldestRootEpoch?: number | undefined;
   /** As `rootEpoch`, for each application that has left epoch 0, by its id. */
   readonly appEpochs: ReadonlyMap<string, number>;
+  /** The last leaked epoch of those that a policy has marked. */
+  readonly leakedAppEpochs?: ReadonlyMap<string, number> | undefined;
 }
+
+/** In place of the last leaked epoch. */
+export const NO_LEAK = -1;
 
 export const NOTHING_SERVED: ServedRecord = { rootHashes: [], rootEpoch: 0, appEpochs: new Map() };
 
@@ -41,13 +46,14 @@ export class ServedEpochs {
   #rootEpoch: number;
   #oldestRootEpoch: number;
   readonly #appEpochs: Map<string, number>;
+  readonly #leakedAppEpochs: Map<string, number>;
   /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
   readonly #unsaved = new Map<string, symbol>();
   readonly #alone = oneAtATime();
   #failure: string | null = null;
 
   constructor(
-    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs }: ServedRecord,
+    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs, leakedAppEpochs }: ServedRecord,
     store: ServedRecordStore,
   ) {
     this.store = store;
@@ -55,6 +61,7 @@ export class ServedEpochs {
     this.#rootEpoch = rootEpoch;
     this.#oldestRootEpoch = oldestRootEpoch;
     this.#appEpochs = new Map(appEpochs);
+    this.#leakedAppEpochs = new Map(leakedAppEpochs);
   }
 
   get rootEpoch(): number {
@@ -76,6 +83,10 @@ export class ServedEpochs {
 
   get appEpochs(): ReadonlyMap<string, number> {
     return this.#appEpochs;
+  }
+
+  get leakedAppEpochs(): ReadonlyMap<string, number> {
+    return this.#leakedAppEpochs;
   }
 
   /** Why an epoch that is in force is not on record, and its keys are refused; null when all are. */
@@ -119,11 +130,11 @@ export class ServedEpochs {
     const objection = this.setback(currentEpoch) ?? this.rivalry(keyring, currentEpoch);
     if (objection !== null) throw new PolicyError('EPOCH_NOT_HELD', objection);
     if (currentEpoch > this.#rootEpoch) this.#raiseRoot(keyring, currentEpoch);
-    if (oldest > this.#oldestRootEpoch) {
-      this.#oldestRootEpoch = oldest;
-      this.#unsaved.set(ROOT, Symbol());
-    }
+    const hasStayEnded = oldest > this.#oldestRootEpoch;
+    if (hasStayEnded) this.#oldestRootEpoch = oldest;
     if (this.#unsaved.has(ROOT)) await this.#save(ROOT);
+    // No new key leaves because a stay ends, so a full disk refuses nothing. The next write or start records it.
+    else if (hasStayEnded) await this.#alone(() => this.store.save(this.record)).catch(() => undefined);
   }
 
   /** Records which two keys are the first root, so that a later start finds a mix. @throws what the store throws */
@@ -134,14 +145,18 @@ export class ServedEpochs {
   }
 
   /** Resolves when `epoch`, or a later one, is on record. @throws ServiceError NOT_READY */
-  async rememberApp(roots: HeldHashes, appId: string, epoch: number): Promise<void> {
-    this.#raiseApp(roots, appId, epoch);
+  async rememberApp(roots: HeldHashes, appId: string, epoch: number, leaked?: number): Promise<void> {
+    this.#raiseApp(roots, appId, epoch, leaked);
     if (this.#unsaved.has(appId)) await this.#save(appId);
   }
 
   /** The same for many, in one write. */
-  async rememberApps(roots: HeldHashes, epochs: readonly (readonly [appId: string, epoch: number])[]): Promise<void> {
-    for (const [appId, epoch] of epochs) this.#raiseApp(roots, appId, epoch);
+  async rememberApps(
+    roots: HeldHashes,
+    epochs: readonly (readonly [appId: string, epoch: number])[],
+    leaks?: ReadonlyMap<string, number>,
+  ): Promise<void> {
+    for (const [appId, epoch] of epochs) this.#raiseApp(roots, appId, epoch, leaks?.get(appId));
     const [unsaved] = epochs.find(([appId]) => this.#unsaved.has(appId)) ?? [];
     if (unsaved !== undefined) await this.#save(unsaved);
   }
@@ -156,7 +171,7 @@ export class ServedEpochs {
     });
   }
 
-  /** As `lowerRoot`. */
+  /** As `lowerRoot`. The mark of a leak goes too, and returns with the next decision if the policy still has it. */
   lowerApp(appId: string, epoch: number): Promise<void> {
     const lowered = (epochs: Map<string, number>): Map<string, number> => {
       if (epoch === 0) epochs.delete(appId);
@@ -164,7 +179,9 @@ export class ServedEpochs {
       return epochs;
     };
     return this.#alone(async () => {
-      await this.store.save({ ...this.record, appEpochs: lowered(new Map(this.#appEpochs)) });
+      const leakedAppEpochs = new Map([...this.#leakedAppEpochs].filter(([id]) => id !== appId));
+      await this.store.save({ ...this.record, appEpochs: lowered(new Map(this.#appEpochs)), leakedAppEpochs });
+      this.#leakedAppEpochs.delete(appId);
       lowered(this.#appEpochs);
     });
   }
@@ -180,6 +197,7 @@ export class ServedEpochs {
       rootEpoch: this.#rootEpoch,
       oldestRootEpoch: this.#oldestRootEpoch,
       appEpochs: this.#appEpochs,
+      leakedAppEpochs: this.#leakedAppEpochs,
     };
   }
 
@@ -189,11 +207,14 @@ export class ServedEpochs {
     this.#unsaved.set(ROOT, Symbol());
   }
 
-  #raiseApp(roots: HeldHashes, appId: string, epoch: number): void {
-    if (epoch <= (this.#appEpochs.get(appId) ?? 0)) return;
+  #raiseApp(roots: HeldHashes, appId: string, epoch: number, leaked = NO_LEAK): void {
+    const served = this.#appEpochs.get(appId) ?? 0;
+    const isNewLeak = leaked > (this.#leakedAppEpochs.get(appId) ?? NO_LEAK);
+    if (epoch <= served && !isNewLeak) return;
     // The first root tells whose record this is.
     if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
-    this.#appEpochs.set(appId, epoch);
+    this.#appEpochs.set(appId, Math.max(epoch, served));
+    if (isNewLeak) this.#leakedAppEpochs.set(appId, leaked);
     this.#unsaved.set(appId, Symbol());
   }
 

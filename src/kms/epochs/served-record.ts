@@ -10,13 +10,15 @@ const MAX_SENT_APPS = 10_000;
 const APPS_PER_ROOT = 16;
 
 const epoch = z.int().min(0).max(0xffff_ffff);
+const byApp = z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch).transform((all) => new Map(Object.entries(all)));
 
 export const servedRecordSchema = z
   .object({
     rootEpoch: epoch,
     oldestRootEpoch: epoch.optional(),
     rootHashes: z.array(z.string().regex(/^[0-9a-f]{64}$/)).min(1),
-    appEpochs: z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch).transform((all) => new Map(Object.entries(all))),
+    appEpochs: byApp,
+    leakedAppEpochs: byApp.optional(),
     isPartial: z.boolean().optional(),
   })
   .refine(
@@ -28,12 +30,19 @@ export interface SentRecord extends ServedRecord {
   readonly isPartial?: boolean | undefined;
 }
 
-export function servedRecordJson({ rootEpoch, oldestRootEpoch, rootHashes, appEpochs }: ServedRecord): object {
+export function servedRecordJson({
+  rootEpoch,
+  oldestRootEpoch,
+  rootHashes,
+  appEpochs,
+  leakedAppEpochs = new Map(),
+}: ServedRecord): object {
   return {
     rootEpoch,
     ...(oldestRootEpoch !== rootEpoch && { oldestRootEpoch }),
     rootHashes,
     appEpochs: Object.fromEntries(appEpochs),
+    ...(leakedAppEpochs.size > 0 && { leakedAppEpochs: Object.fromEntries(leakedAppEpochs) }),
   };
 }
 
@@ -46,9 +55,13 @@ export function servedUpTo(roots: HeldHashes, rootEpoch: number): ServedRecord {
 export function writeSentRecord(record: ServedRecord, roots: HeldHashes): string {
   const rootHashes = record.rootHashes.length === 0 ? hashesUpTo(roots, 0) : record.rootHashes;
   const room = Math.max(0, MAX_SENT_APPS - APPS_PER_ROOT * (rootHashes.length - 1));
-  const appEpochs = new Map([...record.appEpochs].slice(0, room));
+  const leakedAppEpochs = new Map([...(record.leakedAppEpochs ?? [])].slice(0, room / 2));
+  const appEpochs = new Map([...record.appEpochs].slice(0, room - leakedAppEpochs.size));
   const isPartial = appEpochs.size < record.appEpochs.size;
-  return JSON.stringify({ ...servedRecordJson({ ...record, rootHashes, appEpochs }), ...(isPartial && { isPartial }) });
+  return JSON.stringify({
+    ...servedRecordJson({ ...record, rootHashes, appEpochs, leakedAppEpochs }),
+    ...(isPartial && { isPartial }),
+  });
 }
 
 /** @param roots those that came with it. @throws FormatError */
@@ -65,13 +78,21 @@ export function readSentRecord(text: string, roots: HeldHashes): SentRecord {
 export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRecord {
   const rival = own.rootHashes.findIndex((hash, at) => hash !== (other.rootHashes[at] ?? hash));
   if (rival === 0) return own;
-  const appEpochs = new Map(own.appEpochs);
-  for (const [appId, served] of other.appEpochs) if (served > (appEpochs.get(appId) ?? 0)) appEpochs.set(appId, served);
-  if (rival > 0) return { ...own, appEpochs };
+  const apps = {
+    appEpochs: later(own.appEpochs, other.appEpochs),
+    leakedAppEpochs: later(own.leakedAppEpochs, other.leakedAppEpochs),
+  };
+  if (rival > 0) return { ...own, ...apps };
   return {
     rootEpoch: Math.max(own.rootEpoch, other.rootEpoch),
     oldestRootEpoch: Math.max(own.oldestRootEpoch ?? own.rootEpoch, other.oldestRootEpoch ?? other.rootEpoch),
     rootHashes: other.rootHashes.length > own.rootHashes.length ? other.rootHashes : own.rootHashes,
-    appEpochs,
+    ...apps,
   };
+}
+
+function later(own?: ReadonlyMap<string, number>, other?: ReadonlyMap<string, number>): ReadonlyMap<string, number> {
+  const merged = new Map(own);
+  for (const [appId, theirs] of other ?? []) merged.set(appId, Math.max(theirs, merged.get(appId) ?? 0));
+  return merged;
 }

@@ -37,6 +37,8 @@ export type AppraisalCode =
   | 'SESSION_NOT_BOUND'
   /** The machine had keys that leaked, or would open a disk with one. */
   | 'KEYS_LEAKED'
+  /** A guest called an address that shows another root than that of its keys. */
+  | 'ROOT_NOT_SHOWN'
   | 'SESSION_OTHER_MACHINE';
 
 /** The evidence is genuine but not acceptable as such: debug mode, old TCB, image binding, closed gate. */

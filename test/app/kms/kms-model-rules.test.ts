@@ -1,5 +1,6 @@
 // One short sequence of the model for each rule of rotation. `play` checks all invariants after every step.
 import { describe, expect, it, onTestFinished } from 'vitest';
+import { discardEpoch } from '../../../src/cli/kms/epochs.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { connected, hostOfRoot, leadsTo } from '../../support/model/connection.js';
 import { PROBE } from '../../support/model/fleet.js';
@@ -48,6 +49,9 @@ describe('a planned rotation', () => {
     expect(world.fleet.policy.rootEpoch).toBe(0);
     await play(world, ['activate']);
     expect(await trouble(world)).toContain('root-1.');
+    await expect
+      .poll(async () => JSON.stringify(await world.fleet.at(0).call('ListRefusals')))
+      .toContain('ROOT_NOT_SHOWN');
   });
 
   it('is not advised while nobody stays', async () => {
@@ -79,6 +83,24 @@ describe('a planned rotation', () => {
     expect(answering(world)).toEqual([false]);
     await play(world, ['confirmRollback']);
     expect(answering(world)).toEqual([true]);
+  });
+
+  it('names the guests that a late stay would strand, before its confirmation', async () => {
+    const world = await after({ app: 'F3' }, ...ROTATION, ['move', 'app'], ['settle'], ['rollBackPolicy', 2]);
+    const kms = world.fleet.at(0);
+    expect((await kms.epochs()).notes.join()).toContain(`neither keys nor certificates: ${appIdOf('app')}.`);
+    expect(await kms.check()).toContain('Before you confirm it');
+  });
+
+  it('does not end a stay for a number that names no root', async () => {
+    const world = await after({ app: 'F1' }, ['prepare'], ['stay', 'app'], ['activate']);
+    const kms = world.fleet.at(0);
+    const right = kms.policy;
+    for (const policy of [right.replace(/"rootEpoch": ?0/, '"rootEpoch":7'), right]) {
+      kms.policy = policy;
+      await kms.call('Reload');
+      expect((await trouble(world)) === null).toBe(policy === right);
+    }
   });
 
   it('of an application keeps the disk and the env file of a guest that knows epochs', async () => {
@@ -126,6 +148,25 @@ describe('after the leak of a root', () => {
     const world = await after({}, ['create', 0, 'leaked'], ['stealDirectory'], ['prepareAfterLeak']);
     await play(world, ['stealDirectory'], ['prepareAfterLeak']);
     expect(world.thief.roots.size).toBeGreaterThan(1);
+  });
+
+  it('an older policy does not bring back the pending root that the thief has', async () => {
+    const stolen: Step[] = [['join'], ['prepare'], ['stealDirectory'], ['rollBackPolicy', 1]];
+    const world = await after({}, ...stolen, ['create', 0, 'leaked'], ['register', 1], ['fetch', 0, 1], ['activate']);
+    const marked = world.fleet.at(0);
+    expect(marked.answers).toBe(false);
+    expect((await marked.epochs()).problems[0]).toContain('the thief may have it');
+    expect(await marked.check()).toContain('the thief may have it');
+    expect((await discardEpoch(marked.call)).text.at(-1)).toContain('has now forgotten');
+  });
+
+  it('going back to the leaked root is a problem before its confirmation and after it', async () => {
+    const world = await after({}, ...ROOT_LEAK);
+    for (const step of [['rollBackPolicy', 1], ['confirmRollback']] as const) {
+      await play(world, step);
+      expect((await world.fleet.at(0).epochs()).problems[0]).toContain('root epoch 0 has leaked');
+    }
+    expect((await world.fleet.at(0).complaints()).join()).toContain('a leaked root is current again');
   });
 
   it('the report names a client that keeps its keys by its pin, but loses its certificates', async () => {
@@ -188,6 +229,19 @@ describe('after the leak of an application', () => {
     expect(await gaps(world)).toContain('was served under app epoch 1');
     await play(world, ['markLeaked', 'app']);
     expect(await gaps(world)).toBe('');
+  });
+
+  it('a policy without the mark gives nothing, also on a joined or restored replica, until that is confirmed', async () => {
+    const copies: Step[] = [['backUp'], ['join'], ['restore', 0, null], ['restart']];
+    const world = await after({ app: 'F3' }, ...APP_LEAK, ...copies, ['rollBackPolicy', 1], ['rotateApp', 'app']);
+    await play(world, ['join', 1], ['restore', 0, 0]);
+    expect(loot(world).join()).not.toContain('0/1');
+    for (const replica of world.fleet.replicas) {
+      expect((await replica.epochs()).problems.join()).toContain('has lost the mark');
+      expect(await replica.check()).toContain('has lost the mark');
+    }
+    await play(world, ['confirmRollback']);
+    expect(loot(world).join()).toContain('0/1');
   });
 
   it('our client binds its session, and so gets the new keys while it runs', async () => {

@@ -153,6 +153,21 @@ it('a retired root that is not the served one is named, and stops the start', as
   await expect(kms.start()).rejects.toThrow('epochs/1/ in the key directory does not hold the root');
 }, 120_000);
 
+it('a foreign key in the current root of a rotated directory stops the start', async () => {
+  const kms = await Replica.bootstrap([APP]);
+  await kms.rotate();
+  writeFileSync(kms.path('keys', 'root-k256.key'), Buffer.alloc(32, 7));
+  await expect(kms.start()).rejects.toThrow('root-k256.key is of another root');
+});
+
+it('so does a foreign CA in a replica that has no record of its keys', async () => {
+  const [kms, other] = [await Replica.bootstrap([APP]), await Replica.bootstrap([APP])];
+  rmSync(kms.path('keys', 'bootstrap-info.json'));
+  for (const name of ['root-ca.key', 'root-ca.crt'])
+    writeFileSync(kms.path('keys', name), readFileSync(other.path('keys', name)));
+  await expect(kms.start()).rejects.toThrow('root-ca.key is of another root');
+});
+
 it('an app epoch does not go back, also after a restart, and other applications are served', async () => {
   const kms = await Replica.bootstrap([APP, OTHER]);
   const [yesterday, first, appId] = [kms.policy, await kms.key(APP), hex(APP.appId)];

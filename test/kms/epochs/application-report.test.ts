@@ -6,11 +6,15 @@ import { boundedAppEpochs } from '../../../src/kms/policy/app-epochs.js';
 import { AS_SERVICE, asChain, asFile } from '../../support/kms/held-roots.js';
 
 const GATEWAY = 'ab'.repeat(20);
-const guest = (flow: 'old' | 'new' | 'unknown') => ({ isPinned: false, bootFlows: new Map([['1', flow]]) });
+const guest = (flow: 'old' | 'new' | 'unknown') => ({
+  isPinned: false,
+  newestRoot: 0,
+  bootFlows: new Map([['1', flow]]),
+});
 const HISTORY: KeyHistory = {
   extent: 'whole',
   apps: new Map([
-    ['agent', { isPinned: true, bootFlows: new Map() }],
+    ['agent', { isPinned: true, newestRoot: 0, bootFlows: new Map() }],
     ...(['old', 'new', 'unknown'] as const).map((flow) => [flow, guest(flow)] as const),
   ]),
   versions: new Map(),

@@ -58,7 +58,7 @@ it('remembers what a policy service said last, and asks it again about a setback
   answers[0] = 0;
   await ask('other');
   expect([...guard.appIds].toSorted()).toEqual(['app', 'other']);
-  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
+  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1, isMarkLost: false }]);
   answers[0] = 2;
   await guard.refresh();
   expect(guard.setbacks()).toEqual([]);
@@ -69,7 +69,7 @@ it('keeps a setback while the policy service gives no answer', async () => {
   expect([...guard.appIds]).toEqual(['app']);
   await expect(ask()).rejects.toThrow('went back');
   await guard.review();
-  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
+  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1, isMarkLost: false }]);
 });
 
 it('remembers an epoch of a policy service that a peer has asked about', async () => {
@@ -140,4 +140,16 @@ it.each<[string, Partial<AppAuthorizer>, isChain: boolean, setbacks: number]>([
 
 it('compares no application with the peers that a policy file has dropped', () => {
   expect([...guarded([0], asFile(new Map())).guard.appIds]).toEqual([]);
+});
+
+it('refuses while a policy service leaves out the mark of a leak that it has sent', async () => {
+  const decision = { gatewayAppId: '', epochs: registryOf('AB', 2), leakedAppEpoch: 1 as number | undefined };
+  const { guard, ask } = guarded([2], { authorizeApp: async () => decision });
+  await ask();
+  for (decision.leakedAppEpoch of [undefined, 0]) {
+    await expect(ask()).rejects.toThrow('has lost the mark');
+    expect(guard.setbacks()).toMatchObject([{ isMarkLost: true }]);
+  }
+  decision.leakedAppEpoch = 1;
+  expect([await ask(), guard.setbacks()]).toEqual([2, []]);
 });

@@ -8,6 +8,7 @@ const recordOf = (rootEpoch: number, roots: string[], apps = {}) => ({
   oldestRootEpoch: 0,
   rootHashes: roots.map(hashOf),
   appEpochs: new Map(Object.entries(apps)),
+  leakedAppEpochs: new Map(),
 });
 
 it('writes a later root once, and nothing for the first', async () => {
@@ -87,4 +88,17 @@ it('a rollback changes one epoch, and only once it is on the disk', async () => 
   void served.lowerApp('other', 0);
   await served.settled();
   expect(disk.saved.at(-1)).toEqual(recordOf(0, ['A', 'AB'], { one: 1 }));
+});
+
+it('a full disk refuses nothing when a stay ends, but the first key after the mark of a leak', async () => {
+  const { served, disk } = servedOf('');
+  await served.rememberRoot(serving('AB'));
+  await served.rememberApp(serving('AB'), 'app', 1);
+  disk.isFull = true;
+  await served.rememberRoot(serving('AB'), 1);
+  expect([served.oldestRootEpoch, served.problem]).toEqual([1, null]);
+  await expect(served.rememberApp(serving('AB'), 'app', 1, 0)).rejects.toThrow('cannot be recorded');
+  disk.isFull = false;
+  await served.rememberApp(serving('AB'), 'app', 1, 0);
+  expect(disk.saved.at(-1)).toMatchObject({ oldestRootEpoch: 1, leakedAppEpochs: new Map([['app', 0]]) });
 });

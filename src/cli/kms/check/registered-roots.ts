@@ -6,11 +6,11 @@ import { loadRoot, loadRootKeys } from '../../../kms/load-root-keys.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
 import type { AppAuthorizer, CurrentRoot } from '../../../kms/app-authorizer.js';
-import { describeSetback, setbacksIn } from '../../../kms/epochs/epoch-guard.js';
+import { describeSetback, leakedEpochs, setbacksIn, stayProblems } from '../../../kms/epochs/setbacks.js';
 import { registeredRival, registryProblem } from '../../../kms/epochs/epoch-report.js';
-import { currentRootEpoch, hashesOf, missingRoot, type PublicRoots } from '../../../kms/keyring.js';
+import { currentRootEpoch, hashesOf, Keyring, type PublicRoots } from '../../../kms/keyring.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
-import { appEpochsOf, registeredRoots } from '../../../kms/policy/file/file-epochs.js';
+import { appEpochsOf, leakMarksOf, registeredRoots } from '../../../kms/policy/file/file-epochs.js';
 import { readJsonFile } from '../../../lib/config/json-file.js';
 import { POLICY_FORMAT } from '../../../kms/policy/file/policy-format.js';
 import { createWebhookPolicy } from '../../../kms/policy/webhook/webhook-policy.js';
@@ -22,10 +22,13 @@ import { servedBefore } from '../../../kms/store/served-before.js';
 import { hasRoomForRecord } from '../../../kms/store/served-epochs-file.js';
 import { protectMemory } from '../../../daemon/exec.js';
 import { fault, type Outcome, PATIENCE_MS, withAccessAdvice } from './trial.js';
+import type { RootEpoch } from '../../../kms/root-keys.js';
+import { oldestStay } from '../../../kms/policy/file/stays.js';
 
 interface Registry {
   readonly roots: CurrentRoot | undefined;
   readonly appEpochs?: ReadonlyMap<string, number>;
+  readonly leaks?: ReadonlyMap<string, number>;
 }
 
 /**
@@ -39,10 +42,10 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
     epoch === newest && config.keyringDir === null ? directory : join(directory, EARLIER, String(epoch)),
   );
   protectMemory();
-  let roots: readonly PublicRoots[];
+  let roots: readonly RootEpoch[];
   try {
     requireSecp256k1Binding();
-    roots = await Promise.all(folders.map(publicRoot));
+    roots = await Promise.all(folders.map(loadedRoot));
     if (config.keyringDir === null) await assertUsableSet(directory);
     await Promise.all([...new Set([directory, config.certDir, ...folders])].map(assertReadable));
   } catch (error) {
@@ -76,11 +79,12 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
     served.rootEpoch > 0 && registry.roots === undefined
       ? 0
       : await currentRootEpoch({ currentRoot: async () => registry.roots }, roots);
-  const held = { ...hashesOf(roots), currentEpoch: named };
-  const missing = missingRoot(held, registry.roots);
-  const problem = registryProblem({ ...held, missing: () => missing }, registry.roots, served);
+  const held = new Keyring(roots, named);
+  const missing = held.missing(registry.roots);
+  const problem = registryProblem(held, registry.roots, served);
   const isOnlyMissing =
     missing !== null &&
+    !held.followsLeak(missing.epoch) &&
     registry.roots !== undefined &&
     (served.setback(registry.roots.rootEpoch) ?? registeredRival(registry.roots, served)) === null;
   if (isOnlyMissing && (await isSetAside(directory, roots.slice(0, missing.epoch), missing.hash)))
@@ -89,7 +93,8 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
       says: `the registered root of epoch ${missing.epoch} is in replaced/, and the KMS will bring it back`,
     });
   else if (problem !== null) findings.push({ status: 'failed', says: problem });
-  const [setback, ...more] = setbacksIn(served, registry.appEpochs ?? new Map());
+  for (const says of stayProblems(registry.roots, served)) findings.push({ status: 'failed', says });
+  const [setback, ...more] = setbacksIn(served, registry.appEpochs ?? new Map(), registry.leaks ?? new Map());
   if (setback !== undefined)
     findings.push({
       status: 'failed',
@@ -115,7 +120,7 @@ export async function registeredEpoch(config: KmsConfig): Promise<number | null>
 }
 
 /** Loads the root as a start does, so that a damaged key shows. */
-async function publicRoot(folder: string): Promise<PublicRoots> {
+async function loadedRoot(folder: string): Promise<RootEpoch> {
   return loadRoot(await storedRoot(folder), `${folder}/`);
 }
 
@@ -153,7 +158,7 @@ async function textOf(folder: string, name: string): Promise<string> {
 
 async function isSetAside(directory: string, earlier: readonly PublicRoots[], hash: string): Promise<boolean> {
   for (const folder of await foldersSetAside(directory, earlier.length)) {
-    const root = await publicRoot(folder).catch(() => null);
+    const root = await loadedRoot(folder).catch(() => null);
     if (root !== null && hashesOf([...earlier, root]).hashAt(earlier.length) === hash) return true;
   }
   return false;
@@ -173,9 +178,13 @@ async function registryOf({ authApi }: KmsConfig): Promise<Registry | null> {
     case 'file': {
       const { json, conflicts } = readJsonFile(authApi.path);
       const { general, apps } = POLICY_FORMAT.understand(json, conflicts).parts;
-      return general === null || apps === null
-        ? null
-        : { roots: registeredRoots(general), appEpochs: appEpochsOf(apps) };
+      if (general === null || apps === null) return null;
+      const roots = registeredRoots(general);
+      return {
+        roots: roots && { ...roots, ...oldestStay(apps) },
+        appEpochs: appEpochsOf(apps),
+        leaks: leakedEpochs(leakMarksOf(apps)),
+      };
     }
   }
 }

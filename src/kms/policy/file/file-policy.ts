@@ -11,7 +11,7 @@ import type {
   PolicyAdvice,
   WantedEpochs,
 } from '../../app-authorizer.js';
-import { appEpochsOf, epochsOf, registeredRoots } from './file-epochs.js';
+import { appEpochsOf, epochsOf, leakMarksOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
 import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
@@ -34,12 +34,7 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       [...(this.#usableApps() ?? [])].flatMap(([id, entry]) =>
         typeof entry !== 'string' && entry.composeHashes.length > 0 ? [id] : [],
       ),
-    leakMarks: () =>
-      [...(this.#usableApps() ?? [])].flatMap(([appId, entry]) =>
-        typeof entry === 'string' || entry.leak === undefined
-          ? []
-          : [{ appId, appEpoch: entry.leak.appEpoch, barred: entry.leak.composeHashes, allowed: entry.composeHashes }],
-      ),
+    leakMarks: () => leakMarksOf(this.#usableApps() ?? new Map()),
   };
   readonly #file: WatchedJsonFile<PolicyParts>;
 

@@ -179,12 +179,15 @@ function understand(
     isStrict ? { ...rules, allowAnyDevice: rules.allowAnyDevice ?? false } : rules;
   const generalNulls = generalRules.success ? nullsIn('', generalJson) : [];
   const appNulls: string[] = [];
+  const roots = Math.max(1, generalRules.data?.rootEpochs.length ?? Infinity);
   for (const [name, entry] of Object.entries(isJsonObject(appsJson) ? appsJson : {})) {
     const id = plainHex(name);
     const nulls = typeof apps?.get(id) === 'object' ? nullsIn(`apps.${name}.`, entry) : [];
     appNulls.push(...nulls);
     const rules = apps?.get(id);
     if (typeof rules === 'object') apps?.set(id, withDeviceDefault(rules));
+    if (typeof rules === 'object' && (rules.rootEpoch ?? 0) >= roots)
+      apps?.set(id, `apps.${name}.rootEpoch: must be the index of an entry of rootEpochs`);
     if (isStrict && nulls.length > 0) apps?.set(id, nulls.join('; '));
     if (apps !== null && typeof apps.get(id) === 'string') {
       noteMalformedEntry(apps, id, entry);
@@ -260,8 +263,6 @@ function* problemsIn(parts: PolicyParts): Iterable<string> {
     yield* hashProblems(`apps.${id}.`, { composeHashes, devices, osImages, launchTickets });
     if (currentAppEpoch > 0 && parts.general?.rootEpochs.length === 0)
       yield `apps.${id}.currentAppEpoch: needs the root keys of the KMS in rootEpochs`;
-    if (parts.general !== null && (entry.rootEpoch ?? 0) >= Math.max(1, parts.general.rootEpochs.length))
-      yield `apps.${id}.rootEpoch: must be the index of an entry of rootEpochs`;
     for (const hash of composeHashes.filter((each) => entry.leak?.composeHashes.includes(each)))
       yield `apps.${id}.composeHashes: ${hash} had keys that leaked, and gets nothing`;
   }

@@ -64,6 +64,10 @@ export const authorizeResponse: z.ZodType<Decision> = z
     path: ['oldestRootEpoch'],
     message: 'must be given with appRootEpoch, and be no later',
   })
+  .refine(({ leakedAppEpoch = -1, currentAppEpoch }) => leakedAppEpoch < currentAppEpoch, {
+    path: ['leakedAppEpoch'],
+    message: 'must be earlier than currentAppEpoch',
+  })
   .transform((response) => ({
     isAllowed: response.authorized,
     gatewayAppId: response.gatewayAppId,

@@ -1,0 +1,51 @@
+// Where a policy says less of an application than this KMS has on record.
+import { type CurrentRoot, type LeakMark, oldestRootOf } from '../app-authorizer.js';
+import { NO_LEAK, type ServedEpochs } from './served-epochs.js';
+
+/** An application whose policy names an earlier epoch than was served, or has lost the mark of a leak. */
+export interface AppSetback {
+  readonly appId: string;
+  readonly served: number;
+  readonly named: number;
+  readonly isMarkLost: boolean;
+}
+
+/** @param leaked the last leaked epoch by the policy */
+export function setbackOf(record: ServedEpochs, appId: string, named: number, leaked = NO_LEAK): AppSetback | null {
+  const served = record.appEpochs.get(appId) ?? 0;
+  const isMarkLost = leaked < (record.leakedAppEpochs.get(appId) ?? NO_LEAK);
+  return named < served || isMarkLost ? { appId, served, named, isMarkLost } : null;
+}
+
+/** Both maps are the policy's, by application id. An application that it does not list has not gone back. */
+export function setbacksIn(
+  record: ServedEpochs,
+  epochs: ReadonlyMap<string, number>,
+  leaks: ReadonlyMap<string, number>,
+): readonly AppSetback[] {
+  return [...record.appEpochs.keys()].flatMap((appId) => {
+    const named = epochs.get(appId);
+    return named === undefined ? [] : (setbackOf(record, appId, named, leaks.get(appId)) ?? []);
+  });
+}
+
+export function leakedEpochs(marks: readonly LeakMark[]): ReadonlyMap<string, number> {
+  return new Map(marks.map(({ appId, appEpoch }) => [appId, appEpoch]));
+}
+
+export function describeSetback({ appId, served, named, isMarkLost }: AppSetback): string {
+  const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
+  return isMarkLost
+    ? `the policy has lost the mark of a leak of ${appId}, which keeps the thief from its new keys: put that entry back whole. Only after a false alarm, ${confirm}`
+    : `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or ${confirm}`;
+}
+
+/** A sentence while the policy lets an application stay on a root that this KMS has left. */
+export function stayProblems(registry: CurrentRoot | undefined, record: ServedEpochs): readonly string[] {
+  if (registry?.rootEpoch !== record.rootEpoch || registry.isStayUnreadable === true) return [];
+  const [named, served] = [oldestRootOf(registry), record.oldestRootEpoch];
+  if (named >= served) return [];
+  return [
+    `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, restart the guests on root epoch ${served}, the gateway too, with a host name of the KMS that begins with "root-${served}."`,
+  ];
+}
