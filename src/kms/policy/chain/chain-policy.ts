@@ -37,10 +37,10 @@ interface Source {
   sawRoots(roots: CurrentRoot | undefined, view: View): void;
 }
 
-/** The roots that a source has found last, and the confirmed block that had them. */
+/** The roots that a source has found last, and the blocks that had them. */
 interface Sighting {
   readonly roots: string;
-  readonly block: number;
+  readonly view: View;
 }
 
 /** Decides by the DstackKms contract (spec/chain.md). The ABI library is loaded by this call, not with this module. */
@@ -61,12 +61,23 @@ export function createChainPolicy(
   // The KMS serves by the roots that either source finds first. It would take the other's older results for a policy that
   // has gone back, so the other catches up at once.
   let [byPublic, byRelease]: (Sighting | undefined)[] = [];
+  let followed: Sighting | undefined;
+  const followRelease = (): void => {
+    if (byPublic === undefined || byRelease === undefined || !overtakes(byRelease, byPublic)) return;
+    followed = byPublic = byRelease;
+    readers?.publicResults.follow(followed.view);
+  };
   const older: Source = {
-    ask: (key, read, isGood) =>
-      loaded.then((all) => all.publicResults.get(key, (view) => read(all.reader, view), isGood)),
+    async ask(key, read, isGood) {
+      const { reader, publicResults } = await loaded;
+      const get = () => publicResults.get(key, (view) => read(reader, view), isGood);
+      const before = followed;
+      const result = await get();
+      return followed === before ? result : get();
+    },
     sawRoots(roots, view) {
       byPublic = sighting(roots, view);
-      if (byRelease !== undefined && !overtakes(byPublic, byRelease)) return;
+      if (byRelease !== undefined && !overtakes(byPublic, byRelease)) return followRelease();
       byRelease = byPublic;
       readers?.chain.forgetView();
     },
@@ -76,9 +87,7 @@ export function createChainPolicy(
       loaded.then(({ reader, chain }) => chain.with((view) => view.results.get(key, () => read(reader, view)))),
     sawRoots(roots, view) {
       byRelease = sighting(roots, view);
-      if (byPublic === undefined || !overtakes(byRelease, byPublic)) return;
-      byPublic = byRelease;
-      readers?.publicResults.follow(view);
+      followRelease();
     },
   };
   const advice = new WeakMap<Error, PolicyAdvice>();
@@ -157,12 +166,12 @@ function decisions(
   };
 }
 
-function sighting(roots: CurrentRoot | undefined, { confirmed }: View): Sighting {
-  return { roots: `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`, block: confirmed.header.number };
+function sighting(roots: CurrentRoot | undefined, view: View): Sighting {
+  return { roots: `${roots?.rootEpochHash} ${roots?.latestRootEpochHash}`, view };
 }
 
 function overtakes(one: Sighting, other: Sighting): boolean {
-  return one.roots !== other.roots && one.block >= other.block;
+  return one.roots !== other.roots && one.view.confirmed.header.number >= other.view.confirmed.header.number;
 }
 
 /** The contract names only its first denial reason. So the advice is the command that finds all and knows the owners. */

@@ -155,3 +155,15 @@ it('a release that was under way at the activation does not take public calls ba
   expect(await release).toMatchObject({ epochs: { rootEpoch: 2 } });
   expect(await later(0).forAnybody.currentRoot()).toMatchObject({ rootEpoch: 3 });
 });
+
+it('public calls also catch up from blocks that only a probe has read', async () => {
+  const { later } = await counted();
+  await addRoot(node, 4);
+  await listKms(4n);
+  await later().assertUsable();
+  await activateRoot(node, 4);
+  await later(0).authorizeKms(MACHINE, 'kms_serve');
+  const { forAnybody } = later(0);
+  const answers = await Promise.all([forAnybody.currentRoot(), forAnybody.currentRoot()]);
+  expect(answers).toMatchObject([{ rootEpoch: 4 }, { rootEpoch: 4 }]);
+});
