@@ -12,8 +12,13 @@ const PATIENCE = { timeout: 60_000, interval: 250 };
 const TICKET = 't'.repeat(32);
 
 interface Rules {
-  readonly roots: readonly object[];
+  readonly rootEpochs: readonly object[];
   readonly apps: Readonly<Record<string, object>>;
+}
+
+function entryOf(root: string): object {
+  const { ca_pubkey: caPubkey, k256_pubkey: k256Pubkey } = JSON.parse(root);
+  return { caPubkey, k256Pubkey };
 }
 
 it('the service of the page allows one application and denies another, and does what the rest of the page says', async () => {
@@ -63,21 +68,21 @@ it('the service of the page allows one application and denies another, and does 
   setRules({ apps: { [appId]: { ...app, currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes } } } });
   expect(await boot()).toContain('This version had keys that leaked');
 
-  const roots = [...rules.roots, JSON.parse(await admin('kms-keys', 'epochs', 'create', '--json')) as object];
-  setRules({ roots, apps: { [appId]: { ...app, currentAppEpoch: 1, rootEpoch: 0 } } });
+  const rootEpochs = [...rules.rootEpochs, entryOf(await admin('kms-keys', 'epochs', 'create', '--json'))];
+  setRules({ rootEpochs, apps: { [appId]: { ...app, currentAppEpoch: 1, rootEpoch: 0 } } });
   expect(await admin('kms-keys', 'epochs')).toMatch(/1 +registered/);
-  setRules({ roots, apps: { [appId]: { ...app, currentAppEpoch: 1, rootEpoch: 0 } }, currentRootEpoch: 1 });
+  setRules({ rootEpochs, apps: { [appId]: { ...app, currentAppEpoch: 1, rootEpoch: 0 } }, currentRootEpoch: 1 });
   expect(await admin('kms-keys', 'epochs')).toMatch(new RegExp(`1 +current[^]*stay on root epoch 0: ${appId}`));
 
   // "The first start of a KMS", with another KMS that has no keys.
-  setRules({ roots: [] });
+  setRules({ rootEpochs: [] });
   const port = await sparePort();
   const empty = `rpc.port = ${port}\n[core]\ncert_dir = "new"\nonboard.port = ${port}\n`;
   writeFileSync(at('new.toml'), empty + readFileSync(at('webhook.toml'), 'utf8'));
   const env = { NODE_EXTRA_CA_CERTS: 'policy.crt' };
   await startService(['kms', '--config', 'new.toml'], { cwd: folder, env }).logged('serving Onboard');
   const made = await dstack(['kms', 'bootstrap', `127.0.0.1:${port}`, '--domain', 'localhost', '--json']);
-  setRules({ roots: [JSON.parse(String(made.stdout))] });
+  setRules({ rootEpochs: [entryOf(String(made.stdout))] });
   expect(await dstack(['kms', 'finish', `127.0.0.1:${port}`])).toMatchObject({ status: 0 });
   await expect.poll(() => admin('new', 'status'), PATIENCE).toContain('serving, ready');
 }, 300_000);
