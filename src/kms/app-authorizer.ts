@@ -104,6 +104,8 @@ export type EpochSource =
       readonly kind: 'asked';
       /** True when it does not know the application. `appEpoch` is then 0. */
       hasDropped(appId: string): Promise<boolean>;
+      /** As in `Authorization`. It shares its request with `appEpoch`. */
+      leakedAppEpoch(appId: string, sender: string): Promise<number | undefined>;
     }
   | {
       /** A contract, which all replicas share and which cannot go back. Each question costs its providers. */

@@ -123,10 +123,10 @@ export class Keyring {
       throw notHeld(`root epoch ${rootEpoch} is current, but the keyring holds only up to ${this.#epochs.length - 1}`);
     if (rootEpoch < this.currentEpoch)
       throw notHeld(`the policy went back from root epoch ${this.currentEpoch} to ${rootEpoch}`);
-    if (rootEpoch !== this.currentEpoch)
-      throw notHeld(`root epoch ${rootEpoch} is current now, and this call was served under ${this.currentEpoch}`);
     if (hash !== this.hashAt(rootEpoch))
       throw notHeld(`the root keys up to epoch ${rootEpoch} are not the registered ones`);
+    if (rootEpoch !== this.currentEpoch)
+      throw notHeld(`root epoch ${rootEpoch} is current now, and this call was served under ${this.currentEpoch}`);
   }
 }
 

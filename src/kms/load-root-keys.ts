@@ -1,5 +1,4 @@
 import { KeyMaterialError } from '../lib/crypto/key-error.js';
-import type { P256Key } from '../lib/crypto/p256.js';
 import { p256KeyFromPem } from '../lib/crypto/p256-pem.js';
 import { K256Key } from '../lib/crypto/sign-message.js';
 import { ConfigError } from '../lib/errors/config-error.js';
@@ -9,6 +8,7 @@ import { loadCertificateAuthority } from '../lib/x509/certificate-authority.js';
 import { parseBootstrapInfo } from './bootstrap-info.js';
 import type { StoredKeySet, StoredRoot } from './key-store.js';
 import type { RootEpoch, RootKeys } from './root-keys.js';
+import type { PublicRoots } from './keyring.js';
 
 /**
  * Loads the keys of a stored set and checks each against its certificate. The root is the newest.
@@ -19,7 +19,7 @@ export function loadRootKeys(
 ): RootKeys {
   const tmpCaKey = readable('tmp-ca.key', () => p256KeyFromPem(stored.tmpCaKey));
   const root = loadRoot(stored, '');
-  assertMadeTogether(root.rootCaKey, root.k256, stored.bootstrapInfo);
+  assertMadeTogether(root, stored.bootstrapInfo);
   return {
     ...root,
     tmpCaKey,
@@ -47,7 +47,7 @@ export function loadRoot({ rootCaKey, rootCaCert, rootK256Key, attestation }: St
  * Rejects a mix of two backups, which would change every derived key. Only `bootstrap-info.json` records which two root
  * keys belong together; if it names neither, it is left over from other keys and is ignored.
  */
-function assertMadeTogether(rootCaKey: P256Key, k256: K256Key, bootstrapInfo: string | null): void {
+export function assertMadeTogether({ rootCaKey, k256 }: PublicRoots, bootstrapInfo: string | null): void {
   const made = bootstrapInfo === null ? null : parseBootstrapInfo(bootstrapInfo);
   if (made === null) return;
   const same = [

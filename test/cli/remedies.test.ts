@@ -222,8 +222,20 @@ follows(['dstack kms epochs fetch'], 'a replica lacks a root', async (advised) =
 follows(['dstack policy stay'], 'an activation would strand an application', async (advised) => {
   const kms = await Replica.bootstrap([APP]);
   await kms.owner.register(await kms.newest('CreateRootEpoch'));
-  const [problem] = (await kms.epochs()).problems;
+  const [problem] = (await kms.epochs()).application_problems;
   await succeeds(advised(problem, 'dstack policy stay').replace('<file>', 'policy.json'), kms.path());
+  expect((await kms.epochs()).application_problems).toEqual([]);
+});
+
+follows(['dstack policy leaked'], 'the mark of a leak misses a version', async (advised) => {
+  const kms = await Replica.bootstrap([APP]);
+  await kms.key(APP);
+  const policy = JSON.parse(kms.policy) as { apps: Record<string, object> };
+  for (const entry of Object.values(policy.apps))
+    Object.assign(entry, { currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes: [] } });
+  kms.policy = JSON.stringify(policy);
+  const [problem] = (await kms.epochs()).problems;
+  await succeeds(advised(problem, 'dstack policy leaked').replace('<file>', 'policy.json'), kms.path());
   expect((await kms.epochs()).problems).toEqual([]);
 });
 

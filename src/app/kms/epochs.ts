@@ -9,7 +9,6 @@ import { servedBefore } from '../../kms/store/served-before.js';
 import { SILENT } from '../../lib/log/log.js';
 import { EpochAudits } from './epoch-audits.js';
 import type { KmsServices } from './services.js';
-import { loadRootKeys } from '../../kms/load-root-keys.js';
 
 /**
  * Connects rotation to the disk and the network. `first` are the roots to start with.
@@ -23,8 +22,6 @@ export async function openEpochs(
 ): Promise<{ readonly epochs: Epochs; readonly first: ServedRoots; readonly audits: EpochAudits }> {
   const { config, policy, rules, store, evidence, verifier, keySource, readiness, random, clock, log } = services;
   const roots = loadRoots(all);
-  // A mix in the newest root would otherwise pass for a root that has yet to be fetched.
-  loadRootKeys(all);
   const served = await servedBefore(config, roots, (text) => log.warn({}, text), all.served);
   const epoch = await awaitRootEpoch({ policy, served, readiness, log }, roots, waiting);
   const rootServices = { config, store, evidence, random, clock, log };
@@ -48,8 +45,13 @@ export async function openEpochs(
     logs: directory === null ? NO_EPOCH_LOGS : epochLogs(directory, config.audit.segmentBytes),
     replicas: {
       peers: config.audit.peers,
-      ask: (url, method, body, signal) =>
-        createKmsCall({ url, evidence, verifier, appraisal: rules.appraisal, random })(method, body, session, signal),
+      ask: (url, method, body, signal, askedRoot) =>
+        createKmsCall({ url, askedRoot, evidence, verifier, appraisal: rules.appraisal, random })(
+          method,
+          body,
+          session,
+          signal,
+        ),
     },
   });
   await epochs.recordStart();

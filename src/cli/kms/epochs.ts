@@ -39,7 +39,8 @@ export async function createEpoch(call: AdminCall, replace: boolean, leaked = fa
   const json = await call('CreateRootEpoch', { replace, leaked }, CALL_MS);
   if (fieldsOf(json).objects('epochs', MAX_ROWS).at(-2)?.boolean('leaked', false) !== true)
     throw new CommandError('REFUSED', `the newest root does not mark the leak, so do not register it: ${UPGRADE}`);
-  return resultOf(json);
+  // A repetition would make another root, so other problems do not fail this step.
+  return { ...resultOf(json), status: 0 };
 }
 
 export async function discardEpoch(call: AdminCall): Promise<CommandResult> {
@@ -115,7 +116,7 @@ function resultOf(json: Readonly<Record<string, unknown>>): CommandResult {
   ]);
   const newest = epochs.at(-1);
   const advice = [
-    ...[...ofKms, ...ofApps].map((text) => `PROBLEM: ${text}`),
+    ...[...ofKms, ...ofApps].map((text) => `${problems.includes(text) ? 'PROBLEM' : 'WARNING'}: ${text}`),
     ...(ofKms.length > 0 || newest === undefined ? [] : nextStep(newest, epochs.length - 1, ofApps.length === 0)),
   ];
   return {
@@ -123,7 +124,7 @@ function resultOf(json: Readonly<Record<string, unknown>>): CommandResult {
       ...table([['epoch', 'state', 'root public key'], ...rows]),
       '',
       ...advice,
-      ...answer.strings('notes', MAX_ROWS, 'optional'),
+      ...answer.strings('notes', MAX_ROWS, 'optional').filter((text) => !ofApps.includes(text)),
     ],
     // The newest root also in the form of Bootstrap's answer, which `verify` and `chain register --roots` read.
     json: {

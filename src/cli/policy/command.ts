@@ -61,6 +61,11 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
       const pin = file === undefined ? '' : hex(readAppCompose(file).keyProviderId);
       return [
         ...(isNew ? notes : [`This version gets the keys of the existing application ${appId}.`]),
+        ...(policy.get([...entry, 'leak']) === undefined
+          ? []
+          : [
+              `Note: keys of this application have leaked, so allow no version that ran before that. \`dstack kms epochs --app-id ${appId}\` checks this one.`,
+            ]),
         ...bootNotes(policy.review().parts, appId, pin),
       ];
     },

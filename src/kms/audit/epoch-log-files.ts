@@ -173,7 +173,7 @@ export async function trimLog(directory: string): Promise<void> {
   }
 }
 
-async function firstHeader(directory: string): Promise<SegmentHeader | null> {
+export async function firstHeader(directory: string): Promise<SegmentHeader | null> {
   const [first] = await namesIn(directory);
   return first === undefined ? null : headerOfFile(join(directory, first)).catch(() => null);
 }

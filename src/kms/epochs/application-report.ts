@@ -54,6 +54,7 @@ export async function applicationReport(
   ];
   return {
     problems: parts.flatMap(({ problems }) => problems),
+    doubts: parts.flatMap(({ doubts = [] }) => doubts),
     notes: [...parts.flatMap(({ notes }) => notes), ...apps.limits],
   };
 }
@@ -102,7 +103,7 @@ async function stranded(apps: Applications, next: number, isUrgent: boolean, sou
   const notes = sentence(dropped, gateway, (names) => `The policy service no longer knows ${names}.`);
   if (isUrgent) {
     const needs = (names: string): string =>
-      `Once root epoch ${next} is active, these applications need a new pin and a fresh disk: ${names}. Copy their data out while they run, and before the gateway moves.`;
+      `Once root epoch ${next} is active, these applications need a new pin and a fresh disk: ${names}. Copy their data out while they run, and before the gateway restarts or moves.`;
     const others = `Root epoch ${next} follows a leak, so do not delay it. An application that stays or sends an old pin keeps its leaked keys until it moves. Replace the admin token and the holders' keys before the next backup, if they may have leaked too.`;
     return { problems: [], notes: [...sentence(ids, gateway, needs), others, ...notes] };
   }
@@ -114,7 +115,11 @@ async function stranded(apps: Applications, next: number, isUrgent: boolean, sou
     (names) =>
       `activating root epoch ${next} would strand applications that do not stay, and are not known to be safe by their pin: ${names}. Their guests would get other keys, or no longer boot. ${REMEDIES[source.kind]}`,
   );
-  return { problems, notes: [...(source.kind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
+  const hasGuests = (id: string): boolean =>
+    id === gateway || [...(history.apps.get(id)?.bootFlows.values() ?? [])].some((flow) => flow !== 'unknown');
+  // Scripts rely on a clean report where all clients send their pin, which a replica that never saw them cannot tell.
+  const found = ids.some(hasGuests) ? { problems } : { problems: [], doubts: problems };
+  return { ...found, notes: [...(source.kind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
 }
 
 async function droppedOf(ids: readonly string[], source: EpochSource): Promise<readonly string[]> {
@@ -139,7 +144,9 @@ function staying(apps: Applications, roots: Roots, oldest: number): Findings {
       );
   }
   const movable = behind.filter((id) => (stays.get(id) ?? 0) >= firstSafe);
-  const later = apps.candidates.filter((id) => (history.apps.get(id)?.newestRoot ?? 0) > oldest);
+  const later = apps.candidates.filter(
+    (id) => stays.get(id) !== oldest && (history.apps.get(id)?.newestRoot ?? 0) > oldest,
+  );
   notes.push(
     ...diskNotes(movable, apps),
     `The usual address shows root epoch ${oldest}. A guest that pins root epoch ${current} needs kms_urls like https://root-${current}.<name of the KMS>:<port>.`,
@@ -151,10 +158,11 @@ function staying(apps: Applications, roots: Roots, oldest: number): Findings {
     ),
   );
   if (gateway !== undefined && history.gatewayRoots.get(gateway) !== current) {
-    const action = (stays.get(gateway) ?? current) < firstSafe ? 'Move' : 'Restart';
-    notes.push(
-      `${action} the gateway before the first guest moves: the audit log shows no certificate for it under root epoch ${current}.`,
-    );
+    const isSafe = oldest >= firstSafe || (history.gatewayRoots.get(gateway) ?? 0) >= firstSafe;
+    const action = isSafe
+      ? 'Restart the gateway before the first guest moves'
+      : 'Move the gateway once the data of its guests is out, and do not restart it before unless it stays';
+    notes.push(`${action}: the audit log shows no certificate for it under root epoch ${current}.`);
   }
   return { problems, notes };
 }

@@ -112,11 +112,12 @@ export class EpochGuard {
   }
 
   /** The app epoch to seal to. It is never a retired one, whether the policy went back or its answer is a second old. */
-  async published(keyring: Keyring, appId: string, named: number): Promise<number> {
+  async published(keyring: Keyring, appId: string, sender: string, policy = this.#policy): Promise<number> {
     const served = this.#served;
+    const [named, leaked] = await Promise.all([policy.appEpoch(appId, sender), this.#askLeak(appId, sender)]);
     // Peers ask about the applications that they serve.
     if (this.#source.kind !== 'monotonic' && served.appEpochs.size < MAX_ASKED_APPS)
-      await served.rememberApp(keyring, appId, named).catch(() => undefined);
+      await served.rememberApp(keyring, appId, named, leaked).catch(() => undefined);
     return Math.max(named, served.appEpochs.get(appId) ?? 0);
   }
 
@@ -129,10 +130,15 @@ export class EpochGuard {
     return new Map([...this.#served.leakedAppEpochs, ...this.#lostMarks]);
   }
 
+  async #askLeak(appId: string, sender: string): Promise<number | undefined> {
+    return this.#source.kind === 'asked' ? this.#source.leakedAppEpoch(appId, sender) : undefined;
+  }
+
   /** An application that the policy has dropped has not gone back, and stays on record. */
   async #askAgain(appId: string, sender: string): Promise<void> {
     try {
-      const named = await this.#policy.appEpoch(appId, sender);
+      const [named, leaked] = await Promise.all([this.#policy.appEpoch(appId, sender), this.#askLeak(appId, sender)]);
+      if (setbackOf(this.#served, appId, named, leaked) === null) this.#lostMarks.delete(appId);
       if (named === 0 && this.#source.kind === 'asked' && (await this.#source.hasDropped(appId)))
         this.#named.delete(appId);
       else this.#named.set(appId, named);

@@ -6,6 +6,7 @@ import type { Keyring } from '../keyring.js';
 import type { Problem } from '../readiness/readiness.js';
 import { EpochGuard } from './epoch-guard.js';
 import { returnToLeak } from './epoch-report.js';
+import { applicationRoot } from './grant-epochs.js';
 import { LiveKeyring } from './live-keyring.js';
 import { type EpochLogs, NextActivation } from './next-activation.js';
 import { PeerEpochs, type PeerEpochsOptions } from './peer-epochs.js';
@@ -63,7 +64,16 @@ export class Epochs {
       ...replicas,
       keyring: () => this.live.keyring,
       appIds: () => (authorizer.epochSource.kind === 'monotonic' ? [] : this.#guards.guard.appIds),
-      appEpoch: async (appId) => Math.max(await authorizer.appEpoch(appId, 'peers'), served.appEpochs.get(appId) ?? 0),
+      epochsOf: async (appId) => {
+        const [named, stay] = await Promise.all([
+          authorizer.appEpoch(appId, 'peers'),
+          authorizer.appRootEpoch(appId, 'peers'),
+        ]);
+        return {
+          rootEpoch: applicationRoot(this.live.keyring.currentEpoch, served.oldestRootEpoch, stay),
+          appEpoch: Math.max(named, served.appEpochs.get(appId) ?? 0),
+        };
+      },
       clock,
       timing,
       log,

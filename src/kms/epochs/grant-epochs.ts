@@ -124,7 +124,7 @@ function assertNoWayAcrossLeak(
   // Evidence names no app epoch, so only its stage can show that no application had its key.
   if (leakedAppEpoch >= 0 && granted.appEpoch > leakedAppEpoch && isMeasured && stage === 'running' && !isOwnKey)
     throw notBound(
-      'keys of this application have leaked, and this evidence may be from before that. A guest that boots needs its variables sealed again',
+      'keys of this application have leaked, and this evidence may be from before that. A running program must bind its session, as our agent and client do since 0.4. A guest that boots needs its variables sealed again',
     );
   const isLeaked = granted.rootEpoch < keyring.firstSafeEpoch(root ?? 0) || granted.appEpoch <= leakedAppEpoch;
   if (isLeaked && stage === 'opening its disk')

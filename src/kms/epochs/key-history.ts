@@ -28,6 +28,8 @@ export interface KeyHistory {
 
 export interface Findings {
   readonly problems: string[];
+  /** As `problems`, where nothing shows that a guest is concerned. */
+  readonly doubts?: string[];
   readonly notes: string[];
 }
 

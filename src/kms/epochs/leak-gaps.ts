@@ -5,21 +5,17 @@ import { type KeyHistory, type VersionHistory } from './key-history.js';
  * Where the mark of a leaked application misses something that the audit log shows, a sentence each. A policy file knows
  * neither the versions that it allowed earlier nor the epochs from which it went back.
  */
-export async function leakGaps(source: EpochSource, history: () => Promise<KeyHistory>): Promise<Map<string, string>> {
+export async function leakGaps(source: EpochSource, history: () => Promise<KeyHistory>): Promise<string[]> {
   const marks = source.kind === 'listed' ? source.leakMarks() : [];
-  const gaps = new Map<string, string>();
-  if (marks.length === 0) return gaps;
+  if (marks.length === 0) return [];
   const { versions } = await history();
-  for (const mark of marks) {
+  return marks.flatMap((mark) => {
     const { appId } = mark;
     const gap = gapIn(mark, versions.get(appId) ?? new Map());
-    if (gap !== null)
-      gaps.set(
-        appId,
-        `the leak of ${appId} is not closed: ${gap}. Run \`dstack policy leaked --app-id ${appId} --policy <file>\` again for every copy of the policy, and repeat this check`,
-      );
-  }
-  return gaps;
+    return gap === null
+      ? []
+      : `the leak of ${appId} is not closed: ${gap}. Run \`dstack policy leaked --app-id ${appId} --policy <file>\` again for every copy of the policy, and repeat this check`;
+  });
 }
 
 function gapIn({ appEpoch, barred, allowed }: LeakMark, versions: ReadonlyMap<string, VersionHistory>): string | null {

@@ -5,7 +5,7 @@ import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
 import type { EpochWitnesses } from './epoch-guard.js';
-import type { CurrentRoot } from '../app-authorizer.js';
+import type { CurrentRoot, KeyEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
@@ -23,18 +23,19 @@ const K256_KEY = /^[0-9a-f]{66}$/;
 export interface PeerEpochsOptions {
   /** URLs of KMSs. */
   readonly peers: readonly string[];
-  /** Makes a public call. The connection proves nothing. */
+  /** Makes a public call. The connection proves nothing. @param askedRoot SPKI; by default the peer's current root */
   readonly ask: (
     url: string,
     method: string,
     body: Record<string, unknown>,
     signal: AbortSignal,
+    askedRoot?: Uint8Array,
   ) => Promise<JsonFields>;
   readonly keyring: () => Keyring;
   /** The applications to compare, in turn. */
   readonly appIds: () => Iterable<string>;
-  /** As this KMS would answer. */
-  readonly appEpoch: (appId: string) => Promise<number>;
+  /** As this KMS would answer at its usual address. */
+  readonly epochsOf: (appId: string) => Promise<KeyEpochs>;
   /** Unix seconds. */
   readonly clock: () => number;
   readonly timing: Pick<Timing, 'now'>;
@@ -126,12 +127,12 @@ export class PeerEpochs implements EpochWitnesses {
   }
 
   /** Asks every peer once. Never rejects: one that gives no response disagrees with nobody. */
-  look(): Promise<void> {
+  look(firstApp?: string): Promise<void> {
     return this.#alone(async () => {
       const { peers, log } = this.#options;
       if (peers.length === 0) return;
       const keyring = this.#options.keyring();
-      const apps = this.#nextApps();
+      const apps = [...new Set([...(firstApp === undefined ? [] : [firstApp]), ...this.#nextApps()])];
       const found = await Promise.all(peers.map((url) => this.#compare(url, keyring, apps).catch(() => null)));
       const known = this.problems;
       this.#silent = peers.filter((_, at) => found[at] === null);
@@ -162,8 +163,9 @@ export class PeerEpochs implements EpochWitnesses {
   async #askAbout(appId: string, peers: readonly string[], patienceMs: number): Promise<number> {
     const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(patienceMs)]);
     const askOne = async (url: string): Promise<void> => {
-      const ask: Ask = (method, body = {}) => this.#options.ask(url, method, body, signal);
-      const epoch = await this.#appEpochOf(ask, this.#options.keyring(), appId);
+      // This answer can refuse a key, so no retired root may give it.
+      const keyring = this.#options.keyring();
+      const { appEpoch: epoch } = await this.#epochsAt(url, signal, appId, keyring.currentEpoch);
       const shown = this.#shown.get(appId) ?? new Map<string, number>();
       if (epoch > 0 || shown.has(url)) this.#shown.set(appId, shown.set(url, epoch));
     };
@@ -171,11 +173,17 @@ export class PeerEpochs implements EpochWitnesses {
     return Math.max(0, ...(this.#shown.get(appId)?.values() ?? []));
   }
 
-  /** The root signs the epoch with an application's public key. */
-  async #appEpochOf(ask: Ask, { current }: Keyring, appId: string): Promise<number> {
-    const response = await ask('GetSealedEnvPubKey', { app_id: appId });
-    const request = { appId: Buffer.from(appId, 'hex'), legacy: false, now: this.#options.clock() };
-    return verifySealingKey(response, current.k256.publicKey, request).epochs?.appEpoch ?? 0;
+  /** The application's root signs both epochs with its public key. @param from the earliest root that counts */
+  async #epochsAt(url: string, signal: AbortSignal, appId: string, from: number): Promise<KeyEpochs> {
+    const { ask, keyring, clock } = this.#options;
+    const response = await ask(url, 'GetSealedEnvPubKey', { app_id: appId }, signal, keyring().at(from).rootCaKey.spki);
+    const rootEpoch = Math.max(
+      from,
+      response.has('root_epoch') ? response.integer('root_epoch', keyring().currentEpoch) : 0,
+    );
+    const request = { appId: Buffer.from(appId, 'hex'), legacy: false, now: clock() };
+    const { epochs } = verifySealingKey(response, keyring().at(rootEpoch).k256.publicKey, request);
+    return { rootEpoch, appEpoch: epochs?.appEpoch ?? 0 };
   }
 
   get #findings(): readonly Finding[] {
@@ -217,7 +225,7 @@ export class PeerEpochs implements EpochWitnesses {
     if (!isOwn(roots, common))
       return [disagreement(`${url} has another root for epoch ${common} than this KMS`, policyAdvice(keyring))];
     if (theirs === own)
-      return [...afterRollback(url, later[0], keyring), ...(await this.#compareApps(url, ask, keyring, apps))];
+      return [...afterRollback(url, later[0], keyring), ...(await this.#compareApps(url, signal, apps))];
     // A peer whose policy has gone back refuses that call.
     const isAhead =
       links === null || !equalBytes(followRootLinks(current.rootCaKey.spki, links), current.rootCaKey.spki);
@@ -232,18 +240,19 @@ export class PeerEpochs implements EpochWitnesses {
     ];
   }
 
-  async #compareApps(url: string, ask: Ask, keyring: Keyring, apps: readonly string[]): Promise<readonly Finding[]> {
-    const { appEpoch } = this.#options;
+  async #compareApps(url: string, signal: AbortSignal, apps: readonly string[]): Promise<readonly Finding[]> {
     const problems: Finding[] = [];
     for (const appId of apps) {
       try {
-        const theirs = await this.#appEpochOf(ask, keyring, appId);
-        const own = await appEpoch(appId);
-        if (theirs === own) continue;
+        const theirs = await this.#epochsAt(url, signal, appId, 0);
+        const own = await this.#options.epochsOf(appId);
+        const kind = own.appEpoch === theirs.appEpoch ? 'root' : 'app';
+        const [there, here] = [theirs[`${kind}Epoch`], own[`${kind}Epoch`]];
+        if (there === here) continue;
         this.#compared.set(appId, -1);
         problems.push(
           disagreement(
-            `${url} serves app epoch ${theirs} of ${appId}, and this KMS epoch ${own}`,
+            `${url} serves ${kind} epoch ${there} of ${appId}, and this KMS epoch ${here}`,
             `${NEWEST_POLICY}, and if you mean to go back, confirm that on each`,
           ),
         );

@@ -55,6 +55,6 @@ export function guardedPolicy(policy: AppAuthorizer, keyring: Keyring, guards: G
       guard.decision(keyring, info.appId, () => followed(policy.authorizeApp(info, ...question))),
     authorizeKms: (...question) => followed(policy.authorizeKms(...question)),
     currentRoot: async () => follow(await policy.currentRoot()),
-    appEpoch: async (appId, sender) => guard.published(keyring, appId, await policy.appEpoch(appId, sender)),
+    appEpoch: (appId, sender) => guard.published(keyring, appId, sender, policy),
   };
 }

@@ -20,12 +20,11 @@ import {
   unconfirmedProblem,
 } from './epoch-report.js';
 import { rollBackApp, rollBackRoot, type RollbackServices } from './epoch-rollback.js';
-import { appEpochFindings, type Findings } from './key-history.js';
+import type { Findings } from './key-history.js';
 import type { LiveKeyring } from './live-keyring.js';
 import { nextEpoch } from './next-epoch.js';
 import type { PeerEpochs } from './peer-epochs.js';
-import { appSetbacks, reportOf, type ReportSources } from './rotation-report.js';
-import { leakGaps } from './leak-gaps.js';
+import { appEpochReport, appSetbacks, reportOf, type ReportSources } from './rotation-report.js';
 
 export interface RotationServices extends ReportSources, Pick<RollbackServices, 'record' | 'log'> {
   readonly config: { readonly enforceSelfAuthorization: boolean; readonly persist: boolean };
@@ -94,13 +93,8 @@ export class RootRotation {
     return appSetbacks(this.#services.guard);
   }
 
-  /** What raising the epoch of an application would break, and what the mark of its leak misses. Never rejects. */
-  async checkAppEpoch(appId: string): Promise<Findings> {
-    const { logs, rules } = this.#services;
-    const history = logs.history();
-    const { problems, notes } = appEpochFindings(await history, appId);
-    const gap = (await leakGaps(rules.authorizer.epochSource, () => history)).get(appId);
-    return { problems: gap === undefined ? problems : [gap, ...problems], notes };
+  checkAppEpoch(appId: string): Promise<Findings> {
+    return appEpochReport(this.#live.keyring, appId, this.#services);
   }
 
   /** Where the policy names earlier epochs than were served. It asks only a policy file. Never rejects. */
@@ -152,6 +146,10 @@ export class RootRotation {
       const isMarked = keyring.firstSafeEpoch() > keyring.currentEpoch;
       // A pending root has leaked too, also one that was made after an earlier leak.
       if (keyring.epochs.length > keyring.currentEpoch + 1 && !replace && !afterLeak) return;
+      if (afterLeak && served.highestRootEpoch > keyring.currentEpoch)
+        throw invalidArgument(
+          `root epoch ${served.highestRootEpoch} has been served, and keeps its number: let the applications stay, activate it again, and then repeat this step`,
+        );
       const epoch = nextEpoch(confirmed, config.persist, afterLeak);
       assertUnlisted(epoch, head);
       await peers.look();

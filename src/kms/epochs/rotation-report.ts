@@ -11,7 +11,7 @@ import {
   returnToLeak,
   unconfirmedProblem,
 } from './epoch-report.js';
-import { NAMED_APPS } from './key-history.js';
+import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
 import { leakGaps } from './leak-gaps.js';
 import type { EpochLogs, NextActivation } from './next-activation.js';
 import type { ServedEpochs } from './served-epochs.js';
@@ -23,7 +23,7 @@ export interface ReportSources {
   readonly next: NextActivation;
   /** The other replicas. `look` asks them, and never rejects. */
   readonly peers: {
-    look(): Promise<void>;
+    look(firstApp?: string): Promise<void>;
     readonly problems: readonly string[];
     readonly silent: readonly string[];
     readonly nextEpochInUse: string | null;
@@ -64,9 +64,11 @@ export async function reportOf(
   const apps =
     registry?.rootEpoch === keyring.currentEpoch ? await applicationReport(keyring, registry, awaited, sources) : null;
   const gaps = await leakGaps(rules.authorizer.epochSource, sources.history);
+  const doubts = apps?.doubts ?? [];
   return {
     epochs,
-    applicationProblems: [...(apps?.problems ?? []), ...[...gaps.values()].slice(0, NAMED_APPS)],
+    doubts,
+    applicationProblems: [...doubts, ...(apps?.problems ?? []), ...gaps.slice(0, NAMED_APPS)],
     problems: [
       ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
       ...(mismatch === null ? [] : [mismatch]),
@@ -77,6 +79,7 @@ export async function reportOf(
       ...next.problems,
     ],
     notes: [
+      ...doubts,
       ...(apps?.notes ?? []),
       ...(await next.notes(keyring)),
       ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
@@ -84,6 +87,30 @@ export async function reportOf(
       ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
     ],
   };
+}
+
+/** The answer of `dstack kms epochs --app-id`: what a new app epoch would break, and what the last one missed. Never rejects. */
+export async function appEpochReport(
+  keyring: Keyring,
+  appId: string,
+  { served, guard, peers, rules, logs }: ReportSources,
+): Promise<Findings> {
+  const { epochSource: source } = rules.authorizer;
+  await guard.recordListed(keyring);
+  // A service tells a replica of a leak only when it is asked.
+  const epoch = await guard.published(keyring, appId, 'admin').catch(() => null);
+  if (source.kind !== 'monotonic') await Promise.all([peers.look(appId), guard.refresh()]);
+  const history = logs.history();
+  const { problems, notes } = appEpochFindings(await history, appId);
+  const gaps = await leakGaps(source, () => history);
+  const others = [...gaps, ...guard.setbacks().map(describeSetback), ...peers.problems];
+  const leaked = served.leakedAppEpochs.get(appId);
+  const mark = leaked === undefined ? 'knows of no leak' : `knows that its keys have leaked up to app epoch ${leaked}`;
+  const state =
+    epoch === null
+      ? 'The policy did not say which app epoch is current.'
+      : `This KMS has the application at app epoch ${epoch}, and ${mark}.`;
+  return { problems: [...others.filter((text) => text.includes(appId)), ...problems], notes: [state, ...notes] };
 }
 
 /** The applications whose epoch went back, a sentence each. */

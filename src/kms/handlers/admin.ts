@@ -112,8 +112,9 @@ export function adminService({
       }),
 
       listRootEpochs: anonymous(async () => {
-        const report = await serving().rotation.report(true);
-        return { ...report, problems: [...report.problems, ...report.applicationProblems] };
+        const { doubts, ...report } = await serving().rotation.report(true);
+        const certain = report.applicationProblems.filter((text) => !doubts.includes(text));
+        return { ...report, problems: [...report.problems, ...certain] };
       }),
 
       checkAppEpoch: anonymous(({ appId }) => {

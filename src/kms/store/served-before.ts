@@ -6,11 +6,7 @@ import { mergedRecords } from '../epochs/served-record.js';
 import { hashesOf, type PublicRoots } from '../keyring.js';
 import { activatedRoots } from '../audit/epoch-log-files.js';
 import { readServedRecord, servedRecordStore } from './served-epochs-file.js';
-import { verifyP256 } from '../../lib/crypto/p256.js';
-import { unlessRefused } from '../../lib/errors/verification-error.js';
-import { parseCertificate } from '../../lib/x509/certificate.js';
-import { parsePemChain } from '../../lib/x509/pem.js';
-import { readOptionalText } from './key-files.js';
+import { assertRootPair } from './root-pair.js';
 
 /**
  * What the KMS of this configuration has served, by its record and by its audit logs. Changes nothing.
@@ -32,7 +28,7 @@ export async function servedBefore(
       'STORE_MALFORMED',
       `${found.path} is the record of other root keys: mount the volume with those, or remove the file if they are given up`,
     );
-  if (found.path === null) await assertCaIsOwn(config, roots);
+  await assertRootPair(config, roots, found.path !== null);
   const damage = served.damage(hashes, roots.length - 1);
   if (damage !== null) throw new KeyStoreError('STORE_MALFORMED', damage);
   for (const [epoch, root] of await activatedRoots(config)) {
@@ -42,19 +38,4 @@ export async function servedBefore(
       warn(`by its audit log this KMS has served root ${root} as epoch ${epoch}, and it does not hold that root now`);
   }
   return served;
-}
-
-/** In a replica that joined before 0.4, only `rpc.crt` tells which CA key it has had. */
-async function assertCaIsOwn(
-  { certDir, keyringDir, persist }: KmsConfig,
-  roots: readonly PublicRoots[],
-): Promise<void> {
-  if (!persist || keyringDir !== null || (await readOptionalText(certDir, 'bootstrap-info.json')) !== null) return;
-  const pem = (await readOptionalText(certDir, 'rpc.crt')) ?? '';
-  const leaf = unlessRefused(() => parseCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array()));
-  if (leaf === null || roots.some(({ rootCaKey }) => verifyP256(rootCaKey.spki, leaf.tbs, leaf.signature))) return;
-  throw new KeyStoreError(
-    'STORE_MALFORMED',
-    'root-ca.key is of another root than the rest, by rpc.crt: restore the whole directory',
-  );
 }

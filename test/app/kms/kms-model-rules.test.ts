@@ -1,6 +1,7 @@
 // One short sequence of the model for each rule of rotation. `play` checks all invariants after every step.
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { discardEpoch } from '../../../src/cli/kms/epochs.js';
+import { move, stay } from '../../../src/cli/policy/epochs.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { connected, hostOfRoot, leadsTo } from '../../support/model/connection.js';
 import { PROBE } from '../../support/model/fleet.js';
@@ -47,6 +48,7 @@ describe('a planned rotation', () => {
   it.each(['F1', 'F3 without a pin'] as const)('is not advised while it would strand %s', async (app) => {
     const world = await after({ app }, ['prepare'], ['stay', 'kms'], ['stay', PROBE], ['activateIfAdvised']);
     expect(world.fleet.policy.rootEpoch).toBe(0);
+    expect((await world.fleet.at(0).epochs()).problems.join()).toContain(appIdOf('app'));
     await play(world, ['activate']);
     expect(await trouble(world)).toContain('root-1.');
     await expect
@@ -86,10 +88,18 @@ describe('a planned rotation', () => {
   });
 
   it('names the guests that a late stay would strand, before its confirmation', async () => {
-    const world = await after({ app: 'F3' }, ...ROTATION, ['move', 'app'], ['settle'], ['rollBackPolicy', 2]);
+    const world = await after({ app: 'F3' }, ...ROTATION, ['move', 'app'], ['settle']);
     const kms = world.fleet.at(0);
+    await stay({ policy: kms.workspace.policyFile, json: true, appId: appIdOf(PROBE), rootEpoch: 0 });
     expect((await kms.epochs()).notes.join()).toContain(`neither keys nor certificates: ${appIdOf('app')}.`);
     expect(await kms.check()).toContain('Before you confirm it');
+  });
+
+  it('names a replica whose copy of the policy lacks a stay', async () => {
+    const { fleet } = await after({ app: 'F1' }, ['join'], ...ROTATION);
+    expect((await fleet.at(0).epochs()).problems).toEqual([]);
+    await move({ policy: fleet.at(1).workspace.policyFile, json: true, appId: appIdOf('app') });
+    expect((await fleet.at(0).epochs()).problems.join()).toContain(`serves root epoch 1 of ${appIdOf('app')}`);
   });
 
   it('does not end a stay for a number that names no root', async () => {
@@ -167,6 +177,7 @@ describe('after the leak of a root', () => {
       expect((await world.fleet.at(0).epochs()).problems[0]).toContain('root epoch 0 has leaked');
     }
     expect((await world.fleet.at(0).complaints()).join()).toContain('a leaked root is current again');
+    await expect(world.fleet.at(0).epochs('CreateRootEpoch', { leaked: true })).rejects.toThrow('activate it again');
   });
 
   it('the report names a client that keeps its keys by its pin, but loses its certificates', async () => {
@@ -242,6 +253,14 @@ describe('after the leak of an application', () => {
     }
     await play(world, ['confirmRollback']);
     expect(loot(world).join()).toContain('0/1');
+  });
+
+  it('the check fails on a replica whose copy of the policy has no mark', async () => {
+    const { fleet } = await after({ app: 'F3' }, ['join'], ['markLeaked', 'app', 1]);
+    const check = (at: number) => fleet.at(at).epochs('CheckAppEpoch', { app_id: appIdOf('app') });
+    const { problems, notes } = await check(0);
+    expect([...problems, ...notes].join()).toMatch(/serves app epoch 1.*knows of no leak/);
+    expect((await check(1)).notes[0]).toContain('have leaked up to app epoch 0');
   });
 
   it('our client binds its session, and so gets the new keys while it runs', async () => {

@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import { existsSync } from 'node:fs';
 import { afterEach, expect, it, onTestFinished, vi } from 'vitest';
 import { fetchTokenKeys } from '../../../src/client/token-keys.js';
@@ -7,6 +8,7 @@ import { testApp } from '../../support/development-kms.js';
 import { Replica } from '../../support/kms/replica.js';
 import { stopAll } from '../../support/kms/replicas.js';
 import { PolicyService } from '../../support/policy-service.js';
+import { PUBLIC_ANSWER_MS } from '../../../src/kms/self-authorization.js';
 
 const APP = testApp('compared');
 const RECORD = ['keys', 'served-epochs.json'];
@@ -95,7 +97,8 @@ it('a replica that lacks the registered root is named before the activation, and
   for (const { owner } of [maker, lacking]) await owner.register(next);
   expect((await maker.epochs()).problems).toContainEqual(containing(`${lacking.url} lacks the registered root`));
   expect((await createEpoch(maker.call, false)).text.join('\n')).toContain(`\n${lacking.url} lacks`);
-  await lacking.epochs();
+  // Public calls reuse the policy's answer for a second.
+  await delay(PUBLIC_ANSWER_MS + 50);
   await expect(fetchTokenKeys(lacking.url, Buffer.from(first.ca_pubkey, 'hex'))).rejects.toThrow(
     'lacks the registered',
   );

@@ -6,7 +6,7 @@ import { listEpochs, rollBackEpoch } from '../../../src/cli/kms/epochs.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
 import { testApp } from '../../support/development-kms.js';
 import { post, serving } from '../../support/kms/onboard-client.js';
-import { Replica } from '../../support/kms/replica.js';
+import { Replica, STANDALONE } from '../../support/kms/replica.js';
 import { stopAll } from '../../support/kms/replicas.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
@@ -160,12 +160,24 @@ it('a foreign key in the current root of a rotated directory stops the start', a
   await expect(kms.start()).rejects.toThrow('root-k256.key is of another root');
 });
 
-it('so does a foreign CA in a replica that has no record of its keys', async () => {
-  const [kms, other] = [await Replica.bootstrap([APP]), await Replica.bootstrap([APP])];
-  rmSync(kms.path('keys', 'bootstrap-info.json'));
-  for (const name of ['root-ca.key', 'root-ca.crt'])
-    writeFileSync(kms.path('keys', name), readFileSync(other.path('keys', name)));
-  await expect(kms.start()).rejects.toThrow('root-ca.key is of another root');
+it.each([
+  ['a replica without a record', false, ['root-ca.key', 'root-ca.crt']],
+  ['a replica without a record', false, ['root-k256.key']],
+  ['a keyring', true, ['root-ca.key', 'root-ca.crt']],
+  ['a keyring', true, ['root-k256.key']],
+])('so does a foreign key in %s (%s, %j), until the right one is back', async (_, isKeyring, names) => {
+  const [kms, other] = [new Replica({ core: { ...STANDALONE } }), await Replica.start({ core: STANDALONE })];
+  if (isKeyring) kms.core['keyring_dir'] = kms.path('ring');
+  await kms.start();
+  await kms.stop();
+  if (!isKeyring) rmSync(kms.path('keys', 'bootstrap-info.json'));
+  const pathOf = (name: string): string => (isKeyring ? kms.path('ring', 'epochs', '0', name) : kms.path('keys', name));
+  const right = names.map((name) => [pathOf(name), readFileSync(pathOf(name))] as const);
+  for (const name of names) writeFileSync(pathOf(name), readFileSync(other.path('keys', name)));
+  expect(await kms.check().catch(String)).toContain(`${names[0]} is of another root`);
+  await expect(kms.start()).rejects.toThrow(`${names[0]} is of another root`);
+  for (const [path, content] of right) writeFileSync(path, content);
+  await kms.start();
 });
 
 it('an app epoch does not go back, also after a restart, and other applications are served', async () => {

@@ -27,9 +27,9 @@ it('advises an activation only when it strands nobody, or follows a leak', async
 
   await owner.register(await kms.newest('CreateRootEpoch'));
   const listed = await shown(listEpochs(call));
-  expect(listed).toMatch(new RegExp(`^1 .*PROBLEM: activating .* their pin: ${guest}\\.`, 's'));
+  expect(listed).toMatch(new RegExp(`^0 .*WARNING: activating .* their pin: ${guest}\\.`, 's'));
   expect(listed).not.toContain('activate it');
-  expect(await shown(createEpoch(call, false))).toBe(listed.replace('1', '0'));
+  expect(await shown(createEpoch(call, false))).toBe(listed);
   expect(await kms.complaints()).toEqual([]);
 
   await stay({ policy: kms.workspace.policyFile, json: true, appId: guest });

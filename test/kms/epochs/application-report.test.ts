@@ -49,7 +49,11 @@ async function report({
     () => now,
   );
   const info = async () => ({ gatewayAppId }) as AuthorizerInfo;
-  const { problems, notes } = await applicationReport(
+  const {
+    problems,
+    doubts = [],
+    notes,
+  } = await applicationReport(
     { currentEpoch: rootEpoch, firstSafeEpoch: () => Number(leak) },
     { rootEpoch, rootEpochHash: '', oldestRootEpoch: stays && 0 },
     active ? undefined : 1,
@@ -59,15 +63,20 @@ async function report({
       timing: { sleep: async (ms) => void (now += ms) },
     },
   );
-  return { problems: problems.join('\n'), notes: notes.join('\n') };
+  return { problems: [...problems, ...doubts.map((text) => `doubt: ${text}`)].join('\n'), notes: notes.join('\n') };
 }
 
 it.each<[string, Situation, RegExp, RegExp]>([
   ['a file', FILE, /pin: agent, old, new, unseen, \w+ \(the gateway\)\..*dstack policy stay/, /ask every replica/],
   ['stays', { ...FILE, stays: ALL, history: { extent: 'part' } }, /^$/, /Only a part/],
   ['a stay on the next root', { ...FILE, stays: { ...ALL, new: 1 } }, /pin: new\./, /replica/],
-  ['a file without a gateway', { ...FILE, gatewayAppId: '' }, /pin: old/, /replica/],
-  ['the same and no log', { ...FILE, gatewayAppId: '', history: NO_HISTORY }, /pin: agent, old/, /No audit log/],
+  ['a file without a gateway', { ...FILE, gatewayAppId: '' }, /^activating.*pin: old/, /replica/],
+  [
+    'the same and no log',
+    { ...FILE, gatewayAppId: '', history: NO_HISTORY },
+    /^doubt.*pin: agent, old/,
+    /No audit log/,
+  ],
   ['a service and no log', { ...AS_SERVICE, history: NO_HISTORY }, /cannot name them.*appRootEpoch/, /No audit log/],
   [
     'a contract',
@@ -77,7 +86,7 @@ it.each<[string, Situation, RegExp, RegExp]>([
   ],
   [
     'dropped ones',
-    { epochSource: { kind: 'asked', hasDropped: async (id) => id !== 'new' } },
+    { epochSource: { ...AS_SERVICE.epochSource, hasDropped: async (id) => id !== 'new' } },
     /pin: new\./,
     /no longer knows/,
   ],
@@ -99,6 +108,12 @@ it.each<[string, Situation, RegExp, RegExp]>([
     { ...FILE, active: true, leak: true, stays: ALL },
     /has leaked: agent, old, new/,
     /Move the gateway/,
+  ],
+  [
+    'the same without the gateway',
+    { ...FILE, active: true, leak: true, stays: { old: 0 } },
+    /old/,
+    /do not restart it/,
   ],
   ['no rotation', { ...FILE, active: true }, /^$/, /^$/],
 ])('reports on %s', async (_, situation, problems, notes) => {

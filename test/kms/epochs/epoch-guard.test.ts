@@ -153,3 +153,12 @@ it('refuses while a policy service leaves out the mark of a leak that it has sen
   decision.leakedAppEpoch = 1;
   expect([await ask(), guard.setbacks()]).toEqual([2, []]);
 });
+
+it('learns such a mark when a peer or a sealer asks, and sees its return without a call', async () => {
+  const epochSource = { ...AS_SERVICE.epochSource, leakedAppEpoch: async () => 1 };
+  const { guard, around, ask } = guarded([2], { epochSource });
+  await around.appEpoch('app', 'peer');
+  await expect(ask()).rejects.toThrow('has lost the mark');
+  await guard.refresh();
+  expect(guard.setbacks()).toEqual([]);
+});

@@ -24,7 +24,7 @@ it.each([
     ask: async () => new JsonFields(meta, 'GetMeta', (text) => new Error(text)),
     keyring: () => new Keyring([rootOf('A'), next], 0),
     appIds: () => [],
-    appEpoch: async () => 0,
+    epochsOf: async () => ({ rootEpoch: 0, appEpoch: 0 }),
     clock: () => 0,
     timing: { now: () => 0 },
     log: SILENT,

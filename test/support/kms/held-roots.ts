@@ -109,6 +109,8 @@ export const asFile = (appEpochs: ReadonlyMap<string, number>) =>
       leakMarks: () => [],
     },
   }) as const;
-export const AS_SERVICE = { epochSource: { kind: 'asked', hasDropped: async () => false } } as const;
+export const AS_SERVICE = {
+  epochSource: { kind: 'asked', hasDropped: async () => false, leakedAppEpoch: async () => undefined },
+} as const;
 export const asChain = (unconfirmedRoot: () => Promise<CurrentEpochs | undefined>) =>
   ({ epochSource: { kind: 'monotonic', unconfirmedRoot } }) as const;

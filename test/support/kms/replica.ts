@@ -80,6 +80,7 @@ export interface ChildOptions {
 export interface Epochs {
   readonly epochs: readonly ListedRoot[];
   readonly problems: readonly string[];
+  readonly application_problems: readonly string[];
   readonly notes: readonly string[];
 }
 

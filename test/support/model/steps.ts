@@ -119,7 +119,8 @@ const PLANNED = {
     for (const replica of world.fleet.replicas) {
       const report = await administer(world, replica, 'ListRootEpochs');
       if (report?.epochs[world.fleet.policy.rootEpoch + 1]?.state !== 'registered') return;
-      if (report.problems.length > 0) return world.count('advice against an activation');
+      if (report.problems.length + report.application_problems.length > 0)
+        return world.count('advice against an activation');
       warning += report.notes.filter((note) => note.includes('need a new pin')).join();
     }
     const warnedOf = [...world.guests.keys()].filter((app) => warning.includes(appIdOf(app)));

@@ -636,7 +636,7 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
 
   /**
    * Applications that the next activation would strand, or that stay on a leaked root. Only ListRootEpochs repeats
-   * these sentences in `problems`.
+   * these sentences in `problems`. One for which this KMS knows of no guest is repeated in `notes` instead.
    *
    * @generated from field: repeated string application_problems = 4;
    */

@@ -64,7 +64,7 @@ export const authorizeResponse: z.ZodType<Decision> = z
     path: ['oldestRootEpoch'],
     message: 'must be given with appRootEpoch, and be no later',
   })
-  .refine(({ leakedAppEpoch = -1, currentAppEpoch }) => leakedAppEpoch < currentAppEpoch, {
+  .refine(isPastLeak, {
     path: ['leakedAppEpoch'],
     message: 'must be earlier than currentAppEpoch',
   })
@@ -112,7 +112,9 @@ export function authorizeCall(
 }
 
 /** The response about the generation of an application's keys. */
-export const appEpochResponse = z.object({ currentAppEpoch: epoch, appRootEpoch: epoch.optional() });
+export const appEpochResponse = z
+  .object({ currentAppEpoch: epoch, appRootEpoch: epoch.optional(), leakedAppEpoch: epoch.optional() })
+  .refine(isPastLeak);
 
 /** A service's description of itself has the current root, if one is registered. */
 export const currentRootResponse = z
@@ -125,3 +127,7 @@ export const currentRootResponse = z
   .transform(({ rootEpoch, rootEpochHash, oldestRootEpoch }) =>
     rootEpoch === null || rootEpochHash === null ? undefined : { rootEpoch, rootEpochHash, oldestRootEpoch },
   );
+
+function isPastLeak(app: { readonly currentAppEpoch: number; readonly leakedAppEpoch?: number | undefined }): boolean {
+  return app.leakedAppEpoch === undefined || app.leakedAppEpoch < app.currentAppEpoch;
+}

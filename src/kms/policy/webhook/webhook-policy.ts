@@ -120,7 +120,11 @@ export function createWebhookPolicy({
     authorizeKms: (...request) => decide('kms', ...request),
     appEpoch: async (appId, sender) => (await epochsOf(appId, sender)).currentAppEpoch,
     appRootEpoch: async (appId, sender) => (await epochsOf(appId, sender)).appRootEpoch,
-    epochSource: { kind: 'asked', hasDropped: async (appId) => (await askAbout(appId)).status === 404 },
+    epochSource: {
+      kind: 'asked',
+      hasDropped: async (appId) => (await askAbout(appId)).status === 404,
+      leakedAppEpoch: async (appId, sender) => (await epochsOf(appId, sender)).leakedAppEpoch,
+    },
     currentRoot: async () =>
       (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootResponse),
     hasEpochs: async () => (calls === 'auto' ? generations.known : calls) === 'authorize',
