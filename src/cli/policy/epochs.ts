@@ -26,7 +26,7 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
     if (epoch < shown)
       notes.push(
         `A KMS that has left root epoch ${epoch} refuses this stay until you confirm it, and its usual address then shows that root again.`,
-        `So first restart the guests of root epoch ${shown}, the gateway too, with kms_urls like https://root-${shown}.<name of the KMS>:<port>. \`dstack kms epochs\` names them.`,
+        `So first restart each guest or gateway that pins root epoch ${shown}, with kms_urls like https://root-${shown}.<name of the KMS>:<port>. \`dstack kms epochs\` names them.`,
         `Then run \`dstack kms epochs rollback --root-epoch ${epoch}\` on every replica. Restart the gateway after that, unless that root has leaked: no later gateway accepts its guests.`,
       );
     return notes;
@@ -49,7 +49,7 @@ export function move(options: AppOptions): Promise<CommandResult> {
     if (shown > before)
       notes.push(
         `This ends the last stay on root epoch ${before}. The usual address of the KMS now shows root epoch ${shown}, and only \`dstack kms epochs rollback\` undoes that.`,
-        `If you have a gateway, restart it to end its trust in root epoch ${before}.`,
+        `If you have a gateway that pins a later root, restart it to end its trust in root epoch ${before}.`,
       );
     if (shown < current)
       notes.push(

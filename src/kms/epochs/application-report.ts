@@ -158,10 +158,10 @@ function staying(apps: Applications, roots: Roots, oldest: number): Findings {
     ),
   );
   if (gateway !== undefined && history.gatewayRoots.get(gateway) !== current) {
-    const isSafe = oldest >= firstSafe || (history.gatewayRoots.get(gateway) ?? 0) >= firstSafe;
+    const isSafe = (history.gatewayRoots.get(gateway) ?? oldest) >= firstSafe;
     const action = isSafe
       ? 'Restart the gateway before the first guest moves'
-      : 'Move the gateway once the data of its guests is out, and do not restart it before unless it stays';
+      : 'Move the gateway once the data of its guests is out, and do not restart it before unless it stays on the root that it pins';
     notes.push(`${action}: the audit log shows no certificate for it under root epoch ${current}.`);
   }
   return { problems, notes };

@@ -46,6 +46,6 @@ export function stayProblems(registry: CurrentRoot | undefined, record: ServedEp
   const [named, served] = [oldestRootOf(registry), record.oldestRootEpoch];
   if (named >= served) return [];
   return [
-    `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, restart the guests on root epoch ${served}, the gateway too, with a host name of the KMS that begins with "root-${served}."`,
+    `the policy lets an application stay on root epoch ${named}, which this KMS has left: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${named}\`. Before you confirm it, restart each guest or gateway that pins root epoch ${served}, with a host name of the KMS that begins with "root-${served}."`,
   ];
 }

@@ -140,3 +140,21 @@ it('calls a new app epoch safe only where the log shows no boot flow that may be
   const ids = [...HISTORY.apps.keys(), 'unseen'];
   expect(ids.filter((id) => appEpochFindings(HISTORY, id).problems.length === 0)).toEqual(['agent', 'new']);
 });
+
+it.each([
+  [0, /do not restart it/],
+  [1, /Restart the gateway/],
+])('at the rotation after a leak, advises a gateway under root %i', async (root, advice) => {
+  const info = async () => ({ gatewayAppId: GATEWAY }) as AuthorizerInfo;
+  const { notes } = await applicationReport(
+    { currentEpoch: 2, firstSafeEpoch: () => 1 },
+    { rootEpoch: 2, rootEpochHash: '', oldestRootEpoch: 1 },
+    undefined,
+    {
+      policy: { ...FILE, appRootEpoch: async () => 1, info },
+      history: async () => ({ ...HISTORY, gatewayRoots: new Map([[GATEWAY, root]]) }),
+      timing: { sleep: async () => undefined },
+    },
+  );
+  expect(notes.join()).toMatch(advice);
+});
