@@ -114,7 +114,7 @@ export type EpochSource =
       unconfirmedRoot(): Promise<CurrentRoot | undefined>;
     };
 
-/** What a policy file says of an application whose keys have leaked. */
+/** An application's `leak` entry in a policy file, with its allowed versions. */
 export interface LeakMark {
   readonly appId: string;
   /** The last one that has leaked. */

@@ -25,7 +25,7 @@ export interface EpochRequest {
   readonly isPinned?: boolean;
   /** True when the caller takes the shown root for the root of its keys. */
   readonly isForBoot?: boolean;
-  /** That of the certificate that is asked for. */
+  /** The subject of the requested certificate. */
   readonly subject?: string;
 }
 

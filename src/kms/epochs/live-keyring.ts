@@ -101,7 +101,7 @@ export class LiveKeyring {
   /** The root that was set aside for `epoch` and has this chain hash; undefined for none. @throws KeyStoreError */
   async findSetAside(epoch: number, hash: string): Promise<RootEpoch | undefined> {
     const { store, log } = this.#services;
-    // What a marked root has displaced was in the thief's copy.
+    // The thief may have any root that was set aside before the leak was marked.
     if (this.keyring.followsLeak(epoch)) return undefined;
     const earlier = this.keyring.epochs.slice(0, epoch);
     for (const stored of await store.rootsSetAside(epoch)) {

@@ -31,7 +31,7 @@ const trouble = (world: World): Promise<string | null> => world.trouble(world.gu
 const loot = ({ thief }: World): string[] => thief.loot.map(({ what }) => what);
 const answering = ({ fleet }: World): boolean[] => fleet.replicas.map(({ answers }) => answers);
 
-/** What both forms of `dstack kms epochs` say of the application's mark. */
+/** The problems with the leak mark that `dstack kms epochs` reports, with and without `--app-id`. */
 async function gaps({ fleet }: World): Promise<string> {
   const { problems } = await fleet.at(0).epochs();
   const ofApp = await fleet.at(0).epochs('CheckAppEpoch', { app_id: appIdOf('app') });
