@@ -32,7 +32,9 @@ export async function fetchSealingKey(url: string, pin: Uint8Array, request: Sea
   if (response.has('leaked'))
     throw new KmsClientError(
       'KMS_NOT_TRUSTED',
-      'the pinned root has leaked: pin the new one once it is active, and seal then',
+      response.has('app_epoch') && response.value('app_epoch') !== 0
+        ? 'the pinned root has leaked, or this app epoch has: the operator of the KMS sees which with `dstack kms epochs`. Seal once it is replaced'
+        : 'the pinned root has leaked: pin the new one once it is active, and seal then',
     );
   return verifySealingKey(response, signer, request);
 }

@@ -97,7 +97,8 @@ export type EpochSource =
       appEpochs(): ReadonlyMap<string, number> | undefined;
       /** The ids of the applications that have an allowed version. */
       deployable(): readonly string[];
-      leakMarks(): readonly LeakMark[];
+      /** The last leaked epoch of each marked application. */
+      leakMarks(): ReadonlyMap<string, number>;
     }
   | {
       /** A service, which answers about one application at a time. */
@@ -114,15 +115,16 @@ export type EpochSource =
       unconfirmedRoot(): Promise<CurrentRoot | undefined>;
     };
 
-/** An application's `leak` entry in a policy file, with its allowed versions. */
-export interface LeakMark {
-  readonly appId: string;
-  /** The last one that has leaked. */
-  readonly appEpoch: number;
-  /** Compose hashes that get nothing again. */
-  readonly barred: readonly string[];
-  /** Those that the entry lists now. */
-  readonly allowed: readonly string[];
+/** The current epoch of an application and its last leaked one, without a machine to decide about. */
+export async function appEpochsBy(
+  policy: AppAuthorizer,
+  appId: string,
+  sender: string,
+): Promise<readonly [named: number, marked: number | undefined]> {
+  const { epochSource: source } = policy;
+  const named = policy.appEpoch(appId, sender);
+  if (source.kind === 'asked') return Promise.all([named, source.leakedAppEpoch(appId, sender)]);
+  return [await named, source.kind === 'listed' ? source.leakMarks().get(appId) : undefined];
 }
 
 /**

@@ -8,6 +8,7 @@ import { explainOutage } from './denial.js';
 import type { Keyring } from './keyring.js';
 import type { SelfAuthorization } from './self-authorization.js';
 import { applicationRoot } from './epochs/grant-epochs.js';
+import { type AppLeak, writeLeakNotice } from './epochs/app-leak.js';
 
 /** The public key that an application's environment variables are encrypted to, signed by the root. */
 export interface EnvEncryptKey {
@@ -19,17 +20,21 @@ export interface EnvEncryptKey {
   readonly timestamp: bigint;
   /** Signature that also covers `timestamp`, 65 bytes. */
   readonly signatureV1: Uint8Array;
-  /** Its root has leaked. */
+  /** Its root or its app epoch has leaked. */
   readonly leaked?: true;
 }
 
 /** The same for sealed environments, the format since dstack 0.6.4. */
-export interface SealedEnvKey extends Omit<EnvEncryptKey, 'signatureV1'>, KeyEpochs {}
+export interface SealedEnvKey extends Omit<EnvEncryptKey, 'signatureV1'>, KeyEpochs {
+  /** For other replicas, after a leak of the application's keys. */
+  readonly leakNotice?: Uint8Array;
+}
 
 export interface EnvEncryptKeyDependencies {
   readonly self: SelfAuthorization;
   readonly authorizer: Pick<AppAuthorizer, 'appEpoch' | 'appRootEpoch'>;
   readonly keyring: Keyring;
+  readonly leakOf: (appId: string) => { readonly own?: AppLeak | undefined; readonly ofPeers?: AppLeak | undefined };
   /** Unix seconds. */
   readonly clock: () => number;
 }
@@ -75,14 +80,27 @@ export class EnvEncryptKeys {
   /** @throws as `get`, but for applications with any keys */
   async getSealed(appId: Uint8Array, sender: string, shownRoot?: number): Promise<SealedEnvKey> {
     const { rootEpoch, appEpoch } = await this.#epochs(appId, sender, shownRoot);
-    const { deriver, k256 } = this.#dependencies.keyring.at(rootEpoch);
+    const { keyring, leakOf } = this.#dependencies;
+    const { deriver, k256 } = keyring.at(rootEpoch);
     const { publicKey } = deriver.sealedEnvironment(appId, appEpoch);
     const timestamp = this.#now();
     const time = Buffer.alloc(8);
     time.writeBigUInt64BE(timestamp);
     const message = Buffer.concat([uint32(rootEpoch), uint32(appEpoch), publicKey, time]);
     const signature = signMessage(k256, SIGNED_MESSAGE_PREFIX.sealedEnvKey, appId, message);
-    return { publicKey, signature, timestamp, rootEpoch, appEpoch, ...this.#warning(rootEpoch) };
+    const { own, ofPeers } = leakOf(hex(appId));
+    return {
+      publicKey,
+      signature,
+      timestamp,
+      rootEpoch,
+      appEpoch,
+      ...(own && { leakNotice: writeLeakNotice(own, keyring.current, signature) }),
+      ...this.#warning(
+        rootEpoch,
+        [own, ofPeers].some((leak) => leak !== undefined && appEpoch <= leak.appEpoch),
+      ),
+    };
   }
 
   async #epochs(appId: Uint8Array, sender: string, shownRoot = Infinity): Promise<KeyEpochs> {
@@ -97,8 +115,8 @@ export class EnvEncryptKeys {
   }
 
   /** The key is still given, because agents and replicas read epochs from it. */
-  #warning(rootEpoch: number): Pick<EnvEncryptKey, 'leaked'> {
-    return rootEpoch < this.#dependencies.keyring.firstSafeEpoch() ? { leaked: true } : {};
+  #warning(rootEpoch: number, hasAppLeaked = false): Pick<EnvEncryptKey, 'leaked'> {
+    return hasAppLeaked || rootEpoch < this.#dependencies.keyring.firstSafeEpoch() ? { leaked: true } : {};
   }
 
   #now(): bigint {

@@ -227,13 +227,16 @@ follows(['dstack policy stay'], 'an activation would strand an application', asy
   expect((await kms.epochs()).application_problems).toEqual([]);
 });
 
-follows(['dstack policy leaked'], 'the mark of a leak misses a version', async (advised) => {
+follows(['dstack policy leaked'], 'the mark of a leak misses an epoch that was served', async (advised) => {
   const kms = await Replica.bootstrap([APP]);
-  await kms.key(APP);
   const policy = JSON.parse(kms.policy) as { apps: Record<string, object> };
-  for (const entry of Object.values(policy.apps))
-    Object.assign(entry, { currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes: [] } });
-  kms.policy = JSON.stringify(policy);
+  const edit = (change: object) => {
+    for (const entry of Object.values(policy.apps)) Object.assign(entry, change);
+    kms.policy = JSON.stringify(policy);
+  };
+  edit({ currentAppEpoch: 1 });
+  await kms.key(APP);
+  edit({ leak: { appEpoch: 0, composeHashes: [] } });
   const [problem] = (await kms.epochs()).problems;
   await succeeds(advised(problem, 'dstack policy leaked').replace('<file>', 'policy.json'), kms.path());
   expect((await kms.epochs()).problems).toEqual([]);

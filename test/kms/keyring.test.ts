@@ -10,6 +10,7 @@ import { keys as first } from '../support/kms/root-keys.js';
 import { guardedPolicy, type Guards } from '../../src/kms/epochs/release-policy.js';
 import { EpochGuard } from '../../src/kms/epochs/epoch-guard.js';
 import { SILENT } from '../../src/lib/log/log.js';
+import { NO_EPOCH_LOGS } from '../../src/kms/audit/epoch-log-files.js';
 
 const second = {
   ...first,
@@ -33,7 +34,11 @@ const registry = (rootEpoch: 0 | 1, appEpoch = 0): CurrentEpochs => ({
 
 function guarded(policy: AppAuthorizer, keyring: Keyring, observe: Guards['observe']) {
   const { served } = servedOf('');
-  return guardedPolicy(policy, keyring, { served, guard: new EpochGuard(served, policy, SILENT, undefined), observe });
+  return guardedPolicy(policy, keyring, {
+    served,
+    guard: new EpochGuard(served, policy, SILENT, NO_EPOCH_LOGS),
+    observe,
+  });
 }
 
 it('the registered hash of root keys is that of the specification', () => {

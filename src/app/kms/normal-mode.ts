@@ -218,7 +218,7 @@ function dependencies(
       registry: () => epochs.follower.registry,
       releases: audit.releases,
     },
-    environment: new EnvEncryptKeys({ self, authorizer, keyring, clock }),
+    environment: new EnvEncryptKeys({ self, authorizer, keyring, leakOf: epochs.leakOf, clock }),
     shown,
     tempCa: createTempCa(roots, self, shown),
     meta: createMeta(keyring, stored.bootstrapInfo, authorizer, audit.positions, config.backup),

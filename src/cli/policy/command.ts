@@ -64,7 +64,7 @@ export async function allow(file: string | undefined, options: PolicyOptions): P
         ...(policy.get([...entry, 'leak']) === undefined
           ? []
           : [
-              `Note: keys of this application have leaked, so allow no version that ran before that. \`dstack kms epochs --app-id ${appId}\` checks this one.`,
+              'Note: keys of this application have leaked, so the KMS refuses every version that it served before that.',
             ]),
         ...bootNotes(policy.review().parts, appId, pin),
       ];

@@ -3,7 +3,7 @@ import { mkdir, open, readdir, rename, rm, rmdir, truncate } from 'node:fs/promi
 import { join, resolve } from 'node:path';
 import { isJsonObject } from '../../lib/encoding/json-fields.js';
 import type { KmsConfig } from '../config/kms-config.js';
-import { type KeyHistory, NO_HISTORY, type VersionHistory } from '../epochs/key-history.js';
+import { type KeyHistory, NO_HISTORY } from '../epochs/key-history.js';
 import type { EpochLogs } from '../epochs/next-activation.js';
 import { RELEASING_METHODS } from '../release-log.js';
 import { lockIfPossible } from '../store/open-key-store.js';
@@ -12,6 +12,7 @@ import { LogReader } from './log-reader.js';
 import { lastReleases, readLogFile } from './read-log.js';
 import { headerOf, type LogRecord, parseRecord, type SegmentHeader, writtenAfter } from './segment.js';
 import { SegmentFiles, segmentNames } from './segment-files.js';
+import { leakInLogs } from './leak-in-logs.js';
 
 // What a rotation needs of the audit logs that are not being written.
 
@@ -34,6 +35,7 @@ export const NO_EPOCH_LOGS: EpochLogs = {
   appsHeldTo: async () => [],
   hasBackup: async () => null,
   history: async () => NO_HISTORY,
+  leak: async (_appId, appEpoch) => ({ appEpoch, versions: [] }),
 };
 
 export function epochLogs(base: string, segmentBytes: number): EpochLogs {
@@ -66,6 +68,7 @@ export function epochLogs(base: string, segmentBytes: number): EpochLogs {
       return false;
     },
     history: () => keyHistory(base),
+    leak: (appId, marked) => leakInLogs(base, appId, marked),
   };
 }
 
@@ -82,8 +85,7 @@ export async function keyHistory(base: string, releases = SEARCHED.releases): Pr
       (records?.length ?? releases) < releases && reader.first?.before.count === 0 && reader.problems.length === 0;
   }
   if (logs.length === 0) return NO_HISTORY;
-  const all = logs.flat();
-  return { extent: isWhole ? 'whole' : 'part', ...callersIn(all), versions: versionsIn(all) };
+  return { extent: isWhole ? 'whole' : 'part', ...callersIn(logs.flat()) };
 }
 
 function callersIn(records: readonly LogRecord[]): Pick<KeyHistory, 'apps' | 'gatewayRoots'> {
@@ -106,22 +108,6 @@ function callersIn(records: readonly LogRecord[]): Pick<KeyHistory, 'apps' | 'ga
     app.bootFlows.set(String(instanceId), BOOT_FLOWS.get(client) ?? 'unknown');
   }
   return { apps, gatewayRoots };
-}
-
-function versionsIn(records: readonly LogRecord[]): KeyHistory['versions'] {
-  const apps = new Map<string, Map<string, VersionHistory>>();
-  for (const { release, appId, composeHash, appEpoch = 0, currentAppEpoch = appEpoch } of records) {
-    if (OPERATIONS.get(release)?.startsWith('app_') !== true) continue;
-    const versions = apps.get(String(appId)) ?? new Map<string, VersionHistory>();
-    const epoch = Number(currentAppEpoch);
-    const { firstEpoch = epoch, lastEpoch = epoch } = versions.get(String(composeHash)) ?? {};
-    versions.set(String(composeHash), {
-      firstEpoch: Math.min(firstEpoch, epoch),
-      lastEpoch: Math.max(lastEpoch, epoch),
-    });
-    apps.set(String(appId), versions);
-  }
-  return apps;
 }
 
 /**

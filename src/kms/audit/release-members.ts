@@ -17,7 +17,7 @@ export function releaseMembers(
   { method, peer, verified, admission, keyName, client, certificate, token }: Release,
   keys: AuditKeys,
 ): object {
-  const { bootInfo, imageChecked, unchecked, policyVersion, keyEpochs, epochs } = admission;
+  const { bootInfo, imageChecked, unchecked, policyVersion, keyEpochs, leakedAppEpoch } = admission;
   const { teeVariant, appId, instanceId, deviceId, osImageHash, composeHash, mrAggregated, mrSystem } = bootInfo;
   const { platform } = verified;
   return {
@@ -39,7 +39,7 @@ export function releaseMembers(
     evidence: evidenceDigest(verified).text,
     policy: policyVersion,
     ...(keyEpochs.rootEpoch === 0 && keyEpochs.appEpoch === 0 ? {} : keyEpochs),
-    ...(epochs !== undefined && epochs.appEpoch > keyEpochs.appEpoch ? { currentAppEpoch: epochs.appEpoch } : {}),
+    ...(leakedAppEpoch === undefined ? {} : { leakedAppEpoch }),
     ...(client === undefined ? {} : { client }),
     ...(keyName === undefined ? {} : { key: keys.nameTag(appId, keyName), keyVersion: 1 }),
     ...(certificate === undefined ? {} : { certificate: { ...certificate, appId: undefined, instanceId: undefined } }),

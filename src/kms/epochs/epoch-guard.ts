@@ -1,9 +1,18 @@
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import type { Log } from '../../lib/log/log.js';
-import type { AppAuthorizer, Authorization, CurrentRoot, EpochSource } from '../app-authorizer.js';
+import {
+  type AppAuthorizer,
+  appEpochsBy,
+  type Authorization,
+  type CurrentRoot,
+  type EpochSource,
+} from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
-import { NO_LEAK, type ServedEpochs } from './served-epochs.js';
-import { type AppSetback, describeSetback, leakedEpochs, setbackOf, setbacksIn, stayProblems } from './setbacks.js';
+import type { ServedEpochs } from './served-epochs.js';
+import { type AppSetback, describeSetback, setbackOf, setbacksIn, stayProblems } from './setbacks.js';
+import { type AppLeak, joinedLeaks, NO_LEAK, versionName } from './app-leak.js';
+import type { EpochLogs } from './next-activation.js';
+import type { BootInfo } from '../../attestation/evidence/boot-info.js';
 
 /** A development policy admits any id. */
 const MAX_SEEN_APPS = 100_000;
@@ -12,12 +21,20 @@ const MAX_ASKED_APPS = 10_000;
 /** Applications that a report asks a policy service about, which is what one sender may ask in a second. */
 const REPORTED_APPS = 16;
 
-/** The other replicas. Neither method rejects. */
+/** Milliseconds for which the peers' testimony is used again. A policy file shows every replica its epochs by itself. */
+const REUSE_MS = { short: 1_000, withFile: 60_000 };
+
+/** The latest epoch and the widest leak that other replicas have for an application. */
+export interface Testimony {
+  readonly appEpoch: number;
+  readonly leak?: AppLeak | undefined;
+}
+
+/** The other replicas. A question makes them look the application up, and so record it. Neither method rejects. */
 export interface EpochWitnesses {
-  /** Has them look up the epoch of an application, and so record it. */
   mention(appId: string): Promise<void>;
-  /** The latest epoch that one of them has for it, by its last answer; 0 without any. */
-  highest(appId: string): Promise<number>;
+  /** @param reuseMs with 0, the peers that were silent are asked too */
+  testimony(appId: string, reuseMs: number): Promise<Testimony>;
 }
 
 /** Holds every decision of the policy against the epochs that were served, and records later ones. */
@@ -27,6 +44,9 @@ export class EpochGuard {
   readonly #log: Log;
   readonly #source: EpochSource;
   readonly #witnesses: EpochWitnesses | undefined;
+  readonly #logs: Pick<EpochLogs, 'leak'>;
+  /** The searches of the logs that are in progress, by application and mark. */
+  readonly #searches = new Map<string, Promise<AppLeak>>();
   /** The epoch in the last decision about each application. */
   readonly #named = new Map<string, number>();
   /** The last leaked epoch in that decision, where it was below the record. */
@@ -35,10 +55,16 @@ export class EpochGuard {
   #recorded: ReadonlyMap<string, number> | undefined;
   #registry: CurrentRoot | undefined;
 
-  constructor(served: ServedEpochs, policy: AppAuthorizer, log: Log, peers: EpochWitnesses | undefined) {
+  constructor(
+    served: ServedEpochs,
+    policy: AppAuthorizer,
+    log: Log,
+    logs: Pick<EpochLogs, 'leak'>,
+    peers?: EpochWitnesses,
+  ) {
     this.#source = policy.epochSource;
-    // A service lists nothing, so only the replica that an application calls sees its epoch.
-    this.#witnesses = this.#source.kind === 'asked' ? peers : undefined;
+    this.#witnesses = this.#source.kind === 'monotonic' ? undefined : peers;
+    this.#logs = logs;
     this.#served = served;
     this.#policy = policy;
     this.#log = log;
@@ -52,7 +78,7 @@ export class EpochGuard {
 
   /** A policy file is compared as a whole. Of other policies only the last decisions are known. */
   setbacks(): readonly AppSetback[] {
-    return setbacksIn(this.#served, this.#listed ?? this.#named, this.#leaks);
+    return setbacksIn(this.#served, this.#listed ?? this.#named, this.#marks);
   }
 
   /** Takes what an answer of the policy says of the roots. */
@@ -77,7 +103,9 @@ export class EpochGuard {
       if (registry === undefined || keyring.hashAt(registry.rootEpoch) !== registry.rootEpochHash) return;
       const listed = this.#listed;
       const raised = [...(listed ?? [])].filter(([, epoch]) => epoch > 0);
-      await this.#served.rememberApps(keyring, raised, this.#leaks);
+      const leaks = new Map<string, AppLeak>();
+      for (const [appId, marked] of this.#marks) leaks.set(appId, await this.#widened(appId, marked));
+      await this.#served.rememberApps(keyring, raised, leaks);
       this.#recorded = listed;
     } catch {
       // The next round tries again.
@@ -85,9 +113,10 @@ export class EpochGuard {
   }
 
   /** Asks again about the applications that went back, since they may not call again. Never rejects. */
-  async refresh(): Promise<void> {
+  async refresh(...more: readonly string[]): Promise<void> {
     if (this.#source.kind === 'listed') return;
-    for (const { appId } of this.setbacks()) await this.#askAgain(appId, 'admin');
+    for (const appId of new Set([...more, ...this.setbacks().map((setback) => setback.appId)]))
+      await this.#askAgain(appId, 'admin');
   }
 
   /** As `refresh`, and asks a policy service about the first applications on record too. */
@@ -101,23 +130,45 @@ export class EpochGuard {
 
   /**
    * The decision about an application, once its epoch is on record.
-   * @throws PolicyError EPOCH_NOT_HELD when that epoch went back; ServiceError NOT_READY; what `ask` throws
+   * @throws PolicyError EPOCH_NOT_HELD when that epoch or its mark went back, NOT_REGISTERED for a version from before a
+   *   leak; ServiceError NOT_READY; what `ask` throws
    */
-  async decision(keyring: Keyring, appId: string, ask: () => Promise<Authorization>): Promise<Authorization> {
-    const decision = await this.#forwards(appId, ask);
-    const isLater = appEpochOf(decision) > (this.#served.appEpochs.get(appId) ?? 0);
-    await this.#served.rememberApp(keyring, appId, appEpochOf(decision), decision.leakedAppEpoch);
-    if (isLater) void this.#witnesses?.mention(appId);
+  async decision(
+    keyring: Keyring,
+    { appId, composeHash }: BootInfo,
+    ask: () => Promise<Authorization>,
+  ): Promise<Authorization> {
+    const served = this.#served;
+    const before = served.appEpochs.get(appId) ?? 0;
+    let decision = await ask();
+    const others = await this.#testimony(appId, decision);
+    // While the epoch is raised, a later answer can overtake this one.
+    if (this.#setbackIn(appId, decision) !== null || objectionOf(others, decision) !== null) decision = await ask();
+    const [named, marked, objection] = [appEpochOf(decision), decision.leakedAppEpoch, objectionOf(others, decision)];
+    let setback = this.#setbackIn(appId, decision);
+    // The peers' objection is not recorded, so it ends with the rollback there.
+    if (setback === null && objection === null) {
+      const leak = marked === undefined ? undefined : joinedLeaks(await this.#widened(appId, marked), others.leak);
+      await served.rememberApp(keyring, appId, named, leak);
+      if (marked !== served.leaks.get(appId)?.appEpoch) setback = this.#setbackIn(appId, decision);
+    }
+    this.#assertForwards(appId, decision, setback);
+    if (objection !== null) throw new PolicyError('EPOCH_NOT_HELD', objection);
+    if (served.leaks.get(appId)?.versions.includes(versionName(composeHash)) === true)
+      throw new PolicyError('NOT_REGISTERED', 'compose hash not allowed: this version had keys that leaked');
+    if (named > before && this.#source.kind === 'asked') void this.#witnesses?.mention(appId);
     return decision;
   }
 
   /** The app epoch to seal to. It is never a retired one, whether the policy went back or its answer is a second old. */
   async published(keyring: Keyring, appId: string, sender: string, policy = this.#policy): Promise<number> {
     const served = this.#served;
-    const [named, leaked] = await Promise.all([policy.appEpoch(appId, sender), this.#askLeak(appId, sender)]);
+    const [named, marked] = await appEpochsBy(policy, appId, sender);
     // Peers ask about the applications that they serve.
-    if (this.#source.kind !== 'monotonic' && served.appEpochs.size < MAX_ASKED_APPS)
-      await served.rememberApp(keyring, appId, named, leaked).catch(() => undefined);
+    if (this.#source.kind !== 'monotonic' && served.appEpochs.size < MAX_ASKED_APPS) {
+      const leak = marked === undefined ? undefined : await this.#widened(appId, marked);
+      await served.rememberApp(keyring, appId, named, leak).catch(() => undefined);
+    }
     return Math.max(named, served.appEpochs.get(appId) ?? 0);
   }
 
@@ -125,20 +176,41 @@ export class EpochGuard {
     return this.#source.kind === 'listed' ? this.#source.appEpochs() : undefined;
   }
 
-  get #leaks(): ReadonlyMap<string, number> {
-    if (this.#source.kind === 'listed' && this.#listed !== undefined) return leakedEpochs(this.#source.leakMarks());
-    return new Map([...this.#served.leakedAppEpochs, ...this.#lostMarks]);
+  /** The last leaked epochs by the policy. */
+  get #marks(): ReadonlyMap<string, number> {
+    if (this.#source.kind === 'listed' && this.#listed !== undefined) return this.#source.leakMarks();
+    const recorded = [...this.#served.leaks].map(([appId, { appEpoch }]) => [appId, appEpoch] as const);
+    return new Map([...recorded, ...this.#lostMarks]);
   }
 
-  async #askLeak(appId: string, sender: string): Promise<number | undefined> {
-    return this.#source.kind === 'asked' ? this.#source.leakedAppEpoch(appId, sender) : undefined;
+  /** A mark that is new to this KMS also covers all that it has served before. */
+  async #widened(appId: string, marked: number): Promise<AppLeak> {
+    if (marked <= (this.#served.leaks.get(appId)?.appEpoch ?? NO_LEAK)) return { appEpoch: marked, versions: [] };
+    const key = `${appId}/${marked}`;
+    const search = this.#searches.get(key) ?? this.#logs.leak(appId, marked).finally(() => this.#searches.delete(key));
+    this.#searches.set(key, search);
+    return search;
+  }
+
+  /** With a policy file only the peers' leaks count: its copies change one after another. */
+  async #testimony(appId: string, decision: Authorization): Promise<Testimony> {
+    const [peers, named] = [this.#witnesses, appEpochOf(decision)];
+    if (peers === undefined || decision.epochs === undefined) return { appEpoch: 0 };
+    if (this.#source.kind === 'asked') return peers.testimony(appId, REUSE_MS.short);
+    if (named === 0) return { appEpoch: 0 };
+    const ask = async (reuseMs: number): Promise<Testimony> => ({
+      ...(await peers.testimony(appId, reuseMs)),
+      appEpoch: 0,
+    });
+    const kept = await ask(named === this.#named.get(appId) ? REUSE_MS.withFile : 0);
+    return objectionOf(kept, decision) === null ? kept : ask(REUSE_MS.short);
   }
 
   /** An application that the policy has dropped has not gone back, and stays on record. */
   async #askAgain(appId: string, sender: string): Promise<void> {
     try {
-      const [named, leaked] = await Promise.all([this.#policy.appEpoch(appId, sender), this.#askLeak(appId, sender)]);
-      if (setbackOf(this.#served, appId, named, leaked) === null) this.#lostMarks.delete(appId);
+      const [named, marked] = await appEpochsBy(this.#policy, appId, sender);
+      this.#noteMark(appId, marked);
       if (named === 0 && this.#source.kind === 'asked' && (await this.#source.hasDropped(appId)))
         this.#named.delete(appId);
       else this.#named.set(appId, named);
@@ -147,33 +219,43 @@ export class EpochGuard {
     }
   }
 
-  /** @throws PolicyError EPOCH_NOT_HELD when the application's epoch went back; what `decide` throws */
-  async #forwards(appId: string, decide: () => Promise<Authorization>): Promise<Authorization> {
-    const setbackIn = (answer: Authorization): AppSetback | null =>
-      setbackOf(this.#served, appId, appEpochOf(answer), answer.leakedAppEpoch);
-    let decision = await decide();
-    const elsewhere = (decision.epochs && (await this.#witnesses?.highest(appId))) ?? 0;
-    // While the epoch is raised, a later answer can overtake this one.
-    if (setbackIn(decision) !== null || appEpochOf(decision) < elsewhere) decision = await decide();
-    const [named, before, setback] = [appEpochOf(decision), this.#named.get(appId), setbackIn(decision)];
+  #noteMark(appId: string, marked = NO_LEAK): void {
+    if (marked < (this.#served.leaks.get(appId)?.appEpoch ?? NO_LEAK)) this.#lostMarks.set(appId, marked);
+    else this.#lostMarks.delete(appId);
+  }
+
+  #setbackIn(appId: string, decision: Authorization): AppSetback | null {
+    return setbackOf(this.#served, appId, appEpochOf(decision), decision.leakedAppEpoch);
+  }
+
+  /** @throws PolicyError EPOCH_NOT_HELD when the decision is behind the record */
+  #assertForwards(appId: string, decision: Authorization, setback: AppSetback | null): void {
+    const [named, before] = [appEpochOf(decision), this.#named.get(appId)];
     if (before !== undefined || this.#named.size < MAX_SEEN_APPS) this.#named.set(appId, named);
-    const wasMarkLost = this.#lostMarks.delete(appId);
-    if (setback === null && named >= elsewhere) return decision;
-    // This is not recorded, so it ends with the rollback on that replica.
-    if (setback === null)
-      throw new PolicyError(
-        'EPOCH_NOT_HELD',
-        `the policy went back from app epoch ${elsewhere}, which another replica has served, to ${named}: its owner must undo that, or the operator confirm it on that replica`,
-      );
-    const { served, isMarkLost } = setback;
-    if (isMarkLost) this.#lostMarks.set(appId, decision.leakedAppEpoch ?? NO_LEAK);
-    if (named !== before || isMarkLost !== wasMarkLost) this.#log.error({ appId }, describeSetback(setback));
-    const what = named < served ? `went back from app epoch ${served} to ${named}` : 'has lost the mark of a leak';
+    const lostBefore = this.#lostMarks.get(appId);
+    this.#noteMark(appId, decision.leakedAppEpoch);
+    if (setback === null) return;
+    if (named !== before || lostBefore !== this.#lostMarks.get(appId))
+      this.#log.error({ appId }, describeSetback(setback));
     throw new PolicyError(
       'EPOCH_NOT_HELD',
-      `the policy ${what}: its owner must undo that, or the operator of the KMS confirm it`,
+      setback.unmarked === undefined
+        ? `the policy went back from app epoch ${setback.served} to ${named}: its owner must undo that, or the operator of the KMS confirm it`
+        : `${lackOfMark(setback.unmarked)}: its owner must add that mark`,
     );
   }
+}
+
+function objectionOf({ appEpoch, leak }: Testimony, decision: Authorization): string | null {
+  const named = appEpochOf(decision);
+  if (leak !== undefined && (decision.leakedAppEpoch ?? NO_LEAK) < leak.appEpoch)
+    return `${lackOfMark(leak.appEpoch)}, of which another replica knows: its owner must add that mark`;
+  if (named >= appEpoch) return null;
+  return `the policy went back from app epoch ${appEpoch}, which another replica has served, to ${named}: its owner must undo that, or the operator confirm it on that replica`;
+}
+
+function lackOfMark(appEpoch: number): string {
+  return `the policy lacks the mark of a leak up to app epoch ${appEpoch}`;
 }
 
 function appEpochOf({ epochs }: Authorization): number {

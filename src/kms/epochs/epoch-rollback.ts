@@ -1,7 +1,7 @@
 import { messageChain } from '../../lib/errors/base.js';
 import { invalidArgument, ServiceError } from '../../lib/errors/service-error.js';
 import type { Log } from '../../lib/log/log.js';
-import { type AppAuthorizer, type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
+import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedEpochs } from './served-epochs.js';
 
@@ -63,13 +63,13 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
 export async function rollBackApp(appId: string, to: number, peer: string, services: RollbackServices): Promise<void> {
   const { served, authorizer, record, log } = services;
   const from = served.appEpochs.get(appId) ?? 0;
-  if (to >= from && !served.leakedAppEpochs.has(appId))
+  if (to >= from && !served.leaks.has(appId))
     throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
-  const named = await authorizer.appEpoch(appId, 'admin');
+  const [named, marked] = await appEpochsBy(authorizer, appId, 'admin');
   if (named !== to)
     throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change it first`);
   await record({ event: 'rollback', peer, appId, from, to });
-  await served.lowerApp(appId, to).catch(notStored);
+  await served.lowerApp(appId, to, marked).catch(notStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
 }
 

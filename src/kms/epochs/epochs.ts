@@ -17,6 +17,7 @@ import type { ServedEpochs } from './served-epochs.js';
 import type { RootServices, ServedRoots } from './served-roots.js';
 import { ShownRoots } from './shown-roots.js';
 import { perObject } from '../../lib/async/per-object.js';
+import type { AppLeak } from './app-leak.js';
 
 /** Milliseconds between two looks at the peers and at the room for a pending root. */
 const ROUND_MS = 60_000;
@@ -43,6 +44,11 @@ export class Epochs {
   readonly rotation: RootRotation;
   readonly follower: RootFollower;
   readonly shownRoots = perObject((roots: ServedRoots) => new ShownRoots(roots, this.served, this.#services.config));
+  /** Asks nobody, since peers are among those who want to know. */
+  readonly leakOf = (appId: string): Record<'own' | 'ofPeers', AppLeak | undefined> => ({
+    own: this.served.leaks.get(appId),
+    ofPeers: this.#peers.lastTestimony(appId).leak,
+  });
   readonly #services: EpochServices;
   readonly #guards: Guards;
   readonly #next: NextActivation;
@@ -65,20 +71,27 @@ export class Epochs {
       keyring: () => this.live.keyring,
       appIds: () => (authorizer.epochSource.kind === 'monotonic' ? [] : this.#guards.guard.appIds),
       epochsOf: async (appId) => {
-        const [named, stay] = await Promise.all([
-          authorizer.appEpoch(appId, 'peers'),
+        const [appEpoch, stay] = await Promise.all([
+          this.#guards.guard.published(this.live.keyring, appId, 'peers'),
           authorizer.appRootEpoch(appId, 'peers'),
         ]);
         return {
           rootEpoch: applicationRoot(this.live.keyring.currentEpoch, served.oldestRootEpoch, stay),
-          appEpoch: Math.max(named, served.appEpochs.get(appId) ?? 0),
+          appEpoch,
+          leak: served.leaks.get(appId),
         };
       },
       clock,
       timing,
       log,
     });
-    const guard = new EpochGuard(served, authorizer, log, replicas.peers.length > 0 ? this.#peers : undefined);
+    const guard = new EpochGuard(
+      served,
+      authorizer,
+      log,
+      services.logs,
+      replicas.peers.length > 0 ? this.#peers : undefined,
+    );
     this.rotation = new RootRotation(this.live, { ...services, guard, next: this.#next, peers: this.#peers });
     this.follower = new RootFollower(this.live, this.rotation, { ...services, policy: { authorizer: forAnybody } });
     this.#guards = { served, guard, observe: this.follower.observe };

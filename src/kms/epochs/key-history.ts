@@ -9,19 +9,11 @@ export interface AppHistory {
   readonly bootFlows: ReadonlyMap<string, 'old' | 'new' | 'unknown'>;
 }
 
-/** The lowest and the highest app epoch that was current when a version was served. */
-export interface VersionHistory {
-  readonly firstEpoch: number;
-  readonly lastEpoch: number;
-}
-
 export interface KeyHistory {
   /** `part` if older or damaged records were left out, and `none` without a log on the disk. */
   readonly extent: 'whole' | 'part' | 'none';
   /** The applications that got keys, by id. */
   readonly apps: ReadonlyMap<string, AppHistory>;
-  /** By application id and compose hash. */
-  readonly versions: ReadonlyMap<string, ReadonlyMap<string, VersionHistory>>;
   /** The root epoch of the last gateway certificate of each application. */
   readonly gatewayRoots: ReadonlyMap<string, number>;
 }
@@ -33,7 +25,7 @@ export interface Findings {
   readonly notes: string[];
 }
 
-export const NO_HISTORY: KeyHistory = { extent: 'none', apps: new Map(), versions: new Map(), gatewayRoots: new Map() };
+export const NO_HISTORY: KeyHistory = { extent: 'none', apps: new Map(), gatewayRoots: new Map() };
 
 /** Applications that one sentence names. */
 export const NAMED_APPS = 100;

@@ -4,6 +4,7 @@ import type { Keyring } from '../keyring.js';
 import type { KeyHistory } from './key-history.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedRecordStore } from './served-epochs.js';
+import type { AppLeak } from './app-leak.js';
 
 /** Port: the audit logs of the root epochs. */
 export interface EpochLogs {
@@ -17,6 +18,8 @@ export interface EpochLogs {
   hasBackup(chainHash: string, currentEpoch: number): Promise<boolean | null>;
   /** Never rejects. */
   history(): Promise<KeyHistory>;
+  /** Widens a policy's last leaked epoch to all that was served before that mark. */
+  leak(appId: string, marked: number): Promise<AppLeak>;
 }
 
 /** Ids that a message names. */

@@ -4,17 +4,18 @@ import type { Timing } from '../../lib/async/timing.js';
 import { equalBytes } from '../../lib/encoding/bytes.js';
 import { hex } from '../../lib/encoding/hex.js';
 import type { JsonFields } from '../../lib/encoding/json-fields.js';
-import type { EpochWitnesses } from './epoch-guard.js';
+import type { EpochWitnesses, Testimony } from './epoch-guard.js';
 import type { CurrentRoot, KeyEpochs } from '../app-authorizer.js';
 import type { Keyring } from '../keyring.js';
 import type { Log } from '../../lib/log/log.js';
 import { followRootLinks, MAX_ROOT_LINKS } from '../../lib/x509/root-links.js';
 import { verifySealingKey } from '../../client/sealing-key.js';
+import { joinedLeaks, readLeakNotice } from './app-leak.js';
 
 /** Milliseconds for all requests to one peer. An administrator may be waiting. */
 const PATIENCE_MS = 5_000;
-/** Milliseconds for which a release waits for the peers, and for which their response is used again. */
-const RELEASE = { patience: 1_000, reuse: 1_000 };
+/** Milliseconds for which a release waits for the peers. */
+const RELEASE_PATIENCE_MS = 1_000;
 /** Applications that are compared in one round. */
 const APPS_PER_ROUND = 8;
 const MAX_ROOTS = 1000;
@@ -35,7 +36,7 @@ export interface PeerEpochsOptions {
   /** The applications to compare, in turn. */
   readonly appIds: () => Iterable<string>;
   /** As this KMS would answer at its usual address. */
-  readonly epochsOf: (appId: string) => Promise<KeyEpochs>;
+  readonly epochsOf: (appId: string) => Promise<KeyEpochs & Testimony>;
   /** Unix seconds. */
   readonly clock: () => number;
   readonly timing: Pick<Timing, 'now'>;
@@ -72,9 +73,9 @@ export class PeerEpochs implements EpochWitnesses {
   readonly #alone = oneAtATime();
   /** The round in which each application was last found in agreement; -1 after a difference. */
   readonly #compared = new Map<string, number>();
-  readonly #highest = new BoundedMap<{ at: number; epoch: Promise<number> }>({ capacity: 4096, maxKeyLength: 40 });
-  /** By application and peer, the last epoch above 0 that was shown. A peer that fails takes nothing back. */
-  readonly #shown = new Map<string, Map<string, number>>();
+  readonly #asked = new BoundedMap<{ at: number; done: Promise<void> }>({ capacity: 4096, maxKeyLength: 40 });
+  /** By application and peer, the last testimony of an epoch above 0. A peer that fails takes nothing back. */
+  readonly #shown = new Map<string, Map<string, Testimony>>();
   /** The chain hashes of the roots of each peer that answered the last `look`; none from a KMS before 0.4. */
   readonly #held = new Map<string, readonly string[]>();
   #round = 0;
@@ -145,36 +146,46 @@ export class PeerEpochs implements EpochWitnesses {
     await this.#askAbout(appId, this.#options.peers, PATIENCE_MS);
   }
 
-  highest(appId: string): Promise<number> {
+  async testimony(appId: string, reuseMs: number): Promise<Testimony> {
     const at = this.#options.timing.now();
-    const kept = this.#highest.get(appId);
-    if (kept !== undefined && at - kept.at < RELEASE.reuse) return kept.epoch;
-    // A peer that is gone must not slow every release.
-    const peers = this.#options.peers.filter((url) => !this.#silent.includes(url));
-    const epoch = this.#askAbout(appId, peers, RELEASE.patience);
-    this.#highest.set(appId, { at, epoch });
-    return epoch;
+    let asked = this.#asked.get(appId);
+    if (asked === undefined || at - asked.at >= reuseMs) {
+      // A peer that is gone must not slow every release.
+      const peers = this.#options.peers.filter((url) => reuseMs === 0 || !this.#silent.includes(url));
+      asked = { at, done: this.#askAbout(appId, peers, RELEASE_PATIENCE_MS) };
+      this.#asked.set(appId, asked);
+    }
+    await asked.done;
+    return this.lastTestimony(appId);
+  }
+
+  lastTestimony(appId: string): Testimony {
+    const shown = [...(this.#shown.get(appId)?.values() ?? [])];
+    const [leak, ...more] = shown.flatMap((each) => each.leak ?? []);
+    return {
+      appEpoch: Math.max(0, ...shown.map(({ appEpoch }) => appEpoch)),
+      leak: leak && joinedLeaks(leak, ...more),
+    };
   }
 
   close(): void {
     this.#stopped.abort();
   }
 
-  async #askAbout(appId: string, peers: readonly string[], patienceMs: number): Promise<number> {
+  async #askAbout(appId: string, peers: readonly string[], patienceMs: number): Promise<void> {
     const signal = AbortSignal.any([this.#stopped.signal, AbortSignal.timeout(patienceMs)]);
     const askOne = async (url: string): Promise<void> => {
       // This answer can refuse a key, so no retired root may give it.
       const keyring = this.#options.keyring();
-      const { appEpoch: epoch } = await this.#epochsAt(url, signal, appId, keyring.currentEpoch);
-      const shown = this.#shown.get(appId) ?? new Map<string, number>();
-      if (epoch > 0 || shown.has(url)) this.#shown.set(appId, shown.set(url, epoch));
+      const theirs = await this.#epochsAt(url, signal, appId, keyring.currentEpoch);
+      const shown = this.#shown.get(appId) ?? new Map<string, Testimony>();
+      if (theirs.appEpoch > 0 || shown.has(url)) this.#shown.set(appId, shown.set(url, theirs));
     };
     await Promise.allSettled(peers.map(askOne));
-    return Math.max(0, ...(this.#shown.get(appId)?.values() ?? []));
   }
 
   /** The application's root signs both epochs with its public key. @param from the earliest root that counts */
-  async #epochsAt(url: string, signal: AbortSignal, appId: string, from: number): Promise<KeyEpochs> {
+  async #epochsAt(url: string, signal: AbortSignal, appId: string, from: number): Promise<KeyEpochs & Testimony> {
     const { ask, keyring, clock } = this.#options;
     const response = await ask(url, 'GetSealedEnvPubKey', { app_id: appId }, signal, keyring().at(from).rootCaKey.spki);
     const rootEpoch = Math.max(
@@ -183,7 +194,10 @@ export class PeerEpochs implements EpochWitnesses {
     );
     const request = { appId: Buffer.from(appId, 'hex'), legacy: false, now: clock() };
     const { epochs } = verifySealingKey(response, keyring().at(rootEpoch).k256.publicKey, request);
-    return { rootEpoch, appEpoch: epochs?.appEpoch ?? 0 };
+    const leak = response.has('leak_notice')
+      ? readLeakNotice(response.hex('leak_notice', null), keyring().current, response.hex('signature', null))
+      : undefined;
+    return { rootEpoch, appEpoch: epochs?.appEpoch ?? 0, leak };
   }
 
   get #findings(): readonly Finding[] {
@@ -222,7 +236,8 @@ export class PeerEpochs implements EpochWitnesses {
     this.#held.set(url, held);
     const theirs = roots.length - 1;
     const common = Math.min(own, theirs);
-    if (!isOwn(roots, common))
+    // The chain hash covers the CA keys too.
+    if (!isOwn(roots, common) || (held[common] ?? keyring.hashAt(common)) !== keyring.hashAt(common))
       return [disagreement(`${url} has another root for epoch ${common} than this KMS`, policyAdvice(keyring))];
     if (theirs === own)
       return [...afterRollback(url, later[0], keyring), ...(await this.#compareApps(url, signal, apps))];
@@ -245,16 +260,13 @@ export class PeerEpochs implements EpochWitnesses {
     for (const appId of apps) {
       try {
         const theirs = await this.#epochsAt(url, signal, appId, 0);
-        const own = await this.#options.epochsOf(appId);
-        const kind = own.appEpoch === theirs.appEpoch ? 'root' : 'app';
-        const [there, here] = [theirs[`${kind}Epoch`], own[`${kind}Epoch`]];
-        if (there === here) continue;
+        const difference = differenceOf(appId, theirs, await this.#options.epochsOf(appId));
+        if (theirs.leak?.appEpoch !== this.#shown.get(appId)?.get(url)?.leak?.appEpoch)
+          await this.#askAbout(appId, [url], RELEASE_PATIENCE_MS);
+        if (difference === null) continue;
         this.#compared.set(appId, -1);
         problems.push(
-          disagreement(
-            `${url} serves ${kind} epoch ${there} of ${appId}, and this KMS epoch ${here}`,
-            `${NEWEST_POLICY}, and if you mean to go back, confirm that on each`,
-          ),
+          disagreement(`${url} ${difference}`, `${NEWEST_POLICY}, and if you mean to go back, confirm that on each`),
         );
       } catch {
         // The peer is older than this call, or does not know the application.
@@ -262,6 +274,16 @@ export class PeerEpochs implements EpochWitnesses {
     }
     return problems;
   }
+}
+
+function differenceOf(appId: string, theirs: KeyEpochs & Testimony, own: typeof theirs): string | null {
+  const kind = own.appEpoch === theirs.appEpoch ? 'root' : 'app';
+  const [there, here] = [theirs[`${kind}Epoch`], own[`${kind}Epoch`]];
+  if (there !== here) return `serves ${kind} epoch ${there} of ${appId}, and this KMS epoch ${here}`;
+  const [known, knownHere] = [theirs, own].map(({ leak }) =>
+    leak ? `a leak up to app epoch ${leak.appEpoch}` : 'no leak',
+  );
+  return known === knownHere ? null : `knows of ${known} of ${appId}, and this KMS of ${knownHere}`;
 }
 
 /** After a leak, a rollback is the one thing not to do. */

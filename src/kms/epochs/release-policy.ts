@@ -52,7 +52,7 @@ export function guardedPolicy(policy: AppAuthorizer, keyring: Keyring, guards: G
   return {
     ...forwardingTo(policy),
     authorizeApp: (info, ...question) =>
-      guard.decision(keyring, info.appId, () => followed(policy.authorizeApp(info, ...question))),
+      guard.decision(keyring, info, () => followed(policy.authorizeApp(info, ...question))),
     authorizeKms: (...question) => followed(policy.authorizeKms(...question)),
     currentRoot: async () => follow(await policy.currentRoot()),
     appEpoch: (appId, sender) => guard.published(keyring, appId, sender, policy),

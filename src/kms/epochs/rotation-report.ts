@@ -12,7 +12,6 @@ import {
   unconfirmedProblem,
 } from './epoch-report.js';
 import { appEpochFindings, type Findings, NAMED_APPS } from './key-history.js';
-import { leakGaps } from './leak-gaps.js';
 import type { EpochLogs, NextActivation } from './next-activation.js';
 import type { ServedEpochs } from './served-epochs.js';
 import { describeSetback } from './setbacks.js';
@@ -63,12 +62,11 @@ export async function reportOf(
   const sources = { policy: rules.authorizer, history: () => logs.history(), timing };
   const apps =
     registry?.rootEpoch === keyring.currentEpoch ? await applicationReport(keyring, registry, awaited, sources) : null;
-  const gaps = await leakGaps(rules.authorizer.epochSource, sources.history);
   const doubts = apps?.doubts ?? [];
   return {
     epochs,
     doubts,
-    applicationProblems: [...doubts, ...(apps?.problems ?? []), ...gaps.slice(0, NAMED_APPS)],
+    applicationProblems: [...doubts, ...(apps?.problems ?? [])],
     problems: [
       ...returnToLeak(keyring, registry?.rootEpoch ?? keyring.currentEpoch, served),
       ...(mismatch === null ? [] : [mismatch]),
@@ -99,12 +97,10 @@ export async function appEpochReport(
   await guard.recordListed(keyring);
   // A service tells a replica of a leak only when it is asked.
   const epoch = await guard.published(keyring, appId, 'admin').catch(() => null);
-  if (source.kind !== 'monotonic') await Promise.all([peers.look(appId), guard.refresh()]);
-  const history = logs.history();
-  const { problems, notes } = appEpochFindings(await history, appId);
-  const gaps = await leakGaps(source, () => history);
-  const others = [...gaps, ...guard.setbacks().map(describeSetback), ...peers.problems];
-  const leaked = served.leakedAppEpochs.get(appId);
+  if (source.kind !== 'monotonic') await Promise.all([peers.look(appId), guard.refresh(appId)]);
+  const { problems, notes } = appEpochFindings(await logs.history(), appId);
+  const others = [...guard.setbacks().map(describeSetback), ...peers.problems];
+  const leaked = served.leaks.get(appId)?.appEpoch;
   const mark = leaked === undefined ? 'knows of no leak' : `knows that its keys have leaked up to app epoch ${leaked}`;
   const state =
     epoch === null

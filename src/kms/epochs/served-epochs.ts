@@ -3,6 +3,7 @@ import { messageChain } from '../../lib/errors/base.js';
 import { PolicyError } from '../../lib/errors/policy-error.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { Keyring } from '../keyring.js';
+import { type AppLeak, joinedLeaks, NO_LEAK } from './app-leak.js';
 
 /** What a KMS has served (spec/epochs.md section 19). */
 export interface ServedRecord {
@@ -14,12 +15,9 @@ export interface ServedRecord {
   readonly oldestRootEpoch?: number | undefined;
   /** As `rootEpoch`, for each application that has left epoch 0, by its id. */
   readonly appEpochs: ReadonlyMap<string, number>;
-  /** The last leaked epoch of those that a policy has marked. */
-  readonly leakedAppEpochs?: ReadonlyMap<string, number> | undefined;
+  /** The leaks that a policy has marked, by application id. */
+  readonly leaks?: ReadonlyMap<string, AppLeak> | undefined;
 }
-
-/** In place of the last leaked epoch. */
-export const NO_LEAK = -1;
 
 export const NOTHING_SERVED: ServedRecord = { rootHashes: [], rootEpoch: 0, appEpochs: new Map() };
 
@@ -46,14 +44,14 @@ export class ServedEpochs {
   #rootEpoch: number;
   #oldestRootEpoch: number;
   readonly #appEpochs: Map<string, number>;
-  readonly #leakedAppEpochs: Map<string, number>;
+  readonly #leaks: Map<string, AppLeak>;
   /** What is in force and not on the disk yet. A failed write for one application does not stop the others. */
   readonly #unsaved = new Map<string, symbol>();
   readonly #alone = oneAtATime();
   #failure: string | null = null;
 
   constructor(
-    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs, leakedAppEpochs }: ServedRecord,
+    { rootHashes, rootEpoch, oldestRootEpoch = rootEpoch, appEpochs, leaks }: ServedRecord,
     store: ServedRecordStore,
   ) {
     this.store = store;
@@ -61,7 +59,7 @@ export class ServedEpochs {
     this.#rootEpoch = rootEpoch;
     this.#oldestRootEpoch = oldestRootEpoch;
     this.#appEpochs = new Map(appEpochs);
-    this.#leakedAppEpochs = new Map(leakedAppEpochs);
+    this.#leaks = new Map(leaks);
   }
 
   get rootEpoch(): number {
@@ -85,8 +83,8 @@ export class ServedEpochs {
     return this.#appEpochs;
   }
 
-  get leakedAppEpochs(): ReadonlyMap<string, number> {
-    return this.#leakedAppEpochs;
+  get leaks(): ReadonlyMap<string, AppLeak> {
+    return this.#leaks;
   }
 
   /** Why an epoch that is in force is not on record, and its keys are refused; null when all are. */
@@ -145,8 +143,8 @@ export class ServedEpochs {
   }
 
   /** Resolves when `epoch`, or a later one, is on record. @throws ServiceError NOT_READY */
-  async rememberApp(roots: HeldHashes, appId: string, epoch: number, leaked?: number): Promise<void> {
-    this.#raiseApp(roots, appId, epoch, leaked);
+  async rememberApp(roots: HeldHashes, appId: string, epoch: number, leak?: AppLeak): Promise<void> {
+    this.#raiseApp(roots, appId, epoch, leak);
     if (this.#unsaved.has(appId)) await this.#save(appId);
   }
 
@@ -154,7 +152,7 @@ export class ServedEpochs {
   async rememberApps(
     roots: HeldHashes,
     epochs: readonly (readonly [appId: string, epoch: number])[],
-    leaks?: ReadonlyMap<string, number>,
+    leaks?: ReadonlyMap<string, AppLeak>,
   ): Promise<void> {
     for (const [appId, epoch] of epochs) this.#raiseApp(roots, appId, epoch, leaks?.get(appId));
     const [unsaved] = epochs.find(([appId]) => this.#unsaved.has(appId)) ?? [];
@@ -171,18 +169,18 @@ export class ServedEpochs {
     });
   }
 
-  /** As `lowerRoot`. The mark of a leak goes too, and returns with the next decision if the policy still has it. */
-  lowerApp(appId: string, epoch: number): Promise<void> {
-    const lowered = (epochs: Map<string, number>): Map<string, number> => {
-      if (epoch === 0) epochs.delete(appId);
-      else epochs.set(appId, epoch);
-      return epochs;
+  /** As `lowerRoot`. @param marked the last leaked epoch by the policy, to which a wider leak is cut back */
+  lowerApp(appId: string, epoch: number, marked = NO_LEAK): Promise<void> {
+    const lowered = (appEpochs: Map<string, number>, leaks: Map<string, AppLeak>): Partial<ServedRecord> => {
+      if (epoch === 0) appEpochs.delete(appId);
+      else appEpochs.set(appId, epoch);
+      if (marked === NO_LEAK) leaks.delete(appId);
+      else if (marked < (leaks.get(appId)?.appEpoch ?? NO_LEAK)) leaks.set(appId, { appEpoch: marked, versions: [] });
+      return { appEpochs, leaks };
     };
     return this.#alone(async () => {
-      const leakedAppEpochs = new Map([...this.#leakedAppEpochs].filter(([id]) => id !== appId));
-      await this.store.save({ ...this.record, appEpochs: lowered(new Map(this.#appEpochs)), leakedAppEpochs });
-      this.#leakedAppEpochs.delete(appId);
-      lowered(this.#appEpochs);
+      await this.store.save({ ...this.record, ...lowered(new Map(this.#appEpochs), new Map(this.#leaks)) });
+      lowered(this.#appEpochs, this.#leaks);
     });
   }
 
@@ -197,7 +195,7 @@ export class ServedEpochs {
       rootEpoch: this.#rootEpoch,
       oldestRootEpoch: this.#oldestRootEpoch,
       appEpochs: this.#appEpochs,
-      leakedAppEpochs: this.#leakedAppEpochs,
+      leaks: this.#leaks,
     };
   }
 
@@ -207,14 +205,17 @@ export class ServedEpochs {
     this.#unsaved.set(ROOT, Symbol());
   }
 
-  #raiseApp(roots: HeldHashes, appId: string, epoch: number, leaked = NO_LEAK): void {
-    const served = this.#appEpochs.get(appId) ?? 0;
-    const isNewLeak = leaked > (this.#leakedAppEpochs.get(appId) ?? NO_LEAK);
-    if (epoch <= served && !isNewLeak) return;
+  #raiseApp(roots: HeldHashes, appId: string, epoch: number, leak?: AppLeak): void {
+    const [served, known] = [this.#appEpochs.get(appId) ?? 0, this.#leaks.get(appId)];
+    // A policy that lacks the mark gets nothing served, so its epoch does not count.
+    if ((leak?.appEpoch ?? NO_LEAK) < (known?.appEpoch ?? NO_LEAK)) return;
+    const joined = leak && joinedLeaks(leak, known);
+    const isWider = joined?.appEpoch !== known?.appEpoch || joined?.versions.length !== known?.versions.length;
+    if (epoch <= served && !isWider) return;
     // The first root tells whose record this is.
     if (this.#rootHashes.length === 0) this.#rootHashes = hashesUpTo(roots, 0);
     this.#appEpochs.set(appId, Math.max(epoch, served));
-    if (isNewLeak) this.#leakedAppEpochs.set(appId, leaked);
+    if (joined !== undefined) this.#leaks.set(appId, joined);
     this.#unsaved.set(appId, Symbol());
   }
 

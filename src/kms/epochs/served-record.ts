@@ -3,6 +3,7 @@ import { z } from 'zod';
 import { readJson } from '../../lib/encoding/json.js';
 import { FormatError } from '../../lib/errors/format-error.js';
 import { hashesUpTo, type HeldHashes, type ServedRecord } from './served-epochs.js';
+import { type AppLeak, joinedLeaks } from './app-leak.js';
 
 /** With the roots they fit into the 1 MiB of a backup. */
 const MAX_SENT_APPS = 10_000;
@@ -10,15 +11,17 @@ const MAX_SENT_APPS = 10_000;
 const APPS_PER_ROOT = 16;
 
 const epoch = z.int().min(0).max(0xffff_ffff);
-const byApp = z.record(z.string().regex(/^[0-9a-f]{40}$/), epoch).transform((all) => new Map(Object.entries(all)));
+const leak = z.object({ appEpoch: epoch, versions: z.array(z.string().regex(/^[0-9a-f]{16}$/)) });
+const byApp = <T>(value: z.ZodType<T>): z.ZodType<Map<string, T>> =>
+  z.record(z.string().regex(/^[0-9a-f]{40}$/), value).transform((all) => new Map(Object.entries(all)));
 
 export const servedRecordSchema = z
   .object({
     rootEpoch: epoch,
     oldestRootEpoch: epoch.optional(),
     rootHashes: z.array(z.string().regex(/^[0-9a-f]{64}$/)).min(1),
-    appEpochs: byApp,
-    leakedAppEpochs: byApp.optional(),
+    appEpochs: byApp(epoch),
+    leaks: byApp(leak).optional(),
     isPartial: z.boolean().optional(),
   })
   .refine(
@@ -35,14 +38,14 @@ export function servedRecordJson({
   oldestRootEpoch,
   rootHashes,
   appEpochs,
-  leakedAppEpochs = new Map(),
+  leaks = new Map(),
 }: ServedRecord): object {
   return {
     rootEpoch,
     ...(oldestRootEpoch !== rootEpoch && { oldestRootEpoch }),
     rootHashes,
     appEpochs: Object.fromEntries(appEpochs),
-    ...(leakedAppEpochs.size > 0 && { leakedAppEpochs: Object.fromEntries(leakedAppEpochs) }),
+    ...(leaks.size > 0 && { leaks: Object.fromEntries(leaks) }),
   };
 }
 
@@ -54,12 +57,18 @@ export function servedUpTo(roots: HeldHashes, rootEpoch: number): ServedRecord {
 /** A record that is too large is cut and says so, because a refusal would lock the roots in. */
 export function writeSentRecord(record: ServedRecord, roots: HeldHashes): string {
   const rootHashes = record.rootHashes.length === 0 ? hashesUpTo(roots, 0) : record.rootHashes;
-  const room = Math.max(0, MAX_SENT_APPS - APPS_PER_ROOT * (rootHashes.length - 1));
-  const leakedAppEpochs = new Map([...(record.leakedAppEpochs ?? [])].slice(0, room / 2));
-  const appEpochs = new Map([...record.appEpochs].slice(0, room - leakedAppEpochs.size));
-  const isPartial = appEpochs.size < record.appEpochs.size;
+  let room = Math.max(0, MAX_SENT_APPS - APPS_PER_ROOT * (rootHashes.length - 1));
+  const leaks = new Map<string, AppLeak>();
+  for (const [appId, each] of record.leaks ?? []) {
+    const size = 2 + each.versions.length;
+    if (size > room - MAX_SENT_APPS / 2) continue;
+    leaks.set(appId, each);
+    room -= size;
+  }
+  const appEpochs = new Map([...record.appEpochs].slice(0, room));
+  const isPartial = appEpochs.size < record.appEpochs.size || leaks.size < (record.leaks?.size ?? 0);
   return JSON.stringify({
-    ...servedRecordJson({ ...record, rootHashes, appEpochs, leakedAppEpochs }),
+    ...servedRecordJson({ ...record, rootHashes, appEpochs, leaks }),
     ...(isPartial && { isPartial }),
   });
 }
@@ -79,8 +88,8 @@ export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRec
   const rival = own.rootHashes.findIndex((hash, at) => hash !== (other.rootHashes[at] ?? hash));
   if (rival === 0) return own;
   const apps = {
-    appEpochs: later(own.appEpochs, other.appEpochs),
-    leakedAppEpochs: later(own.leakedAppEpochs, other.leakedAppEpochs),
+    appEpochs: later(own.appEpochs, other.appEpochs, Math.max),
+    leaks: later(own.leaks, other.leaks, joinedLeaks),
   };
   if (rival > 0) return { ...own, ...apps };
   return {
@@ -91,8 +100,12 @@ export function mergedRecords(own: ServedRecord, other: ServedRecord): ServedRec
   };
 }
 
-function later(own?: ReadonlyMap<string, number>, other?: ReadonlyMap<string, number>): ReadonlyMap<string, number> {
+function later<T>(
+  own: ReadonlyMap<string, T> | undefined,
+  other: typeof own,
+  join: (a: T, b: T) => T,
+): ReadonlyMap<string, T> {
   const merged = new Map(own);
-  for (const [appId, theirs] of other ?? []) merged.set(appId, Math.max(theirs, merged.get(appId) ?? 0));
+  for (const [appId, theirs] of other ?? []) merged.set(appId, join(theirs, merged.get(appId) ?? theirs));
   return merged;
 }

@@ -1,20 +1,23 @@
 // Where a policy says less of an application than this KMS has on record.
-import { type CurrentRoot, type LeakMark, oldestRootOf } from '../app-authorizer.js';
-import { NO_LEAK, type ServedEpochs } from './served-epochs.js';
+import { type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
+import type { ServedEpochs } from './served-epochs.js';
+import { NO_LEAK } from './app-leak.js';
 
 /** An application whose policy names an earlier epoch than was served, or has lost the mark of a leak. */
 export interface AppSetback {
   readonly appId: string;
   readonly served: number;
   readonly named: number;
-  readonly isMarkLost: boolean;
+  /** The last leaked epoch on record, where the policy's mark falls short of it. */
+  readonly unmarked?: number | undefined;
 }
 
 /** @param leaked the last leaked epoch by the policy */
 export function setbackOf(record: ServedEpochs, appId: string, named: number, leaked = NO_LEAK): AppSetback | null {
   const served = record.appEpochs.get(appId) ?? 0;
-  const isMarkLost = leaked < (record.leakedAppEpochs.get(appId) ?? NO_LEAK);
-  return named < served || isMarkLost ? { appId, served, named, isMarkLost } : null;
+  const known = record.leaks.get(appId)?.appEpoch ?? NO_LEAK;
+  if (leaked < known) return { appId, served, named, unmarked: known };
+  return named < served ? { appId, served, named } : null;
 }
 
 /** Both maps are the policy's, by application id. An application that it does not list has not gone back. */
@@ -29,14 +32,10 @@ export function setbacksIn(
   });
 }
 
-export function leakedEpochs(marks: readonly LeakMark[]): ReadonlyMap<string, number> {
-  return new Map(marks.map(({ appId, appEpoch }) => [appId, appEpoch]));
-}
-
-export function describeSetback({ appId, served, named, isMarkLost }: AppSetback): string {
+export function describeSetback({ appId, served, named, unmarked }: AppSetback): string {
   const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
-  return isMarkLost
-    ? `the policy has lost the mark of a leak of ${appId}, which keeps the thief from its new keys: put that entry back whole. Only after a false alarm, ${confirm}`
+  return unmarked !== undefined
+    ? `the policy lacks the mark of a leak of ${appId} up to app epoch ${unmarked}, the last one that a thief may have. If a newer policy has that mark, put its entry back whole. Otherwise run \`dstack policy leaked --app-id ${appId} --policy <file>\` for every copy, until this problem ends. Only after a false alarm, ${confirm}`
     : `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or ${confirm}`;
 }
 

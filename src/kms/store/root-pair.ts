@@ -29,13 +29,14 @@ export async function assertRootPair(
   for (const root of roots) assertMadeTogether(root, info);
   if (info !== null || hasRecord) return;
 
-  // Beside a keyring, `core.cert_dir` may be left over from other keys.
-  const pem = (keyringDir === null && (await readOptionalText(certDir, 'rpc.crt'))) || '';
+  const pem = (await readOptionalText(certDir, 'rpc.crt')) ?? '';
+  const leftOver =
+    keyringDir === null ? '' : `, or remove ${join(certDir, 'rpc.crt')} if it is left over from other keys`;
   const leaf = unlessRefused(() => parseCertificate(parsePemChain(pem, 1)[0] ?? new Uint8Array()));
   if (leaf !== null && !roots.some(({ rootCaKey }) => verifyP256(rootCaKey.spki, leaf.tbs, leaf.signature)))
     throw new KeyStoreError(
       'STORE_MALFORMED',
-      'root-ca.key is of another root than the rest, by rpc.crt: restore the whole directory',
+      `root-ca.key is of another root than the rest, by rpc.crt: restore the whole directory${leftOver}`,
     );
   const log = expectedRoots === null ? await firstHeader(join(directory, 'audit')) : null;
   if (log !== null && !roots.some(({ k256 }) => hex(k256.publicKey) === log.root))

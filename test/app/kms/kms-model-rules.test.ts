@@ -3,7 +3,7 @@ import { describe, expect, it, onTestFinished } from 'vitest';
 import { discardEpoch } from '../../../src/cli/kms/epochs.js';
 import { move, stay } from '../../../src/cli/policy/epochs.js';
 import { hex } from '../../../src/lib/encoding/hex.js';
-import { connected, hostOfRoot, leadsTo } from '../../support/model/connection.js';
+import { connected, hostOfRoot, leadsTo, USUAL_HOST } from '../../support/model/connection.js';
 import { PROBE } from '../../support/model/fleet.js';
 import type { Guest } from '../../support/model/guest.js';
 import { appIdOf, Machine } from '../../support/model/machine.js';
@@ -31,13 +31,7 @@ const trouble = (world: World): Promise<string | null> => world.trouble(world.gu
 const loot = ({ thief }: World): string[] => thief.loot.map(({ what }) => what);
 const answering = ({ fleet }: World): boolean[] => fleet.replicas.map(({ answers }) => answers);
 
-/** The problems with the leak mark that `dstack kms epochs` reports, with and without `--app-id`. */
-async function gaps({ fleet }: World): Promise<string> {
-  const { problems } = await fleet.at(0).epochs();
-  const ofApp = await fleet.at(0).epochs('CheckAppEpoch', { app_id: appIdOf('app') });
-  expect(ofApp.problems.filter((text) => text.includes('leak'))).toEqual(problems);
-  return problems.join();
-}
+const problemsOf = async ({ fleet }: World, at = 0): Promise<string> => (await fleet.at(at).epochs()).problems.join();
 
 function rootOfGateway(world: World): number {
   const trusted = hex(running(world, 'gateway').chain?.at(-1)?.spki ?? new Uint8Array());
@@ -206,40 +200,61 @@ describe('after the leak of an application', () => {
     expect(await trouble(world)).toMatch(/^GetAppKey: .*leak/);
   });
 
-  it('old evidence of a version that the mark does not name gets a certificate, but no new key', async () => {
+  it.each<[string, before: Step[], later: Step[]]>([
+    ['the replica that served it', [], [['restart']]],
+    ['its peer', [['join']], []],
+    ['a replica that joins later', [], [['join'], ['kill', 0, 'GetStatus', 0, false]]],
+  ])('a version that was revoked before the mark gets nothing from %s', async (_, before, later) => {
+    const revoked: Step[] = [
+      ['deploy', 'app', 'same disk'],
+      ['revoke', 'app'],
+    ];
+    const world = await after({ app: 'F3' }, ...revoked, ...before, ...APP_LEAK, ['recover'], ...later, [
+      'allowOldVersions',
+      'app',
+    ]);
+    expect(loot(world).join()).not.toContain('0/1');
+    expect(await trouble(world)).toBeNull();
+  });
+
+  it('old evidence of a version that no log shows gets a certificate, but no new key', async () => {
     const world = await after(
       { app: 'F3' },
       ['deploy', 'app', 'same disk'],
       ['revoke', 'app'],
+      ['join'],
+      ['kill', 0, 'GetStatus', 0, false],
       ...APP_LEAK,
       ['allowOldVersions', 'app'],
-      ['rotateApp', 'app'],
     );
-    expect(loot(world)).toContain('KMS.SignCert of app at epochs 0/2, by a derived TLS key');
-    expect(await gaps(world)).toContain(`${versionOf('app')} is from before it, and was served under app epoch 2`);
+    expect(loot(world)).toContain('KMS.SignCert of app at epochs 0/1, by a derived TLS key');
+  });
+
+  it('an epoch that was served before a rollback is neither served nor sealed to, until the mark covers it', async () => {
+    const undone: Step[] = [['rotateApp', 'app'], ['reboot', 'app'], ['rollBackPolicy', 1], ['confirmRollback']];
+    const world = await after({ app: 'F3' }, ...undone, ['join'], ...APP_LEAK, ['deploy', 'app', 'fresh disk']);
+    expect(await trouble(world)).toContain('lacks the mark of a leak up to app epoch 1, of which another replica');
+    expect(await problemsOf(world)).toContain('up to app epoch 1, the last one');
+    for (const { port } of world.fleet.replicas) {
+      const key = await connected({ port, host: USUAL_HOST }, null, (kms) =>
+        kms.get('KMS.GetSealedEnvPubKey', { app_id: appIdOf('app') }),
+      );
+      expect(key['leaked']).toBe(true);
+    }
     await play(world, ['markLeaked', 'app'], ['recover']);
-    expect(await gaps(world)).toBe('');
+    expect([await trouble(world), await problemsOf(world), await problemsOf(world, 1)]).toEqual([null, '', '']);
   });
 
-  it('the report names such a version before anybody has used it', async () => {
-    const world = await after({ app: 'F3' }, ['deploy', 'app', 'same disk'], ['revoke', 'app'], ['markLeaked', 'app']);
-    expect(await gaps(world)).toBe('');
-    await play(world, ['allowOldVersions', 'app']);
-    expect(await gaps(world)).toContain(`${versionOf('app')} is from before it, and is allowed again`);
-  });
-
-  it('an epoch that was served before a rollback is not safe', async () => {
-    const world = await after(
-      { app: 'F3' },
-      ['stealKeys', 'app'],
-      ['rotateApp', 'app'],
-      ['rollBackPolicy', 1],
-      ['markLeaked', 'app'],
-    );
-    expect(loot(world)).toContain('KMS.GetAppKey of app at epochs 0/1, by a derived TLS key');
-    expect(await gaps(world)).toContain('was served under app epoch 1');
-    await play(world, ['markLeaked', 'app']);
-    expect(await gaps(world)).toBe('');
+  it('a copy of the policy with the new epoch and no mark gives nothing, and costs no second rotation', async () => {
+    const world = await after({ app: 'F3' }, ['join'], ['stealKeys', 'app'], ['markLeaked', 'app', 0]);
+    const { fleet } = world;
+    const app = { composeHashes: [versionOf('app')], currentAppEpoch: 1 };
+    fleet.at(1).publish({ ...fleet.policy, apps: { ...fleet.policy.apps, app } });
+    await world.check();
+    expect(await trouble(world)).toContain('lacks the mark');
+    for (const at of [0, 1]) expect(await problemsOf(world, at)).toContain('a leak up to app epoch 0');
+    await play(world, ['recover']);
+    expect([await trouble(world), await problemsOf(world)]).toEqual([null, '']);
   });
 
   it('a policy without the mark gives nothing, also on a joined or restored replica, until that is confirmed', async () => {
@@ -248,11 +263,13 @@ describe('after the leak of an application', () => {
     await play(world, ['join', 1], ['restore', 0, 0]);
     expect(loot(world).join()).not.toContain('0/1');
     for (const replica of world.fleet.replicas) {
-      expect((await replica.epochs()).problems.join()).toContain('has lost the mark');
-      expect(await replica.check()).toContain('has lost the mark');
+      expect((await replica.epochs()).problems.join()).toContain('lacks the mark');
+      expect(await replica.check()).toContain('lacks the mark');
     }
     await play(world, ['confirmRollback']);
-    expect(loot(world).join()).toContain('0/1');
+    expect(loot(world).join()).not.toContain('0/1');
+    await play(world, ['confirmRollback', 1], ['confirmRollback', 2]);
+    await expect.poll(() => trouble(world), { timeout: 10_000 }).toBeNull();
   });
 
   it('the check fails on a replica whose copy of the policy has no mark', async () => {
@@ -296,7 +313,7 @@ it.each([
   expect(await trouble(world)).toMatch(/^GetAppKey: .*leak/);
   await play(world, ['recover']);
   expect(await world.guest('app').keys(world.fleet.front.port, running(world), keys)).toEqual(keys);
-  expect(await gaps(world)).toBe('');
+  expect(await problemsOf(world)).toBe('');
 });
 
 it.each<[string, Step[], number]>([

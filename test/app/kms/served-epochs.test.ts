@@ -165,12 +165,14 @@ it.each([
   ['a replica without a record', false, ['root-k256.key']],
   ['a keyring', true, ['root-ca.key', 'root-ca.crt']],
   ['a keyring', true, ['root-k256.key']],
-])('so does a foreign key in %s (%s, %j), until the right one is back', async (_, isKeyring, names) => {
+  ['a keyring without a record', true, ['root-ca.key', 'root-ca.crt']],
+  ['a keyring without a record', true, ['root-k256.key']],
+])('so does a foreign key in %s (%s, %j), until the right one is back', async (layout, isKeyring, names) => {
   const [kms, other] = [new Replica({ core: { ...STANDALONE } }), await Replica.start({ core: STANDALONE })];
   if (isKeyring) kms.core['keyring_dir'] = kms.path('ring');
   await kms.start();
   await kms.stop();
-  if (!isKeyring) rmSync(kms.path('keys', 'bootstrap-info.json'));
+  if (layout.includes('without')) rmSync(kms.path(isKeyring ? 'ring' : 'keys', 'bootstrap-info.json'));
   const pathOf = (name: string): string => (isKeyring ? kms.path('ring', 'epochs', '0', name) : kms.path('keys', name));
   const right = names.map((name) => [pathOf(name), readFileSync(pathOf(name))] as const);
   for (const name of names) writeFileSync(pathOf(name), readFileSync(other.path('keys', name)));

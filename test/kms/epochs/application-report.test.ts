@@ -17,7 +17,6 @@ const HISTORY: KeyHistory = {
     ['agent', { isPinned: true, newestRoot: 0, bootFlows: new Map() }],
     ...(['old', 'new', 'unknown'] as const).map((flow) => [flow, guest(flow)] as const),
   ]),
-  versions: new Map(),
   gatewayRoots: new Map(),
 };
 const FILE = asFile(new Map(['agent', 'old', 'new', 'unseen', GATEWAY].map((id) => [id, 0])));

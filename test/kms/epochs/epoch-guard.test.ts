@@ -7,6 +7,7 @@ import { createDevPolicy } from '../../../src/kms/policy/kms-policy.js';
 import { MACHINE } from '../../support/chain/machines.js';
 import { AS_SERVICE, asFile, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 import { guardedPolicy } from '../../../src/kms/epochs/release-policy.js';
+import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 
 /** A KMS that has served epoch 2 of `app`. Its policy names the app epochs of `answers` in turn, and then the last. */
 function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false, witnesses?: EpochWitnesses) {
@@ -24,7 +25,7 @@ function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain =
     appEpoch,
     ...more,
   };
-  const guard = new EpochGuard(served, policy, SILENT, witnesses);
+  const guard = new EpochGuard(served, policy, SILENT, NO_EPOCH_LOGS, witnesses);
   const around = guardedPolicy(policy, new Keyring(rootsOf('AB'), 1), { served, guard, observe() {} });
   const ask = async (appId = 'app') =>
     (await around.authorizeApp({ ...MACHINE, appId }, 'app_get_key')).epochs?.appEpoch;
@@ -58,7 +59,7 @@ it('remembers what a policy service said last, and asks it again about a setback
   answers[0] = 0;
   await ask('other');
   expect([...guard.appIds].toSorted()).toEqual(['app', 'other']);
-  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1, isMarkLost: false }]);
+  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
   answers[0] = 2;
   await guard.refresh();
   expect(guard.setbacks()).toEqual([]);
@@ -69,7 +70,7 @@ it('keeps a setback while the policy service gives no answer', async () => {
   expect([...guard.appIds]).toEqual(['app']);
   await expect(ask()).rejects.toThrow('went back');
   await guard.review();
-  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1, isMarkLost: false }]);
+  expect(guard.setbacks()).toEqual([{ appId: 'app', served: 2, named: 1 }]);
 });
 
 it('remembers an epoch of a policy service that a peer has asked about', async () => {
@@ -119,7 +120,10 @@ it('publishes the key of the later of the served and the named epoch', async () 
 
 it('refuses an epoch that another replica has left, and tells the others of each later one once', async () => {
   const mentioned: string[] = [];
-  const witnesses = { highest: async () => 3, mention: async (appId: string) => void mentioned.push(appId) };
+  const witnesses = {
+    testimony: async () => ({ appEpoch: 3 }),
+    mention: async (appId: string) => void mentioned.push(appId),
+  };
   const { ask } = guarded([2, 2, 3], {}, false, witnesses);
   await expect(ask()).rejects.toThrow('app epoch 3, which another replica has served');
   expect([await ask(), mentioned.length, await ask(), mentioned.length]).toEqual([3, 1, 3, 1]);
@@ -147,8 +151,8 @@ it('refuses while a policy service leaves out the mark of a leak that it has sen
   const { guard, ask } = guarded([2], { authorizeApp: async () => decision });
   await ask();
   for (decision.leakedAppEpoch of [undefined, 0]) {
-    await expect(ask()).rejects.toThrow('has lost the mark');
-    expect(guard.setbacks()).toMatchObject([{ isMarkLost: true }]);
+    await expect(ask()).rejects.toThrow('lacks the mark');
+    expect(guard.setbacks()).toMatchObject([{ unmarked: 1 }]);
   }
   decision.leakedAppEpoch = 1;
   expect([await ask(), guard.setbacks()]).toEqual([2, []]);
@@ -158,7 +162,15 @@ it('learns such a mark when a peer or a sealer asks, and sees its return without
   const epochSource = { ...AS_SERVICE.epochSource, leakedAppEpoch: async () => 1 };
   const { guard, around, ask } = guarded([2], { epochSource });
   await around.appEpoch('app', 'peer');
-  await expect(ask()).rejects.toThrow('has lost the mark');
+  await expect(ask()).rejects.toThrow('lacks the mark');
   await guard.refresh();
   expect(guard.setbacks()).toEqual([]);
+});
+
+it('does not record an epoch that is refused for its missing mark', async () => {
+  const decision = { gatewayAppId: '', epochs: registryOf('AB', 2), leakedAppEpoch: 1 };
+  const { around, ask } = guarded([5], { authorizeApp: async () => decision });
+  await ask();
+  await around.appEpoch('app', 'peer');
+  expect(await ask()).toBe(2);
 });

@@ -68,7 +68,7 @@ async function rotating(given: Situation) {
   const audit = { records: [] as RollbackRecord[], isFull: false };
   const rotation = new RootRotation(kms.live, {
     ...kms,
-    guard: new EpochGuard(kms.served, authorizer, kms.log, undefined),
+    guard: new EpochGuard(kms.served, authorizer, kms.log, NO_EPOCH_LOGS),
     next: new NextActivation(kms.live, NO_EPOCH_LOGS, kms.disk),
     logs: NO_EPOCH_LOGS,
     timing: SYSTEM_TIMING,

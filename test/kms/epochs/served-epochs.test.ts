@@ -8,7 +8,7 @@ const recordOf = (rootEpoch: number, roots: string[], apps = {}) => ({
   oldestRootEpoch: 0,
   rootHashes: roots.map(hashOf),
   appEpochs: new Map(Object.entries(apps)),
-  leakedAppEpochs: new Map(),
+  leaks: new Map(),
 });
 
 it('writes a later root once, and nothing for the first', async () => {
@@ -91,14 +91,26 @@ it('a rollback changes one epoch, and only once it is on the disk', async () => 
 });
 
 it('a full disk refuses nothing when a stay ends, but the first key after the mark of a leak', async () => {
+  const leak = { appEpoch: 0, versions: [] };
   const { served, disk } = servedOf('');
   await served.rememberRoot(serving('AB'));
   await served.rememberApp(serving('AB'), 'app', 1);
   disk.isFull = true;
   await served.rememberRoot(serving('AB'), 1);
   expect([served.oldestRootEpoch, served.problem]).toEqual([1, null]);
-  await expect(served.rememberApp(serving('AB'), 'app', 1, 0)).rejects.toThrow('cannot be recorded');
+  await expect(served.rememberApp(serving('AB'), 'app', 1, leak)).rejects.toThrow('cannot be recorded');
   disk.isFull = false;
-  await served.rememberApp(serving('AB'), 'app', 1, 0);
-  expect(disk.saved.at(-1)).toMatchObject({ oldestRootEpoch: 1, leakedAppEpochs: new Map([['app', 0]]) });
+  await served.rememberApp(serving('AB'), 'app', 1, leak);
+  expect(disk.saved.at(-1)).toMatchObject({ oldestRootEpoch: 1, leaks: new Map([['app', leak]]) });
+});
+
+it.each([
+  [1, { appEpoch: 1, versions: ['old'] }],
+  [0, { appEpoch: 0, versions: [] }],
+  [undefined, undefined],
+])('a rollback under a policy with the mark %s leaves the leak %j', async (marked, left) => {
+  const { served } = servedOf('');
+  await served.rememberApp(serving('A'), 'app', 3, { appEpoch: 1, versions: ['old'] });
+  await served.lowerApp('app', 2, marked);
+  expect(served.leaks.get('app')).toEqual(left);
 });

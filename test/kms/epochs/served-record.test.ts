@@ -8,7 +8,7 @@ const recordOf = (letters: string, apps: readonly number[], oldestRootEpoch = 0)
   ...servedUpTo(held(letters), letters.length - 1),
   oldestRootEpoch,
   appEpochs: new Map(apps.map((epoch, at) => [String(at).padStart(40, '0'), epoch])),
-  leakedAppEpochs: new Map([['0'.repeat(40), (apps[0] ?? 1) - 1]]),
+  leaks: new Map([['0'.repeat(40), { appEpoch: (apps[0] ?? 1) - 1, versions: ['ab'.repeat(8)] }]]),
 });
 
 it('a record is read only with its own roots', () => {
@@ -22,8 +22,8 @@ it('a record that is too large is cut, and says so', () => {
   const text = writeSentRecord(recordOf('A', Array(10_001).fill(0xffff_ffff)), held('A'));
   expect(readSentRecord(text, held('A'))).toMatchObject({
     isPartial: true,
-    appEpochs: { size: 9_999 },
-    leakedAppEpochs: { size: 1 },
+    appEpochs: { size: 9_997 },
+    leaks: { size: 1 },
   });
   expect(JSON.stringify(JSON.stringify(text)).length, 'in a backup, in a request').toBeLessThan(700_000);
 });

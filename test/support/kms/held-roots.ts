@@ -106,7 +106,7 @@ export const asFile = (appEpochs: ReadonlyMap<string, number>) =>
       kind: 'listed',
       appEpochs: () => appEpochs,
       deployable: () => [...appEpochs.keys()],
-      leakMarks: () => [],
+      leakMarks: () => new Map(),
     },
   }) as const;
 export const AS_SERVICE = {

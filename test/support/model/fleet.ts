@@ -47,6 +47,8 @@ export class Fleet {
   readonly policies: Policy[] = [];
   /** Whether the owner has ever published an earlier version again. */
   hasGoneBack = false;
+  /** Whether an audit log may have been out of reach, or an administrator has called a leak a false alarm. */
+  mayForget = false;
   readonly replicas: Member[] = [];
   readonly backups: SavedBackup[] = [];
   /** By `<registered root>/<app epoch>`, over all replicas. */
@@ -248,6 +250,7 @@ export class Fleet {
     };
     const replica = new Member(ports, core, () => NOW + this.#clockError);
     replica.publish(policy);
+    this.mayForget ||= this.replicas.length > 0;
     this.replicas.push(replica);
     return replica;
   }

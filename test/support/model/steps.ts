@@ -179,7 +179,7 @@ const LEAKS = {
   markLeaked: unadvised((world, app: string, reader: Reader = null) => {
     const { currentAppEpoch: appEpoch, composeHashes, leak: earlier } = world.fleet.policy.apps[app] as Entry;
     const leak = { appEpoch, composeHashes: [...new Set([...(earlier?.composeHashes ?? []), ...composeHashes])] };
-    // After a rollback the file does not know which epochs were served, so its mark promises nothing.
+    // After a rollback the file does not know which epochs were served, and the KMS demands another mark.
     if (world.fleet.policies.every(({ apps }) => (apps[app] as Entry).currentAppEpoch <= appEpoch))
       world.marks.set(leak, world.thefts.length);
     for (const version of world.versions.get(app) ?? [])
@@ -225,6 +225,7 @@ const REPLICAS = {
   confirmRollback: unadvised(async (world, index: number = 0) => {
     const replica = world.fleet.at(index);
     const { rules, floor } = replica;
+    world.fleet.mayForget = true;
     const confirm = (message: object) => administer(world, replica, 'RollBackEpoch', message);
     for (const epoch of new Set([rules.rootEpoch, oldestRoot(rules)]))
       if (await confirm({ root_epoch: epoch }))

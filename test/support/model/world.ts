@@ -25,7 +25,7 @@ export class World {
   readonly thefts: (string | null)[] = [];
   /** The number of thefts before each mark of a leak. A root is named by its CA's public key. */
   readonly marks = new Map<string | Entry['leak'], number>();
-  /** Versions that were revoked before a mark, which so does not name them. Listed again, they get certificates. */
+  /** Versions that were revoked before a mark, which so does not name them. Only the audit logs do. */
   readonly unmarked = new Set<string | undefined>();
   /** The current root at the gateway's last start. */
   gatewayStartedAt = 0;
@@ -133,7 +133,8 @@ export class World {
   isSafe({ roots, app, appEpoch = 0, certifies }: Secret): boolean {
     const byRoot = Math.max(0, ...roots.map((root) => this.marks.get(root) ?? 0));
     const leak = app === undefined ? undefined : this.fleet.policy.apps[app]?.leak;
-    const isAfterMark = leak !== undefined && appEpoch > leak.appEpoch && !this.unmarked.has(certifies);
+    const isForgotten = this.fleet.mayForget && this.unmarked.has(certifies);
+    const isAfterMark = leak !== undefined && appEpoch > leak.appEpoch && !isForgotten;
     const byApp = isAfterMark ? (this.marks.get(leak) ?? 0) : 0;
     return this.thefts.every((of, at) => at < byRoot || (of !== null && (of !== app || at < byApp)));
   }

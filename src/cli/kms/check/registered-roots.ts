@@ -6,7 +6,7 @@ import { loadRoot, loadRootKeys } from '../../../kms/load-root-keys.js';
 import { hex } from '../../../lib/encoding/hex.js';
 import { buildVersion } from '../../../lib/files/build-version.js';
 import type { AppAuthorizer, CurrentRoot } from '../../../kms/app-authorizer.js';
-import { describeSetback, leakedEpochs, setbacksIn, stayProblems } from '../../../kms/epochs/setbacks.js';
+import { describeSetback, setbacksIn, stayProblems } from '../../../kms/epochs/setbacks.js';
 import { registeredRival, registryProblem } from '../../../kms/epochs/epoch-report.js';
 import { currentRootEpoch, hashesOf, Keyring, type PublicRoots } from '../../../kms/keyring.js';
 import { createChainPolicy } from '../../../kms/policy/chain/chain-policy.js';
@@ -183,7 +183,7 @@ async function registryOf({ authApi }: KmsConfig): Promise<Registry | null> {
       return {
         roots: roots && { ...roots, ...oldestStay(apps) },
         appEpochs: appEpochsOf(apps),
-        leaks: leakedEpochs(leakMarksOf(apps)),
+        leaks: leakMarksOf(apps),
       };
     }
   }

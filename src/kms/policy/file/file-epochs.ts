@@ -1,6 +1,6 @@
 import { perObject } from '../../../lib/async/per-object.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { Authorization, CurrentEpochs, LeakMark, WantedEpochs } from '../../app-authorizer.js';
+import type { Authorization, CurrentEpochs, WantedEpochs } from '../../app-authorizer.js';
 import { rootEpochHash } from '../../keyring.js';
 import type { AppRules, GeneralRules, PolicyParts } from './policy-format.js';
 import { oldestStay } from './stays.js';
@@ -33,12 +33,13 @@ export const appEpochsOf = perObject(
     ),
 );
 
-export const leakMarksOf = perObject((apps: ReadonlyMap<string, AppRules | string>): readonly LeakMark[] =>
-  [...apps].flatMap(([appId, entry]) =>
-    typeof entry === 'string' || entry.leak === undefined
-      ? []
-      : [{ appId, appEpoch: entry.leak.appEpoch, barred: entry.leak.composeHashes, allowed: entry.composeHashes }],
-  ),
+export const leakMarksOf = perObject(
+  (apps: ReadonlyMap<string, AppRules | string>): ReadonlyMap<string, number> =>
+    new Map(
+      [...apps].flatMap(([id, entry]) =>
+        typeof entry === 'string' || entry.leak === undefined ? [] : [[id, entry.leak.appEpoch] as const],
+      ),
+    ),
 );
 
 /**
