@@ -128,3 +128,29 @@ test('a second system in the same folder is refused, and no end of the first lea
     await expect.poll(() => status('/Version'), { timeout: 20_000 }).toBe(0);
   }
 });
+
+test('a client counts as a running machine, which gets no new keys after a leak', async () => {
+  const home = homeFolder();
+  const getKey = commandsOf((await startDev(home)).lines).slice(-1);
+  const folder = join(home, '.dstack-dev');
+  const read = (name: string) => JSON.parse(readFileSync(join(folder, name), 'utf8'));
+  const entryOf = (root: Record<string, string>) => ({ caPubkey: root['ca_pubkey'], k256Pubkey: root['k256_pubkey'] });
+  const policy = { ...read('policy.json'), rootEpochs: [entryOf(read('kms-keys/bootstrap-info.json'))] };
+  const answerUnder = (changes: object) => {
+    writeFileSync(join(folder, 'policy.json'), JSON.stringify({ ...policy, ...changes }));
+    return expect.poll(() => paste(home, getKey)[0], { timeout: 15_000, interval: 250 });
+  };
+
+  const { appId } = read('system.json');
+  // Its version stays allowed, so that only its evidence speaks against it.
+  const leaked = { ...policy.apps[appId], currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes: [] } };
+  const apps = { ...policy.apps, [appId]: leaked };
+  await answerUnder({ apps }).toContain('keys of this application have leaked');
+
+  const [, root = ''] = paste(home, [
+    '. ~/.dstack-dev/env',
+    'dstack kms epochs create --leaked --json --admin "unix:$DSTACK_DEV_DIR/kms-keys/admin.sock"',
+  ]);
+  const rootEpochs = [...policy.rootEpochs, entryOf(JSON.parse(root))];
+  await answerUnder({ apps, rootEpochs, currentRootEpoch: 1 }).toContain('booted under root epoch 0, which has leaked');
+});

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Agent, request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
 import { dstack } from '../support/bin/run-dstack.js';
 import { startService } from '../support/bin/service.js';
@@ -62,7 +63,8 @@ it('the service of the page allows one application and denies another, and does 
   expect(await boot(TICKET)).toBe(first);
 
   setRules({ apps: { [appId]: { ...app, currentAppEpoch: 1 } } });
-  expect(await boot()).toMatch(new RegExp(`^(?!${first})[0-9a-f]{64}$`));
+  const second = await boot();
+  expect(second).toMatch(new RegExp(`^(?!${first})[0-9a-f]{64}$`));
 
   const { composeHashes } = app as { composeHashes: string[] };
   setRules({ apps: { [appId]: { ...app, currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes } } } });
@@ -73,6 +75,22 @@ it('the service of the page allows one application and denies another, and does 
   expect(await admin('kms-keys', 'epochs')).toMatch(/1 +registered/);
   setRules({ rootEpochs, apps: { [appId]: { ...app, currentAppEpoch: 1, rootEpoch: 0 } }, currentRootEpoch: 1 });
   expect(await admin('kms-keys', 'epochs')).toMatch(new RegExp(`1 +current[^]*stay on root epoch 0: ${appId}`));
+
+  // A mistyped stay neither stops another application nor tells the KMS that all stays have ended.
+  const setOtherStay = (rootEpoch: unknown): void => {
+    const apps = { [appId]: { ...app, currentAppEpoch: 1 }, ['ab'.repeat(20)]: { ...app, rootEpoch } };
+    setRules({ rootEpochs, apps, currentRootEpoch: 1 });
+  };
+  setOtherStay('zero');
+  expect(await boot()).toBe(second);
+  const dispatcher = new Agent({ connect: { ca: readFileSync(at('policy.crt')) } });
+  onTestFinished(() => dispatcher.close());
+  const headers = { authorization: `Basic ${btoa(`kms:${readFileSync(at('policy.password'), 'utf8').trim()}`)}` };
+  for (const stay of ['zero', '1', -1, 0.5, 10, 1]) {
+    setOtherStay(stay);
+    const { body } = await request(`https://127.0.0.1:${own['8443']}/`, { dispatcher, headers });
+    expect(await body.json(), JSON.stringify(stay)).toMatchObject({ oldestRootEpoch: stay === 1 ? 1 : 0 });
+  }
 
   // "The first start of a KMS", with another KMS that has no keys.
   setRules({ rootEpochs: [] });

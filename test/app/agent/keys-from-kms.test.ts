@@ -1,12 +1,13 @@
 import { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { decodeAttestation } from '../../../src/attestation/wire/decode.js';
 import { choosePlatform } from '../../../src/app/agent/choose-platform.js';
 import { createGuestAgentApp } from '../../../src/app/agent/guest-agent.js';
 import { parseAppCompose } from '../../../src/guest-agent/app-compose.js';
 import { parseAppKeys } from '../../../src/client/app-keys.js';
+import { ServiceError } from '../../../src/lib/errors/service-error.js';
 import { DEVELOPMENT_ROOT_FILES, writeDevelopmentRoots } from '../../../src/simulator/roots.js';
 import { vendorAnswers } from '../../../src/simulator/vendor-answers.js';
 import { SEED } from '../../support/agent-directory.js';
@@ -110,6 +111,19 @@ describe('keys from a KMS', () => {
     expect([status, json['code']]).toEqual([400, 'NOT_READY']);
     expect(json['error']).toMatch(/^this agent has no application keys yet: Unexpected key provider id/);
     expect(running.listeners.external).toBe(null);
+  });
+
+  it('are still missing for the reason of the KMS when the wait for a slow start is over', async () => {
+    // The second attempt never ends: its refusal would bring a lost reason back.
+    const provision = vi.fn<() => Promise<never>>(() => new Promise(() => undefined));
+    provision.mockRejectedValueOnce(new ServiceError('MEASUREMENT_NOT_FOUND', 'Boot denied'));
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const running = await startAgent({}, {}, { provision });
+    vi.runOnlyPendingTimers();
+    vi.useRealTimers();
+    const { json } = await onSocket(running, '/GetKey', { path: 'a' });
+    expect(json).toMatchObject({ code: 'NOT_READY', error: 'this agent has no application keys yet: Boot denied' });
   });
 
   it('come as soon as a KMS gives them; until then only the version is answered', async () => {
