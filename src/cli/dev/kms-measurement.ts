@@ -14,12 +14,19 @@ export interface KmsMeasurement {
 /**
  * Computes the measurement of the workspace's KMS from its files before it runs, as an operator does from image and
  * compose file.
+ * @param appId tells the machines of a fleet apart
  */
-export async function computeKmsMeasurement({ directory }: { readonly directory: string }): Promise<KmsMeasurement> {
+export async function computeKmsMeasurement(
+  { directory }: { readonly directory: string },
+  appId = '',
+): Promise<KmsMeasurement & { readonly composeHash: string }> {
   const machine = developmentEvidence(
-    { source: 'development', seedFile: join(directory, 'seed'), appId: '' },
+    { source: 'development', seedFile: join(directory, 'seed'), appId },
     { clock: () => Date.now() / 1000, log: SILENT },
   );
-  const { mrAggregated, osImageHash } = unverifiedAppInfo(await machine.attest(new Uint8Array(64)), OWN_VIEW);
-  return { mrAggregated: hex(mrAggregated), osImageHash: hex(osImageHash) };
+  const { mrAggregated, osImageHash, composeHash } = unverifiedAppInfo(
+    await machine.attest(new Uint8Array(64)),
+    OWN_VIEW,
+  );
+  return { mrAggregated: hex(mrAggregated), osImageHash: hex(osImageHash), composeHash: hex(composeHash) };
 }

@@ -40,12 +40,20 @@ export interface MeasureOptions extends MachineOptions {
   readonly configIdVersion?: '1' | '2' | '3';
 }
 
+interface Measured extends CommandResult {
+  readonly json: Partial<ApplicationValues> & {
+    readonly os_image_hash: string;
+    readonly is_dev: boolean | null;
+    readonly [more: string]: unknown;
+  };
+}
+
 const MAX_FILE_BYTES = 2 ** 26;
 const FOR_DEVELOPMENT = 'WARNING: this is a development image, which lets the host log in. Allow it for no real keys.';
 const CONFIG_ID_ASSUMED = 'a TDX host has not turned MRCONFIGID off (--no-config-id)';
 
 /** `dstack image measure`: what to register for an unpacked OS image, and for an application on it. */
-export async function measureImage(folder: string, options: MeasureOptions): Promise<CommandResult> {
+export async function measureImage(folder: string, options: MeasureOptions): Promise<Measured> {
   if (existsSync(join(folder, 'auth_hash.txt')) && !existsSync(join(folder, 'sha256sum.txt')))
     throw new CommandError(
       'USAGE',
@@ -61,7 +69,7 @@ export async function measureImage(folder: string, options: MeasureOptions): Pro
   }
 }
 
-async function measure(image: ImageFolder, options: MeasureOptions): Promise<CommandResult> {
+async function measure(image: ImageFolder, options: MeasureOptions): Promise<Measured> {
   const { vmConfig, hasGpus, assumed } = await describeMachine(options);
   const { tdx, snp, unknown } = await launchesOf(image, vmConfig, options);
   const launches = [tdx, snp === null ? null : { measurement: snp }]

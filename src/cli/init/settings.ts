@@ -33,6 +33,7 @@ const members = z
     public_tcbinfo: z.boolean(),
     no_instance_id: z.boolean(),
     secure_time: z.boolean(),
+    storage_fs: enumValue(['zfs', 'ext4']),
     key_provider: enumValue(KEY_PROVIDER_KINDS),
     key_provider_id: textValue((text) => hex(readHex(text, 1, 256))),
     allowed_envs: z.array(

@@ -1,0 +1,203 @@
+import { existsSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
+import { kmsConfigErrors } from '../../app/config-errors.js';
+import { type KmsConfig, parseKmsConfig } from '../../kms/config/kms-config.js';
+import { KMS_WEAKNESSES, kmsWeaknesses } from '../../kms/config/weaknesses.js';
+import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
+import { parseConfig, readConfiguredFile } from '../../lib/config/load-file.js';
+import { isTable, valueAt } from '../../lib/config/merge.js';
+import { readToml } from '../../lib/config/toml.js';
+import { decodeText } from '../../lib/encoding/text.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { ConfigError } from '../../lib/errors/config-error.js';
+import { readOrThrow, tryRead } from '../../lib/errors/format-error.js';
+import { readPath } from '../../lib/files/path.js';
+import { fleetSchema, hostOf, type Shape } from './fleet-schema.js';
+import { lineOfKey } from './key-lines.js';
+import { COPIED_FILES, machineSettings, OWN_KEYS, type Settings, withPaths } from './machine-settings.js';
+
+export interface ReplicaEntry {
+  readonly name: string;
+  /** An origin: it has no final slash. */
+  readonly url: string;
+  readonly admin: string | null;
+  /** It was made by hand, and the commands never describe it. */
+  readonly isAdopted: boolean;
+  /** Paths in it are as written. */
+  readonly shape: Shape;
+}
+
+/** A checked fleet.toml. Its paths are absolute. */
+export interface FleetFile {
+  readonly path: string;
+  readonly directory: string;
+  readonly policyFiles: readonly string[];
+  readonly rootCa: string | null;
+  /** As a described machine has it, but for the names, the token and the root of that machine. */
+  readonly config: KmsConfig;
+  /** The table `[settings]`. */
+  readonly settings: Settings;
+  /** Its machines are those of `dstack dev` in this folder. */
+  readonly isSimulated: boolean;
+  readonly replicas: readonly ReplicaEntry[];
+}
+
+const MAX_BYTES = 256 * 1024;
+const TRUST_FILES = ['collateral_file', ...Object.keys(DEVELOPMENT_ROOT_FILES).map((key) => `root_ca.${key}`)].map(
+  (key) => `core.attestation.${key}`,
+);
+
+/** @throws CommandError USAGE with the line and the cause of each fault */
+export function readFleetFile(given: string): FleetFile {
+  const path = resolve(given);
+  const directory = dirname(path);
+  const { document, text } = readDocument(given);
+  const refuse = (faults: readonly string[]): void => {
+    if (faults.length > 0) throw faultError(given, text, faults);
+  };
+  const parsed = <T>(table: string, parse: () => T): T => {
+    try {
+      return parse();
+    } catch (error) {
+      throw error instanceof ConfigError ? faultError(given, text, faultsIn(error, table)) : error;
+    }
+  };
+
+  const raw = parsed('', () => parseConfig(fleetSchema, document, ''));
+  refuse([...forbiddenSettings(raw.settings)]);
+  const { simulated: isSimulated, ...shape } = raw.machine;
+  const settings = parsed('settings', () =>
+    withPaths(raw.settings, [...Object.keys(COPIED_FILES), ...TRUST_FILES], (file) => {
+      const read = tryRead(() => readPath(file));
+      return typeof read === 'string' ? resolve(directory, read) : file;
+    }),
+  );
+  const nowhere = { tokenHash: '0'.repeat(64), expectedRoot: null, peers: [], ownUrls: [], otherUrls: [] };
+  const whole = parsed('settings', () =>
+    machineSettings(settings, { ...nowhere, simulator: isSimulated ? directory : null }),
+  );
+  const fleet = {
+    path,
+    directory,
+    policyFiles: [...new Set(raw.policy.map((file) => resolve(directory, file)))],
+    rootCa: raw.root_ca === undefined ? null : resolve(directory, raw.root_ca),
+    config: parsed('settings', () => parseKmsConfig(whole, '')),
+    settings,
+    isSimulated,
+    replicas: raw.replica.map(({ name, url, admin = null, adopted, machine }) => {
+      return { name, url, admin, isAdopted: adopted, shape: { ...shape, ...machine } };
+    }),
+  };
+  refuse([
+    ...kmsConfigErrors(fleet.config, { value: whole, files: [], errors: [] }).map((fault) => `settings.${fault}`),
+    ...missingFiles(fleet),
+    ...replicaFaults(fleet),
+    ...(fleet.replicas.some(({ isAdopted }) => !isAdopted) ? guestFaults(fleet) : []),
+  ]);
+  return fleet;
+}
+
+function readDocument(path: string): { readonly document: unknown; readonly text: string } {
+  try {
+    const bytes = readConfiguredFile(path, MAX_BYTES);
+    const document = readOrThrow(
+      () => readToml(bytes, () => undefined),
+      (reason) => new CommandError('USAGE', `${path} ${reason}`),
+    );
+    const text = tryRead(() => decodeText(bytes));
+    return { document, text: typeof text === 'string' ? text : bytes.toString() };
+  } catch (error) {
+    throw error instanceof ConfigError ? new CommandError('USAGE', messageChain(error)) : error;
+  }
+}
+
+/** A fault has the form `dotted.key: cause`. */
+function faultsIn({ message }: ConfigError, table: string): string[] {
+  return message
+    .replace(/^: /, '')
+    .split(/; (?=[\w.]+: |Unrecognized key)/)
+    .flatMap((fault) => {
+      const [, key = '', cause = ''] = /^(?:([\w.]+): )?(.*)$/s.exec(fault) ?? [];
+      const below = (name = ''): string => [table, key, name].filter(Boolean).join('.');
+      if (cause.startsWith('Unrecognized key'))
+        return [...cause.matchAll(/"(.*?)"/gs)].map(([, name]) => `${below(name)}: is no key of this table`);
+      return [`${below()}: ${cause.endsWith('received undefined') ? 'is missing' : cause}`];
+    });
+}
+
+function faultError(path: string, text: string, faults: readonly string[]): CommandError {
+  const lines = [...new Set(faults)].slice(0, 10).map((fault) => {
+    const line = lineOfKey(text, fault.slice(0, fault.indexOf(': ')));
+    return `${path}, line ${line}: ${fault.replace(/^replica\.\d+/, 'replica')}`;
+  });
+  return new CommandError('USAGE', lines.join('\n'));
+}
+
+function* forbiddenSettings(settings: Settings): Iterable<string> {
+  for (const key of OWN_KEYS)
+    if (valueAt(settings, key) !== undefined)
+      yield `settings.${key}: is decided for each machine by dstack fleet; remove it`;
+  // The machine's own settings would replace any other value without a word.
+  for (const key of ['rpc', 'core', 'core.audit', 'core.attestation', 'core.image'])
+    if (!isTable(valueAt(settings, key) ?? {})) yield `settings.${key}: must be a table`;
+  for (const [key, value] of leavesOf(settings, 'settings'))
+    if ([value].flat().some((text) => typeof text === 'string' && /^\s*https?:\/\/[^/?#]*@/i.test(text)))
+      yield `${key}: must have no user or password, since the host can read a machine's settings`;
+}
+
+/** Every value that is no table, by its dotted key. */
+export function leavesOf(value: unknown, key: string): [string, unknown][] {
+  if (!isTable(value)) return [[key, value]];
+  return Object.entries(value).flatMap(([name, inner]) => leavesOf(inner, `${key}.${name}`));
+}
+
+function* missingFiles({ directory, policyFiles, rootCa, settings, isSimulated }: FleetFile): Iterable<string> {
+  const files = [
+    ...policyFiles.map((file) => ['policy', file] as const),
+    ['root_ca', rootCa] as const,
+    ...Object.keys(COPIED_FILES).map((key) => [`settings.${key}`, valueAt(settings, key)] as const),
+  ];
+  for (const [key, file] of files)
+    if (typeof file === 'string' && file !== '' && !existsSync(file)) yield `${key}: ${file} does not exist`;
+  if (isSimulated && !existsSync(join(directory, 'seed')))
+    yield 'machine.simulated: is only for the fleet.toml in a folder of `dstack dev --replicas`';
+}
+
+function* replicaFaults({ replicas, isSimulated, config }: FleetFile): Iterable<string> {
+  const taken = new Set<string>();
+  for (const [at, { name, url, admin, isAdopted, shape }] of replicas.entries()) {
+    for (const [key, value] of Object.entries({ name, url, admin })) {
+      if (value === null) continue;
+      if (taken.has(value)) yield `replica.${at}.${key}: ${value} is there twice`;
+      taken.add(value);
+      if (isSimulated && key !== 'name' && !['localhost', '127.0.0.1'].includes(hostOf(value)))
+        yield `replica.${at}.${key}: a simulated machine must be on localhost`;
+    }
+    if (isAdopted) continue;
+    if (admin === null) yield `replica.${at}.admin: is missing; only a replica with adopted = true may have none`;
+    else if (admin !== url && new URL(admin).port === new URL(url).port)
+      yield `replica.${at}.admin: needs another port than url, since one host forwards both`;
+    const isAmd = shape.key_provider === 'sev-snp';
+    const measured = ['os_image', 'key_provider', 'cpus', 'memory', isAmd ? 'cpu_type' : 'qemu'] as const;
+    for (const key of ['image', ...(isSimulated ? [] : measured)] as const)
+      if (shape[key] === undefined) yield `machine.${key}: is missing`;
+    if (isAmd && !config.sevSnpKeyRelease)
+      yield 'settings.core.sev_snp_key_release: must be true, or no KMS on SEV-SNP gets the root keys';
+  }
+}
+
+/** Settings with which a KMS in a guest would not start. Each would cost a machine. */
+function* guestFaults({ config, settings }: FleetFile): Iterable<string> {
+  const { authApi, attestation, profile } = config;
+  if (authApi.type === 'webhook' && valueAt(settings, 'core.auth_api.webhook.url') === undefined)
+    return yield 'settings.core.auth_api.webhook.url: is missing; give the address of `dstack policy serve`';
+  if (authApi.type === 'file')
+    yield 'settings.core.auth_api.type: a guest cannot read a policy file; use "webhook" with `dstack policy serve`';
+  for (const key of attestation.insecureAllowExternalTrustAnchors ? [] : TRUST_FILES)
+    if (valueAt(settings, key)) yield `settings.${key}: a guest does not have this file`;
+  for (const id of profile.accepted)
+    if (!Object.hasOwn(KMS_WEAKNESSES, id)) yield `settings.core.accept: ${id} is not in docs/reference/weaknesses.md`;
+  for (const { id, says, remedy, accepted } of kmsWeaknesses(config, { execArgv: [], env: {} }))
+    if (!accepted) yield `settings.core.accept: lacks "${id}" (${says}); add it, or ${remedy}`;
+}

@@ -1,0 +1,89 @@
+import { basename, resolve } from 'node:path';
+import { stringify as toToml } from 'smol-toml';
+import { stringify as toYaml } from 'yaml';
+import { readConfiguredText } from '../../lib/config/load-file.js';
+import { parseKmsConfig } from '../../kms/config/kms-config.js';
+import { FormatError } from '../../lib/errors/format-error.js';
+import { readDockerCompose } from '../init/docker-compose.js';
+import { makeManifest } from '../init/manifest.js';
+import type { FleetFile, ReplicaEntry } from './fleet-file.js';
+import { portOf } from './fleet-schema.js';
+import { COPIED_FILES, DISK, type MachineFacts, machineSettings, PORTS, withPaths } from './machine-settings.js';
+
+export const CONFIG_FOLDER = '/etc/kms';
+const EXTRA_CA = 'extra-ca.pem';
+const HEADER = `# Written by dstack fleet apply. All of this text is measured, and the key of the machine's disk depends on it.
+# Never edit it: change fleet.toml, and add a new replica.
+`;
+
+export const readCopied = (path: string): string => readConfiguredText(path, 128 * 1024).replaceAll('\r\n', '\n');
+
+/** The files that a host needs to start this replica, by name. @throws ConfigError, FormatError */
+export function machineFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts) {
+  const { name, url, admin, shape } = entry;
+  const compose = composeFile(shape.image, configFiles(fleet, entry, facts));
+  const { text } = makeManifest(
+    readDockerCompose(Buffer.from(compose)),
+    // The audit log reserves room on the disk, which ZFS does not honour.
+    { members: { no_instance_id: true, storage_fs: 'ext4' }, production: {} },
+    null,
+    { keyProvider: shape.key_provider === 'sev-snp' ? 'sev-snp' : 'local', kmsRoot: null },
+  );
+  const forward = (address: string | null, port: number): object[] =>
+    address === null ? [] : [{ protocol: 'tcp', host_address: '0.0.0.0', host_port: portOf(address), vm_port: port }];
+  const vm = {
+    name,
+    image: basename(shape.os_image ?? 'simulated'),
+    vcpu: shape.cpus,
+    memory: shape.memory,
+    disk_size: shape.disk === undefined ? 20 : Math.ceil(shape.disk / 1024),
+    ports: [...forward(url, PORTS.main), ...forward(admin, PORTS.admin)],
+    compose_file: text,
+  };
+  return { 'docker-compose.yaml': compose, 'app-compose.json': text, 'vm.json': `${JSON.stringify(vm, null, 2)}\n` };
+}
+
+function configFiles(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Record<string, string> {
+  const urlsOf = ({ url, admin }: ReplicaEntry): string[] => (admin === null ? [url] : [url, admin]);
+  const place = {
+    ...facts,
+    ownUrls: urlsOf(entry),
+    otherUrls: fleet.replicas.flatMap(urlsOf),
+    simulator: fleet.isSimulated ? fleet.directory : null,
+  };
+  parseKmsConfig(machineSettings(fleet.settings, place), 'its kms.toml');
+  const files: Record<string, string> = {};
+  const shared = withPaths(fleet.settings, Object.keys(COPIED_FILES), (path, key) => {
+    files[String(COPIED_FILES[key])] = readCopied(path);
+    return `${CONFIG_FOLDER}/${COPIED_FILES[key]}`;
+  });
+  if (entry.shape.extra_ca !== undefined)
+    files[EXTRA_CA] = certificatesIn(resolve(fleet.directory, entry.shape.extra_ca));
+  return { 'kms.toml': toToml(machineSettings(shared, place)), ...files };
+}
+
+/** A PEM file may hold the key too, which must not reach the host. */
+function certificatesIn(path: string): string {
+  const blocks = readCopied(path).match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g);
+  if (blocks === null) throw new FormatError(`${path} has no certificate in PEM`);
+  return `${blocks.join('\n')}\n`;
+}
+
+/** The service is that of deploy/kms/docker-compose.yaml, whose comments give the reasons. */
+function composeFile(image: string | undefined, files: Readonly<Record<string, string>>): string {
+  const kms = {
+    image,
+    restart: 'always',
+    ports: Object.values(PORTS).map((port) => `${port}:${port}`),
+    volumes: ['/var/run/dstack.sock:/var/run/dstack.sock', `keys:${DISK}`],
+    configs: Object.keys(files).map((source) => ({ source, target: `${CONFIG_FOLDER}/${source}` })),
+    ...(EXTRA_CA in files ? { environment: { NODE_EXTRA_CA_CERTS: `${CONFIG_FOLDER}/${EXTRA_CA}` } } : {}),
+    cap_drop: ['ALL'],
+    security_opt: ['no-new-privileges:true'],
+    logging: { driver: 'json-file', options: { 'max-size': '50m', 'max-file': '4' } },
+  };
+  // Compose would take a single $ for a variable.
+  const configs = Object.entries(files).map(([name, text]) => [name, { content: text.split('$').join('$$') }]);
+  const document = { services: { kms }, volumes: { keys: {} }, configs: Object.fromEntries(configs) };
+  return HEADER + toYaml(document, { lineWidth: 0 });
+}

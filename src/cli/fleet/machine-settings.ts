@@ -1,0 +1,119 @@
+import { join } from 'node:path';
+import { DEVELOPMENT_ROOT_FILES } from '../../lib/config/development-root-files.js';
+import { mergeDocuments, valueAt } from '../../lib/config/merge.js';
+import { hostOf } from './fleet-schema.js';
+
+/** A KMS's configuration as it is written in kms.toml. */
+export type Settings = Readonly<Record<string, unknown>>;
+
+export const PORTS = { main: 8000, admin: 8001 } as const;
+export const DISK = '/var/lib/kms';
+
+/** fleet.toml may not set these: they are secrets, or belong to one machine, or the commands rely on their values. */
+export const OWN_KEYS = [
+  'listeners',
+  ...['address', 'port', 'health_port', 'tls'].map((key) => `rpc.${key}`),
+  ...`admin admin_token_hash attestation.collateral_cache_dir audit.directory audit.peers cert_dir evidence
+    expected_root handover image.cache_dir join join_ticket_file join_token_file keyring_dir onboard persist profile
+    read_only`
+    .split(/\s+/)
+    .map((key) => `core.${key}`),
+];
+
+/** Settings that name a file of the workstation, with the name of its copy in the measured Compose file. */
+export const COPIED_FILES: Readonly<Record<string, string>> = {
+  'core.attestation.sev_snp_tcb_requirements_file': 'snp-minimum.json',
+  'core.image.known_measurements': 'images.json',
+};
+
+const DEFAULTS = { core: { audit: { retention_days: 400 } } };
+const DOWNLOAD_URL = 'https://download.dstack.org/os-images/mr_{OS_IMAGE_HASH}.tar.gz';
+
+export interface MachineFacts {
+  /** SHA-256 of its admin token, hex. */
+  readonly tokenHash: string;
+  /** null for the machine that makes the first root. */
+  readonly expectedRoot: string | null;
+  /** URLs of the replicas that it watches. */
+  readonly peers: readonly string[];
+}
+
+interface Place extends MachineFacts {
+  readonly ownUrls: readonly string[];
+  readonly otherUrls: readonly string[];
+  /** The folder of `dstack dev` for a simulated machine. */
+  readonly simulator: string | null;
+}
+
+/** The whole configuration of one machine's KMS. */
+export function machineSettings(shared: Settings, place: Place): Settings {
+  const { tokenHash, expectedRoot, peers, simulator } = place;
+  const own = [...new Set(place.ownUrls.map(hostOf))];
+  const others = [...place.otherUrls, ...peers].map(hostOf).filter((host) => !own.includes(host));
+  const extended = (key: string, more: readonly string[]): unknown => {
+    const given = valueAt(shared, key) ?? [];
+    return Array.isArray(given) ? [...new Set([...given, ...more])] : given;
+  };
+  const accepted = Object.entries({
+    'no-session-binding': valueAt(shared, 'core.require_session_binding') !== true,
+    'open-onboard': true,
+    'unpinned-root': expectedRoot === null,
+    'unwatched-audit-log': peers.length === 0,
+    'unreserved-names': others.length === 0,
+    'simulated-evidence': simulator !== null,
+  }).flatMap(([id, applies]) => (applies ? [id] : []));
+  const fixed = {
+    rpc: { alt_names: extended('rpc.alt_names', own) },
+    core: {
+      profile: 'strict-2',
+      accept: extended('core.accept', accepted),
+      handover: 'window',
+      reserved_names: extended('core.reserved_names', others),
+      ...(expectedRoot === null ? {} : { expected_root: expectedRoot }),
+      onboard: { allowed_hosts: own },
+      admin: { enabled: true, address: '0.0.0.0', auth_token_hash: tokenHash, tls: {} },
+      audit: { peers },
+    },
+  };
+  const platform = simulator === null ? { core: { image: { download_url: DOWNLOAD_URL } } } : simulatedIn(simulator);
+  return [DEFAULTS, platform, shared, storedIn(DISK), fixed].reduce<Settings>(mergeDocuments, {});
+}
+
+export function storedIn(disk: string): Settings {
+  return {
+    core: {
+      cert_dir: `${disk}/keys`,
+      attestation: { collateral_cache_dir: `${disk}/cache/collateral` },
+      image: { cache_dir: `${disk}/cache` },
+    },
+  };
+}
+
+/** Makes a KMS use and trust the simulated hardware of a folder of `dstack dev`. */
+export function simulatedIn(directory: string): Settings {
+  return {
+    core: {
+      image: { known_measurements: join(directory, 'images.json') },
+      evidence: { source: 'development', seed_file: join(directory, 'seed'), insecure_share_domain: true },
+      attestation: {
+        insecure_allow_external_trust_anchors: true,
+        collateral_file: join(directory, 'collateral.json'),
+        root_ca: { tdx: join(directory, DEVELOPMENT_ROOT_FILES.tdx) },
+      },
+    },
+  };
+}
+
+/** Replaces the path in each of these dotted keys that is set. */
+export function withPaths(
+  settings: Settings,
+  keys: readonly string[],
+  replace: (path: string, key: string) => string,
+): Settings {
+  return keys.reduce((result, key) => {
+    const path = valueAt(settings, key);
+    if (typeof path !== 'string' || path === '') return result;
+    const change = key.split('.').reduceRight<unknown>((value, name) => ({ [name]: value }), replace(path, key));
+    return mergeDocuments(result, change);
+  }, settings);
+}

@@ -1,0 +1,169 @@
+// A machine's folder is never rewritten: the key of its disk depends on those files.
+import { existsSync, readdirSync } from 'node:fs';
+import { mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { basename, dirname, join, resolve } from 'node:path';
+import { z } from 'zod';
+import { loadConfigFile, parseConfig } from '../../lib/config/load-file.js';
+import { isTable } from '../../lib/config/merge.js';
+import { hexText } from '../../lib/config/values.js';
+import { sha256 } from '../../lib/crypto/sha256.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { FormatError } from '../../lib/errors/format-error.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
+import type { KmsMeasurement } from '../dev/kms-measurement.js';
+import { measureImage } from '../image/measure.js';
+import { APP_COMPOSE, EXPECT, firstAppId } from '../init/project.js';
+import { type FleetFile, leavesOf, type ReplicaEntry } from './fleet-file.js';
+import type { Shape } from './fleet-schema.js';
+import { machineFiles, readCopied } from './machine-files.js';
+import { COPIED_FILES, type MachineFacts, withPaths } from './machine-settings.js';
+
+const RECORD = 'machine.json';
+
+const recordSchema = z.object({
+  version: z.literal(1),
+  url: z.url(),
+  admin: z.url().nullable(),
+  isAdopted: z.boolean(),
+  measurement: hexText(32).nullable(),
+  osImage: hexText(32).nullable(),
+  tokenHash: hexText(32).nullable(),
+  expectedRoot: z.string().nullable(),
+  /** The values of fleet.toml from which it was described, as JSON by their dotted keys. */
+  inputs: z.record(z.string(), z.string()),
+});
+
+type MachineRecord = Omit<z.infer<typeof recordSchema>, 'version'>;
+export type Machine = Readonly<MachineRecord & { name: string; folder: string }>;
+
+const disk = new DurableFiles();
+const jsonText = (value: object): string => `${JSON.stringify(value, null, 2)}\n`;
+
+/** Those that are not retired, by name. @throws CommandError USAGE for a damaged record */
+export function readMachines({ directory }: Pick<FleetFile, 'directory'>): Machine[] {
+  const parent = join(directory, 'machines');
+  return (existsSync(parent) ? readdirSync(parent, { withFileTypes: true }) : [])
+    .filter((entry) => !entry.isFile() && !entry.name.startsWith('.'))
+    .map(({ name }) => name)
+    .toSorted()
+    .map((name) => {
+      const path = join(parent, name, RECORD);
+      try {
+        const { version: _version, ...record } = parseConfig(recordSchema, loadConfigFile(path), path);
+        return { ...record, name, folder: dirname(path) };
+      } catch (error) {
+        throw asUsage(error, `the record of ${name} cannot be used`);
+      }
+    });
+}
+
+/** Writes a new machine's files, and computes its measurement from them. @throws CommandError */
+export function describeMachine(fleet: FleetFile, entry: ReplicaEntry, facts: MachineFacts): Promise<Machine> {
+  return createFolder(fleet, entry, async (folder) => {
+    const files = machineFiles(fleet, entry, facts);
+    for (const [name, text] of Object.entries(files)) await disk.writeNew(join(folder, name), text, 0o644);
+    const composeHash = hex(sha256(files[APP_COMPOSE]));
+    const appId = firstAppId(composeHash);
+    const measured = fleet.isSimulated
+      ? await (await import('../dev/kms-measurement.js')).computeKmsMeasurement(fleet, appId)
+      : { ...(await measure(fleet, entry.shape, join(folder, APP_COMPOSE))), composeHash };
+    const { mrAggregated: measurement, osImageHash: osImage } = measured;
+    const expected = { composeHashes: [measured.composeHash], osImages: [osImage], mrAggregated: [measurement] };
+    await disk.writeNew(join(folder, EXPECT), jsonText({ version: 1, appId, ...expected, strict: true }), 0o644);
+    const { tokenHash, expectedRoot } = facts;
+    return { isAdopted: false, measurement, osImage, tokenHash, expectedRoot, inputs: inputsOf(fleet, entry) };
+  });
+}
+
+export function recordAdopted(fleet: FleetFile, entry: ReplicaEntry, measurement: string | null): Promise<Machine> {
+  const unknown = { osImage: null, tokenHash: null, expectedRoot: null, inputs: {} };
+  return createFolder(fleet, entry, async () => ({ isAdopted: true, measurement, ...unknown }));
+}
+
+/** The keys of fleet.toml that have changed since the machine was described. An adopted one has only its addresses. */
+export function outdatedBy(fleet: FleetFile, entry: ReplicaEntry, machine: Machine): string[] {
+  const moved = (['url', 'admin'] as const).filter((key) => entry[key] !== machine[key]);
+  if (entry.isAdopted !== machine.isAdopted) return [...moved, 'adopted'];
+  if (machine.isAdopted) return moved;
+  const [before, now] = [machine.inputs, inputsOf(fleet, entry)];
+  return [...moved, ...Object.keys({ ...before, ...now }).filter((key) => before[key] !== now[key])];
+}
+
+/** Moves its folder to `retired/<name>`, or `retired/<name>.2` and so on. */
+export async function retireMachine({ directory }: FleetFile, { name, folder }: Machine): Promise<void> {
+  const parent = join(directory, 'retired');
+  await mkdir(parent, { recursive: true });
+  let target = join(parent, name);
+  for (let count = 2; existsSync(target); count++) target = join(parent, `${name}.${count}`);
+  await disk.rename(folder, target, [parent, dirname(folder), directory]);
+}
+
+/** The folder appears whole or not at all. */
+async function createFolder(
+  { directory }: FleetFile,
+  { name, url, admin }: ReplicaEntry,
+  fill: (folder: string) => Promise<Omit<MachineRecord, 'url' | 'admin'>>,
+): Promise<Machine> {
+  const [parent, folder] = [join(directory, 'machines'), join(directory, 'machines', name)];
+  await mkdir(parent, { recursive: true });
+  const draft = await mkdtemp(join(parent, `.${name}-`));
+  try {
+    const record = { url, admin, ...(await fill(draft)) };
+    await disk.writeNew(join(draft, RECORD), jsonText({ version: 1, ...record }), 0o644);
+    await disk.syncDirectory(draft);
+    await disk.rename(draft, folder, [parent, directory]);
+    return { ...record, name, folder };
+  } catch (error) {
+    await rm(draft, { recursive: true, force: true });
+    if (existsSync(folder)) throw new CommandError('REFUSED', `${folder} exists, and a machine is never rewritten`);
+    throw asUsage(error, `${name} cannot be described`);
+  }
+}
+
+async function measure({ directory }: FleetFile, shape: Shape, compose: string): Promise<KmsMeasurement> {
+  const isAmd = shape.key_provider === 'sev-snp';
+  const { json } = await measureImage(resolve(directory, String(shape.os_image)), {
+    compose,
+    cpus: String(shape.cpus),
+    memory: `${shape.memory}M`,
+    configId: shape.config_id ?? true,
+    ...(isAmd
+      ? { platform: 'sev-snp', cpuType: String(shape.cpu_type) }
+      : { platform: 'tdx', qemu: String(shape.qemu), keyProviderId: String(shape.key_provider) }),
+    ...(shape.vm_config === undefined ? {} : { vmConfig: resolve(directory, shape.vm_config) }),
+    ...(shape.events === undefined ? {} : { events: shape.events.join() }),
+  });
+  if (json.is_dev) throw new FormatError('machine.os_image is a development image, which lets the host log in');
+  const mrAggregated = (isAmd ? json.sev_snp : json.tdx?.running)?.mr_aggregated;
+  if (typeof mrAggregated === 'string') return { mrAggregated, osImageHash: json.os_image_hash };
+  const choices = json.candidates?.map(
+    ({ condition, events }) => `if ${condition}: events = ${JSON.stringify(events)}`,
+  );
+  const reasons = choices?.length ? choices : (json.notes ?? []).map((note) => note.replace('--', 'machine.'));
+  throw new FormatError(['[machine] does not decide its measurement', ...reasons].join('\n  '));
+}
+
+/** Files count by their content, and the OS image by its name, so that the fleet's folder can be moved. */
+function inputsOf({ directory, settings, isSimulated }: FleetFile, { shape }: ReplicaEntry): Record<string, string> {
+  const digest = (file: string): string => {
+    const path = resolve(directory, file);
+    return existsSync(path) ? hex(sha256(readCopied(path))) : 'missing';
+  };
+  const machine = withPaths({ ...shape, simulated: isSimulated }, ['vm_config', 'extra_ca'], digest);
+  const leaves = [
+    ...leavesOf(
+      withPaths(machine, ['os_image'], (path) => basename(path)),
+      'machine',
+    ),
+    ...leavesOf(withPaths(settings, Object.keys(COPIED_FILES), digest), 'settings'),
+  ];
+  const sorted = (_key: string, value: unknown): unknown =>
+    isTable(value) ? Object.fromEntries(Object.entries(value).toSorted(([a], [b]) => (a < b ? -1 : 1))) : value;
+  return Object.fromEntries(leaves.map(([key, value]) => [key, JSON.stringify(value, sorted)]));
+}
+
+function asUsage(error: unknown, subject: string): unknown {
+  return error instanceof DstackError ? new CommandError('USAGE', `${subject}: ${messageChain(error)}`) : error;
+}

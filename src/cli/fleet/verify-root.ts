@@ -1,0 +1,94 @@
+import { resolve } from 'node:path';
+import { unverifiedAppInfo } from '../../attestation/evidence/measurements.js';
+import { assignRoots, readRoot } from '../../attestation/roots/given-roots.js';
+import { judgeAnswer } from '../../attestation/verdict/judge-answer.js';
+import type { AnswerOptions } from '../../attestation/verdict/request.js';
+import { isUndecided } from '../../attestation/verdict/summary.js';
+import type { EvidenceVerdict } from '../../attestation/verdict/verdict.js';
+import { decodeAttestation } from '../../attestation/wire/decode.js';
+import type { KmsConfig } from '../../kms/config/kms-config.js';
+import { OWN_VIEW } from '../../kms/own-evidence.js';
+import { hex, readHex } from '../../lib/encoding/hex.js';
+import { DstackError, messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readInput } from '../command-io.js';
+import { terminalIo } from '../terminal-io.js';
+import { imagesOf } from '../verify/options.js';
+import { type OsImage, osImageOf } from '../verify/os-image.js';
+import { sourcesOf } from '../verify/sources.js';
+import type { FleetFile } from './fleet-file.js';
+
+/** Public root keys with the evidence of the machine that made them; hex. */
+export interface AttestedRoot {
+  readonly ca_pubkey: string;
+  readonly k256_pubkey: string;
+  readonly attestation: string;
+}
+
+const REFUSAL = 'the root keys are not verified';
+
+/**
+ * Demands a strict verdict that a machine with one of these measurements made these keys. Trust anchors, collateral and
+ * accepted firmware are those of the fleet's KMSs.
+ * @throws CommandError REFUSED, or UNAVAILABLE if a vendor's service does not answer
+ */
+export async function verifyRoot(fleet: FleetFile, root: AttestedRoot, measurements: readonly string[]): Promise<void> {
+  if (measurements.length === 0) throw new CommandError('REFUSED', `${REFUSAL}: no measurement of a KMS is known`);
+  const verdict = await judge(fleet, root, measurements).catch((error: unknown) => {
+    throw error instanceof DstackError ? new CommandError('REFUSED', `${REFUSAL}: ${messageChain(error)}`) : error;
+  });
+  if (verdict.accepted) return;
+  const code = isUndecided(verdict) ? 'UNAVAILABLE' : 'REFUSED';
+  throw new CommandError(code, `${REFUSAL}: ${messageChain(verdict.refusal)}`);
+}
+
+async function judge(fleet: FleetFile, root: AttestedRoot, mrAggregated: readonly string[]): Promise<EvidenceVerdict> {
+  const { image, profile } = fleet.config;
+  // These two may come from the evidence, since the measurement covers them. An adopted machine has no record of them.
+  const { composeHash, osImageHash } = unverifiedAppInfo(decodeAttestation(readHex(root.attestation)), OWN_VIEW);
+  const { files, isForDevelopment } = await imageFiles(fleet, hex(osImageHash));
+  const known = { knownMeasurements: image.knownMeasurements, gcpPcr0: image.gcpFirmware };
+  const waivers = Object.entries(WAIVED_BY).flatMap(([id, waiver]) => (profile.accepted.includes(id) ? [waiver] : []));
+  const answer = JSON.stringify(root, ['ca_pubkey', 'k256_pubkey', 'attestation']);
+  const { verdict } = await judgeAnswer(Buffer.from(answer), {
+    ...(await trustOf(fleet.config)),
+    images: { ...(await imagesOf(known, files, terminalIo())), isForDevelopment },
+    expected: { mrAggregated, composeHash, osImageHash },
+    strict: true,
+    accept: ['root-keys', ...waivers],
+  });
+  return verdict;
+}
+
+async function trustOf({ attestation, appraisal }: KmsConfig): Promise<AnswerOptions> {
+  const [io, at] = [terminalIo(), new Date()];
+  const paths = Object.values(attestation.rootCa).flatMap((path) => path || []);
+  const roots = await Promise.all(paths.map((path) => readInput(path, io)));
+  const explicit = assignRoots(roots.map((file, index) => readRoot(file, String(paths[index]))));
+  const { collateralFile: collateral } = attestation;
+  return {
+    at,
+    roots,
+    sources: await sourcesOf({ collateral, online: collateral === null ? attestation : null }, { explicit, at }, io),
+    sevSnpTcbRequirements: attestation.sevSnpTcbRequirements ?? undefined,
+    tcb: appraisal,
+  };
+}
+
+/** Findings of a verdict, by the weakness that a fleet must accept for each. */
+const WAIVED_BY: Readonly<Record<string, string>> = {
+  'simulated-evidence': 'simulated',
+  'snp-no-minimum': 'unchecked-firmware',
+  'snp-revocation-optional': 'unchecked-revocation',
+  'nitro-tpm': 'nitro-tpm',
+};
+
+/** Evidence from before dstack 0.6 does not describe its OS image, and needs the files. */
+async function imageFiles({ directory, replicas }: FleetFile, hash: string): Promise<OsImage> {
+  for (const folder of new Set(replicas.flatMap(({ shape }) => shape.os_image ?? []))) {
+    // The verdict refuses an image that it cannot check.
+    const image = await osImageOf(resolve(directory, folder), null).catch(() => null);
+    if (image?.hash === hash) return image;
+  }
+  return osImageOf(hash, null);
+}

@@ -1,0 +1,134 @@
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { parse as parseToml } from 'smol-toml';
+import { expect, it, onTestFinished } from 'vitest';
+import { parse as parseYaml } from 'yaml';
+import { readFleetFile, type ReplicaEntry } from '../../../src/cli/fleet/fleet-file.js';
+import {
+  describeMachine,
+  outdatedBy,
+  readMachines,
+  recordAdopted,
+  retireMachine,
+} from '../../../src/cli/fleet/machines.js';
+import { type AttestedRoot, verifyRoot } from '../../../src/cli/fleet/verify-root.js';
+import { measureImage } from '../../../src/cli/image/measure.js';
+import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
+import { assertKmsProfile } from '../../../src/kms/config/weaknesses.js';
+import { startPractice } from '../../support/fleet/practice.js';
+import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../support/fleet/production-file.js';
+
+const FIRST = { tokenHash: '12'.repeat(32), expectedRoot: null, peers: [] };
+const LATER = { ...FIRST, expectedRoot: `02${'ab'.repeat(32)}`, peers: ['https://kms-b.example.com:12002'] };
+
+function open(file = writeFleet()) {
+  const fleet = readFleetFile(file);
+  const [a, b] = fleet.replicas as [ReplicaEntry, ReplicaEntry];
+  const read = (name: string): string => readFileSync(join(fleet.directory, 'machines/kms-a', name), 'utf8');
+  return { fleet, a, b, read };
+}
+
+it('describes a strict KMS that waits in Onboard mode, and measures it as `dstack image measure` does', async () => {
+  const { fleet, a, read } = open();
+  const machine = await describeMachine(fleet, a, LATER);
+  expect(readMachines(fleet)).toEqual([machine]);
+  const config = parseKmsConfig(parseToml(parseYaml(read('docker-compose.yaml')).configs['kms.toml'].content), '');
+  assertKmsProfile(config);
+  expect(config).toMatchObject({
+    profile: { edition: 2, accepted: ['no-session-binding', 'open-onboard'] },
+    expectedRoots: [LATER.expectedRoot],
+    join: [],
+    handover: 'window',
+    reservedNames: ['kms-b.example.com'],
+    rpc: { altNames: ['kms-a.example.com', 'admin-a.example.com'] },
+    admin: { tcp: { tls: 'rpc', tokenHash: FIRST.tokenHash } },
+    audit: { retentionDays: 400, peers: LATER.peers },
+  });
+  expect(JSON.parse(read('vm.json'))).toMatchObject({
+    image: 'dstack-0.6.4',
+    vcpu: 4,
+    memory: 4096,
+    compose_file: read('app-compose.json'),
+    ports: [
+      { host_port: 12_001, vm_port: 8000 },
+      { host_port: 13_001, vm_port: 8001 },
+    ],
+  });
+  const shape = { cpus: '4', memory: '4G', qemu: '9.2.1', keyProviderId: PROVIDER, configId: true };
+  const compose = join(machine.folder, 'app-compose.json');
+  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), { ...shape, compose });
+  expect(machine).toMatchObject({ measurement: json.tdx?.running.mr_aggregated, osImage: json.os_image_hash });
+});
+
+it('copies named files into the Compose file, but no private key, and lets the host set no variable', async () => {
+  const certificate = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n';
+  const text = PRODUCTION_FLEET.replace('"ours"', '"$HOME"\nimage.known_measurements = "known.json"');
+  const file = writeFleet(text.replace('cpus', 'extra_ca = "ca.pem"\ncpus'));
+  writeFileSync(join(dirname(file), 'known.json'), '{}');
+  writeFileSync(join(dirname(file), 'ca.pem'), certificate + certificate.replaceAll('CERTIFICATE', 'PRIVATE KEY'));
+  const { fleet, a, read } = open(file);
+  const machine = await describeMachine(fleet, a, FIRST);
+  const { configs } = parseYaml(read('docker-compose.yaml'));
+  expect(configs).toMatchObject({ 'images.json': { content: '{}' }, 'extra-ca.pem': { content: certificate } });
+  expect(configs['kms.toml'].content).toContain('known_measurements = "/etc/kms/images.json"');
+  expect(JSON.parse(read('app-compose.json'))).toMatchObject({ allowed_envs: [], storage_fs: 'ext4' });
+  writeFileSync(join(dirname(file), 'known.json'), '{ }');
+  expect(outdatedBy(fleet, a, machine)).toEqual(['settings.core.image.known_measurements']);
+});
+
+it('never rewrites a machine, leaves nothing of a failure, and frees the name of a retired one', async () => {
+  const { fleet, a, b } = open();
+  const twice = await Promise.allSettled([describeMachine(fleet, a, FIRST), describeMachine(fleet, a, LATER)]);
+  expect(twice.flatMap((one) => (one.status === 'fulfilled' ? [one.value] : []))).toEqual(readMachines(fleet));
+  for (const fault of [{ os_image: 'missing' }, { events: ['mr-kms'] }]) {
+    const faulty = describeMachine(fleet, { ...b, shape: { ...b.shape, ...fault } }, FIRST);
+    await expect(faulty).rejects.toMatchObject({ code: 'USAGE' });
+  }
+  expect(readdirSync(join(fleet.directory, 'machines'))).toEqual(['kms-a']);
+  for (const machine of readMachines(fleet)) await retireMachine(fleet, machine);
+  await retireMachine(fleet, await recordAdopted(fleet, a, null));
+  expect(readdirSync(join(fleet.directory, 'retired'))).toEqual(['kms-a', 'kms-a.2']);
+  expect(readMachines(fleet)).toEqual([]);
+});
+
+it('names the keys that have changed, whatever the folder, the spelling and the other replicas are', async () => {
+  const first = open();
+  const machine = await describeMachine(first.fleet, first.a, FIRST);
+  const after = (before: string, now: string): string[] => {
+    const { fleet, a } = open(writeFleet(PRODUCTION_FLEET.replaceAll(before, now)));
+    return outdatedBy(fleet, a, machine);
+  };
+  expect([after('kms-b', 'kms-c'), after('4G', '4096M')]).toEqual([[], []]);
+  expect(after('d1', 'd2')).toEqual(['machine.image']);
+  expect(after('site_name = "ours"', '')).toEqual(['settings.core.site_name']);
+  expect(after('12001', '12009')).toEqual(['url']);
+});
+
+it('verifies a root only with its own keys, its measurement, and hardware that the fleet trusts', async () => {
+  const practice = await startPractice();
+  onTestFinished(practice.close);
+  practice.addReplicas('kms-a', 'kms-b');
+  const { fleet, a, b } = open(practice.fleetFile);
+  const [own, other] = [await describeMachine(fleet, a, FIRST), await describeMachine(fleet, b, LATER)];
+  const measurements = [String(own.measurement)];
+  const policy = { osImages: [own.osImage], kms: { mrAggregated: measurements, allowAnyDevice: true } };
+  writeFileSync(practice.policyFile, JSON.stringify(policy));
+  await practice.deploy('kms-a');
+  const bootstrap = `${a.url.replace('https', 'http')}/prpc/Onboard.Bootstrap?json`;
+  const response = await fetch(bootstrap, { method: 'POST', body: '{"domain":"localhost"}' });
+  const root = (await response.json()) as AttestedRoot;
+  expect(root).toMatchObject({ measurement: own.measurement });
+  await verifyRoot(fleet, root, measurements);
+
+  const collateral = `attestation.collateral_file = "${practice.workspace.paths.collateral}"`;
+  const production = readFleetFile(writeFleet(`version = 1\n[settings.core]\n${collateral}`));
+  const refused: Parameters<typeof verifyRoot>[] = [
+    [fleet, root, []],
+    [fleet, root, [String(other.measurement)]],
+    [fleet, { ...root, k256_pubkey: LATER.expectedRoot }, measurements],
+    [fleet, { ...root, k256_pubkey: '', ca_pubkey: '' }, measurements],
+    [fleet, { ...root, attestation: '' }, measurements],
+    [production, root, measurements],
+  ];
+  for (const call of refused) await expect(verifyRoot(...call)).rejects.toMatchObject({ code: 'REFUSED' });
+});

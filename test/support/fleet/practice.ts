@@ -1,0 +1,89 @@
+import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/cli/dev/practice-file.js';
+import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';
+import { readMachines } from '../../../src/cli/fleet/machines.js';
+import { decide } from '../machine/policy-service.js';
+import { sparePort } from '../spare-port.js';
+
+// Only the compiled host finds the `dstack` that it starts.
+const COMPILED_HOST = new URL('../../../dist/src/cli/dev/practice-host.js', import.meta.url).href;
+
+export interface Practice {
+  readonly directory: string;
+  readonly fleetFile: string;
+  readonly policyFile: string;
+  /** The simulated hardware, for guests. */
+  readonly workspace: Workspace;
+  /** A name keeps its ports. The first replica's address is the issuer of tokens. */
+  addReplicas(...names: string[]): void;
+  removeReplicas(...names: string[]): void;
+  /** Boots described machines, or boots them again. Resolves when they listen. */
+  deploy(...names: string[]): Promise<void>;
+  stop(name: string): Promise<void>;
+  /** Stops the machine, and empties its disk. */
+  wipe(name: string): Promise<void>;
+  log(name: string): string;
+  close(): Promise<void>;
+}
+
+/** The host of `dstack dev --replicas`, with an empty policy and no replicas. The holders' keys are in `holders/`. */
+export async function startPractice(): Promise<Practice> {
+  const { PracticeHost } = (await import(COMPILED_HOST)) as typeof import('../../../src/cli/dev/practice-host.js');
+  const directory = mkdtempSync(join(tmpdir(), 'fleet-'));
+  const ports: number[] = [];
+  while (ports.length < 24) ports.push(await sparePort());
+  const workspace = createWorkspace(directory, { kms: Number(ports[0]), agent: await sparePort() }, Date.now() / 1000);
+  const [fleetFile, policyFile] = [join(directory, 'fleet.toml'), workspace.paths.policy];
+  writeFileSync(policyFile, '{}\n');
+  const policyPort = await sparePort();
+  const server = createServer((request, response) => {
+    const policy = {
+      osImages: [],
+      kms: { mrAggregated: [] },
+      apps: {},
+      ...JSON.parse(readFileSync(policyFile, 'utf8')),
+    };
+    void decide(request, policy).then((answer) => response.writeHead(answer ? 200 : 404).end(JSON.stringify(answer)));
+  }).listen(policyPort, '127.0.0.1');
+  const service = { url: `http://127.0.0.1:${policyPort}`, stop: async () => server.close().closeAllConnections() };
+  writeFileSync(fleetFile, await practiceFile(directory, service.url, `https://localhost:${ports[0]}`));
+  const host = new PracticeHost(directory);
+  const replicas = new Map<string, PracticeReplica>();
+  const tableOf = (name: string): string => {
+    const replica = replicas.get(name) ?? { name, port: Number(ports.shift()), adminPort: Number(ports.shift()) };
+    replicas.set(name, replica);
+    return replicaTable(replica);
+  };
+  const boot = async (name: string): Promise<void> => {
+    const machine = readMachines({ directory }).find((one) => one.name === name);
+    if (machine === undefined) throw new Error(`${name} is not described`);
+    await host.boot(machine).catch((cause: unknown) => {
+      throw new Error(readFileSync(host.logOf(name), { encoding: 'utf8', flag: 'a+' }), { cause });
+    });
+  };
+  return {
+    directory,
+    fleetFile,
+    policyFile,
+    workspace,
+    addReplicas: (...names) => appendFileSync(fleetFile, names.map(tableOf).join('')),
+    removeReplicas(...names) {
+      for (const name of names) writeFileSync(fleetFile, readFileSync(fleetFile, 'utf8').replace(tableOf(name), ''));
+    },
+    deploy: async (...names) => void (await Promise.all(names.map(boot))),
+    stop: (name) => host.stop(name),
+    async wipe(name) {
+      await host.stop(name, 0);
+      rmSync(host.disksOf(name), { recursive: true, force: true });
+    },
+    log: (name) => readFileSync(host.logOf(name), 'utf8'),
+    async close() {
+      await host.close(0);
+      await service.stop();
+      rmSync(directory, { recursive: true, force: true });
+    },
+  };
+}
