@@ -69,6 +69,8 @@ export interface AuthorizerInfo {
   readonly ethRpcUrl: string | null;
   /** How the chain is read, as JSON text without secrets. */
   readonly authApiInfo?: string | undefined;
+  /** The meaning of a policy file, also of one behind `dstack policy serve`; 32 bytes, lower-case hex. */
+  readonly policyDigest?: string | undefined;
 }
 
 /** A change of the policy that would allow a machine. */

@@ -28,6 +28,7 @@ import { nextEpoch } from '../kms/epochs/next-epoch.js';
 import type { SentRecord } from '../kms/epochs/served-record.js';
 import { loadRoots } from '../kms/epochs/served-roots.js';
 import { rootEpochHash } from '../kms/keyring.js';
+import { type Settings, settingsWarnings } from '../kms/replicas/settings-digest.js';
 
 export interface OnboardingOptions extends AdmissionRules {
   /** Empty when onboarding starts. */
@@ -37,6 +38,7 @@ export interface OnboardingOptions extends AdmissionRules {
   /** KMSs that may be joined. */
   readonly source: KeySource;
   readonly enforceSelfAuthorization: boolean;
+  readonly settings: Settings;
   readonly attestRpcCert: boolean;
   /** False when the store is in memory. */
   readonly persist: boolean;
@@ -45,7 +47,7 @@ export interface OnboardingOptions extends AdmissionRules {
   /** `core.expected_root`. Only their keys are accepted from another KMS; null for any. */
   readonly expectedRoots: readonly string[] | null;
   /** Called with the root public key, 33 bytes, as soon as the keys are stored. */
-  readonly onStored: (publicKey: Uint8Array, from: KeyOrigin) => void;
+  readonly onStored: (publicKey: Uint8Array, from: KeyOrigin, warnings?: readonly string[]) => void;
   /** Writes the record that came with the keys to the disk. @throws KeyStoreError */
   readonly remember: (served: SentRecord) => Promise<void>;
   /** Begins the audit log of `root` with the restore. Never rejects. */
@@ -62,6 +64,8 @@ export interface MadeKeys {
   readonly k256PublicKey: Uint8Array;
   /** null for keys that were not made here, or were made outside a TEE. */
   readonly info: BootstrapInfo | null;
+  /** After a join: how this KMS differs from its source. An upgrade may mean to, so the join goes on. */
+  readonly warnings?: readonly string[];
 }
 
 /** "new", the URL of the KMS that had the keys, or the backup. */
@@ -178,9 +182,10 @@ export class Onboarding {
       const { keys, earlier, info } = rotate ? await this.#rotated(received, leaked) : { ...received, info: null };
       const own = attestRpcCert ? evidence : null;
       const stored = await storedKeySet(keys, { domain, evidence: own, info, earlier, now });
+      const warnings = settingsWarnings(this.#options.settings, received.settingsDigest, sourceUrl);
       await this.#keep(
         { ...stored, served: received.served },
-        { domain, k256PublicKey: keys.k256.publicKey, info },
+        { domain, k256PublicKey: keys.k256.publicKey, info, warnings },
         { sourceUrl },
       );
       this.#rotation = rotation;
@@ -283,7 +288,7 @@ export class Onboarding {
       await beforeFinish?.();
       this.#made = made;
       this.#servedEpoch = stored.served?.rootEpoch ?? 0;
-      onStored(made.k256PublicKey, origin);
+      onStored(made.k256PublicKey, origin, made.warnings);
     };
     // First, so that no crash leaves the keys without their record.
     if (stored.served !== undefined) await remember(stored.served);

@@ -138,6 +138,7 @@ describe('what the services answer is what openapi/ says', () => {
     const socketPath = join(workspace.directory, 'admin.sock');
     const needTls = ['/prpc/BindSession', '/prpc/GetKmsKey', '/prpc/GetSessionChallenge', '/prpc/GetSessionEvidence'];
     const needSetup = [
+      '/prpc/Acknowledge',
       '/prpc/CreateBackup',
       '/prpc/CreateRootEpoch',
       '/prpc/DiscardRootEpoch',

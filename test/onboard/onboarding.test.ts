@@ -49,6 +49,7 @@ const unreachable = (): Promise<never> => Promise.reject(new KmsClientError('KMS
 
 function onboardingOn(store: KeyStore, random: (length: number) => Uint8Array = randomBytes): Onboarding {
   return new Onboarding({
+    settings: new Map(),
     store,
     evidence: { attest: (reportData) => machine.attest(reportData) },
     verifier: createAttestationVerifier({ roots, collateral: machine.collateral, clock }),

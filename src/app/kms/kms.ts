@@ -120,7 +120,10 @@ class KmsProcess implements KmsApp {
       this.#config.admin,
       {
         status: async () => ({
+          ...(await this.#serving?.fleet.status()),
           ...(await readiness.report()),
+          sharedSettings: [...services.settings].map(([name, value]) => ({ name, value })),
+          needRestart: [...services.needRestart()],
           life: this.life === 'stopped' ? 'starting' : this.life,
           version: appVersionHeader(build),
           weaknesses: [...services.weaknesses],

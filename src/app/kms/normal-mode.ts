@@ -21,6 +21,7 @@ import { callerIdentification } from '../../http/caller/identify-caller.js';
 import type { AdminListeners } from './admin-listeners.js';
 import type { KmsAudit } from './audit.js';
 import { openEpochs } from './epochs.js';
+import { openFleetView } from './fleet-view.js';
 import type { KmsServices } from './services.js';
 import { watchServingKms } from '../../kms/readiness/checks.js';
 import type { Waiting } from '../../kms/epochs/await-root-epoch.js';
@@ -79,8 +80,9 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
   let adminPort: TlsListener | null | undefined;
   const replaceIdentity = (next: TlsIdentity): void => adminPort?.replaceIdentity(next);
   let audit: KmsAudit = await audits.begin(first);
+  const fleet = await openFleetView(services, epochs, (act) => audit.log.appendSigned(act));
   const verdict = new OwnVerdict({ ...services, ...services.rules, maxAgeSeconds: config.callerEvidenceMaxAgeSeconds });
-  let decisions = dependencies(services, first, epochs, audit, verdict);
+  let decisions = { ...dependencies(services, first, epochs, audit, verdict), fleet };
   let tls: ShownRoots;
   const identityFor = (hello: ClientHello): TlsIdentity => tls.identityFor(hello);
 
@@ -95,14 +97,14 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
   /** Builds the handler for a set of roots. Bound sessions stay bound. */
   async function serve(roots: ServedRoots): Promise<void> {
     if (roots.keyring.currentEpoch !== live.keyring.currentEpoch) audit = await audits.begin(roots);
-    decisions = { ...dependencies(services, roots, epochs, audit, verdict), sessions: decisions.sessions };
+    decisions = { ...dependencies(services, roots, epochs, audit, verdict), fleet, sessions: decisions.sessions };
     watchServingKms(services, { self: decisions.release.self, shown, earlierCert: all.rpcCert, audit: audit.log });
     handler.become(
       handlerOf(
         services,
         () => decisions,
         resume,
-        () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics()],
+        () => [certificateEnds(shown), ...audit.metrics(), ...follower.metrics(), ...fleet.metrics()],
       ),
     );
     replaceIdentity(show(roots));
@@ -112,12 +114,14 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
   await serve(first);
   return {
     rotation,
+    fleet,
     decisions: () => decisions,
     createBackup: (peer) =>
       createBackup(peer, {
         ...services,
         ...decisions.release,
         rotation,
+        fleet,
         backup: config.backup,
         audit: audit.log,
         served: epochs.served,
@@ -183,7 +187,7 @@ function dependencies(
   epochs: Epochs,
   audit: KmsAudit,
   verdict: OwnVerdict,
-): KmsDependencies {
+): Omit<KmsDependencies, 'fleet'> {
   const { config, evidence, verifier, policy, clock, random, readiness, handover } = services;
   const { names } = policy;
   const { keys, keyring, stored } = roots;

@@ -30,7 +30,8 @@ export function createOnboarding(services: KmsServices): Onboarding {
   const { config, store, evidence, verifier, rules, keySource, random, clock, log } = services;
   const { enforceSelfAuthorization, attestRpcCert } = config;
   const directory = locationOfKeys(config);
-  const onStored = (publicKey: Uint8Array, from: KeyOrigin): void => {
+  const onStored = (publicKey: Uint8Array, from: KeyOrigin, warnings: readonly string[] = []): void => {
+    for (const warning of warnings) log.warn({}, warning);
     const root = hex(publicKey);
     if (from === 'new')
       log.warn(
@@ -51,6 +52,7 @@ export function createOnboarding(services: KmsServices): Onboarding {
     verifier,
     ...rules,
     source: keySource,
+    settings: services.settings,
     persist: config.persist,
     enforceSelfAuthorization,
     attestRpcCert,
@@ -94,6 +96,7 @@ export async function openOnboardLife(
     ...info,
     authorizer: policy.authorizer,
     onboarding,
+    settings: services.settings,
     domain: onboard.autoBootstrapDomain,
     log,
   });

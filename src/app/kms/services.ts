@@ -39,6 +39,8 @@ import { KmsMetrics } from '../../kms/metrics.js';
 import type { KeySource } from '../../kms/roots/key-source.js';
 import { createKmsKeySource } from '../../kms/roots/kms-key-source.js';
 import type { ListenAddress } from '../../http/listen/listener.js';
+import type { Settings } from '../../kms/replicas/settings-digest.js';
+import { sharedSettings } from '../../kms/replicas/shared-settings.js';
 
 /** Replacements for real parts, for tests and other compositions. */
 export interface KmsOverrides {
@@ -54,6 +56,8 @@ export interface KmsOverrides {
   readonly build?: BuildVersion;
   /** Reads the configuration of the process again; without it, `reload` reads the policy files only. */
   readonly reloadConfig?: () => ConfigNews;
+  /** The keys of the configuration that have changed since the start. Logs nothing. */
+  readonly needRestart?: () => readonly string[];
   /** Unix seconds. */
   readonly clock?: () => number;
   readonly random?: (length: number) => Uint8Array;
@@ -72,6 +76,9 @@ export interface KmsOverrides {
 /** The parts that both lives of the KMS use. */
 export interface KmsServices {
   readonly config: KmsConfig;
+  /** The part of `config` that replicas compare. */
+  readonly settings: Settings;
+  readonly needRestart: () => readonly string[];
   readonly weaknesses: readonly Weakness[];
   readonly log: Log;
   readonly records: RecordLog;
@@ -164,6 +171,8 @@ export async function createKmsServices(config: KmsConfig, overrides: KmsOverrid
   const more: (() => Promise<void>)[] = [];
   return {
     config,
+    settings: sharedSettings(config),
+    needRestart: overrides.needRestart ?? (() => []),
     weaknesses: kmsWeaknesses(actual),
     log,
     records: overrides.records ?? log,

@@ -2,6 +2,7 @@ import { type Weakness, weaknessLine } from '../../daemon/config/weakness.js';
 import type { CommandResult } from '../command-result.js';
 import { table } from '../table.js';
 import type { AdminCall } from './admin-client.js';
+import { describeComparison } from '../../kms/replicas/peer-state.js';
 
 /** Elements of a repeated field, which JSON leaves out when it is empty. */
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
@@ -19,6 +20,7 @@ export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
         ['KMS', `${status['life']}, ${ready ? 'ready' : 'NOT READY'}, ${status['version']}`],
         ['root public key', String(status['k256_pubkey'] || 'none yet')],
         ['handover', handoverText(status)],
+        ...fleetRows(status),
       ]),
       '',
       ...table(
@@ -33,6 +35,17 @@ export async function getKmsStatus(call: AdminCall): Promise<CommandResult> {
     json: status,
     status: ready ? 0 : 1,
   };
+}
+
+function fleetRows(status: Readonly<Record<string, unknown>>): readonly string[][] {
+  const peers = listOf(status['peers']) as readonly Readonly<Record<string, unknown>>[];
+  return [
+    ...peers.map(({ url, differences, not_compared: reason = '' }) => [
+      'replica',
+      `${url} ${describeComparison({ differences: [...textsOf(differences)], notCompared: String(reason) })}`,
+    ]),
+    ...textsOf(status['need_restart']).map((key) => ['needs a restart', key]),
+  ];
 }
 
 function handoverText({ handover, handover_seconds_left: left }: Readonly<Record<string, unknown>>): string {

@@ -1,6 +1,7 @@
+import { statSync } from 'node:fs';
 import { createKmsApp } from '../../app/kms/kms.js';
 import { chooseSecp256k1 } from '../../lib/crypto/secp256k1-choice.js';
-import { type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
+import { changedKeys, type ConfigDocument, sourceOf } from '../../lib/config/config-files.js';
 import { parseKmsConfig, readKmsConfig } from '../../kms/config/kms-config.js';
 import { kmsConfigErrors } from '../../app/config-errors.js';
 import { useNativeP256 } from '../../verifier/pool/native-p256.js';
@@ -39,6 +40,7 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
     processMetrics,
     environment: process.env,
     reloadConfig,
+    needRestart: changesSince(started, read),
     onListening: (life, address) =>
       service.announce((life === 'serving' ? servingLines : onboardLines)(config, address)),
   });
@@ -49,4 +51,17 @@ export async function runKms(file: string | null, logLevel: string): Promise<voi
     reload: () => void app.reload(),
     ended: app.ended,
   });
+}
+
+function changesSince(started: ConfigDocument, read: () => ConfigDocument): () => readonly string[] {
+  let changed: readonly string[] = [];
+  return () => {
+    try {
+      // A pipe can be read only once.
+      if (started.files.every((file) => statSync(file).isFile())) changed = changedKeys(started.value, read().value);
+    } catch {
+      // A file that is gone or half edited takes no change back.
+    }
+    return changed;
+  };
 }

@@ -17,7 +17,7 @@ import { leakInLogs } from './leak-in-logs.js';
 // What a rotation needs of the audit logs that are not being written.
 
 /** How far back the log of one root epoch is searched. */
-const SEARCHED = { releases: 20_000, files: 8 };
+const SEARCHED = { releases: 20_000 };
 /** The newest logs that a history covers. */
 const SEARCHED_LOGS = 4;
 /** Bytes that hold the first record of a file. */
@@ -33,7 +33,6 @@ export const NO_EPOCH_LOGS: EpochLogs = {
   reserve: async () => undefined,
   release: async () => undefined,
   appsHeldTo: async () => [],
-  hasBackup: async () => null,
   history: async () => NO_HISTORY,
   leak: async (_appId, appEpoch) => ({ appEpoch, versions: [] }),
 };
@@ -60,12 +59,6 @@ export function epochLogs(base: string, segmentBytes: number): EpochLogs {
           newest.set(appId, Math.max(newest.get(appId) ?? 0, Number(record['rootEpoch'] ?? 0)));
         }
       return [...newest].flatMap(([appId, epoch]) => (epoch === rootEpoch ? [appId] : []));
-    },
-    async hasBackup(chainHash, currentEpoch) {
-      const directory = logDirectory(base, currentEpoch);
-      for (const name of (await namesIn(directory)).toReversed().slice(0, SEARCHED.files))
-        if ((await readLogFile(directory, name)).includes(`"latestRootEpochHash":"${chainHash}"`)) return true;
-      return false;
     },
     history: () => keyHistory(base),
     leak: (appId, marked) => leakInLogs(base, appId, marked),

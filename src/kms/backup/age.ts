@@ -27,18 +27,19 @@ export async function readAgeKey(identity: string): Promise<AgeKey | null> {
 }
 
 /**
- * @param stanza arguments of one more stanza in the header, which is public and wraps no key
+ * @param stanzas arguments of more stanzas in the header, which are public and wrap no key
  * @returns an age file in ASCII armor
  */
 export async function ageEncrypt(
   recipient: string,
   plaintext: Uint8Array,
-  stanza?: readonly string[],
+  stanzas: readonly string[][] = [],
 ): Promise<string> {
   const { Encrypter, Stanza, armor } = await library();
   const encrypter = new Encrypter();
   encrypter.addRecipient(recipient);
-  if (stanza) encrypter.addRecipient({ wrapFileKey: () => [new Stanza([...stanza], new Uint8Array())] });
+  for (const stanza of stanzas)
+    encrypter.addRecipient({ wrapFileKey: () => [new Stanza([...stanza], new Uint8Array())] });
   return armor.encode(await encrypter.encrypt(plaintext));
 }
 

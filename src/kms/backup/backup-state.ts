@@ -11,11 +11,15 @@ import type { Backup, BackupHeader } from './backup-file.js';
 
 const TYPE = 'dstack-kms-state';
 const STANZA = new RegExp(`\n-> ${TYPE} (\\d{1,4}) (\\d{1,4}) ([0-9a-f]{64})(?: ([!-~]{1,253}))?\n`);
+const SETTINGS_TYPE = 'dstack-kms-settings';
+const SETTINGS_STANZA = new RegExp(`\n-> ${SETTINGS_TYPE} ([\\w-]+)\n`);
 
 export interface KmsState {
   readonly served: ServedRecord;
   /** The name of the KMS; "" if it has none on record. */
   readonly domain: string;
+  /** The digest of its shared settings. */
+  readonly settings?: Uint8Array;
 }
 
 export interface BackupState extends KmsState {
@@ -24,15 +28,17 @@ export interface BackupState extends KmsState {
   readonly isStripped: boolean;
 }
 
-/** The arguments of the stanza, and the member `served`. */
+/** The arguments of each stanza, and the member `served`. */
 export function writeState(
-  { served: record, domain }: KmsState,
+  { served: record, domain, settings }: KmsState,
   header: Pick<BackupHeader, 'roots'>,
-): { readonly stanza: readonly string[]; readonly served: string } {
+): { readonly stanzas: readonly string[][]; readonly served: string } {
   const { rootEpoch, oldestRootEpoch = rootEpoch } = record;
   const served = writeSentRecord(record, hashesIn(header));
   const name = /^[!-~]{1,253}$/.test(domain) ? [domain] : [];
-  return { stanza: [TYPE, String(rootEpoch), String(oldestRootEpoch), hashOf(served), ...name], served };
+  const stanzas = [[TYPE, String(rootEpoch), String(oldestRootEpoch), hashOf(served), ...name]];
+  if (settings?.length) stanzas.push([SETTINGS_TYPE, Buffer.from(settings).toString('base64url')]);
+  return { stanzas, served };
 }
 
 /** Authentic once the signatures are verified. null for a backup from before 0.4. @throws FormatError */
@@ -47,7 +53,13 @@ export function readState(backup: Backup): BackupState | null {
   const isStripped = hashOf(text) !== hash;
   if (isStripped && backup.served !== undefined)
     throw new FormatError('is damaged or forged: its record of served epochs is not the signed one');
-  return { served: { ...readSentRecord(text, roots), ...(isStripped && { isPartial: true }) }, domain, isStripped };
+  const [, settings] = SETTINGS_STANZA.exec(share.toString('latin1')) ?? [];
+  return {
+    served: { ...readSentRecord(text, roots), ...(isStripped && { isPartial: true }) },
+    domain,
+    isStripped,
+    ...(settings !== undefined && { settings: Buffer.from(settings, 'base64url') }),
+  };
 }
 
 export function hashesIn({ roots }: Pick<BackupHeader, 'roots'>): HeldHashes {

@@ -6,6 +6,7 @@ import { MAX_BACKUP_EPOCHS, writeBackup } from './backup-file.js';
 import type { BackupPolicy } from './holders.js';
 import { sealBackup } from './seal.js';
 import { backupId } from './signatures.js';
+import type { FleetView } from '../replicas/fleet-view.js';
 
 /** What the audit log says about a backup. */
 export interface BackupRecord extends BackupPolicy {
@@ -18,12 +19,13 @@ export interface BackupRecord extends BackupPolicy {
 export interface MadeBackup {
   /** Text of the backup file. */
   readonly backup: string;
-  /** A sentence for each of its roots that is not registered. */
+  /** A sentence for each of its roots that is not registered, and for each peer with a later root or other holders. */
   readonly problems: string[];
 }
 
 export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'rules' | 'tmpCaKey'> {
   readonly rotation: Pick<RootRotation, 'rootsToBackUp'>;
+  readonly fleet: Pick<FleetView, 'backupProblems' | 'settingsDigest'>;
   readonly served: Pick<ServedEpochs, 'record'>;
   /** The name of this KMS; "" if it has none on record. */
   readonly domain: string;
@@ -42,12 +44,13 @@ export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'r
  */
 export async function createBackup(
   peer: string,
-  { backup: policy, self, rules, rotation, served, domain, tmpCaKey, audit, random, clock }: BackupDependencies,
+  { backup: policy, self, rules, rotation, fleet, served, domain, tmpCaKey, audit, random, clock }: BackupDependencies,
 ): Promise<MadeBackup> {
   if (policy === null) throw invalidArgument('backups are off: the configuration of this KMS has no core.backup');
   if (rules.authorizer.development) throw invalidArgument('a KMS with a development policy exports no root keys');
   await self.check('kms_export_keys');
   const { keyring, problems } = await rotation.rootsToBackUp();
+  problems.push(...(await fleet.backupProblems(keyring, policy)));
   const roots = keyring.epochs;
   if (roots.length > MAX_BACKUP_EPOCHS)
     throw invalidArgument(`a backup holds at most ${MAX_BACKUP_EPOCHS} root epochs`);
@@ -55,7 +58,7 @@ export async function createBackup(
     { tmpCaKey, roots },
     policy,
     { random, now: clock() },
-    { served: served.record, domain },
+    { served: served.record, domain, settings: fleet.settingsDigest },
   );
   const latestRootEpoch = roots.length - 1;
   const latestRootEpochHash = keyring.hashAt(latestRootEpoch) ?? '';

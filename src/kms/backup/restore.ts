@@ -13,6 +13,7 @@ import type { BackupPolicy } from './holders.js';
 import { type BackedUpKeys, holderOfShare, openBackup } from './seal.js';
 import { decryptShare, restoreReportData } from './share-transport.js';
 import { backupId, verifyBackup } from './signatures.js';
+import { type Settings, settingsWarnings } from '../replicas/settings-digest.js';
 
 /** Reached only with backups that someone forged with a leaked root. */
 const MAX_SHARES = 256;
@@ -30,6 +31,7 @@ export interface RestoreRecord {
 export interface RestoreOptions extends RestoreRules {
   /** null when backups, and so restores, are off. */
   readonly backup: BackupPolicy | null;
+  readonly settings: Settings;
   readonly expectedRoots: readonly string[] | null;
   /** The configured name of this KMS; "" to take it from the last holder. */
   readonly domain: string;
@@ -110,6 +112,7 @@ export class Restore {
       const state = held.find((entry) => entry.state?.isStripped === false)?.state ?? readState(backup);
       const served = state?.served ?? servedUpTo(hashesIn(backup), 0);
       const warnings = differences(state, { domain, named, newest: backup.roots.length - 1 });
+      warnings.push(...settingsWarnings(this.#options.settings, state?.settings, 'the one that made the backup'));
       const keys = await openBackup(
         backup,
         held.map((entry) => entry.share),

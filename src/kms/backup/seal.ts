@@ -60,7 +60,7 @@ export async function sealBackup(
     return {
       name,
       recipient,
-      share: await ageEncrypt(recipient, share, written?.stanza),
+      share: await ageEncrypt(recipient, share, written?.stanzas),
       shareHash: hex(sha256(share)),
     };
   });

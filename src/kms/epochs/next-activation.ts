@@ -14,8 +14,6 @@ export interface EpochLogs {
   release(epoch: number): Promise<void>;
   /** Ids of the applications that got keys of `rootEpoch` after it was retired, and none of a later root. */
   appsHeldTo(rootEpoch: number, currentEpoch: number): Promise<readonly string[]>;
-  /** Whether a backup of these roots was recorded lately; null without a log on the disk. */
-  hasBackup(chainHash: string, currentEpoch: number): Promise<boolean | null>;
   /** Never rejects. */
   history(): Promise<KeyHistory>;
   /** Widens a policy's last leaked epoch to all that was served before that mark. */
@@ -74,17 +72,11 @@ export class NextActivation {
     });
   }
 
-  /** What the operator should know before an activation. Never rejects. */
+  /** Names the pin that an activation would end. */
   async notes(keyring: Keyring): Promise<readonly string[]> {
-    const newest = pendingEpochs(keyring).at(-1);
-    if (newest === undefined) return [];
-    const isSaved = await this.#logs.hasBackup(keyring.hashAt(newest) ?? '', keyring.currentEpoch).catch(() => null);
-    const backup = `The audit log of this KMS shows ${isSaved ? 'a' : 'no'} recent backup with root epoch ${newest}.`;
+    const newest = pendingEpochs(keyring).at(-1) ?? 0;
     const ending = endingPin(newest);
-    return [
-      ...(isSaved === null ? [] : [backup]),
-      ...(ending < 0 ? [] : [`Once epoch ${newest} is active, clients that pin root epoch ${ending} cannot connect.`]),
-    ];
+    return ending < 0 ? [] : [`Once epoch ${newest} is active, clients that pin root epoch ${ending} cannot connect.`];
   }
 
   async #reserve(keyring: Keyring): Promise<void> {

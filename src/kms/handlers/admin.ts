@@ -13,6 +13,8 @@ import type { RootRotation } from '../epochs/root-rotation.js';
 import { type HandoverDependencies, handoverRows } from './handover.js';
 import { explainJoin, explainStore } from './onboard-errors.js';
 import type { MessageInitShape } from '@bufbuild/protobuf';
+import { MAX_BACKUP_BYTES } from '../backup/backup-file.js';
+import type { FleetView } from '../replicas/fleet-view.js';
 
 /** What has changed in the files that can be read again. */
 export interface ReloadReport {
@@ -21,7 +23,9 @@ export interface ReloadReport {
   readonly problems: readonly string[];
 }
 
-export interface KmsStatus extends ReadinessReport {
+export interface KmsStatus extends ReadinessReport, Partial<Awaited<ReturnType<FleetView['status']>>> {
+  readonly sharedSettings: { name: string; value: string }[];
+  readonly needRestart: string[];
   readonly life: string;
   readonly version: string;
   readonly weaknesses: { id: string; says: string; remedy: string; accepted: boolean }[];
@@ -32,6 +36,7 @@ export interface KmsStatus extends ReadinessReport {
 /** What administrators use of a KMS in normal mode. */
 export interface ServingKms {
   readonly rotation: RootRotation;
+  readonly fleet: FleetView;
   /** Those of the root that is current now. */
   readonly decisions: () => HandoverDependencies;
   readonly createBackup: (peer: string) => Promise<MadeBackup>;
@@ -111,10 +116,26 @@ export function adminService({
         postOnly: true,
       }),
 
+      acknowledge: anonymous(
+        async ({ backup }, { caller }) => {
+          await serving().fleet.confirmBackup(backup, peerText(caller.peer));
+          return {};
+        },
+        { postOnly: true, maxBody: 2 * MAX_BACKUP_BYTES },
+      ),
+
       listRootEpochs: anonymous(async () => {
-        const { doubts, ...report } = await serving().rotation.report(true);
+        const { rotation, fleet } = serving();
+        const [{ doubts, ...report }, { problems, notes }] = await Promise.all([
+          rotation.report(true),
+          fleet.findings(),
+        ]);
         const certain = report.applicationProblems.filter((text) => !doubts.includes(text));
-        return { ...report, problems: [...report.problems, ...certain] };
+        return {
+          ...report,
+          problems: [...report.problems, ...certain, ...problems],
+          notes: [...report.notes, ...notes],
+        };
       }),
 
       checkAppEpoch: anonymous(({ appId }) => {

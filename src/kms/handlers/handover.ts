@@ -8,6 +8,7 @@ import { type KmsKeyDependencies, releaseKmsKeys } from '../release-kms-keys.js'
 import type { SessionBindings } from '../session-binding.js';
 import { evidenceOptions } from '../../http/evidence-options.js';
 import { anonymous, attested, type Rpcs } from '../../http/rpcs.js';
+import type { FleetView } from '../replicas/fleet-view.js';
 
 /** Bytes of a request that carries evidence: half a MiB of it at most, in hex, and a quarter for the rest. */
 export const EVIDENCE_BODY = 1280 * 1024;
@@ -18,6 +19,7 @@ const NOT_ATTESTED = 'No attestation provided';
 
 export interface HandoverDependencies {
   readonly release: KmsKeyDependencies;
+  readonly fleet: Pick<FleetView, 'settingsDigest' | 'backupReceipt'>;
   readonly sessions: SessionBindings;
   readonly served: Pick<ServedEpochs, 'hashesAfterRollback' | 'record'>;
 }
@@ -31,7 +33,7 @@ export function handoverRows(
     getKmsKey: attested(
       NOT_ATTESTED,
       async ({ vmConfig, launchTicket, rootEpochHash, knowsLeakMark }, verified, { caller, session }) => {
-        const { release, sessions, served } = current();
+        const { release, sessions, served, fleet } = current();
         // Throws for an unbound session where binding is required.
         const sessionBound = sessions.boundMachine(session) !== null;
         const { tempCaKey, roots } = await releaseKmsKeys(
@@ -49,7 +51,8 @@ export function handoverRows(
         );
         const servedRootHashes = served.hashesAfterRollback.map((hash) => Buffer.from(hash, 'hex'));
         const servedEpochs = knowsLeakMark ? writeSentRecord(served.record, release.keyring) : '';
-        return { tempCaKey, keys: [...roots], servedRootHashes, servedEpochs };
+        const settingsDigest = knowsLeakMark ? fleet.settingsDigest : new Uint8Array();
+        return { tempCaKey, keys: [...roots], servedRootHashes, servedEpochs, settingsDigest };
       },
       { maxBody: VM_CONFIG_BODY, releases: true },
     ),

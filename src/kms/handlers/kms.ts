@@ -158,9 +158,9 @@ function publicRows(current: () => KmsDependencies): Rpcs<typeof ReadOnly> {
     ),
 
     getMeta: anonymous(async (_request, call) => {
-      const { meta, release, servedLater } = current();
+      const { meta, release, fleet, servedLater } = current();
       const shown = shownRoot(call);
-      return metaResponse(await meta(shown), release, servedLater(shown));
+      return metaResponse(await meta(shown), release, fleet, servedLater(shown));
     }),
   };
 }
@@ -218,6 +218,7 @@ function attestedAndBound(sessions: SessionBindings): typeof attested {
 function metaResponse(
   meta: Meta,
   { keyring, rules, registry }: KmsDependencies['release'],
+  { settingsDigest, backupReceipt }: KmsDependencies['fleet'],
   laterK256Pubkeys: Uint8Array[],
 ): MessageInitShape<typeof GetMetaResponseSchema> {
   const { development, bootstrapInfo, audit } = meta;
@@ -234,6 +235,12 @@ function metaResponse(
     laterK256Pubkeys,
     heldRootHashes: keyring.epochs.map((_, epoch) => Buffer.from(keyring.hashAt(epoch) ?? '', 'hex')),
     lacksRegisteredRoot: keyring.missing(registry()) !== null,
+    replica: {
+      rootEpoch: keyring.currentEpoch,
+      policyDigest: meta.authorizer.policyDigest ?? '',
+      settingsDigest,
+      backupReceipt: Buffer.from(backupReceipt, 'hex'),
+    },
     ...(gatewayAppId === null ? {} : { gatewayAppId }),
     ...(kmsContractAddress === null ? {} : { kmsContractAddress }),
     ...(chainId === null ? {} : { chainId }),

@@ -10,6 +10,8 @@ export type CheckName =
   | 'clock'
   | 'collateral'
   | 'epochs'
+  | 'replicas'
+  | 'backup'
   | 'root epochs';
 
 /** Result of one check of the conditions for service. */

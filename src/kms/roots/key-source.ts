@@ -18,6 +18,8 @@ export interface HandedKeys {
   readonly servedHashes?: readonly string[];
   /** What the source has served, as JSON; null or missing from upstream dstack and before 0.4. */
   readonly servedEpochs?: string | null;
+  /** The digest of the source's shared settings; missing where `servedEpochs` is. */
+  readonly settingsDigest?: Uint8Array | undefined;
   /** PEM. An admin listener publishes no certificates. */
   readonly tempCaCert: string | null;
   /** PEM; of the current epoch. */

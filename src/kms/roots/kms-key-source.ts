@@ -72,6 +72,7 @@ export function createKmsKeySource(options: KmsKeySourceOptions): KeySource {
       return {
         servedHashes,
         servedEpochs: response.optionalString('served_epochs'),
+        settingsDigest: response.has('settings_digest') ? response.hex('settings_digest', null) : undefined,
         tempCaKey: response.string('temp_ca_key'),
         roots: roots.map((root) => ({
           caKey: root.string('ca_key'),

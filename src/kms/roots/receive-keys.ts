@@ -48,6 +48,7 @@ export interface ReceivedKeys {
   readonly registry: Admission['epochs'];
   /** What the source has served, as far as it tells. */
   readonly served: SentRecord;
+  readonly settingsDigest: HandedKeys['settingsDigest'];
 }
 
 /**
@@ -88,6 +89,7 @@ export async function receiveRootKeys(
     keys: certifiedRootKeys({ ...newest, tmpCaKey, rpcKey: randomP256Key(random) }, now),
     earlier: roots.slice(0, -1).map((root) => certifiedRoot(root, now)),
     registry: epochs,
+    settingsDigest: handed.settingsDigest,
     served: servedBySource(handed, hashesOf(roots), Math.max(shownEpoch, epochs?.rootEpoch ?? 0)),
   };
 }

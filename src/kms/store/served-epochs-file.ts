@@ -32,7 +32,7 @@ export interface FoundRecord {
 }
 
 /** The key directory; for one that is read-only or in memory, the directory that is named for the audit log. */
-function foldersOf({ certDir, keyringDir, persist, audit }: ServedLocations): readonly string[] {
+export function foldersOf({ certDir, keyringDir, persist, audit }: ServedLocations): readonly string[] {
   return [...(persist ? [keyringDir ?? certDir] : []), ...(audit.directory ? [audit.directory] : [])];
 }
 

@@ -52,7 +52,7 @@ export function onboardService({ onboarding, restore, info, requestSwitch, readi
             signal,
           };
           await onboarding.join(request).catch(explainJoin);
-          return storedKeys(onboarding);
+          return { ...storedKeys(onboarding), warnings: [...(onboarding.made?.warnings ?? [])] };
         },
         { postOnly: true },
       ),

@@ -58,6 +58,7 @@ it('keeps backups apart, takes no unsigned one, and forgets shares and key once 
   const [backup, other, foreign] = [await seal('A'), await seal('A'), await seal('X')];
   const restored: string[] = [];
   const restore = new Restore({
+    settings: new Map(),
     ...rulesWith(null),
     backup: policy,
     expectedRoots: backup.roots.map(({ k256Pubkey }) => k256Pubkey),
@@ -87,6 +88,7 @@ it('holds the shares of 256 holders, each of whom can still replace their own', 
   const expectedRoots = [hex(rootOf('A').k256.publicKey)];
   const onboarding = { made: null, restore: () => expect.unreachable() };
   const restore = new Restore({
+    settings: new Map(),
     ...rulesWith(null),
     backup: policy,
     expectedRoots,
@@ -111,6 +113,7 @@ it('holds the shares of 256 holders, each of whom can still replace their own', 
 it('a KMS that has keys makes no restore key, and reads no backup', async () => {
   const onboarding = { made: {}, restore: () => expect.unreachable() };
   const restore = new Restore({
+    settings: new Map(),
     ...rulesWith(null),
     backup: policy,
     expectedRoots: [],
@@ -138,6 +141,7 @@ it('a backup is recorded with its roots, and none is made under a development po
       rules,
       served: { record: NOTHING_SERVED },
       domain: '',
+      fleet: { backupProblems: async () => [], settingsDigest: new Uint8Array() },
       rotation: { rootsToBackUp: async () => ({ keyring, problems: [] }) },
       tmpCaKey,
       audit: { appendBackup: async (_peer, record) => void records.push(record) },

@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
 import { NextActivation } from '../../../src/kms/epochs/next-activation.js';
-import { hashOf, holding, registryOf } from '../../support/kms/held-roots.js';
+import { holding, registryOf } from '../../support/kms/held-roots.js';
 
 async function preparing(held: string) {
   const kms = await holding(held);
-  const audit = { reserved: new Set<number>(), isFull: false, pinning: [] as string[], backup: null as string | null };
+  const audit = { reserved: new Set<number>(), isFull: false, pinning: [] as string[] };
   const logs = {
     ...NO_EPOCH_LOGS,
     async reserve(epoch: number) {
@@ -14,7 +14,6 @@ async function preparing(held: string) {
     },
     release: async (epoch: number) => void audit.reserved.delete(epoch),
     appsHeldTo: async () => audit.pinning,
-    hasBackup: async (hash: string) => (audit.backup === null ? Promise.reject(new Error()) : audit.backup === hash),
   };
   return { ...kms, audit, next: new NextActivation(kms.live, logs, kms.disk) };
 }
@@ -60,15 +59,4 @@ it('names the applications that the ninth rotation locks out, and searches the l
   await live.activate(registryOf('ABCDEFGHI'));
   await next.prepare();
   expect(next.problems).toEqual([expect.stringContaining('as a, b, c, d, e did')]);
-});
-
-it.each([
-  ['A|BC', 'ABC', ['a recent backup with root epoch 2']],
-  ['A|BC', 'AB', ['no recent backup with root epoch 2']],
-  ['A|B', 'AB', ['a recent backup with root epoch 1']],
-  ['AB', 'AB', []],
-])('holding %s with a backup of %s, it notes %j', async (held, backup, notes) => {
-  const { next, live, audit } = await preparing(held);
-  audit.backup = hashOf(backup);
-  expect(await next.notes(live.keyring)).toEqual(notes.map((note) => expect.stringContaining(note)));
 });

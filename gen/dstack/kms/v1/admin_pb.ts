@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSLjAQoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEiHAoMRHJhaW5SZXF1ZXN0EgwKBHVuZG8YASABKAgiKwoYU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0Eg8KB3NlY29uZHMYASABKA0iQAoUTGlzdFJlZnVzYWxzUmVzcG9uc2USKAoIcmVmdXNhbHMYASADKAsyFi5kc3RhY2sua21zLnYxLlJlZnVzYWwiogIKB1JlZnVzYWwSDAoEcm9sZRgBIAEoCRIQCghwbGF0Zm9ybRgCIAEoCRIOCgZhcHBfaWQYAyABKAwSFAoMY29tcG9zZV9oYXNoGAQgASgMEhUKDW9zX2ltYWdlX2hhc2gYBSABKAwSEQoJZGV2aWNlX2lkGAYgASgMEhUKDW1yX2FnZ3JlZ2F0ZWQYByABKAwSLQoHcmVhc29ucxgIIAMoCzIcLmRzdGFjay5rbXMudjEuUmVmdXNhbFJlYXNvbhIvCgt0b19yZWdpc3RlchgJIAMoCzIaLmRzdGFjay5rbXMudjEuUG9saWN5RW50cnkSDQoFY291bnQYCiABKA0SEAoIZmlyc3RfYXQYCyABKAQSDwoHbGFzdF9hdBgMIAEoBCIrCg1SZWZ1c2FsUmVhc29uEgwKBGNvZGUYASABKAkSDAoEdGV4dBgCIAEoCSIqCgtQb2xpY3lFbnRyeRINCgVwbGFjZRgBIAEoCRIMCgR0ZXh0GAIgASgJIiYKFENoZWNrQXBwRXBvY2hSZXF1ZXN0Eg4KBmFwcF9pZBgBIAEoDCI4ChVDaGVja0FwcEVwb2NoUmVzcG9uc2USEAoIcHJvYmxlbXMYASADKAkSDQoFbm90ZXMYAiADKAkiOQoWQ3JlYXRlUm9vdEVwb2NoUmVxdWVzdBIPCgdyZXBsYWNlGAEgASgIEg4KBmxlYWtlZBgCIAEoCCJZChZGZXRjaFJvb3RFcG9jaHNSZXF1ZXN0EhIKCnNvdXJjZV91cmwYASABKAkSFAoMc291cmNlX3Rva2VuGAIgASgJEhUKDWxhdW5jaF90aWNrZXQYAyABKAkidAoUUm9sbEJhY2tFcG9jaFJlcXVlc3QSFwoKcm9vdF9lcG9jaBgBIAEoDUgAiAEBEg4KBmFwcF9pZBgCIAEoDBIWCglhcHBfZXBvY2gYAyABKA1IAYgBAUINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIn0KElJvb3RFcG9jaHNSZXNwb25zZRIoCgZlcG9jaHMYASADKAsyGC5kc3RhY2sua21zLnYxLlJvb3RFcG9jaBIQCghwcm9ibGVtcxgCIAMoCRINCgVub3RlcxgDIAMoCRIcChRhcHBsaWNhdGlvbl9wcm9ibGVtcxgEIAMoCSKKAQoJUm9vdEVwb2NoEg0KBWVwb2NoGAEgASgNEg0KBXN0YXRlGAIgASgJEhEKCWNhX3B1YmtleRgDIAEoDBITCgtrMjU2X3B1YmtleRgEIAEoDBISCgpjaGFpbl9oYXNoGAUgASgMEhMKC2F0dGVzdGF0aW9uGAYgASgMEg4KBmxlYWtlZBgHIAEoCDLtCgoFQWRtaW4SUAoPQ2xlYXJJbWFnZUNhY2hlEiUuZHN0YWNrLmttcy52MS5DbGVhckltYWdlQ2FjaGVSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EkUKCUdldFN0YXR1cxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRogLmRzdGFjay5rbXMudjEuR2V0U3RhdHVzUmVzcG9uc2USPwoGUmVsb2FkEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh0uZHN0YWNrLmttcy52MS5SZWxvYWRSZXNwb25zZRI8CgVEcmFpbhIbLmRzdGFjay5rbXMudjEuRHJhaW5SZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDExpc3RSZWZ1c2FscxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuTGlzdFJlZnVzYWxzUmVzcG9uc2USSwoMQ3JlYXRlQmFja3VwEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5DcmVhdGVCYWNrdXBSZXNwb25zZRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWgoNQ2hlY2tBcHBFcG9jaBIjLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlcXVlc3QaJC5kc3RhY2sua21zLnYxLkNoZWNrQXBwRXBvY2hSZXNwb25zZRJbCg9DcmVhdGVSb290RXBvY2gSJS5kc3RhY2sua21zLnYxLkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJbCg9GZXRjaFJvb3RFcG9jaHMSJS5kc3RhY2sua21zLnYxLkZldGNoUm9vdEVwb2Noc1JlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJNChBEaXNjYXJkUm9vdEVwb2NoEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USVwoNUm9sbEJhY2tFcG9jaBIjLmRzdGFjay5rbXMudjEuUm9sbEJhY2tFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJLCglHZXRLbXNLZXkSHy5kc3RhY2sua21zLnYxLkdldEttc0tleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkttc0tleVJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSK7AwoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEiJAoSQWNrbm93bGVkZ2VSZXF1ZXN0Eg4KBmJhY2t1cBgBIAEoCSIcCgxEcmFpblJlcXVlc3QSDAoEdW5kbxgBIAEoCCIrChhTZXRIYW5kb3ZlcldpbmRvd1JlcXVlc3QSDwoHc2Vjb25kcxgBIAEoDSJAChRMaXN0UmVmdXNhbHNSZXNwb25zZRIoCghyZWZ1c2FscxgBIAMoCzIWLmRzdGFjay5rbXMudjEuUmVmdXNhbCKiAgoHUmVmdXNhbBIMCgRyb2xlGAEgASgJEhAKCHBsYXRmb3JtGAIgASgJEg4KBmFwcF9pZBgDIAEoDBIUCgxjb21wb3NlX2hhc2gYBCABKAwSFQoNb3NfaW1hZ2VfaGFzaBgFIAEoDBIRCglkZXZpY2VfaWQYBiABKAwSFQoNbXJfYWdncmVnYXRlZBgHIAEoDBItCgdyZWFzb25zGAggAygLMhwuZHN0YWNrLmttcy52MS5SZWZ1c2FsUmVhc29uEi8KC3RvX3JlZ2lzdGVyGAkgAygLMhouZHN0YWNrLmttcy52MS5Qb2xpY3lFbnRyeRINCgVjb3VudBgKIAEoDRIQCghmaXJzdF9hdBgLIAEoBBIPCgdsYXN0X2F0GAwgASgEIisKDVJlZnVzYWxSZWFzb24SDAoEY29kZRgBIAEoCRIMCgR0ZXh0GAIgASgJIioKC1BvbGljeUVudHJ5Eg0KBXBsYWNlGAEgASgJEgwKBHRleHQYAiABKAkiJgoUQ2hlY2tBcHBFcG9jaFJlcXVlc3QSDgoGYXBwX2lkGAEgASgMIjgKFUNoZWNrQXBwRXBvY2hSZXNwb25zZRIQCghwcm9ibGVtcxgBIAMoCRINCgVub3RlcxgCIAMoCSI5ChZDcmVhdGVSb290RXBvY2hSZXF1ZXN0Eg8KB3JlcGxhY2UYASABKAgSDgoGbGVha2VkGAIgASgIIlkKFkZldGNoUm9vdEVwb2Noc1JlcXVlc3QSEgoKc291cmNlX3VybBgBIAEoCRIUCgxzb3VyY2VfdG9rZW4YAiABKAkSFQoNbGF1bmNoX3RpY2tldBgDIAEoCSJ0ChRSb2xsQmFja0Vwb2NoUmVxdWVzdBIXCgpyb290X2Vwb2NoGAEgASgNSACIAQESDgoGYXBwX2lkGAIgASgMEhYKCWFwcF9lcG9jaBgDIAEoDUgBiAEBQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gifQoSUm9vdEVwb2Noc1Jlc3BvbnNlEigKBmVwb2NocxgBIAMoCzIYLmRzdGFjay5rbXMudjEuUm9vdEVwb2NoEhAKCHByb2JsZW1zGAIgAygJEg0KBW5vdGVzGAMgAygJEhwKFGFwcGxpY2F0aW9uX3Byb2JsZW1zGAQgAygJIooBCglSb290RXBvY2gSDQoFZXBvY2gYASABKA0SDQoFc3RhdGUYAiABKAkSEQoJY2FfcHVia2V5GAMgASgMEhMKC2syNTZfcHVia2V5GAQgASgMEhIKCmNoYWluX2hhc2gYBSABKAwSEwoLYXR0ZXN0YXRpb24YBiABKAwSDgoGbGVha2VkGAcgASgIMrcLCgVBZG1pbhJQCg9DbGVhckltYWdlQ2FjaGUSJS5kc3RhY2sua21zLnYxLkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSRQoJR2V0U3RhdHVzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiAuZHN0YWNrLmttcy52MS5HZXRTdGF0dXNSZXNwb25zZRI/CgZSZWxvYWQSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLlJlbG9hZFJlc3BvbnNlEjwKBURyYWluEhsuZHN0YWNrLmttcy52MS5EcmFpblJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSSwoMTGlzdFJlZnVzYWxzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5MaXN0UmVmdXNhbHNSZXNwb25zZRJLCgxDcmVhdGVCYWNrdXASFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkNyZWF0ZUJhY2t1cFJlc3BvbnNlEkgKC0Fja25vd2xlZGdlEiEuZHN0YWNrLmttcy52MS5BY2tub3dsZWRnZVJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSVAoRU2V0SGFuZG92ZXJXaW5kb3cSJy5kc3RhY2sua21zLnYxLlNldEhhbmRvdmVyV2luZG93UmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJLCg5MaXN0Um9vdEVwb2NocxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlEloKDUNoZWNrQXBwRXBvY2gSIy5kc3RhY2sua21zLnYxLkNoZWNrQXBwRXBvY2hSZXF1ZXN0GiQuZHN0YWNrLmttcy52MS5DaGVja0FwcEVwb2NoUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USTQoQRGlzY2FyZFJvb3RFcG9jaBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElcKDVJvbGxCYWNrRXBvY2gSIy5kc3RhY2sua21zLnYxLlJvbGxCYWNrRXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -108,6 +108,55 @@ export type GetStatusResponse = Message<"dstack.kms.v1.GetStatusResponse"> & {
    * @generated from field: repeated dstack.kms.v1.Weakness weaknesses = 8;
    */
   weaknesses: Weakness[];
+
+  /**
+   * Digest of the policy's meaning. Empty without root keys, and where the policy gives no digest or no answer.
+   *
+   * @generated from field: string policy_digest = 9;
+   */
+  policyDigest: string;
+
+  /**
+   * The settings that must be equal on all replicas, as they were at the start.
+   *
+   * @generated from field: repeated dstack.kms.v1.SharedSetting shared_settings = 10;
+   */
+  sharedSettings: SharedSetting[];
+
+  /**
+   * The current root epoch.
+   *
+   * @generated from field: uint32 root_epoch = 11;
+   */
+  rootEpoch: number;
+
+  /**
+   * The chain hash of each root epoch that this KMS holds, from 0 on, with a pending one.
+   *
+   * @generated from field: repeated bytes held_root_hashes = 12;
+   */
+  heldRootHashes: Uint8Array[];
+
+  /**
+   * Chain hash of the newest root in a backup that was confirmed as stored, for today's holders; empty for none.
+   *
+   * @generated from field: bytes backed_up_hash = 13;
+   */
+  backedUpHash: Uint8Array;
+
+  /**
+   * Keys of the configuration that differ from those at process start.
+   *
+   * @generated from field: repeated string need_restart = 14;
+   */
+  needRestart: string[];
+
+  /**
+   * One entry for each KMS in `core.audit.peers`.
+   *
+   * @generated from field: repeated dstack.kms.v1.PeerComparison peers = 15;
+   */
+  peers: PeerComparison[];
 };
 
 /**
@@ -116,6 +165,69 @@ export type GetStatusResponse = Message<"dstack.kms.v1.GetStatusResponse"> & {
  */
 export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_admin, 1);
+
+/**
+ * SharedSetting is a setting that replicas compare.
+ *
+ * @generated from message dstack.kms.v1.SharedSetting
+ */
+export type SharedSetting = Message<"dstack.kms.v1.SharedSetting"> & {
+  /**
+   * Its name in kms.toml, such as `core.identity.issuer`.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * Canonical text without secrets; empty if it is not set.
+   *
+   * @generated from field: string value = 2;
+   */
+  value: string;
+};
+
+/**
+ * Describes the message dstack.kms.v1.SharedSetting.
+ * Use `create(SharedSettingSchema)` to create a new message.
+ */
+export const SharedSettingSchema: GenMessage<SharedSetting> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 2);
+
+/**
+ * PeerComparison says how another replica differs from this one.
+ *
+ * @generated from message dstack.kms.v1.PeerComparison
+ */
+export type PeerComparison = Message<"dstack.kms.v1.PeerComparison"> & {
+  /**
+   * Its address.
+   *
+   * @generated from field: string url = 1;
+   */
+  url: string;
+
+  /**
+   * `policy`, `roots`, and names of shared settings.
+   *
+   * @generated from field: repeated string differences = 2;
+   */
+  differences: string[];
+
+  /**
+   * Why it may differ in more; empty if everything was compared.
+   *
+   * @generated from field: string not_compared = 3;
+   */
+  notCompared: string;
+};
+
+/**
+ * Describes the message dstack.kms.v1.PeerComparison.
+ * Use `create(PeerComparisonSchema)` to create a new message.
+ */
+export const PeerComparisonSchema: GenMessage<PeerComparison> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 3);
 
 /**
  * Weakness is a protection that the configuration lacks.
@@ -157,7 +269,7 @@ export type Weakness = Message<"dstack.kms.v1.Weakness"> & {
  * Use `create(WeaknessSchema)` to create a new message.
  */
 export const WeaknessSchema: GenMessage<Weakness> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 2);
+  messageDesc(file_dstack_kms_v1_admin, 4);
 
 /**
  * ReadinessCheck is the result of one check behind `/ready`.
@@ -199,7 +311,7 @@ export type ReadinessCheck = Message<"dstack.kms.v1.ReadinessCheck"> & {
  * Use `create(ReadinessCheckSchema)` to create a new message.
  */
 export const ReadinessCheckSchema: GenMessage<ReadinessCheck> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 3);
+  messageDesc(file_dstack_kms_v1_admin, 5);
 
 /**
  * ReloadResponse tells what has changed.
@@ -241,7 +353,28 @@ export type ReloadResponse = Message<"dstack.kms.v1.ReloadResponse"> & {
  * Use `create(ReloadResponseSchema)` to create a new message.
  */
 export const ReloadResponseSchema: GenMessage<ReloadResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 4);
+  messageDesc(file_dstack_kms_v1_admin, 6);
+
+/**
+ * AcknowledgeRequest says what an administrator has dealt with.
+ *
+ * @generated from message dstack.kms.v1.AcknowledgeRequest
+ */
+export type AcknowledgeRequest = Message<"dstack.kms.v1.AcknowledgeRequest"> & {
+  /**
+   * Text of a backup file that is stored now. It must have roots of this KMS, for the holders in `core.backup`.
+   *
+   * @generated from field: string backup = 1;
+   */
+  backup: string;
+};
+
+/**
+ * Describes the message dstack.kms.v1.AcknowledgeRequest.
+ * Use `create(AcknowledgeRequestSchema)` to create a new message.
+ */
+export const AcknowledgeRequestSchema: GenMessage<AcknowledgeRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 7);
 
 /**
  * DrainRequest says which way.
@@ -262,7 +395,7 @@ export type DrainRequest = Message<"dstack.kms.v1.DrainRequest"> & {
  * Use `create(DrainRequestSchema)` to create a new message.
  */
 export const DrainRequestSchema: GenMessage<DrainRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 5);
+  messageDesc(file_dstack_kms_v1_admin, 8);
 
 /**
  * SetHandoverWindowRequest says for how long.
@@ -283,7 +416,7 @@ export type SetHandoverWindowRequest = Message<"dstack.kms.v1.SetHandoverWindowR
  * Use `create(SetHandoverWindowRequestSchema)` to create a new message.
  */
 export const SetHandoverWindowRequestSchema: GenMessage<SetHandoverWindowRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 6);
+  messageDesc(file_dstack_kms_v1_admin, 9);
 
 /**
  * ListRefusalsResponse lists refused machines since the KMS started, the one seen last first.
@@ -304,7 +437,7 @@ export type ListRefusalsResponse = Message<"dstack.kms.v1.ListRefusalsResponse">
  * Use `create(ListRefusalsResponseSchema)` to create a new message.
  */
 export const ListRefusalsResponseSchema: GenMessage<ListRefusalsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 7);
+  messageDesc(file_dstack_kms_v1_admin, 10);
 
 /**
  * Refusal is a machine with genuine evidence that got no keys. What it says of itself is true only if its OS image is.
@@ -402,7 +535,7 @@ export type Refusal = Message<"dstack.kms.v1.Refusal"> & {
  * Use `create(RefusalSchema)` to create a new message.
  */
 export const RefusalSchema: GenMessage<Refusal> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 8);
+  messageDesc(file_dstack_kms_v1_admin, 11);
 
 /**
  * RefusalReason is one check that failed.
@@ -430,7 +563,7 @@ export type RefusalReason = Message<"dstack.kms.v1.RefusalReason"> & {
  * Use `create(RefusalReasonSchema)` to create a new message.
  */
 export const RefusalReasonSchema: GenMessage<RefusalReason> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 9);
+  messageDesc(file_dstack_kms_v1_admin, 12);
 
 /**
  * PolicyEntry is something to register.
@@ -458,7 +591,7 @@ export type PolicyEntry = Message<"dstack.kms.v1.PolicyEntry"> & {
  * Use `create(PolicyEntrySchema)` to create a new message.
  */
 export const PolicyEntrySchema: GenMessage<PolicyEntry> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 10);
+  messageDesc(file_dstack_kms_v1_admin, 13);
 
 /**
  * CheckAppEpochRequest names an application.
@@ -479,7 +612,7 @@ export type CheckAppEpochRequest = Message<"dstack.kms.v1.CheckAppEpochRequest">
  * Use `create(CheckAppEpochRequestSchema)` to create a new message.
  */
 export const CheckAppEpochRequestSchema: GenMessage<CheckAppEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 11);
+  messageDesc(file_dstack_kms_v1_admin, 14);
 
 /**
  * CheckAppEpochResponse says whether its guests survive new keys.
@@ -507,7 +640,7 @@ export type CheckAppEpochResponse = Message<"dstack.kms.v1.CheckAppEpochResponse
  * Use `create(CheckAppEpochResponseSchema)` to create a new message.
  */
 export const CheckAppEpochResponseSchema: GenMessage<CheckAppEpochResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 12);
+  messageDesc(file_dstack_kms_v1_admin, 15);
 
 /**
  * CreateRootEpochRequest asks for the next root.
@@ -535,7 +668,7 @@ export type CreateRootEpochRequest = Message<"dstack.kms.v1.CreateRootEpochReque
  * Use `create(CreateRootEpochRequestSchema)` to create a new message.
  */
 export const CreateRootEpochRequestSchema: GenMessage<CreateRootEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 13);
+  messageDesc(file_dstack_kms_v1_admin, 16);
 
 /**
  * FetchRootEpochsRequest names a replica, as OnboardRequest does.
@@ -570,7 +703,7 @@ export type FetchRootEpochsRequest = Message<"dstack.kms.v1.FetchRootEpochsReque
  * Use `create(FetchRootEpochsRequestSchema)` to create a new message.
  */
 export const FetchRootEpochsRequestSchema: GenMessage<FetchRootEpochsRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 14);
+  messageDesc(file_dstack_kms_v1_admin, 17);
 
 /**
  * RollBackEpochRequest names either a root epoch, or an application and its epoch. The policy must name the same.
@@ -605,7 +738,7 @@ export type RollBackEpochRequest = Message<"dstack.kms.v1.RollBackEpochRequest">
  * Use `create(RollBackEpochRequestSchema)` to create a new message.
  */
 export const RollBackEpochRequestSchema: GenMessage<RollBackEpochRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 15);
+  messageDesc(file_dstack_kms_v1_admin, 18);
 
 /**
  * RootEpochsResponse lists the roots of a KMS.
@@ -648,7 +781,7 @@ export type RootEpochsResponse = Message<"dstack.kms.v1.RootEpochsResponse"> & {
  * Use `create(RootEpochsResponseSchema)` to create a new message.
  */
 export const RootEpochsResponseSchema: GenMessage<RootEpochsResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 16);
+  messageDesc(file_dstack_kms_v1_admin, 19);
 
 /**
  * RootEpoch is the public part of one root.
@@ -712,7 +845,7 @@ export type RootEpoch = Message<"dstack.kms.v1.RootEpoch"> & {
  * Use `create(RootEpochSchema)` to create a new message.
  */
 export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_admin, 17);
+  messageDesc(file_dstack_kms_v1_admin, 20);
 
 /**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.
@@ -780,6 +913,16 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof EmptySchema;
     output: typeof CreateBackupResponseSchema;
+  },
+  /**
+   * Acknowledge records that an administrator has dealt with something. It is audited.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.Acknowledge
+   */
+  acknowledge: {
+    methodKind: "unary";
+    input: typeof AcknowledgeRequestSchema;
+    output: typeof EmptySchema;
   },
   /**
    * SetHandoverWindow lets root keys leave for other KMSs for a while, where `core.handover` is `window`.

@@ -83,7 +83,7 @@ export type CreateBackupResponse = Message<"dstack.kms.v1.CreateBackupResponse">
   backup: string;
 
   /**
-   * A sentence for each root in the backup that is not registered.
+   * A sentence for each root in the backup that is not registered, and for each peer with a later root or other holders.
    *
    * @generated from field: repeated string problems = 2;
    */

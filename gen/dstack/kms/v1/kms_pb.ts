@@ -22,7 +22,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/kms.proto.
  */
 export const file_dstack_kms_v1_kms: GenFile = /*@__PURE__*/
-  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi/wEKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0icAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMEhgKD2tub3dzX2xlYWtfbWFyaxj9ByABKAgijAEKDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMSIQoSc2VydmVkX3Jvb3RfaGFzaGVzGPwHIAMoDEIEkLUYARIcCg1zZXJ2ZWRfZXBvY2hzGP0HIAEoCUIEkLUYASJHCgdLbXNLZXlzEg4KBmNhX2tleRgBIAEoCRIQCghrMjU2X2tleRgCIAEoDBIaCgthdHRlc3RhdGlvbhj8ByABKAxCBJC1GAEiFwoFQXBwSWQSDgoGYXBwX2lkGAEgASgMInoKEVB1YmxpY0tleVJlc3BvbnNlEhIKCnB1YmxpY19rZXkYASABKAwSEQoJc2lnbmF0dXJlGAIgASgMEhEKCXRpbWVzdGFtcBgDIAEoBBIUCgxzaWduYXR1cmVfdjEYBCABKAwSFQoGbGVha2VkGPwHIAEoCEIEkLUYASKtAQoXU2VhbGVkRW52UHViS2V5UmVzcG9uc2USEgoKcHVibGljX2tleRgBIAEoDBISCgpyb290X2Vwb2NoGAIgASgNEhEKCXRpbWVzdGFtcBgDIAEoBBIRCglzaWduYXR1cmUYBCABKAwSEQoJYXBwX2Vwb2NoGAUgASgNEhUKBmxlYWtlZBj8ByABKAhCBJC1GAESGgoLbGVha19ub3RpY2UY/QcgASgMQgSQtRgBIoMGCg9HZXRNZXRhUmVzcG9uc2USDwoHY2FfY2VydBgBIAEoCRIZChFhbGxvd19hbnlfdXBncmFkZRgCIAEoCBITCgtrMjU2X3B1YmtleRgDIAEoDBI4Cg5ib290c3RyYXBfaW5mbxgEIAEoCzIgLmRzdGFjay5rbXMudjEuQm9vdHN0cmFwUmVzcG9uc2USDgoGaXNfZGV2GAUgASgIEhsKDmdhdGV3YXlfYXBwX2lkGAYgASgJSACIAQESIQoUa21zX2NvbnRyYWN0X2FkZHJlc3MYByABKAlIAYgBARIVCghjaGFpbl9pZBgIIAEoBEgCiAEBEiQKF2FwcF9hdXRoX2ltcGxlbWVudGF0aW9uGAkgASgJSAOIAQESOQoQYXVkaXRfY2hlY2twb2ludBjoByABKAsyHi5kc3RhY2sua21zLnYxLkF1ZGl0Q2hlY2twb2ludBI/ChZwZWVyX2F1ZGl0X2NoZWNrcG9pbnRzGOkHIAMoCzIeLmRzdGFjay5rbXMudjEuQXVkaXRDaGVja3BvaW50EiwKBmJhY2t1cBjqByABKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cFBvbGljeRIiChVvc19pbWFnZV92ZXJpZmljYXRpb24YCiABKAhIBIgBARIcCg1hdXRoX2FwaV9pbmZvGPwHIAEoCUIEkLUYARIjChRlYXJsaWVyX2syNTZfcHVia2V5cxj9ByADKAxCBJC1GAESIQoSbGF0ZXJfazI1Nl9wdWJrZXlzGP4HIAMoDEIEkLUYARIfChBoZWxkX3Jvb3RfaGFzaGVzGP8HIAMoDEIEkLUYARIkChVsYWNrc19yZWdpc3RlcmVkX3Jvb3QYgAggASgIQgSQtRgBQhEKD19nYXRld2F5X2FwcF9pZEIXChVfa21zX2NvbnRyYWN0X2FkZHJlc3NCCwoJX2NoYWluX2lkQhoKGF9hcHBfYXV0aF9pbXBsZW1lbnRhdGlvbkIYChZfb3NfaW1hZ2VfdmVyaWZpY2F0aW9uIowBCg9BdWRpdENoZWNrcG9pbnQSCwoDbG9nGAEgASgMEg0KBWNvdW50GAIgASgEEgwKBGhlYWQYAyABKAwSEQoJdGltZXN0YW1wGAQgASgEEhEKCXNpZ25hdHVyZRgFIAEoDBISCgpwdWJsaWNfa2V5GAYgASgMEhUKDWtleV9zaWduYXR1cmUYByABKAwibgoVR2V0VGVtcENhQ2VydFJlc3BvbnNlEhQKDHRlbXBfY2FfY2VydBgBIAEoCRITCgt0ZW1wX2NhX2tleRgCIAEoCRIPCgdjYV9jZXJ0GAMgASgJEhkKCnJvb3RfbGlua3MY/AcgAygJQgSQtRgBIooBCg9TaWduQ2VydFJlcXVlc3QSEwoLYXBpX3ZlcnNpb24YASABKA0SCwoDY3NyGAIgASgMEhEKCXNpZ25hdHVyZRgDIAEoDBIRCgl2bV9jb25maWcYBCABKAkSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMIi0KEFNpZ25DZXJ0UmVzcG9uc2USGQoRY2VydGlmaWNhdGVfY2hhaW4YASADKAkiKgoZR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBINCgVub25jZRgBIAEoDCImCg9TZXNzaW9uRXZpZGVuY2USEwoLYXR0ZXN0YXRpb24YASABKAwiIQoQU2Vzc2lvbkNoYWxsZW5nZRINCgVub25jZRgBIAEoDCIpChJCaW5kU2Vzc2lvblJlcXVlc3QSEwoLYXR0ZXN0YXRpb24YASABKAwiJgoTQmluZFNlc3Npb25SZXNwb25zZRIPCgdzZWNvbmRzGAEgASgNIuABCg5JZGVudGl0eUJ1bmRsZRIUCgx0cnVzdF9kb21haW4YASABKAkSNQoLYXV0aG9yaXRpZXMYAiADKAsyIC5kc3RhY2sua21zLnYxLklkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYAyABKA0SFQoNc3ZpZF9saWZldGltZRgEIAEoDRIRCgl0aW1lc3RhbXAYBSABKAQSEQoJY2hhbGxlbmdlGAYgASgMEjAKDHRva2VuX2lzc3VlchgHIAEoCzIaLmRzdGFjay5rbXMudjEuVG9rZW5Jc3N1ZXIiUwoLVG9rZW5Jc3N1ZXISCwoDdXJsGAEgASgJEhAKCGxpZmV0aW1lGAIgASgNEiUKBGtleXMYAyADKAsyFy5kc3RhY2sua21zLnYxLlRva2VuS2V5IkUKCFRva2VuS2V5EhIKCnJvb3RfZXBvY2gYASABKA0SEgoKcHVibGljX2tleRgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwiTwoRSWRlbnRpdHlBdXRob3JpdHkSEgoKcm9vdF9lcG9jaBgBIAEoDRITCgtjZXJ0aWZpY2F0ZRgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwipAEKEElzc3VlU3ZpZFJlcXVlc3QSEgoKcHVibGljX2tleRgBIAEoDBIRCgljaGFsbGVuZ2UYAiABKAwSEwoLYXR0ZXN0YXRpb24YAyABKAwSEQoJc2lnbmF0dXJlGAQgASgMEhEKCXZtX2NvbmZpZxgFIAEoCRIVCg1sYXVuY2hfdGlja2V0GAYgASgJEhcKD2dwdV9ib290X3JlY29yZBgHIAEoDCJqChFJc3N1ZVN2aWRSZXNwb25zZRIRCglzcGlmZmVfaWQYASABKAkSEwoLY2VydGlmaWNhdGUYAiABKAwSLQoGYnVuZGxlGAMgASgLMh0uZHN0YWNrLmttcy52MS5JZGVudGl0eUJ1bmRsZSKTAQoTSXNzdWVKd3RTdmlkUmVxdWVzdBIRCglhdWRpZW5jZXMYASADKAkSEQoJY2hhbGxlbmdlGAIgASgMEhMKC2F0dGVzdGF0aW9uGAMgASgMEhEKCXZtX2NvbmZpZxgEIAEoCRIVCg1sYXVuY2hfdGlja2V0GAUgASgJEhcKD2dwdV9ib290X3JlY29yZBgGIAEoDCJfChRJc3N1ZUp3dFN2aWRSZXNwb25zZRIRCglzcGlmZmVfaWQYASABKAkSDQoFdG9rZW4YAiABKAkSEQoJaXNzdWVkX2F0GAMgASgEEhIKCmV4cGlyZXNfYXQYBCABKAQy5ggKA0tNUxJFCgZHZXRLZXkSHC5kc3RhY2sua21zLnYxLkdldEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkdldEtleVJlc3BvbnNlEksKCUdldEFwcEtleRIfLmRzdGFjay5rbXMudjEuR2V0QXBwS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuQXBwS2V5UmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJQChZHZXRBcHBFbnZFbmNyeXB0UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBogLmRzdGFjay5rbXMudjEuUHVibGljS2V5UmVzcG9uc2USUgoSR2V0U2VhbGVkRW52UHViS2V5EhQuZHN0YWNrLmttcy52MS5BcHBJZBomLmRzdGFjay5rbXMudjEuU2VhbGVkRW52UHViS2V5UmVzcG9uc2USQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlEk0KDUdldFRlbXBDYUNlcnQSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaJC5kc3RhY2sua21zLnYxLkdldFRlbXBDYUNlcnRSZXNwb25zZRJLCghTaWduQ2VydBIeLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXF1ZXN0Gh8uZHN0YWNrLmttcy52MS5TaWduQ2VydFJlc3BvbnNlEl4KEkdldFNlc3Npb25FdmlkZW5jZRIoLmRzdGFjay5rbXMudjEuR2V0U2Vzc2lvbkV2aWRlbmNlUmVxdWVzdBoeLmRzdGFjay5rbXMudjEuU2Vzc2lvbkV2aWRlbmNlEk4KE0dldFNlc3Npb25DaGFsbGVuZ2USFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHy5kc3RhY2sua21zLnYxLlNlc3Npb25DaGFsbGVuZ2USVAoLQmluZFNlc3Npb24SIS5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVxdWVzdBoiLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXNwb25zZRJKChFHZXRJZGVudGl0eUJ1bmRsZRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUSTgoJSXNzdWVTdmlkEh8uZHN0YWNrLmttcy52MS5Jc3N1ZVN2aWRSZXF1ZXN0GiAuZHN0YWNrLmttcy52MS5Jc3N1ZVN2aWRSZXNwb25zZRJXCgxJc3N1ZUp3dFN2aWQSIi5kc3RhY2sua21zLnYxLklzc3VlSnd0U3ZpZFJlcXVlc3QaIy5kc3RhY2sua21zLnYxLklzc3VlSnd0U3ZpZFJlc3BvbnNlMvMBCghSZWFkT25seRJBCgdHZXRNZXRhEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh4uZHN0YWNrLmttcy52MS5HZXRNZXRhUmVzcG9uc2USUAoWR2V0QXBwRW52RW5jcnlwdFB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaIC5kc3RhY2sua21zLnYxLlB1YmxpY0tleVJlc3BvbnNlElIKEkdldFNlYWxlZEVudlB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaJi5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlc3BvbnNlQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chdkc3RhY2sva21zL3YxL2ttcy5wcm90bxINZHN0YWNrLmttcy52MSK5AQoNR2V0S2V5UmVxdWVzdBIMCgRuYW1lGAEgASgJEhUKDWxhdW5jaF90aWNrZXQYAiABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDBIYCgpyb290X2Vwb2NoGOkHIAEoDUgAiAEBEhcKCWFwcF9lcG9jaBjqByABKA1IAYgBARIZChBwaW5uZWRfY2FfcHVia2V5GPwHIAEoDEINCgtfcm9vdF9lcG9jaEIMCgpfYXBwX2Vwb2NoIlIKDkdldEtleVJlc3BvbnNlEgsKA2tleRgBIAEoDBIZCgpyb290X2Vwb2NoGOgHIAEoDUIEkLUYARIYCglhcHBfZXBvY2gY6QcgASgNQgSQtRgBItQBChBHZXRBcHBLZXlSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEhEKCXZtX2NvbmZpZxgCIAEoCRIXCgpyb290X2Vwb2NoGAMgASgNSACIAQESFgoJYXBwX2Vwb2NoGAQgASgNSAGIAQESFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIYCg9ncHVfYm9vdF9yZWNvcmQY6AcgASgMEhkKEHBpbm5lZF9jYV9wdWJrZXkY/AcgASgMQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gi/wEKDkFwcEtleVJlc3BvbnNlEg8KB2NhX2NlcnQYASABKAkSFgoOZGlza19jcnlwdF9rZXkYAiABKAwSFQoNZW52X2NyeXB0X2tleRgDIAEoDBIQCghrMjU2X2tleRgEIAEoDBIWCg5rMjU2X3NpZ25hdHVyZRgFIAEoDBIVCg10cHJveHlfYXBwX2lkGAYgASgJEhYKDmdhdGV3YXlfYXBwX2lkGAcgASgJEhUKDW9zX2ltYWdlX2hhc2gYCCABKAwSEgoKcm9vdF9lcG9jaBgJIAEoDRIWCg5zZWFsZWRfZW52X2tleRgKIAEoDBIRCglhcHBfZXBvY2gYCyABKA0icAoQR2V0S21zS2V5UmVxdWVzdBIRCgl2bV9jb25maWcYASABKAkSFQoNbGF1bmNoX3RpY2tldBgCIAEoCRIYCg9yb290X2Vwb2NoX2hhc2gY/AcgASgMEhgKD2tub3dzX2xlYWtfbWFyaxj9ByABKAgirAEKDkttc0tleVJlc3BvbnNlEhMKC3RlbXBfY2Ffa2V5GAEgASgJEiQKBGtleXMYAiADKAsyFi5kc3RhY2sua21zLnYxLkttc0tleXMSIQoSc2VydmVkX3Jvb3RfaGFzaGVzGPwHIAMoDEIEkLUYARIcCg1zZXJ2ZWRfZXBvY2hzGP0HIAEoCUIEkLUYARIeCg9zZXR0aW5nc19kaWdlc3QY/gcgASgMQgSQtRgBIkcKB0ttc0tleXMSDgoGY2Ffa2V5GAEgASgJEhAKCGsyNTZfa2V5GAIgASgMEhoKC2F0dGVzdGF0aW9uGPwHIAEoDEIEkLUYASIXCgVBcHBJZBIOCgZhcHBfaWQYASABKAwiegoRUHVibGljS2V5UmVzcG9uc2USEgoKcHVibGljX2tleRgBIAEoDBIRCglzaWduYXR1cmUYAiABKAwSEQoJdGltZXN0YW1wGAMgASgEEhQKDHNpZ25hdHVyZV92MRgEIAEoDBIVCgZsZWFrZWQY/AcgASgIQgSQtRgBIq0BChdTZWFsZWRFbnZQdWJLZXlSZXNwb25zZRISCgpwdWJsaWNfa2V5GAEgASgMEhIKCnJvb3RfZXBvY2gYAiABKA0SEQoJdGltZXN0YW1wGAMgASgEEhEKCXNpZ25hdHVyZRgEIAEoDBIRCglhcHBfZXBvY2gYBSABKA0SFQoGbGVha2VkGPwHIAEoCEIEkLUYARIaCgtsZWFrX25vdGljZRj9ByABKAxCBJC1GAEisgYKD0dldE1ldGFSZXNwb25zZRIPCgdjYV9jZXJ0GAEgASgJEhkKEWFsbG93X2FueV91cGdyYWRlGAIgASgIEhMKC2syNTZfcHVia2V5GAMgASgMEjgKDmJvb3RzdHJhcF9pbmZvGAQgASgLMiAuZHN0YWNrLmttcy52MS5Cb290c3RyYXBSZXNwb25zZRIOCgZpc19kZXYYBSABKAgSGwoOZ2F0ZXdheV9hcHBfaWQYBiABKAlIAIgBARIhChRrbXNfY29udHJhY3RfYWRkcmVzcxgHIAEoCUgBiAEBEhUKCGNoYWluX2lkGAggASgESAKIAQESJAoXYXBwX2F1dGhfaW1wbGVtZW50YXRpb24YCSABKAlIA4gBARI5ChBhdWRpdF9jaGVja3BvaW50GOgHIAEoCzIeLmRzdGFjay5rbXMudjEuQXVkaXRDaGVja3BvaW50Ej8KFnBlZXJfYXVkaXRfY2hlY2twb2ludHMY6QcgAygLMh4uZHN0YWNrLmttcy52MS5BdWRpdENoZWNrcG9pbnQSLAoGYmFja3VwGOoHIAEoCzIbLmRzdGFjay5rbXMudjEuQmFja3VwUG9saWN5EiIKFW9zX2ltYWdlX3ZlcmlmaWNhdGlvbhgKIAEoCEgEiAEBEhwKDWF1dGhfYXBpX2luZm8Y/AcgASgJQgSQtRgBEiMKFGVhcmxpZXJfazI1Nl9wdWJrZXlzGP0HIAMoDEIEkLUYARIhChJsYXRlcl9rMjU2X3B1YmtleXMY/gcgAygMQgSQtRgBEh8KEGhlbGRfcm9vdF9oYXNoZXMY/wcgAygMQgSQtRgBEiQKFWxhY2tzX3JlZ2lzdGVyZWRfcm9vdBiACCABKAhCBJC1GAESLQoHcmVwbGljYRiBCCABKAsyGy5kc3RhY2sua21zLnYxLlJlcGxpY2FTdGF0ZUIRCg9fZ2F0ZXdheV9hcHBfaWRCFwoVX2ttc19jb250cmFjdF9hZGRyZXNzQgsKCV9jaGFpbl9pZEIaChhfYXBwX2F1dGhfaW1wbGVtZW50YXRpb25CGAoWX29zX2ltYWdlX3ZlcmlmaWNhdGlvbiJqCgxSZXBsaWNhU3RhdGUSEgoKcm9vdF9lcG9jaBgBIAEoDRIVCg1wb2xpY3lfZGlnZXN0GAIgASgJEhcKD3NldHRpbmdzX2RpZ2VzdBgDIAEoDBIWCg5iYWNrdXBfcmVjZWlwdBgEIAEoDCKMAQoPQXVkaXRDaGVja3BvaW50EgsKA2xvZxgBIAEoDBINCgVjb3VudBgCIAEoBBIMCgRoZWFkGAMgASgMEhEKCXRpbWVzdGFtcBgEIAEoBBIRCglzaWduYXR1cmUYBSABKAwSEgoKcHVibGljX2tleRgGIAEoDBIVCg1rZXlfc2lnbmF0dXJlGAcgASgMIm4KFUdldFRlbXBDYUNlcnRSZXNwb25zZRIUCgx0ZW1wX2NhX2NlcnQYASABKAkSEwoLdGVtcF9jYV9rZXkYAiABKAkSDwoHY2FfY2VydBgDIAEoCRIZCgpyb290X2xpbmtzGPwHIAMoCUIEkLUYASKKAQoPU2lnbkNlcnRSZXF1ZXN0EhMKC2FwaV92ZXJzaW9uGAEgASgNEgsKA2NzchgCIAEoDBIRCglzaWduYXR1cmUYAyABKAwSEQoJdm1fY29uZmlnGAQgASgJEhUKDWxhdW5jaF90aWNrZXQYBSABKAkSGAoPZ3B1X2Jvb3RfcmVjb3JkGOgHIAEoDCItChBTaWduQ2VydFJlc3BvbnNlEhkKEWNlcnRpZmljYXRlX2NoYWluGAEgAygJIioKGUdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QSDQoFbm9uY2UYASABKAwiJgoPU2Vzc2lvbkV2aWRlbmNlEhMKC2F0dGVzdGF0aW9uGAEgASgMIiEKEFNlc3Npb25DaGFsbGVuZ2USDQoFbm9uY2UYASABKAwiKQoSQmluZFNlc3Npb25SZXF1ZXN0EhMKC2F0dGVzdGF0aW9uGAEgASgMIiYKE0JpbmRTZXNzaW9uUmVzcG9uc2USDwoHc2Vjb25kcxgBIAEoDSLgAQoOSWRlbnRpdHlCdW5kbGUSFAoMdHJ1c3RfZG9tYWluGAEgASgJEjUKC2F1dGhvcml0aWVzGAIgAygLMiAuZHN0YWNrLmttcy52MS5JZGVudGl0eUF1dGhvcml0eRISCgpyb290X2Vwb2NoGAMgASgNEhUKDXN2aWRfbGlmZXRpbWUYBCABKA0SEQoJdGltZXN0YW1wGAUgASgEEhEKCWNoYWxsZW5nZRgGIAEoDBIwCgx0b2tlbl9pc3N1ZXIYByABKAsyGi5kc3RhY2sua21zLnYxLlRva2VuSXNzdWVyIlMKC1Rva2VuSXNzdWVyEgsKA3VybBgBIAEoCRIQCghsaWZldGltZRgCIAEoDRIlCgRrZXlzGAMgAygLMhcuZHN0YWNrLmttcy52MS5Ub2tlbktleSJFCghUb2tlbktleRISCgpyb290X2Vwb2NoGAEgASgNEhIKCnB1YmxpY19rZXkYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIk8KEUlkZW50aXR5QXV0aG9yaXR5EhIKCnJvb3RfZXBvY2gYASABKA0SEwoLY2VydGlmaWNhdGUYAiABKAwSEQoJc2lnbmF0dXJlGAMgASgMIqQBChBJc3N1ZVN2aWRSZXF1ZXN0EhIKCnB1YmxpY19rZXkYASABKAwSEQoJY2hhbGxlbmdlGAIgASgMEhMKC2F0dGVzdGF0aW9uGAMgASgMEhEKCXNpZ25hdHVyZRgEIAEoDBIRCgl2bV9jb25maWcYBSABKAkSFQoNbGF1bmNoX3RpY2tldBgGIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYByABKAwiagoRSXNzdWVTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEhMKC2NlcnRpZmljYXRlGAIgASgMEi0KBmJ1bmRsZRgDIAEoCzIdLmRzdGFjay5rbXMudjEuSWRlbnRpdHlCdW5kbGUikwEKE0lzc3VlSnd0U3ZpZFJlcXVlc3QSEQoJYXVkaWVuY2VzGAEgAygJEhEKCWNoYWxsZW5nZRgCIAEoDBITCgthdHRlc3RhdGlvbhgDIAEoDBIRCgl2bV9jb25maWcYBCABKAkSFQoNbGF1bmNoX3RpY2tldBgFIAEoCRIXCg9ncHVfYm9vdF9yZWNvcmQYBiABKAwiXwoUSXNzdWVKd3RTdmlkUmVzcG9uc2USEQoJc3BpZmZlX2lkGAEgASgJEg0KBXRva2VuGAIgASgJEhEKCWlzc3VlZF9hdBgDIAEoBBISCgpleHBpcmVzX2F0GAQgASgEMuYICgNLTVMSRQoGR2V0S2V5EhwuZHN0YWNrLmttcy52MS5HZXRLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5HZXRLZXlSZXNwb25zZRJLCglHZXRBcHBLZXkSHy5kc3RhY2sua21zLnYxLkdldEFwcEtleVJlcXVlc3QaHS5kc3RhY2sua21zLnYxLkFwcEtleVJlc3BvbnNlEksKCUdldEttc0tleRIfLmRzdGFjay5rbXMudjEuR2V0S21zS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuS21zS2V5UmVzcG9uc2USUAoWR2V0QXBwRW52RW5jcnlwdFB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaIC5kc3RhY2sua21zLnYxLlB1YmxpY0tleVJlc3BvbnNlElIKEkdldFNlYWxlZEVudlB1YktleRIULmRzdGFjay5rbXMudjEuQXBwSWQaJi5kc3RhY2sua21zLnYxLlNlYWxlZEVudlB1YktleVJlc3BvbnNlEkEKB0dldE1ldGESFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHi5kc3RhY2sua21zLnYxLkdldE1ldGFSZXNwb25zZRJNCg1HZXRUZW1wQ2FDZXJ0EhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiQuZHN0YWNrLmttcy52MS5HZXRUZW1wQ2FDZXJ0UmVzcG9uc2USSwoIU2lnbkNlcnQSHi5kc3RhY2sua21zLnYxLlNpZ25DZXJ0UmVxdWVzdBofLmRzdGFjay5rbXMudjEuU2lnbkNlcnRSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2USSgoRR2V0SWRlbnRpdHlCdW5kbGUSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLklkZW50aXR5QnVuZGxlEk4KCUlzc3VlU3ZpZBIfLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVxdWVzdBogLmRzdGFjay5rbXMudjEuSXNzdWVTdmlkUmVzcG9uc2USVwoMSXNzdWVKd3RTdmlkEiIuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXF1ZXN0GiMuZHN0YWNrLmttcy52MS5Jc3N1ZUp3dFN2aWRSZXNwb25zZTLzAQoIUmVhZE9ubHkSQQoHR2V0TWV0YRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRoeLmRzdGFjay5rbXMudjEuR2V0TWV0YVJlc3BvbnNlElAKFkdldEFwcEVudkVuY3J5cHRQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiAuZHN0YWNrLmttcy52MS5QdWJsaWNLZXlSZXNwb25zZRJSChJHZXRTZWFsZWRFbnZQdWJLZXkSFC5kc3RhY2sua21zLnYxLkFwcElkGiYuZHN0YWNrLmttcy52MS5TZWFsZWRFbnZQdWJLZXlSZXNwb25zZUIVWhNkc3RhY2sva21zL3YxO2ttc3YxYgZwcm90bzM", [file_dstack_kms_v1_backup, file_dstack_kms_v1_onboard, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * GetKeyRequest names a key.
@@ -349,6 +349,13 @@ export type KmsKeyResponse = Message<"dstack.kms.v1.KmsKeyResponse"> & {
    * @generated from field: string served_epochs = 1021;
    */
   servedEpochs: string;
+
+  /**
+   * The same as in ReplicaState. Sent to callers with `knows_leak_mark`.
+   *
+   * @generated from field: bytes settings_digest = 1022;
+   */
+  settingsDigest: Uint8Array;
 };
 
 /**
@@ -658,6 +665,13 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
    * @generated from field: bool lacks_registered_root = 1024;
    */
   lacksRegisteredRoot: boolean;
+
+  /**
+   * Other replicas compare themselves with this. Missing before release 0.4.
+   *
+   * @generated from field: dstack.kms.v1.ReplicaState replica = 1025;
+   */
+  replica?: ReplicaState | undefined;
 };
 
 /**
@@ -666,6 +680,48 @@ export type GetMetaResponse = Message<"dstack.kms.v1.GetMetaResponse"> & {
  */
 export const GetMetaResponseSchema: GenMessage<GetMetaResponse> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_kms, 10);
+
+/**
+ * ReplicaState has digests of what must be equal on all replicas. They find mistakes, and prove nothing.
+ *
+ * @generated from message dstack.kms.v1.ReplicaState
+ */
+export type ReplicaState = Message<"dstack.kms.v1.ReplicaState"> & {
+  /**
+   * The current root epoch, also while this address shows an earlier root.
+   *
+   * @generated from field: uint32 root_epoch = 1;
+   */
+  rootEpoch: number;
+
+  /**
+   * Digest of the policy's meaning; empty where the policy gives none.
+   *
+   * @generated from field: string policy_digest = 2;
+   */
+  policyDigest: string;
+
+  /**
+   * Nine bytes for each shared setting.
+   *
+   * @generated from field: bytes settings_digest = 3;
+   */
+  settingsDigest: Uint8Array;
+
+  /**
+   * Tells replicas with the same roots and holders that a backup is stored; empty for none.
+   *
+   * @generated from field: bytes backup_receipt = 4;
+   */
+  backupReceipt: Uint8Array;
+};
+
+/**
+ * Describes the message dstack.kms.v1.ReplicaState.
+ * Use `create(ReplicaStateSchema)` to create a new message.
+ */
+export const ReplicaStateSchema: GenMessage<ReplicaState> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_kms, 11);
 
 /**
  * AuditCheckpoint says how far the log of released keys and certificates had got. Whoever keeps it can show later that the log
@@ -729,7 +785,7 @@ export type AuditCheckpoint = Message<"dstack.kms.v1.AuditCheckpoint"> & {
  * Use `create(AuditCheckpointSchema)` to create a new message.
  */
 export const AuditCheckpointSchema: GenMessage<AuditCheckpoint> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 11);
+  messageDesc(file_dstack_kms_v1_kms, 12);
 
 /**
  * GetTempCaCertResponse is the temporary CA.
@@ -771,7 +827,7 @@ export type GetTempCaCertResponse = Message<"dstack.kms.v1.GetTempCaCertResponse
  * Use `create(GetTempCaCertResponseSchema)` to create a new message.
  */
 export const GetTempCaCertResponseSchema: GenMessage<GetTempCaCertResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 12);
+  messageDesc(file_dstack_kms_v1_kms, 13);
 
 /**
  * SignCertRequest is a certificate request with evidence.
@@ -828,7 +884,7 @@ export type SignCertRequest = Message<"dstack.kms.v1.SignCertRequest"> & {
  * Use `create(SignCertRequestSchema)` to create a new message.
  */
 export const SignCertRequestSchema: GenMessage<SignCertRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 13);
+  messageDesc(file_dstack_kms_v1_kms, 14);
 
 /**
  * SignCertResponse is a certificate.
@@ -849,7 +905,7 @@ export type SignCertResponse = Message<"dstack.kms.v1.SignCertResponse"> & {
  * Use `create(SignCertResponseSchema)` to create a new message.
  */
 export const SignCertResponseSchema: GenMessage<SignCertResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 14);
+  messageDesc(file_dstack_kms_v1_kms, 15);
 
 /**
  * GetSessionEvidenceRequest asks for evidence of the KMS for this connection.
@@ -870,7 +926,7 @@ export type GetSessionEvidenceRequest = Message<"dstack.kms.v1.GetSessionEvidenc
  * Use `create(GetSessionEvidenceRequestSchema)` to create a new message.
  */
 export const GetSessionEvidenceRequestSchema: GenMessage<GetSessionEvidenceRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 15);
+  messageDesc(file_dstack_kms_v1_kms, 16);
 
 /**
  * SessionEvidence is evidence for one connection.
@@ -891,7 +947,7 @@ export type SessionEvidence = Message<"dstack.kms.v1.SessionEvidence"> & {
  * Use `create(SessionEvidenceSchema)` to create a new message.
  */
 export const SessionEvidenceSchema: GenMessage<SessionEvidence> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 16);
+  messageDesc(file_dstack_kms_v1_kms, 17);
 
 /**
  * SessionChallenge is what the caller's evidence has to be made over.
@@ -912,7 +968,7 @@ export type SessionChallenge = Message<"dstack.kms.v1.SessionChallenge"> & {
  * Use `create(SessionChallengeSchema)` to create a new message.
  */
 export const SessionChallengeSchema: GenMessage<SessionChallenge> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 17);
+  messageDesc(file_dstack_kms_v1_kms, 18);
 
 /**
  * BindSessionRequest answers a SessionChallenge.
@@ -934,7 +990,7 @@ export type BindSessionRequest = Message<"dstack.kms.v1.BindSessionRequest"> & {
  * Use `create(BindSessionRequestSchema)` to create a new message.
  */
 export const BindSessionRequestSchema: GenMessage<BindSessionRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 18);
+  messageDesc(file_dstack_kms_v1_kms, 19);
 
 /**
  * BindSessionResponse says that the session is bound.
@@ -955,7 +1011,7 @@ export type BindSessionResponse = Message<"dstack.kms.v1.BindSessionResponse"> &
  * Use `create(BindSessionResponseSchema)` to create a new message.
  */
 export const BindSessionResponseSchema: GenMessage<BindSessionResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 19);
+  messageDesc(file_dstack_kms_v1_kms, 20);
 
 /**
  * IdentityBundle is what verifies the SVIDs of applications.
@@ -1018,7 +1074,7 @@ export type IdentityBundle = Message<"dstack.kms.v1.IdentityBundle"> & {
  * Use `create(IdentityBundleSchema)` to create a new message.
  */
 export const IdentityBundleSchema: GenMessage<IdentityBundle> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 20);
+  messageDesc(file_dstack_kms_v1_kms, 21);
 
 /**
  * TokenIssuer is what verifies JWT-SVIDs.
@@ -1053,7 +1109,7 @@ export type TokenIssuer = Message<"dstack.kms.v1.TokenIssuer"> & {
  * Use `create(TokenIssuerSchema)` to create a new message.
  */
 export const TokenIssuerSchema: GenMessage<TokenIssuer> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 21);
+  messageDesc(file_dstack_kms_v1_kms, 22);
 
 /**
  * TokenKey is the key that signs the tokens of one root epoch.
@@ -1088,7 +1144,7 @@ export type TokenKey = Message<"dstack.kms.v1.TokenKey"> & {
  * Use `create(TokenKeySchema)` to create a new message.
  */
 export const TokenKeySchema: GenMessage<TokenKey> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 22);
+  messageDesc(file_dstack_kms_v1_kms, 23);
 
 /**
  * IdentityAuthority is the identity CA of one root epoch.
@@ -1123,7 +1179,7 @@ export type IdentityAuthority = Message<"dstack.kms.v1.IdentityAuthority"> & {
  * Use `create(IdentityAuthoritySchema)` to create a new message.
  */
 export const IdentityAuthoritySchema: GenMessage<IdentityAuthority> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 23);
+  messageDesc(file_dstack_kms_v1_kms, 24);
 
 /**
  * IssueSvidRequest proves that an application holds a key now.
@@ -1186,7 +1242,7 @@ export type IssueSvidRequest = Message<"dstack.kms.v1.IssueSvidRequest"> & {
  * Use `create(IssueSvidRequestSchema)` to create a new message.
  */
 export const IssueSvidRequestSchema: GenMessage<IssueSvidRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 24);
+  messageDesc(file_dstack_kms_v1_kms, 25);
 
 /**
  * IssueSvidResponse is an X.509-SVID.
@@ -1221,7 +1277,7 @@ export type IssueSvidResponse = Message<"dstack.kms.v1.IssueSvidResponse"> & {
  * Use `create(IssueSvidResponseSchema)` to create a new message.
  */
 export const IssueSvidResponseSchema: GenMessage<IssueSvidResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 25);
+  messageDesc(file_dstack_kms_v1_kms, 26);
 
 /**
  * IssueJwtSvidRequest proves that an application runs now, and asks for these audiences.
@@ -1278,7 +1334,7 @@ export type IssueJwtSvidRequest = Message<"dstack.kms.v1.IssueJwtSvidRequest"> &
  * Use `create(IssueJwtSvidRequestSchema)` to create a new message.
  */
 export const IssueJwtSvidRequestSchema: GenMessage<IssueJwtSvidRequest> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 26);
+  messageDesc(file_dstack_kms_v1_kms, 27);
 
 /**
  * IssueJwtSvidResponse is a JWT-SVID.
@@ -1320,7 +1376,7 @@ export type IssueJwtSvidResponse = Message<"dstack.kms.v1.IssueJwtSvidResponse">
  * Use `create(IssueJwtSvidResponseSchema)` to create a new message.
  */
 export const IssueJwtSvidResponseSchema: GenMessage<IssueJwtSvidResponse> = /*@__PURE__*/
-  messageDesc(file_dstack_kms_v1_kms, 27);
+  messageDesc(file_dstack_kms_v1_kms, 28);
 
 /**
  * KMS gives keys to workloads whose evidence it verified. The caller's evidence is the attestation in the

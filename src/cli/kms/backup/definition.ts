@@ -25,8 +25,12 @@ function backupCommand(): Command {
   return adminCommand('backup', 'save the root keys, encrypted for the holders in core.backup')
     .requiredOption('-o, --output <file>', 'the backup file; it must not exist yet')
     .addHelpText('after', '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.')
-    .action((options: { output: string; json: boolean }) =>
-      administer(options, async (call) => (await import('./save.js')).saveBackup(call, options.output)),
+    .action((options: { output: string; config?: string; admin?: string; json: boolean }) =>
+      administer(options, async (call) => {
+        const { configuredHolders, saveBackup } = await import('./save.js');
+        const { output, config, admin } = options;
+        return saveBackup(call, output, config === undefined || admin !== undefined ? null : configuredHolders(config));
+      }),
     );
 }
 

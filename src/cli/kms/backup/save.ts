@@ -1,15 +1,28 @@
 import { existsSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { messageChain } from '../../../lib/errors/base.js';
 import { CommandError } from '../../../lib/errors/command-error.js';
 import { DurableFiles } from '../../../lib/files/durable-files.js';
+import type { BackupPolicy } from '../../../kms/backup/holders.js';
+import { hasHolders } from '../../../kms/backup/stored-backups.js';
+import { backupTable } from '../../../kms/config/backup-config.js';
+import { readKmsConfig } from '../../../kms/config/kms-config.js';
+import { valueAt } from '../../../lib/config/merge.js';
 import type { CommandResult } from '../../command-result.js';
 import type { AdminCall } from '../admin-client.js';
 import { describeBackup } from './describe.js';
 import { regularFile } from '../../replace-file.js';
 import { intactBackup } from './inputs.js';
 
-/** `dstack kms backup`. */
-export async function saveBackup(call: AdminCall, file: string): Promise<CommandResult> {
+/**
+ * `dstack kms backup`. A backup without problems is confirmed to the KMS as stored.
+ * @param holders those that the backup must be for; null for any
+ */
+export async function saveBackup(
+  call: AdminCall,
+  file: string,
+  holders: BackupPolicy | null = null,
+): Promise<CommandResult> {
   if (file === '-') throw new CommandError('USAGE', '--output takes the name of a file');
   // It may be the only backup of another root.
   if (existsSync(file)) throw new CommandError('USAGE', `${file} exists: choose another name`);
@@ -17,14 +30,44 @@ export async function saveBackup(call: AdminCall, file: string): Promise<Command
   const answer = await call('CreateBackup');
   const text = String(answer['backup']);
   const backup = await intactBackup(text, 'the answer of the KMS', null);
-  await new DurableFiles().replace(target, text, 0o600).catch((error: unknown) => {
+  if (holders !== null && !hasHolders(backup, holders))
+    throw new CommandError(
+      'REFUSED',
+      'nothing was written, since the KMS runs with other holders or another threshold than core.backup has: restart it',
+    );
+  try {
+    await new DurableFiles().replace(target, text, 0o600);
+    if ((await readFile(target, 'utf8')) !== text) throw new Error('it reads back differently');
+  } catch (error) {
     throw new CommandError('USAGE', `cannot write ${file}: ${messageChain(error)}`);
-  });
+  }
   const problems = Array.isArray(answer['problems']) ? answer['problems'].map(String) : [];
-  if (problems.length === 0) return describeBackup(`Wrote ${file}. Give every holder a copy.`, backup, { file });
-  const { text: lines, json } = describeBackup(`Wrote ${file}, which may not outlast the next rotation.`, backup, {
-    file,
-    problems,
+  if (problems.length > 0) {
+    const result = describeBackup(`Wrote ${file}, but do not rely on it.`, backup, { file, problems });
+    return { ...result, text: [...result.text, '', ...problems.map((problem) => `PROBLEM: ${problem}`)], status: 1 };
+  }
+  // The file is good, also if a full disk keeps the KMS from recording that.
+  const warnings = await confirmBackup(call, text).then(
+    () => [],
+    (error: unknown) => [`the KMS has not noted that this backup is stored: ${messageChain(error)}`],
+  );
+  const more = { file, ...(warnings.length > 0 && { warnings }) };
+  const result = describeBackup(`Wrote ${file}. Give every holder a copy.`, backup, more);
+  return { ...result, text: [...result.text, ...warnings.map((warning) => `warning: ${warning}`)] };
+}
+
+/** Tells a replica that this backup is stored. A KMS before 0.4 keeps no such record, and is not told. @throws CommandError */
+export async function confirmBackup(call: AdminCall, backupText: string): Promise<void> {
+  await call('Acknowledge', { backup: backupText }).catch(async (error: unknown) => {
+    if ('backed_up_hash' in (await call('GetStatus'))) throw error;
   });
-  return { text: [...lines, '', ...problems.map((problem) => `PROBLEM: ${problem}`)], json, status: 1 };
+}
+
+/** `core.backup` of a configuration; null for one that only says where the KMS listens. @throws CommandError USAGE */
+export function configuredHolders(file: string): BackupPolicy | null {
+  const table = valueAt(readKmsConfig(file).value, 'core.backup');
+  if (table === undefined) return null;
+  const { data } = backupTable.safeParse(table);
+  if (data === undefined) throw new CommandError('USAGE', `core.backup of ${file} is not valid`);
+  return data;
 }

@@ -20,6 +20,7 @@ import { trySources } from './join.js';
 import { tryKeyDirectory } from './key-directory.js';
 import { tryOwnPlatform } from './own-platform.js';
 import { tryKnownImages, tryPolicy } from './policy.js';
+import { tryReplicas } from './replicas.js';
 import { trySelfAuthorization } from './self-authorization.js';
 import { trySnpMinimum } from './sev-snp.js';
 import { fault, type Trial } from './trial.js';
@@ -76,6 +77,7 @@ export async function checkKms(
       trySelfAuthorization(config, own),
       tryAudit(actual),
       ...trySources(config),
+      ...tryReplicas(config),
     ])),
     ...(await tryOwnPlatform(config, own)),
   ];

@@ -11,6 +11,8 @@ const READINESS: Readonly<Record<CheckName, { readonly row: string } | { readonl
   clock: { row: 'collateral' },
   certificates: { notChecked: 'expiry of certificates' },
   epochs: { notChecked: 'epochs of other replicas' },
+  replicas: { row: 'replica' },
+  backup: { notChecked: 'stored backups' },
   'in service': { notChecked: 'whether the KMS is in service' },
 };
 

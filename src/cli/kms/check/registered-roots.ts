@@ -31,21 +31,32 @@ interface Registry {
   readonly leaks?: ReadonlyMap<string, number>;
 }
 
+/** The roots in a complete key directory, by epoch. */
+export async function storedRoots(config: KmsConfig): Promise<readonly RootEpoch[]> {
+  protectMemory();
+  requireSecp256k1Binding();
+  return Promise.all((await rootFolders(config)).map(loadedRoot));
+}
+
+async function rootFolders({ keyringDir, certDir }: KmsConfig): Promise<readonly string[]> {
+  const directory = keyringDir ?? certDir;
+  const newest = await readEpochMarker(directory);
+  return Array.from({ length: newest + 1 }, (_, epoch) =>
+    epoch === newest && keyringDir === null ? directory : join(directory, EARLIER, String(epoch)),
+  );
+}
+
 /**
  * Compares a complete key directory with the policy and with what it has served, as a start would. Changes nothing.
  * @throws KeyStoreError, PolicyError EPOCH_NOT_HELD where the KMS would not start
  */
 export async function compareWithRegistry(config: KmsConfig): Promise<readonly Outcome[]> {
   const directory = config.keyringDir ?? config.certDir;
-  const newest = await readEpochMarker(directory);
-  const folders = Array.from({ length: newest + 1 }, (_, epoch) =>
-    epoch === newest && config.keyringDir === null ? directory : join(directory, EARLIER, String(epoch)),
-  );
-  protectMemory();
+  const folders = await rootFolders(config);
+  const newest = folders.length - 1;
   let roots: readonly RootEpoch[];
   try {
-    requireSecp256k1Binding();
-    roots = await Promise.all(folders.map(loadedRoot));
+    roots = await storedRoots(config);
     if (config.keyringDir === null) await assertUsableSet(directory);
     await Promise.all([...new Set([directory, config.certDir, ...folders])].map(assertReadable));
   } catch (error) {

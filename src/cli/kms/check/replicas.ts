@@ -1,0 +1,70 @@
+import type { KmsConfig } from '../../../kms/config/kms-config.js';
+import { createKmsPolicy } from '../../../kms/policy/kms-policy.js';
+import {
+  compareWithPeer,
+  describeComparison,
+  lackedEpoch,
+  type OwnState,
+  type PeerState,
+  readPeerState,
+} from '../../../kms/replicas/peer-state.js';
+import { sharedSettings } from '../../../kms/replicas/shared-settings.js';
+import { JsonFields } from '../../../lib/encoding/json-fields.js';
+import { messageChain } from '../../../lib/errors/base.js';
+import { FormatError } from '../../../lib/errors/format-error.js';
+import { buildVersion } from '../../../lib/files/build-version.js';
+import { SILENT } from '../../../lib/log/log.js';
+import { callUrl } from '../../call-url.js';
+import { hasStoredKeys } from './key-directory.js';
+import { storedRoots } from './registered-roots.js';
+import { PATIENCE_MS, type Trial, trial } from './trial.js';
+
+const MAX_ANSWER = 2 * 1024 * 1024;
+
+/** Compares this configuration, its policy and its roots with each peer. An upgrade may differ, but not lack a root. */
+export function tryReplicas(config: KmsConfig): readonly Promise<Trial>[] {
+  let state: Promise<OwnState> | undefined;
+  return config.audit.peers.map((url) =>
+    trial('replica', url, async () => {
+      const [own, peer] = await Promise.all([(state ??= ownState(config)), ask(url).catch(messageChain)]);
+      if (typeof peer === 'string') return { status: 'warning', says: `not compared: ${peer}` };
+      const epoch = lackedEpoch(own.roots, peer);
+      if (epoch !== null)
+        return {
+          status: 'failed',
+          says: `serves root epoch ${epoch}, whose root this KMS lacks: give this KMS the newest policy, and let it fetch that root`,
+        };
+      const comparison = compareWithPeer(own, peer);
+      if (comparison.differences.length > 0 || comparison.notCompared !== '')
+        return { status: 'warning', says: describeComparison(comparison) };
+      return { says: own.roots.length > 0 ? describeComparison(comparison) : 'has the same policy and settings' };
+    }),
+  );
+}
+
+async function ask(url: string): Promise<PeerState> {
+  const options = { message: {}, timeoutMs: PATIENCE_MS, maxAnswer: MAX_ANSWER };
+  const { status, body } = await callUrl(new URL('/prpc/KMS.GetMeta?json', url), options);
+  if (status !== 200) throw new FormatError(`its answer has status ${status}`);
+  const text = Buffer.from(body).toString('utf8');
+  return readPeerState(JsonFields.parse(text, 'its answer', MAX_ANSWER, (detail) => new FormatError(detail)));
+}
+
+/** Keys and a policy that cannot be read have rows of their own. */
+async function ownState(config: KmsConfig): Promise<OwnState> {
+  return {
+    settings: sharedSettings(config),
+    roots: (await hasStoredKeys(config)) ? await storedRoots(config).catch(() => []) : [],
+    policyDigest: config.authApi.type === 'chain' ? '' : await digestOfPolicy(config).catch(() => ''),
+  };
+}
+
+async function digestOfPolicy(config: KmsConfig): Promise<string> {
+  // Without images the policy touches no cache.
+  const policy = createKmsPolicy(
+    { ...config, image: { ...config.image, verify: false } },
+    buildVersion().version,
+    SILENT,
+  );
+  return (await policy.authorizer.info().finally(() => policy.close())).policyDigest ?? '';
+}

@@ -1,0 +1,95 @@
+import { hex } from '../../lib/encoding/hex.js';
+import type { JsonFields } from '../../lib/encoding/json-fields.js';
+import { hashesOf, type PublicRoots } from '../keyring.js';
+import { canonicalText } from './shared-settings.js';
+import { differingSettings, type Settings } from './settings-digest.js';
+
+const MAX_ROOTS = 1024;
+
+/** A replica as its GetMeta describes it. Nothing in it is proven, so it never decides a release. */
+export interface PeerState {
+  /** secp256k1 public keys from epoch 0 to the current one, hex. */
+  readonly roots: readonly string[];
+  /** Chain hashes, with that of a pending root; none before 0.4. */
+  readonly held: readonly string[];
+  /** Canonical text of `core.backup`; "" when backups are off. */
+  readonly holders: string;
+  /** null from upstream dstack and before 0.4. */
+  readonly digests: { readonly policy: string; readonly settings: Uint8Array } | null;
+  readonly backupReceipt: string;
+}
+
+export interface OwnState {
+  /** None while this KMS has no keys. */
+  readonly roots: readonly PublicRoots[];
+  readonly settings: Settings;
+  /** "" where it is unknown. */
+  readonly policyDigest: string;
+}
+
+export interface Comparison {
+  /** `policy`, `roots`, or the name of a setting. */
+  readonly differences: string[];
+  /** Why the two may differ in more; "" if everything was compared. */
+  readonly notCompared: string;
+}
+
+/** @throws the error of `meta` for a malformed response */
+export function readPeerState(meta: JsonFields): PeerState {
+  const list = (name: string): string[] => meta.strings(name, MAX_ROOTS, 'optional');
+  const [replica, backup] = [meta.optionalObject('replica'), meta.optionalObject('backup')];
+  const earlier = list('earlier_k256_pubkeys');
+  // While applications stay on an earlier root, the usual address shows that one.
+  const current = replica?.integer('root_epoch', MAX_ROOTS) ?? earlier.length;
+  const holders = backup
+    ?.objects('holders', 16)
+    .map((holder) => ({ name: holder.string('name'), recipient: holder.string('recipient') }));
+  return {
+    roots: [...earlier, meta.string('k256_pubkey'), ...list('later_k256_pubkeys')].slice(0, current + 1),
+    held: list('held_root_hashes'),
+    holders: canonicalText(backup && { threshold: backup.integer('threshold', 16), holders }),
+    digests: replica && { policy: replica.string('policy_digest'), settings: replica.hex('settings_digest', null) },
+    backupReceipt: replica?.string('backup_receipt') ?? '',
+  };
+}
+
+/** False for a KMS with another first root. */
+export function isReplica([first]: readonly PublicRoots[], peer: PeerState): boolean {
+  return first === undefined || hex(first.k256.publicKey) === peer.roots[0];
+}
+
+/** The epoch that `peer` serves, if its root is not among `roots`. */
+export function lackedEpoch(roots: readonly PublicRoots[], peer: PeerState): number | null {
+  const epoch = peer.roots.length - 1;
+  const own = roots[epoch];
+  if (roots.length === 0 || !isReplica(roots, peer)) return null;
+  return own !== undefined && hex(own.k256.publicKey) === peer.roots[epoch] ? null : epoch;
+}
+
+export function compareWithPeer({ roots, settings, policyDigest }: OwnState, peer: PeerState): Comparison {
+  if (!isReplica(roots, peer)) return { differences: ['roots'], notCompared: 'it has another first root' };
+  if (peer.digests === null)
+    return {
+      differences: lackedEpoch(roots, peer) === null ? [] : ['roots'],
+      notCompared: 'it is upstream dstack, or older than dstack-node 0.4',
+    };
+  const hasPolicies = policyDigest !== '' && peer.digests.policy !== '';
+  // The settings name the contract, or are the whole policy.
+  const needsDigest = ['file', 'webhook'].includes(settings.get('core.auth_api.type') ?? '');
+  return {
+    differences: [
+      ...(hasPolicies && policyDigest !== peer.digests.policy ? ['policy'] : []),
+      ...(roots.length > 0 && hashesOf(roots).hashAt(roots.length - 1) !== peer.held.at(-1) ? ['roots'] : []),
+      ...differingSettings(settings, peer.digests.settings),
+    ],
+    notCompared: needsDigest && !hasPolicies ? 'a policy gives no digest' : '',
+  };
+}
+
+export function describeComparison({ differences, notCompared }: Comparison): string {
+  const parts = [
+    ...(differences.length > 0 ? [`differs in ${differences.join(', ')}`] : []),
+    ...(notCompared === '' ? [] : [`not compared in full: ${notCompared}`]),
+  ];
+  return parts.join('; ') || 'has the same policy, settings and roots';
+}
