@@ -22,9 +22,9 @@ export interface BootInfo {
   readonly keyProviderInfo: string;
   readonly tcbStatus: string;
   readonly advisoryIds: readonly string[];
-  /** Nitro Enclaves only: the device id before dstack 0.6. No policy service gets it under this name. */
+  /** Nitro Enclaves only: the device id before dstack 0.6. Of the services, only ours gets it under this name. */
   readonly legacyDeviceId?: string;
-  /** Missing where the hardware measured no event about GPUs. No policy service is told. */
+  /** Missing where the hardware measured no event about GPUs. Of the policy services, only ours is told. */
   readonly gpus?: GpusAtBoot;
   /** Not from the evidence: the hash of the launch ticket that the machine presented; missing when it has none. */
   readonly launchTicketHash?: string;

@@ -116,16 +116,13 @@ function whoDecides(
   switch (config.type) {
     case 'webhook': {
       const probe = new Recent(() => probeWebhook(config.url), { maxAgeMs: PUBLIC_ANSWER_MS });
-      return {
-        authorizer: createWebhookPolicy({
-          ...config,
-          version,
-          peerShare,
-          onGeneration: (generation) => log.info({ generation }, CALLS[generation]),
-        }),
-        names: ANY_KEY_NAME,
-        assertUsable: () => probe.get(),
-      };
+      const service = createWebhookPolicy({
+        ...config,
+        version,
+        peerShare,
+        onGeneration: (generation) => log.info({ generation }, CALLS[generation]),
+      });
+      return { authorizer: service, names: service, assertUsable: () => probe.get() };
     }
     case 'chain': {
       const chain = startChainPolicy(config, peerShare, log);
@@ -170,7 +167,7 @@ function imageRules(
   return { known, gcpFirmware, files, insecureAnyAcpiTables: new Set(insecureAnyAcpiTables) };
 }
 
-function unusableFor(seconds: readonly number[]): Metric {
+export function unusableFor(seconds: readonly number[]): Metric {
   return gauge(
     'dstack_kms_policy_unusable_seconds',
     'Seconds for which a file that releases depend on could not be used.',

@@ -14,6 +14,7 @@ import type {
 import { appEpochsOf, epochsOf, leakMarksOf, registeredRoots } from './file-epochs.js';
 import { allowsImage, appDenialReasons, kmsDenialReasons } from './file-denial-reasons.js';
 import { uncontestedNames } from './identity-names.js';
+import { policyDigest } from './policy-digest.js';
 import { type AppRules, malformedFields, type PolicyParts } from './policy-format.js';
 import type { WatchedJsonFile } from '../../../lib/config/watched-json-file.js';
 import { oldestStay } from './stays.js';
@@ -50,12 +51,17 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
     return this.#authorize('kms', info, wanted);
   }
 
+  /** @throws PolicyError BACKEND_… */
+  entry(appId: string): AppRules | undefined {
+    return wellFormed(this.#part('apps').get(appId));
+  }
+
   async appEpoch(appId: string): Promise<number> {
-    return wellFormed(this.#part('apps').get(appId))?.currentAppEpoch ?? 0;
+    return this.entry(appId)?.currentAppEpoch ?? 0;
   }
 
   async appRootEpoch(appId: string): Promise<number | undefined> {
-    return wellFormed(this.#part('apps').get(appId))?.rootEpoch;
+    return this.entry(appId)?.rootEpoch;
   }
 
   async currentRoot(): Promise<CurrentRoot | undefined> {
@@ -106,11 +112,12 @@ export class FilePolicy implements AppAuthorizer, KeyNames {
       appImplementation,
       ethRpcUrl: null,
       rootEpoch: registeredRoots(general)?.rootEpoch ?? null,
+      policyDigest: policyDigest(this.#file.read()),
     };
   }
 
   async exists(appId: string, name: string): Promise<boolean> {
-    const declared = wellFormed(this.#part('apps').get(appId))?.declaredKeys ?? null;
+    const declared = this.entry(appId)?.declaredKeys ?? null;
     return declared === null || declared.includes(name);
   }
 

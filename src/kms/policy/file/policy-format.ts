@@ -110,6 +110,8 @@ export type GeneralRules = z.infer<typeof general>;
 export type KmsRules = z.infer<typeof kms>;
 export type AppRules = z.infer<typeof app>;
 
+export const APP_DEFAULTS: AppRules = app.parse({});
+
 export type PolicyParts = {
   /** Rules for every application and KMS. */
   readonly general: GeneralRules | null;
@@ -155,9 +157,13 @@ export const POLICY_FORMAT: Format<PolicyParts> = {
  * The second edition of the strict profile takes `null` for malformed: a generator writes it for a value that it lacks.
  * It also takes an absent `allowAnyDevice` for false, as dstack 0.6 does, so removing the last device opens nothing.
  */
+export const STRICT_POLICY_FORMAT: Format<PolicyParts> = {
+  ...POLICY_FORMAT,
+  understand: (json, conflicts = []) => understand(json, conflicts, true),
+};
+
 export function policyFormat({ edition }: Profile): Format<PolicyParts> {
-  if (edition === undefined) return POLICY_FORMAT;
-  return { ...POLICY_FORMAT, understand: (json, conflicts = []) => understand(json, conflicts, true) };
+  return edition === undefined ? POLICY_FORMAT : STRICT_POLICY_FORMAT;
 }
 
 type Conflicts = NonNullable<Parameters<Format<PolicyParts>['understand']>[1]>;

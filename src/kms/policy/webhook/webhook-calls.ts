@@ -17,10 +17,10 @@ export interface DecisionCall {
   readonly response: z.ZodType<Decision>;
 }
 
-const epoch = z.int().min(0).max(0xffff_ffff);
+export const epoch = z.int().min(0).max(0xffff_ffff);
 const hash = hexText(32);
 /** Members that a service may add to either response; those of upstream dstack send none. */
-const extensions = {
+export const extensions = {
   requireSessionBinding: z.boolean().optional(),
   identityNames: identityNames.optional(),
   tokenAudiences: tokenAudiences.optional(),
@@ -92,7 +92,7 @@ export function bootAuthCall(as: 'app' | 'kms', info: BootInfo): DecisionCall {
   return { path: `bootAuth/${as}`, body: JSON.stringify(bootInfoJson(info)), response: bootAuthResponse };
 }
 
-/** The calls since then (spec/epochs.md section 8). No policy service is told about GPUs. */
+/** The calls since then (spec/epochs.md section 8). They tell nothing about GPUs. */
 export function authorizeCall(
   as: 'app' | 'kms',
   { gpus: _gpus, legacyDeviceId: _legacyDeviceId, ...info }: BootInfo,

@@ -1,5 +1,6 @@
 import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
+import { hasFileCalls } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
 import { authorizeResponse, authorizeCall, bootAuthResponse, type Decision } from './webhook-calls.js';
 import type { WebhookResponse, WebhookExchange } from './webhook-exchange.js';
@@ -62,9 +63,11 @@ export class WebhookGenerations {
   }
 
   async #look(): Promise<WebhookGeneration> {
-    const decision = await lookAt(this.#exchange);
+    const { path, body } = authorizeCall('app', NOBODY, 'app_get_key');
+    const response = await this.#exchange(path, body);
+    const decision = decisionIn(path, response);
     this.hasNewerCalls ||= decision !== null;
-    const found = decision === null || hasNoRoots(decision) ? 'bootAuth' : 'authorize';
+    const found = decision === null || (hasNoRoots(decision) && !hasFileCalls(response)) ? 'bootAuth' : 'authorize';
     this.#lookedAt = this.#now();
     // Two looks can overlap, and the later response may be the older one.
     if (this.known === 'authorize' || this.known === found) return this.known;
@@ -75,9 +78,8 @@ export class WebhookGenerations {
 }
 
 /** The response to a newer call; null from a service without it. */
-async function lookAt(exchange: WebhookExchange): Promise<Decision | null> {
-  const { path, body } = authorizeCall('app', NOBODY, 'app_get_key');
-  const response = await exchange(path, body);
+function decisionIn(path: string, response: WebhookResponse): Decision | null {
+  if (hasFileCalls(response)) return response.read(authorizeResponse);
   const decision = authorizeResponse.safeParse(response.json);
   if (decision.success) return decision.data;
   if (isWithoutCall(response)) return null;

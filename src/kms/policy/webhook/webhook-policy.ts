@@ -1,9 +1,18 @@
 import { z } from 'zod';
 import { type BootInfo, withLegacyDeviceId } from '../../../attestation/evidence/boot-info.js';
+import { hexText } from '../../../lib/config/values.js';
 import { PolicyError } from '../../../lib/errors/policy-error.js';
-import type { AppAuthorizer, AppOperation, Authorization, KmsOperation, WantedEpochs } from '../../app-authorizer.js';
+import type {
+  AppAuthorizer,
+  AppOperation,
+  Authorization,
+  KeyNames,
+  KmsOperation,
+  WantedEpochs,
+} from '../../app-authorizer.js';
 import { boundedAppEpochs } from '../app-epochs.js';
 import { contractAdvice, type RefusedEpochs } from '../contract-advice.js';
+import { FileCalls, fileRootsResponse, hasFileCalls } from './file-calls.js';
 import { SharedRequests } from './shared-requests.js';
 import { appEpochResponse, authorizeCall, bootAuthCall, currentRootResponse } from './webhook-calls.js';
 import { createWebhookExchange, MAX_QUOTED } from './webhook-exchange.js';
@@ -38,6 +47,7 @@ const about = z.object({
     .union([z.string(), z.looseObject({}).transform((info) => JSON.stringify(info))])
     .optional()
     .catch(undefined),
+  policyDigest: hexText(32).optional().catch(undefined),
 });
 
 export interface WebhookOptions {
@@ -72,9 +82,10 @@ export function createWebhookPolicy({
   timeoutMs = DEFAULT_TIMEOUT_MS,
   peerShare = 0.25,
   now,
-}: WebhookOptions): AppAuthorizer {
+}: WebhookOptions): AppAuthorizer & KeyNames {
   const exchange = createWebhookExchange(url, version, timeoutMs);
   const requests = new SharedRequests();
+  const file = new FileCalls(exchange);
   const generations = new WebhookGenerations(exchange, { onChange: onGeneration, now });
   const generation = async (): Promise<WebhookGeneration> => (calls === 'auto' ? generations.current() : calls);
   const hasNewerCalls = (): boolean => calls === 'authorize' || generations.hasNewerCalls;
@@ -87,6 +98,7 @@ export function createWebhookPolicy({
     operation: AppOperation | KmsOperation,
     wanted?: WantedEpochs,
   ): Promise<Authorization> => {
+    if (file.areOffered) return file.decide(as, info, wanted);
     // A bootstrap needs no registered roots, and the older calls refuse it where tickets are required.
     const isNewer = (await generation()) === 'authorize' || (operation === 'kms_bootstrap' && hasNewerCalls());
     const {
@@ -94,7 +106,13 @@ export function createWebhookPolicy({
       body,
       response: schema,
     } = isNewer ? authorizeCall(as, sent(info), operation, wanted) : bootAuthCall(as, sent(info));
-    const response = await requests.ask(`${path} ${body}`, async () => (await exchange(path, body)).read(schema));
+    const answer = await requests.ask(`${path} ${body}`, () => exchange(path, body));
+    if (isNewer && hasFileCalls(answer)) {
+      file.areOffered = file.areInForce = true;
+      return file.decide(as, info, wanted);
+    }
+    const response = answer.read(schema);
+    file.areInForce = file.areOffered;
     const { isAllowed, reason, ...authorization } = response;
     if (isAllowed) return authorization;
     if (isChainOutage(response)) throw chainOutage(reason);
@@ -125,8 +143,13 @@ export function createWebhookPolicy({
       hasDropped: async (appId) => (await askAbout(appId)).status === 404,
       leakedAppEpoch: async (appId, sender) => (await epochsOf(appId, sender)).leakedAppEpoch,
     },
-    currentRoot: async () =>
-      (await generation()) === 'bootAuth' ? undefined : (await exchange('', null)).read(currentRootResponse),
+    async currentRoot() {
+      if ((await generation()) === 'bootAuth') return undefined;
+      const response = await exchange('', null);
+      return hasFileCalls(response) ? response.read(fileRootsResponse) : response.read(currentRootResponse);
+    },
+    // A decision comes before this question, and has found out which service answers.
+    exists: async (appId, name) => !file.areInForce || file.exists(appId, name),
     hasEpochs: async () => (calls === 'auto' ? generations.known : calls) === 'authorize',
     sevSnpTcbRequirements: publishedSnpMinimum(exchange, now),
     async usesLegacyDeviceIds() {
@@ -135,7 +158,9 @@ export function createWebhookPolicy({
       return isLegacy();
     },
     advise: (as, info, refusal) =>
-      contractAdvice(as, sent(info), refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
+      file.areOffered
+        ? file.advise(refusal)
+        : contractAdvice(as, sent(info), refusal, hasNewerCalls() ? (refused.get(refusal) ?? {}) : null),
     async info() {
       const response = await requests.ask('', async () => (await exchange('', null)).read(about));
       return {
@@ -146,6 +171,7 @@ export function createWebhookPolicy({
         ethRpcUrl: response.ethRpcUrl || null,
         rootEpoch: response.rootEpoch ?? null,
         authApiInfo: response.authApiInfo,
+        policyDigest: response.policyDigest,
       };
     },
   };

@@ -1,0 +1,126 @@
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { auditTo } from '../../http/call-log.js';
+import type { TlsIdentity } from '../../http/caller/tls-session.js';
+import { listenTcp } from '../../http/listen/tcp.js';
+import { listenTls } from '../../http/listen/tls.js';
+import { createRequestHandler } from '../../http/request-handler.js';
+import { metricsUrl } from '../../http/rest/metrics-url.js';
+import { urls } from '../../http/rpcs.js';
+import { isSilentAboutDevices } from '../../kms/policy/file/file-denial-reasons.js';
+import { POLICY_FORMAT, STRICT_POLICY_FORMAT } from '../../kms/policy/file/policy-format.js';
+import { unusableFor } from '../../kms/policy/kms-policy.js';
+import { readJsonFile } from '../../lib/config/json-file.js';
+import { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
+import { isLoopback } from '../../lib/encoding/loopback.js';
+import { decodeText } from '../../lib/encoding/text.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
+import { type Log, SILENT } from '../../lib/log/log.js';
+import { metricsText } from '../../lib/metrics/metric.js';
+import { policyRoutes } from './routes.js';
+
+/** As the default of `core.auth_api.file.grace_period`. */
+const GRACE_MS = 600_000;
+const LOOK_MS = 5_000;
+const MAX_PEM_BYTES = 1024 * 1024;
+
+export interface PolicyServiceOptions {
+  /** The path of the policy file. */
+  readonly policy: string;
+  readonly host: string;
+  /** 0 for any free one. */
+  readonly port: number;
+  /** Paths of PEM files. Without them the service speaks plain HTTP, and only on loopback. */
+  readonly tls?: { readonly cert: string; readonly key: string } | undefined;
+  readonly log?: Log;
+  /** Milliseconds, by default a monotonic clock. */
+  readonly now?: () => number;
+}
+
+export interface PolicyService {
+  readonly url: string;
+  /** Reads the policy and the certificate now. The service also does so by itself. */
+  reload(): void;
+  stop(graceMs?: number): Promise<void>;
+}
+
+/** Answers KMSs from a policy file. @throws CommandError USAGE; the error of a file or address that cannot be used */
+export async function startPolicyService(options: PolicyServiceOptions): Promise<PolicyService> {
+  const { policy: path, host, port, tls, log = SILENT, now = () => performance.now() } = options;
+  if (tls === undefined && !isLoopback(host))
+    throw new CommandError('USAGE', `anybody on the way to ${host} could forge a decision: give --cert and --key`);
+  const obstacles = obstaclesIn(path);
+  if (obstacles.length > 0) throw new CommandError('USAGE', `${path} cannot be served: ${obstacles.join('; ')}`);
+  const file = new WatchedJsonFile({ path, graceMs: GRACE_MS, log, now }, STRICT_POLICY_FORMAT);
+  file.check();
+  const logCall = auditTo(log);
+  const handler = createRequestHandler({
+    ...urls(...policyRoutes(file), metricsUrl({ text: async () => metricsText([unusableFor([file.missingSeconds])]) })),
+    prpc: [],
+    connect: false,
+    // The KMS records the decisions.
+    audit: (record, error) => (error === null ? log.debug?.(record, 'call') : logCall(record, error)),
+  });
+  let identity = tls && readIdentity(tls);
+  const secure = identity && (await listenTls({ host, port }, identity, { handler, log }));
+  const listener = secure ?? (await listenTcp({ host, port }, { handler, log }));
+  let complaint = '';
+  const reload = (): void => {
+    file.check();
+    try {
+      const next = tls && readIdentity(tls);
+      if (next !== undefined && next.cert !== identity?.cert) secure?.replaceIdentity(next);
+      [identity, complaint] = [next, ''];
+    } catch (cause) {
+      const error = messageChain(cause);
+      if (error !== complaint) log.warn({ error }, 'the last usable certificate stays in use');
+      complaint = error;
+    }
+  };
+  const timer = setInterval(reload, LOOK_MS).unref();
+  const bound = listener.address.kind === 'tcp' ? listener.address.port : port;
+  return {
+    url: `${secure ? 'https' : 'http'}://${host.includes(':') ? `[${host}]` : host}:${bound}`,
+    reload,
+    stop(graceMs = 0) {
+      clearInterval(timer);
+      return listener.stop(graceMs);
+    },
+  };
+}
+
+/**
+ * Names the parts that cannot be read, and the fields whose meaning depends on the profile of the KMS. Other mistakes
+ * in one application's entry stop only that application, as in a KMS.
+ */
+function obstaclesIn(path: string): readonly string[] {
+  const { json, conflicts } = readJsonFile(path);
+  const { parts: strict, problems } = STRICT_POLICY_FORMAT.understand(json, conflicts);
+  if (Object.values(strict).includes(null)) return problems;
+  const { kms, apps } = POLICY_FORMAT.understand(json, conflicts).parts;
+  const silent = (entry: string): string => `${entry}.allowAnyDevice: must be true or false where no device is listed`;
+  const found = kms !== null && kms.mrAggregated.length > 0 && isSilentAboutDevices(kms) ? [silent('kms')] : [];
+  for (const [id, entry] of apps ?? []) {
+    if (typeof entry === 'string') continue;
+    const strictEntry = strict.apps?.get(id);
+    if (typeof strictEntry === 'string') found.push(strictEntry);
+    if (entry.composeHashes.length > 0 && isSilentAboutDevices(entry)) found.push(silent(`apps.${id}`));
+  }
+  return found;
+}
+
+function readIdentity(paths: NonNullable<PolicyServiceOptions['tls']>): TlsIdentity {
+  const read = (path: string): string => decodeText(readWholeFileSync(path, MAX_PEM_BYTES));
+  const [cert, key] = [read(paths.cert), read(paths.key)];
+  try {
+    if (new X509Certificate(cert).checkPrivateKey(createPrivateKey({ key, passphrase: '' })))
+      return { cert, key, askForCertificate: false };
+  } catch {
+    // OpenSSL's error names neither file.
+  }
+  throw new CommandError(
+    'USAGE',
+    `${paths.cert} and ${paths.key} must be a certificate and its unencrypted key, in PEM`,
+  );
+}

@@ -1,0 +1,108 @@
+import { z } from 'zod';
+import { PLATFORM_NAMES, type TeeVariant } from '../../attestation/tee-variant.js';
+import type { PlainRequest, PlainResponse, PlainRoute } from '../../http/rest/plain-route.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { type Question, ServedFile } from '../../kms/policy/service/served-file.js';
+import { FILE_CALLS } from '../../kms/policy/webhook/file-calls.js';
+import { epoch } from '../../kms/policy/webhook/webhook-calls.js';
+import { problemsOf } from '../../lib/config/json-problems.js';
+import type { WatchedJsonFile } from '../../lib/config/watched-json-file.js';
+import { readJson } from '../../lib/encoding/json.js';
+import { readOrThrow } from '../../lib/errors/format-error.js';
+import { PolicyError } from '../../lib/errors/policy-error.js';
+import { invalidArgument } from '../../lib/errors/service-error.js';
+
+const hex = z.string().regex(/^[0-9a-f]*$/, 'must be lower-case hex without 0x');
+const gpu = z.object({ ueid: z.string(), driverVersion: z.string(), vbiosVersion: z.string() });
+const decisionRequest = z.object({
+  teeVariant: z.enum(Object.keys(PLATFORM_NAMES) as TeeVariant[]),
+  mrAggregated: hex,
+  osImageHash: hex,
+  mrSystem: hex,
+  appId: hex,
+  composeHash: hex,
+  instanceId: hex,
+  deviceId: hex,
+  keyProviderInfo: hex,
+  tcbStatus: z.string(),
+  advisoryIds: z.array(z.string()),
+  legacyDeviceId: hex.exactOptional(),
+  launchTicketHash: hex.exactOptional(),
+  gpus: z
+    .object({
+      count: z.int().min(0),
+      ccMode: z.enum(['on', 'ppcie']),
+      isProtected: z.boolean(),
+      devices: z.array(gpu).exactOptional(),
+    })
+    .exactOptional(),
+  operation: z.string().optional(),
+  requestedRootEpoch: epoch.nullish(),
+});
+const keyRequest = z.object({ appId: hex, name: z.string() });
+
+/** The URLs of the policy protocol (docs/reference/policy-protocol.md). None of them changes anything. */
+export function policyRoutes(file: WatchedJsonFile<PolicyParts>): PlainRoute[] {
+  const served = new ServedFile(file);
+  const appIdIn = (path: string): string => path.toLowerCase().replace(/^\/app\/(0x)?/, '');
+  return [
+    route('GET', '/', () => served.describe()),
+    route('GET', '/health', async () => {
+      if (Object.values(file.read()).includes(null)) throw file.problem;
+      return { status: file.missingSeconds > 0 ? 'stale' : 'ok' };
+    }),
+    { ...route('GET', '/app/', async ({ path }) => served.appEpochs(appIdIn(path))), withName: true },
+    route('GET', '/sevSnpTcbRequirements', () => served.snpMinimum()),
+    route('POST', '/authorizeApp', (request) => served.authorize(questionIn('app', request))),
+    route('POST', '/authorizeKms', (request) => served.authorize(questionIn('kms', request))),
+    ...(['app', 'kms'] as const).flatMap((as) => [
+      route('POST', `/file/${as}`, (request) => served.decide(questionIn(as, request))),
+      route('POST', `/bootAuth/${as}`, (request) => served.bootAuth(questionIn(as, request))),
+    ]),
+    route('POST', '/file/key', (request) => {
+      const { appId, name } = bodyOf(request, keyRequest);
+      return served.key(appId, name);
+    }),
+  ];
+}
+
+/** @param answer gives null for status 404 */
+function route(
+  verb: PlainRoute['verb'],
+  path: string,
+  answer: (request: PlainRequest) => Promise<object | null>,
+): PlainRoute {
+  const handle = async (request: PlainRequest): Promise<PlainResponse> => {
+    try {
+      const json = await answer(request);
+      return json === null ? respond(404, { error: 'app not registered' }) : respond(200, json);
+    } catch (error) {
+      if (!(error instanceof PolicyError)) throw error;
+      // Anybody may call, so the text of the file stays in the log.
+      return respond(503, {
+        error: 'the policy file is unreadable or has a mistake: see the log of the policy service',
+      });
+    }
+  };
+  return { procedure: `plain${path}`, verb, path, handle };
+}
+
+function respond(status: number, json: object): PlainResponse {
+  const body = `${JSON.stringify({ ...json, ...FILE_CALLS })}\n`;
+  return { status, contentType: 'application/json', body, headers: { 'Cache-Control': 'no-store' } };
+}
+
+function questionIn(as: Question['as'], request: PlainRequest): Question {
+  const { operation, requestedRootEpoch: rootEpoch, ...info } = bodyOf(request, decisionRequest);
+  return { as, info, operation, rootEpoch, userAgent: String(request.call.header('user-agent')) };
+}
+
+function bodyOf<T>({ body }: PlainRequest, schema: z.ZodType<T>): T {
+  const json = readOrThrow(
+    () => readJson(body),
+    (reason) => invalidArgument(`the body ${reason}`),
+  );
+  const parsed = schema.safeParse(json);
+  if (!parsed.success) throw invalidArgument(problemsOf(parsed.error, 'body').slice(0, 4).join('; '));
+  return parsed.data;
+}

@@ -1,0 +1,55 @@
+import { perObject } from '../../../lib/async/per-object.js';
+import { sha256 } from '../../../lib/crypto/sha256.js';
+import { hex } from '../../../lib/encoding/hex.js';
+import { POLICY_FORMAT, type PolicyParts } from './policy-format.js';
+import type { DeviceRules } from './policy-review.js';
+import { oldestStay } from './stays.js';
+
+type Apps = NonNullable<PolicyParts['apps']>;
+
+/**
+ * SHA-256 of a policy's meaning, in hex. Order, case, 0x, layout and spelt-out defaults do not count. A field that is
+ * not set adds nothing, so a release that knows more fields gives the same digest.
+ */
+export function policyDigest({ general, statuses, kms, apps }: PolicyParts): string {
+  const shared = general && {
+    ...general,
+    gatewayAppId: plainId(general.gatewayAppId),
+    kmsContractAddr: plainId(general.kmsContractAddr),
+    appImplementation: plainId(general.appImplementation),
+    rootEpochs: general.rootEpochs.map((root, epoch) => ({ epoch, ...root })),
+  };
+  return digestOf([
+    ...POLICY_FORMAT.lines({ general: shared, statuses, kms: kms && withDevices(kms, kms.mrAggregated), apps: null }),
+    ...Object.entries({ general, statuses, kms }).flatMap(([name, part]) => (part === null ? `no ${name}` : [])),
+    // An empty list of minimums refuses every CPU.
+    ...(general?.sevSnpTcbRequirements ? ['sevSnpTcbRequirements'] : []),
+    ...(apps === null ? [] : appsLine(apps)),
+  ]);
+}
+
+/** Kept, because anybody can ask for the digest and a file can have thousands of entries. */
+const appsLine = perObject((written: Apps): string[] => {
+  const apps = new Map(written);
+  const mistakes = oldestStay(written).isStayUnreadable ? ['unreadable stay'] : [];
+  for (const [id, entry] of written) {
+    if (typeof entry === 'string') mistakes.push(`malformed ${id}`);
+    else {
+      const requireSessionBinding = entry.requireSessionBinding || null;
+      const minimumGpuVbios = entry.minimumGpuVbios?.toUpperCase() ?? null;
+      apps.set(id, { ...withDevices(entry, entry.composeHashes), requireSessionBinding, minimumGpuVbios });
+    }
+  }
+  return [`apps ${digestOf([...mistakes, ...POLICY_FORMAT.lines({ ...POLICY_FORMAT.nothing, apps })])}`];
+});
+
+/** Devices count only where they decide: an entry that lists no measurement allows nothing on any of them. */
+function withDevices<Rules extends DeviceRules>(rules: Rules, measurements: readonly string[]): Rules {
+  const allowAnyDevice = measurements.length === 0 || (rules.allowAnyDevice ?? rules.devices.length === 0);
+  return { ...rules, allowAnyDevice, devices: allowAnyDevice ? [] : rules.devices };
+}
+
+const plainId = (text: string): string => /^(?:0x)?([0-9a-f]{40})$/.exec(text.toLowerCase())?.[1] ?? text;
+
+const digestOf = (lines: readonly string[]): string =>
+  hex(sha256(Buffer.from(JSON.stringify([...new Set(lines)].toSorted()))));

@@ -1,0 +1,111 @@
+// The calls that only `dstack policy serve` has. They carry all that a policy file decides by, and all that it answers.
+import { z } from 'zod';
+import type { BootInfo } from '../../../attestation/evidence/boot-info.js';
+import { hexText } from '../../../lib/config/values.js';
+import { isJsonObject } from '../../../lib/encoding/json-fields.js';
+import { AppraisalError } from '../../../lib/errors/appraisal-error.js';
+import { namingFields, PolicyError } from '../../../lib/errors/policy-error.js';
+import type { Authorization, PolicyAdvice, WantedEpochs } from '../../app-authorizer.js';
+import { SharedRequests } from './shared-requests.js';
+import { epoch, extensions } from './webhook-calls.js';
+import type { WebhookExchange, WebhookResponse } from './webhook-exchange.js';
+
+/** Every answer of that service has this member. */
+export const FILE_CALLS = { policyFileCalls: 1 } as const;
+
+export function hasFileCalls({ json }: WebhookResponse): boolean {
+  return isJsonObject(json) && json['policyFileCalls'] === FILE_CALLS.policyFileCalls;
+}
+
+const roots = z.strictObject({
+  rootEpoch: epoch,
+  rootEpochHash: hexText(32),
+  latestRootEpoch: epoch,
+  latestRootEpochHash: hexText(32),
+  oldestRootEpoch: epoch.optional(),
+  isStayUnreadable: z.literal(true).exactOptional(),
+});
+
+/** The roots in the service's description of itself. */
+export const fileRootsResponse = z.object({ roots: roots.nullable() }).transform((about) => about.roots ?? undefined);
+
+const reason = z
+  .object({
+    code: z.enum([
+      'NOT_REGISTERED',
+      'TCB_STATUS_NOT_ACCEPTED',
+      'ADVISORY_NOT_ACCEPTED',
+      'GPU_NOT_ATTESTED',
+      'GPU_NOT_PROTECTED',
+      'GPU_VERSION_NOT_ACCEPTED',
+    ]),
+    message: z.string(),
+  })
+  .transform(({ code, message }) =>
+    code === 'NOT_REGISTERED' ? new PolicyError(code, message) : new AppraisalError(code, message),
+  );
+
+const decision = z.union([
+  z.object({ malformed: z.array(z.string().regex(/^\w{1,64}$/)) }),
+  z.object({
+    denied: reason,
+    advice: z.object({
+      reasons: z.array(reason),
+      changes: z.array(z.object({ place: z.string(), text: z.string() })),
+      allowsImage: z.boolean(),
+    }),
+  }),
+  z.object({
+    // Strict, so that a rule of a later release stops the release here and is not ignored.
+    allowed: z.strictObject({
+      gatewayAppId: z.string(),
+      policyVersion: hexText(32),
+      epochs: roots.extend({ appEpoch: epoch }).exactOptional(),
+      appRootEpoch: epoch.optional(),
+      leakedAppEpoch: epoch.optional(),
+      ...extensions,
+    }),
+  }),
+]);
+const keyResponse = z.object({ exists: z.boolean() });
+
+export class FileCalls {
+  /** True once an answer has offered these calls, until another service answers one of them. */
+  areOffered = false;
+  /** True from then until another service has decided. A proxy's error in between lifts no rule. */
+  areInForce = false;
+  readonly #exchange: WebhookExchange;
+  readonly #requests = new SharedRequests();
+  readonly #advice = new WeakMap<Error, PolicyAdvice>();
+
+  constructor(exchange: WebhookExchange) {
+    this.#exchange = exchange;
+  }
+
+  async decide(as: 'app' | 'kms', info: BootInfo, wanted?: WantedEpochs): Promise<Authorization> {
+    const answer = await this.#ask(`file/${as}`, { ...info, requestedRootEpoch: wanted?.rootEpoch }, decision);
+    if ('allowed' in answer) return answer.allowed;
+    if ('malformed' in answer) {
+      const text = `the entry of ${info.appId} is malformed: see the log of the policy service`;
+      throw namingFields(new PolicyError('BACKEND_ANSWER_INVALID', text), answer.malformed);
+    }
+    this.#advice.set(answer.denied, answer.advice);
+    throw answer.denied;
+  }
+
+  /** A machine that an earlier check refused was not shown to the service, and gets no advice. */
+  advise(refusal: Error): PolicyAdvice {
+    return this.#advice.get(refusal) ?? { reasons: [], changes: [], allowsImage: false };
+  }
+
+  async exists(appId: string, name: string): Promise<boolean> {
+    return (await this.#ask('file/key', { appId, name }, keyResponse)).exists;
+  }
+
+  async #ask<T>(path: string, request: object, schema: z.ZodType<T>): Promise<T> {
+    const body = JSON.stringify(request);
+    const response = await this.#requests.ask(`${path} ${body}`, () => this.#exchange(path, body));
+    if (!hasFileCalls(response) && response.status !== 429) this.areOffered = false;
+    return response.read(schema);
+  }
+}

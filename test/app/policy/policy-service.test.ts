@@ -1,0 +1,126 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { request } from 'undici';
+import { expect, it, onTestFinished } from 'vitest';
+import { type PolicyServiceOptions, startPolicyService } from '../../../src/app/policy/policy-service.js';
+import { activateRoot, markLeaked, registerRoot, stayAll } from '../../../src/cli/policy/changes.js';
+import type { PolicyDocument } from '../../../src/cli/policy/document.js';
+import { editPolicies } from '../../../src/cli/policy/edit.js';
+import { NOBODY } from '../../../src/kms/policy/webhook/webhook-generation.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { testApp } from '../../support/development-kms.js';
+import { Replica, replicaWorkspace } from '../../support/kms/replica.js';
+import { scratch } from '../../support/native/addon.js';
+
+const withApp = (entry: object, general = {}): object => ({
+  osImages: [NOBODY.osImageHash],
+  rootEpochs: [{ caPubkey: 'aa', k256Pubkey: 'bb' }],
+  apps: { [NOBODY.appId]: { composeHashes: [NOBODY.composeHash], allowAnyDevice: true, ...entry } },
+  ...general,
+});
+
+async function serving(json: object, options: Partial<PolicyServiceOptions> = {}) {
+  const { policy = join(await scratch(), 'policy.json') } = options;
+  writeFileSync(policy, JSON.stringify(json));
+  const service = await startPolicyService({ policy, host: '127.0.0.1', port: 0, ...options });
+  onTestFinished(() => service.stop());
+  const ask = async (path: string, body?: unknown, version = '0.3.0') => {
+    const post = body === undefined ? {} : ({ method: 'POST', body: JSON.stringify(body) } as const);
+    const response = await request(service.url + path, { ...post, headers: { 'user-agent': `dstack-kms/${version}` } });
+    return `${response.statusCode} ${await response.body.text()}`;
+  };
+  return { policy, url: service.url, ask };
+}
+
+it.each(['auto', 'authorize'])(
+  'takes a KMS with calls = %s through bootstrap, rotation and a leak',
+  async (calls) => {
+    const [app, workspace] = [testApp('served'), replicaWorkspace()];
+    const appId = hex(app.appId);
+    const { policy, url } = await serving({}, { policy: workspace.policyFile });
+    const edit = (change: (document: PolicyDocument) => void) => editPolicies([policy], change);
+    const set = (field: string, value: unknown) => edit((file) => file.set([...file.apps(appId).flat(), field], value));
+    const core = { auth_api: { type: 'webhook', webhook: { url, calls } } };
+    const kms = await Replica.onboarding([app], { workspace, core });
+    await edit((file) => file.set(['kms', 'allowAnyDevice'], true));
+    await set('allowAnyDevice', true);
+    await kms.makeKeys();
+    const first = await kms.key(app);
+
+    await set('declaredKeys', ['b']);
+    await expect(kms.key(app)).rejects.toThrow('no key of that name');
+    await set('declaredKeys', ['a']);
+
+    for (const [epoch, method] of ['ListRootEpochs', 'CreateRootEpoch'].entries()) {
+      const { ca_pubkey: caPubkey, k256_pubkey: k256Pubkey } = await kms.newest(method);
+      await edit((file) => registerRoot(file, epoch, { caPubkey, k256Pubkey }));
+    }
+    await edit(stayAll);
+    await edit((file) => activateRoot(file, 1));
+    expect((await kms.epochs()).notes).toContain(`Applications stay on root epoch 0: ${appId}.`);
+    expect(await kms.key(app, { root_epoch: 0 })).toEqual(first);
+    expect((await kms.key(app, { root_epoch: 1 })).key).not.toBe(first.key);
+
+    await edit((file) => markLeaked(file, appId));
+    await expect(kms.key(app)).rejects.toThrow('this version had keys that leaked');
+  },
+  60_000,
+);
+
+it.each([
+  [{ typo: 1 }, {}, 'typo'],
+  [withApp({ launchTickets: null }), {}, 'launchTickets: null restricts nothing'],
+  [withApp({ allowAnyDevice: undefined }), {}, `apps.${NOBODY.appId}.allowAnyDevice`],
+  [{ kms: { mrAggregated: [NOBODY.mrAggregated] } }, {}, 'kms.allowAnyDevice'],
+  [{}, { host: '0.0.0.0' }, 'give --cert and --key'],
+  [{}, { tls: { cert: import.meta.filename, key: import.meta.filename } }, 'must be a certificate'],
+])('does not start in case %#, and names the cause', async (json, options, cause) => {
+  await expect(serving(json, options)).rejects.toThrow(cause);
+});
+
+it('keeps the last valid version for ten minutes, and shows that', async () => {
+  let time = 0;
+  const { policy, ask } = await serving(withApp({}), { now: () => time });
+  expect(await ask('/health')).toMatch(/^200 .*"ok"/);
+  writeFileSync(policy, '{');
+  await ask('/');
+  time = 599_000;
+  expect(await ask('/health')).toMatch(/^200 .*"stale"/);
+  expect(await ask('/file/app', NOBODY)).toContain('"allowed"');
+  expect(await ask('/metrics')).toContain('dstack_kms_policy_unusable_seconds 599');
+  time = 600_000;
+  expect(await ask('/file/app', NOBODY)).toMatch(/^503/);
+  expect(await ask('/health')).toMatch(/^503/);
+});
+
+it('refuses malformed requests', async () => {
+  const { ask } = await serving(withApp({}));
+  for (const body of [null, [], {}, { ...NOBODY, appId: '__proto__' }, { ...NOBODY, advisoryIds: undefined }])
+    expect(await ask('/authorizeApp', body)).toMatch(/^400/);
+  expect(await ask('/file/app', 'a'.repeat(70_000))).toMatch(/^413/);
+  expect(await ask('/app/0xconstructor')).toMatch(/^404/);
+});
+
+it.each([
+  ['0.3.0', 'rootEpoch', 0],
+  ['0.3.0', 'leak', { appEpoch: 0, composeHashes: [] }],
+  ['0.3.0', 'declaredKeys', []],
+  ['0.3.0', 'minimumGpus', 1],
+  ['0.6.4', 'requireSessionBinding', true],
+  ['0.2.0', 'tokenAudiences', []],
+])('denies an application through a KMS %s that would ignore its %s', async (version, field, value) => {
+  const { ask } = await serving(withApp({ currentAppEpoch: 1, [field]: value }));
+  for (const path of ['/authorizeApp', '/bootAuth/app'])
+    expect(await ask(path, NOBODY, version)).toMatch(new RegExp(`^200 {"\\w+":false,.*would ignore ${field} `));
+});
+
+it('lets an older KMS serve without roots, and never by bootAuth after a rotation', async () => {
+  const bare = await serving(withApp({ tokenAudiences: ['vault'] }, { rootEpochs: [] }));
+  expect(await bare.ask('/authorizeApp', NOBODY)).toContain('false,"rejectionReason":"Root epoch not registered"');
+  expect(await bare.ask('/bootAuth/app', NOBODY)).toMatch(/"isAllowed":true.*"tokenAudiences":\["vault"]/);
+  const rotated = await serving(withApp({ currentAppEpoch: 1 }, { sevSnpTcbRequirements: [] }));
+  expect(await rotated.ask('/authorizeApp', NOBODY)).toMatch(/"authorized":true.*"currentAppEpoch":1/);
+  expect(await rotated.ask('/bootAuth/app', NOBODY)).toContain('"isAllowed":false');
+  const amd = { ...NOBODY, teeVariant: 'dstack-amd-sev-snp' };
+  expect(await rotated.ask('/authorizeApp', amd, '0.5.0')).toContain('would ignore sevSnpTcbRequirements');
+});

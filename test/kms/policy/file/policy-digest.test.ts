@@ -1,0 +1,67 @@
+import { expect, it } from 'vitest';
+import { policyDigest } from '../../../../src/kms/policy/file/policy-digest.js';
+import {
+  type AppRules,
+  type GeneralRules,
+  POLICY_FORMAT,
+  STRICT_POLICY_FORMAT,
+} from '../../../../src/kms/policy/file/policy-format.js';
+
+const [ID, A, B] = ['ab'.repeat(20), 'aa'.repeat(32), 'bb'.repeat(32)];
+const ROOTS = [A, B].map((key) => ({ caPubkey: key, k256Pubkey: key }));
+const ENTRY = { composeHashes: [A, B], devices: [A], currentAppEpoch: 1 };
+const POLICY = { gatewayAppId: ID, osImages: [A, B], rootEpochs: ROOTS, apps: { [ID]: ENTRY } };
+const digest = (json: object, format = POLICY_FORMAT): string => policyDigest(format.understand(json).parts);
+const loud = (hex: string): string => `0x${hex.toUpperCase()}`;
+
+it('is the same for every spelling', () => {
+  const entry = { ...ENTRY, composeHashes: [B, loud(A), B], allowAnyDevice: false, requireSessionBinding: false };
+  const defaults = { allowedTcbStatuses: ['UpToDate'], currentRootEpoch: 0, kms: {} };
+  const other = { ...defaults, ...POLICY, gatewayAppId: loud(ID), osImages: [loud(B), A], apps: { [loud(ID)]: entry } };
+  expect(digest(other)).toBe(digest(POLICY));
+  expect(digest(POLICY, STRICT_POLICY_FORMAT)).toBe(digest(POLICY));
+});
+
+it('stays the same in later releases, since replicas of two releases compare it', () => {
+  expect(digest(POLICY)).toMatchInlineSnapshot(`"7a1b38630d71bf4d505a6c3c7d1b18efd4d3ee0d59248837ded23c460f8eb0da"`);
+});
+
+it('differs for every field', () => {
+  const general: Record<keyof GeneralRules, unknown> = {
+    gatewayAppId: 'any',
+    kmsContractAddr: ID,
+    chainId: 1,
+    appImplementation: ID,
+    osImages: [A],
+    allowedTcbStatuses: [],
+    allowedAdvisoryIds: ['INTEL-SA-00001'],
+    sevSnpTcbRequirements: [],
+    rootEpochs: ROOTS.toReversed(),
+    currentRootEpoch: 1,
+  };
+  const app: Record<keyof AppRules | 'typo', unknown> = {
+    composeHashes: [A],
+    devices: [B],
+    allowAnyDevice: true,
+    currentAppEpoch: 0,
+    rootEpoch: 0,
+    leak: { appEpoch: 0, composeHashes: [] },
+    osImages: [A],
+    launchTickets: [],
+    minimumGpus: 1,
+    minimumGpuDriver: '550.90.07',
+    minimumGpuVbios: '96.00.9F.00.01',
+    requireSessionBinding: true,
+    identityNames: ['a.example.com'],
+    tokenAudiences: [],
+    declaredKeys: [],
+    typo: 1,
+  };
+  const digests = [
+    ...[{}, 1, { mrAggregated: [A] }, { mrAggregated: [A], devices: [A] }].map((kms) => digest({ ...POLICY, kms })),
+    digest({ ...POLICY, kms: { mrAggregated: [A] } }, STRICT_POLICY_FORMAT),
+    ...Object.entries(general).map(([field, value]) => digest({ ...POLICY, [field]: value })),
+    ...Object.entries(app).map(([field, value]) => digest({ ...POLICY, apps: { [ID]: { ...ENTRY, [field]: value } } })),
+  ];
+  expect([...new Set(digests)]).toEqual(digests);
+});
