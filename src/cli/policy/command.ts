@@ -3,21 +3,18 @@ import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
 import { oldestStay } from '../../kms/policy/file/stays.js';
 import { hex } from '../../lib/encoding/hex.js';
 import { printable } from '../../lib/encoding/printable.js';
-import { decodeText } from '../../lib/encoding/text.js';
 import { CommandError } from '../../lib/errors/command-error.js';
-import { readWholeFileSync } from '../../lib/files/read-file.js';
 import type { CommandResult } from '../command-result.js';
 import { selectedSystem } from '../dev/system-file.js';
 import { appIdOf, readAppCompose } from '../init/project.js';
-import { replaceUserFile } from '../replace-file.js';
-import { readNamed } from '../run-command.js';
-import { PolicyDocument } from './document.js';
-import { withEditLock } from './edit-lock.js';
+import { refused } from './changes.js';
+import type { PolicyDocument } from './document.js';
+import { changedLines, editFiles, type FileEdit, loadPolicy } from './edit.js';
 import { overview } from './overview.js';
 
 /** Hex is in lower case, without 0x. */
 export interface PolicyOptions {
-  readonly policy?: string;
+  readonly policy?: string | readonly string[];
   readonly appId?: string;
   readonly composeHash?: string;
   readonly osImage?: readonly string[];
@@ -27,7 +24,6 @@ export interface PolicyOptions {
   readonly json: boolean;
 }
 
-const MAX_BYTES = 16 * 1024 * 1024;
 const NO_DEVICE =
   'Note: the entry of this application names no device, so a KMS with core.profile = "strict-2" refuses it. Repeat this command with --device <id>, or put "allowAnyDevice": true into the entry.';
 /** Matches the lines of `review` about fields that release 0.3 does not know. */
@@ -104,20 +100,25 @@ export async function revoke(file: string | undefined, options: PolicyOptions): 
   const namesApp = hash !== undefined || appId !== undefined;
   if (namesApp ? images.length > 0 : images.length === 0)
     throw usage('name either an application (app-compose.json, --compose-hash, --app-id) or --os-image');
-  return edit(options, (policy) => {
+  // It is enough that one file has the entry, so that the same command mends a copy that was missed.
+  const missing = new Set(namesApp ? [hash ?? appId] : images);
+  const change = (policy: PolicyDocument): string[] => {
     const remove = (entries: readonly (readonly string[])[], list: string, value?: string): void => {
-      if (!entries.map((entry) => policy.remove([...entry, list], value)).includes(true))
-        throw new CommandError('REFUSED', `the policy does not allow ${value ?? appId}; nothing was changed`);
+      for (const entry of entries) if (policy.remove([...entry, list], value)) missing.delete(value ?? appId);
     };
     if (namesApp) remove(policy.apps(appId), 'composeHashes', hash);
-    for (const image of new Set(images)) remove([[], ...policy.apps()], 'osImages', image);
+    for (const image of images) remove([[], ...policy.apps()], 'osImages', image);
     return ['Running instances keep the keys they have until they restart.'];
-  });
+  };
+  const check = (): void => {
+    if (missing.size > 0) throw refused(`the policy does not allow ${[...missing].join(', ')}`);
+  };
+  return edit(options, change, { check });
 }
 
 export async function listPolicy(options: PolicyOptions, isTerminal = false): Promise<CommandResult> {
-  const path = pathOf(options);
-  const { parts, problems, lines } = load(path).review();
+  const [path = ''] = pathsOf(options);
+  const { parts, problems, lines } = loadPolicy(path).review();
   const apps = Object.fromEntries([...(parts.apps ?? [])].filter(([, entry]) => typeof entry !== 'string'));
   return withProblems(
     isTerminal ? await overview(path, parts) : lines,
@@ -126,40 +127,55 @@ export async function listPolicy(options: PolicyOptions, isTerminal = false): Pr
   );
 }
 
-/**
- * @param change returns notes for the operator
- * @param allowed the application that is to get keys
- * @param verb what a file that needs no change does already
- */
+interface EditExtras {
+  /** The application that is to get keys. */
+  readonly allowed?: string | undefined;
+  /** Describes a file that needs no change. */
+  readonly verb?: string;
+  /** Runs before any file is written. */
+  readonly check?: (edits: readonly FileEdit[]) => void;
+}
+
+/** @param change returns notes for the operator */
 export async function edit(
   options: PolicyOptions,
   change: (policy: PolicyDocument) => string[],
-  { allowed, verb = 'says' }: { readonly allowed?: string | undefined; readonly verb?: string } = {},
+  { allowed, verb = 'says', check }: EditExtras = {},
 ): Promise<CommandResult> {
-  const path = pathOf(options);
   const { dryRun = false } = options;
-  const apply = async (): Promise<CommandResult> => {
-    const policy = load(path);
-    const [text, before] = [policy.text, policy.review().lines];
-    const notes = readNamed(path, () => change(policy));
-    const { lines: after, problems, parts } = policy.review();
-    const [added, removed] = [without(after, before), without(before, after)];
-    const changed = policy.text !== text;
-    const newer = added.map((line) => NEWER_FIELD.exec(line)?.[1]).find((field) => field !== undefined);
+  const notesOf = new Map<PolicyDocument, string[]>();
+  const beforeWrite = (edits: readonly FileEdit[]): void => {
+    check?.(edits);
+    const [newer] = edits.flatMap(({ added }) => added).flatMap((line) => NEWER_FIELD.exec(line)?.[1] ?? []);
     if (newer !== undefined)
       process.stderr.write(
         `Warning: a KMS of release 0.3 or earlier refuses every application whose entry has "${newer}". Upgrade all replicas that read this policy.\n`,
       );
-    if (changed && !dryRun) await replaceUserFile(path, policy.text);
-    const outcome = dryRun ? `dry run: ${path} was not written` : `wrote ${path}`;
-    const report = [...removed.map((line) => `- ${line}`), ...added.map((line) => `+ ${line}`), outcome, ...notes];
-    const json = { policy: path, added, removed, written: changed && !dryRun };
+  };
+  const edits = await editFiles(pathsOf(options), (policy) => notesOf.set(policy, change(policy)), {
+    dryRun,
+    beforeWrite,
+  });
+  const reports = edits.map((file) => {
+    const { path, policy, isChanged, added, removed } = file;
+    const { parts, problems } = policy.review();
     const entry = allowed === undefined ? undefined : parts.apps?.get(allowed);
     const caveats = typeof entry === 'object' && isSilentAboutDevices(entry) ? [NO_DEVICE] : [];
+    const outcome = dryRun ? `dry run: ${path} was not written` : `wrote ${path}`;
     const unchanged = `${path} ${caveats.length === 0 ? verb : 'lists'} this already`;
-    return withProblems([...(changed ? report : [unchanged]), ...caveats], json, problems);
-  };
-  return dryRun ? apply() : withEditLock(path, apply);
+    return {
+      text: isChanged ? [...changedLines(file), outcome] : [unchanged],
+      notes: [...(isChanged ? (notesOf.get(policy) ?? []) : []), ...caveats],
+      json: { policy: path, added, removed, written: isChanged && !dryRun },
+      problems: edits.length === 1 ? problems : problems.map((problem) => `${path}: ${problem}`),
+    };
+  });
+  const files = reports.map(({ json }) => json);
+  return withProblems(
+    [...reports.flatMap(({ text }) => text), ...new Set(reports.flatMap(({ notes }) => notes))],
+    { ...files.at(-1), ...(files.length > 1 && { files }) },
+    reports.flatMap(({ problems }) => problems),
+  );
 }
 
 /** A mistake elsewhere does not hold up a revocation, but the KMS may not apply all of such a file. */
@@ -171,19 +187,14 @@ function withProblems(text: readonly string[], json: object, problems: readonly 
   };
 }
 
-function without(lines: readonly string[], others: readonly string[]): string[] {
-  const known = new Set(others);
-  return lines.filter((line) => !known.has(line));
-}
-
 function versionOf(file: string | undefined, { composeHash }: PolicyOptions): string | undefined {
   if (file !== undefined && composeHash !== undefined) throw usage('give a file or --compose-hash, not both');
   return file === undefined ? composeHash : hex(readAppCompose(file).hash);
 }
 
 /** Says when it takes the development policy, lest somebody believe that a revocation has reached production. */
-function pathOf({ policy }: PolicyOptions): string {
-  if (policy !== undefined) return policy;
+export function pathsOf({ policy }: PolicyOptions): readonly string[] {
+  if (policy !== undefined) return [policy].flat();
   const { policyFile, chainUrl } = selectedSystem('--policy');
   if (chainUrl !== undefined)
     throw usage(
@@ -193,11 +204,7 @@ function pathOf({ policy }: PolicyOptions): string {
     `Using the DEVELOPMENT policy of dstack dev: ${printable(policyFile)}\n` +
       'Production is neither read nor changed. For production, repeat this command with --policy <file>.\n',
   );
-  return policyFile;
-}
-
-function load(path: string): PolicyDocument {
-  return readNamed(path, () => new PolicyDocument(decodeText(readWholeFileSync(path, MAX_BYTES))));
+  return [policyFile];
 }
 
 export const usage = (message: string): CommandError => new CommandError('USAGE', message);

@@ -1,12 +1,18 @@
-import { Command } from 'commander';
-import { epochArgument, hexArgument, hexArguments } from '../option-values.js';
+import { Command, InvalidArgumentError, Option } from 'commander';
+import type { CommandResult } from '../command-result.js';
+import { epochArgument, hexArgument, hexArguments, once } from '../option-values.js';
 import type { PolicyOptions } from './command.js';
+import type { ServeOptions } from './serve.js';
 
+/** Each command requires those of these options that it reads. */
+type Options = PolicyOptions & { appId: string; rootEpoch: number; to: number; measurement: string[]; all?: true };
+
+const DEFAULT_FILE = '(default: that of `dstack dev` in $DSTACK_DEV_DIR)';
 const EXIT_STATUS =
   'Exit status: 0 done, 1 refused, nothing to revoke or the file has mistakes, 2 unreadable or used wrongly.';
 
 export function policyCommand(): Command {
-  const allow = editCommand('allow', 'give keys to a version of an application, or allow an OS image')
+  const allow = versionCommand('allow', 'give keys to a version of an application, or allow an OS image')
     .option('--app-id <hex>', 'the application (default: that in expect.json beside the file)', hexArgument(20))
     .option(
       '--os-image <hash>',
@@ -15,55 +21,130 @@ export function policyCommand(): Command {
       [],
     )
     .option('--device <id>', 'confine the application to listed devices; may be repeated', hexArguments(32), []);
-  const revoke = editCommand('revoke', 'refuse a version, an application or an OS image from its next start')
+  const revoke = versionCommand('revoke', 'refuse a version, an application or an OS image from its next start')
     .option('--app-id <hex>', 'only in this application; without a version, all of its versions', hexArgument(20))
     .option('--os-image <hash>', 'an OS image, wherever it is listed; may be repeated', hexArguments(32), []);
-  const list = fileCommand('list', 'print what the policy allows').action(async (options: PolicyOptions) => {
-    const [{ listPolicy }, { runCommand }] = await load();
-    await runCommand(options.json, () => listPolicy(options, process.stdout.isTTY));
-  });
-  const stay = epochCommand('stay', 'keep applications on their root when the next one is activated')
-    .option('--app-id <hex>', 'the application (default: all that do not stay yet)', hexArgument(20))
-    .option('--root-epoch <number>', 'the root that they boot under; needed after an activation', epochArgument);
-  const move = epochCommand('move', 'end the stay of an application, so that it follows the current root');
-  const leaked = epochCommand('leaked', 'give an application new keys, and refuse all its versions so far for good');
-  for (const command of [move, leaked]) command.requiredOption('--app-id <hex>', 'the application', hexArgument(20));
-  return new Command('policy')
-    .description('the policy file of a KMS')
-    .addCommand(allow)
-    .addCommand(revoke)
-    .addCommand(stay)
-    .addCommand(move)
-    .addCommand(leaked)
-    .addCommand(list);
-}
-
-const load = () => Promise.all([import('./command.js'), import('../run-command.js')]);
-
-function editCommand(name: 'allow' | 'revoke', description: string): Command {
-  return fileCommand(name, description)
-    .argument('[file]', 'app-compose.json of the version')
-    .option('--compose-hash <hash>', 'the version, in place of its file', hexArgument(32))
-    .option('--dry-run', 'show the change, and write nothing', false)
-    .action(async (file: string | undefined, options: PolicyOptions) => {
-      const [commands, { runCommand }] = await load();
-      await runCommand(options.json, () => commands[name](file, options));
-    });
-}
-
-function epochCommand(name: 'stay' | 'move' | 'leaked', description: string): Command {
-  return fileCommand(name, description)
-    .option('--dry-run', 'show the change, and write nothing', false)
-    .action(async (options: PolicyOptions & { appId: string }) => {
-      const [commands, { runCommand }] = await Promise.all([import('./epochs.js'), import('../run-command.js')]);
-      await runCommand(options.json, () => commands[name](options));
-    });
-}
-
-function fileCommand(name: string, description: string): Command {
-  return new Command(name)
-    .description(description)
-    .option('-p, --policy <file>', 'the policy file (default: that of `dstack dev` in $DSTACK_DEV_DIR)')
+  const list = new Command('list')
+    .description('print what the policy allows')
+    .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`)
     .option('--json', 'print the result as JSON', false)
-    .addHelpText('after', `\n${EXIT_STATUS}`);
+    .addHelpText('after', `\n${EXIT_STATUS}`)
+    .action((options: PolicyOptions) =>
+      run(options.json, async () => (await import('./command.js')).listPolicy(options, process.stdout.isTTY)),
+    );
+  const policy = new Command('policy').description('the policy file of a KMS');
+  for (const command of [allow, revoke, ...epochCommands(), ...kmsCommands(), list, serveCommand()])
+    policy.addCommand(command);
+  return policy;
+}
+
+const epochs = () => import('./epochs.js');
+const kms = () => import('./kms-and-roots.js');
+
+function epochCommands(): Command[] {
+  const appId = ['--app-id <hex>', 'the application', hexArgument(20)] as const;
+  return [
+    editCommand('stay', 'keep applications on their root when the next one is activated', async (options) =>
+      (await epochs()).stay(options),
+    )
+      .option('--app-id <hex>', 'the application (default: all that do not stay yet)', hexArgument(20))
+      .option('--root-epoch <number>', 'the root that they boot under; needed after an activation', epochArgument),
+    editCommand('move', 'end the stay of an application, so that it follows the current root', async (options) =>
+      (await epochs())[options.all ? 'moveAll' : 'move'](options),
+    )
+      .option(...appId)
+      .addOption(new Option('--all', 'end every stay, as after the leak of a root').conflicts('appId'))
+      .hook('preAction', (move) => {
+        if (!('appId' in move.opts() || 'all' in move.opts())) move.error('error: give --app-id <hex> or --all');
+      }),
+    editCommand('app-epoch', 'give an application new keys', async (options) => (await epochs()).appEpoch(options))
+      .requiredOption(...appId)
+      .requiredOption('--to <number>', 'its new app epoch', epochArgument),
+    editCommand(
+      'leaked',
+      'give an application new keys, and refuse all its versions so far for good',
+      async (options) => (await epochs()).leaked(options),
+    )
+      .requiredOption(...appId)
+      .option(
+        '--to <number>',
+        'its new app epoch, so that a repetition changes nothing (default: the next)',
+        epochArgument,
+      ),
+  ];
+}
+
+function kmsCommands(): Command[] {
+  const hashes = (text: string, before: readonly string[] = []) => hexArguments(32)(text, before);
+  const rootEpoch = ['--root-epoch <number>', 'the number of the root; the first is 0', epochArgument] as const;
+  return [
+    editCommand('allow-kms', 'let a machine run as a KMS, and get the root keys', async (options) =>
+      (await kms()).allowKms(options),
+    )
+      .requiredOption('--measurement <hex>', 'its mr_aggregated, computed by yourself; may be repeated', hashes)
+      .option('--os-image <hash>', 'its OS image, which applications may then use too; may be repeated', hashes),
+    editCommand('revoke-kms', 'refuse a machine as a KMS', async (options) =>
+      (await kms()).revokeKms(options),
+    ).requiredOption('--measurement <hex>', 'its mr_aggregated; may be repeated', hashes),
+    editCommand('register-root', 'list the public keys of a root that you have verified', async (options, file = '') =>
+      (await kms()).registerRoot(file, options),
+    )
+      .argument('<file>', 'the output of `dstack kms bootstrap --json` or `dstack kms epochs create --json`')
+      .requiredOption(...rootEpoch),
+    editCommand(
+      'activate-root',
+      'make a registered root the current one, once every replica holds it',
+      async (options) => (await kms()).activateRoot(options),
+    ).requiredOption(...rootEpoch),
+    editCommand('withdraw-root', 'remove a root that was never activated', async (options) =>
+      (await kms()).withdrawRoot(options),
+    ).requiredOption(...rootEpoch),
+  ];
+}
+
+function serveCommand(): Command {
+  return new Command('serve')
+    .description('run a policy service that answers every KMS from one policy file')
+    .requiredOption('-p, --policy <file>', 'the policy file; edits apply at once', once)
+    .requiredOption('--listen <address>', 'such as 0.0.0.0:8443 or [::]:8443', listenArgument)
+    .option('--cert <file>', 'its TLS certificate and chain, PEM; needed except on loopback')
+    .option('--key <file>', 'the private key of that certificate, PEM')
+    .action((options: ServeOptions) => run(false, async () => (await import('./serve.js')).servePolicy(options)));
+}
+
+function listenArgument(text: string): ServeOptions['listen'] {
+  const [, name, ipv6, port] = /^(?:([\w.-]+)|\[([0-9a-f:.]+)\]):(\d{1,5})$/i.exec(text) ?? [];
+  const host = name ?? ipv6;
+  if (host === undefined || Number(port) > 65_535)
+    throw new InvalidArgumentError('It is no host and port, such as 0.0.0.0:8443.');
+  return { host, port: Number(port) };
+}
+
+function versionCommand(name: 'allow' | 'revoke', description: string): Command {
+  return editCommand(name, description, async (options, file) => (await import('./command.js'))[name](file, options))
+    .argument('[file]', 'app-compose.json of the version')
+    .option('--compose-hash <hash>', 'the version, in place of its file', hexArgument(32));
+}
+
+function editCommand(
+  name: string,
+  description: string,
+  act: (options: Options, file?: string) => Promise<CommandResult>,
+): Command {
+  const command = new Command(name);
+  return command
+    .description(description)
+    .option(
+      '-p, --policy <file>',
+      `the policy file; may be repeated ${DEFAULT_FILE}`,
+      (path, before: readonly string[] = []) => [...before, path],
+    )
+    .option('--json', 'print the result as JSON', false)
+    .option('--dry-run', 'show the change, and write nothing', false)
+    .addHelpText('after', `\n${EXIT_STATUS}`)
+    .action(() => run(command.opts<Options>().json, () => act(command.opts<Options>(), command.args[0])));
+}
+
+async function run(json: boolean, act: () => Promise<CommandResult>): Promise<void> {
+  await (await import('../run-command.js')).runCommand(json, act);
 }

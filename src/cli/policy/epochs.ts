@@ -1,8 +1,8 @@
-import { isJsonObject } from '../../lib/encoding/json-fields.js';
-import { CommandError } from '../../lib/errors/command-error.js';
 import type { CommandResult } from '../command-result.js';
-import { edit, type PolicyOptions, shownRoot, usage } from './command.js';
+import { endStays, entryOf, markLeaked, partOf, refused, setAppEpoch, stayFields } from './changes.js';
+import { edit, pathsOf, type PolicyOptions, shownRoot, usage } from './command.js';
 import type { PolicyDocument } from './document.js';
+import { loadPolicy } from './edit.js';
 
 type AppOptions = PolicyOptions & { readonly appId: string };
 
@@ -13,10 +13,9 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
     const epoch = named ?? current;
     if (epoch > current) throw usage(`root epoch ${epoch} is later than the current one, ${current}`);
     const replaces = appId !== undefined && named !== undefined;
-    const fields = (appId === undefined ? policy.apps() : [entryOf(policy, appId).path])
-      .filter((entry) => isJsonObject(policy.get(entry)))
-      .map((entry) => [...entry, 'rootEpoch'])
-      .filter((field) => policy.get(field) === undefined || (replaces && policy.get(field) !== epoch));
+    const fields = (appId === undefined ? stayFields(policy) : [[...entryOf(policy, appId).path, 'rootEpoch']]).filter(
+      (field) => policy.get(field) === undefined || (replaces && policy.get(field) !== epoch),
+    );
     if (fields.length > 0 && named === undefined && current > 0 && !isPending)
       throw usage(
         `root epoch ${current} is active already, and the file does not say which root the guests booted under: give --root-epoch ${current - 1} if they have not moved, or else --root-epoch ${current}. If only some have moved, name each application with --app-id`,
@@ -59,22 +58,32 @@ export function move(options: AppOptions): Promise<CommandResult> {
   });
 }
 
-/** One edit, so that no KMS sees the new epoch beside a version that the thief can pose as. */
-export function leaked(options: AppOptions): Promise<CommandResult> {
+export function moveAll(options: PolicyOptions): Promise<CommandResult> {
   return edit(options, (policy) => {
-    const { path, rules } = entryOf(policy, options.appId);
-    const { currentAppEpoch: appEpoch, composeHashes, leak } = rules;
-    if (rootsOf(policy).count === 0)
-      throw refused(
-        'a new app epoch needs the root in rootEpochs: register it as `dstack kms epochs` shows, and repeat this command',
-      );
-    // A hash of another length never matched, and would spoil the entry here.
-    const versions = [...(leak?.composeHashes ?? []), ...composeHashes].filter((hash) => /^[0-9a-f]{64}$/.test(hash));
-    policy.set([...path, 'composeHashes'], []);
-    policy.set([...path, 'currentAppEpoch'], appEpoch + 1);
-    policy.set([...path, 'leak'], { appEpoch, composeHashes: [...new Set(versions)] });
+    endStays(policy);
+    return [`All dstack guests now boot only under the current root, which is root epoch ${rootsOf(policy).current}.`];
+  });
+}
+
+export function appEpoch(options: AppOptions & { readonly to: number }): Promise<CommandResult> {
+  return edit(options, (policy) => {
+    setAppEpoch(policy, options.appId, options.to);
     return [
-      `Run this command for every copy of the policy, so that all have the mark and app epoch ${appEpoch + 1}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
+      'Instances get the new keys when they restart. Every allowed version can still ask for the earlier ones.',
+      `Before you restart any, run \`dstack kms epochs --app-id ${options.appId}\`. It looks for guest images that cannot follow.`,
+    ];
+  });
+}
+
+export async function leaked(options: AppOptions & { readonly to?: number }): Promise<CommandResult> {
+  const paths = pathsOf(options);
+  // Copies that differ all get an epoch that none of them has served.
+  const entries = paths.map((path) => loadPolicy(path).review().parts.apps?.get(options.appId));
+  const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
+  return edit({ ...options, policy: paths }, (policy) => {
+    markLeaked(policy, options.appId, to);
+    return [
+      `Run this command for every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
       'Allow a version that was never allowed before, replace and seal its secrets, and deploy it on a fresh disk.',
       'Warning: a guest image before dstack 0.6.4 cannot open sealed secrets after app epoch 0, so upgrade such an image.',
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for versions and epochs that this mark misses.`,
@@ -83,19 +92,6 @@ export function leaked(options: AppOptions): Promise<CommandResult> {
 }
 
 function rootsOf(policy: PolicyDocument) {
-  const { parts, problems } = policy.review();
-  if (parts.general === null) throw refused(`the file has a mistake: ${problems.join('; ')}`);
-  const { currentRootEpoch: current, rootEpochs } = parts.general;
-  return { current, count: rootEpochs.length, isPending: rootEpochs.length > current + 1, shown: shownRoot(parts) };
+  const { currentRootEpoch: current, rootEpochs } = partOf(policy, 'general');
+  return { current, isPending: rootEpochs.length > current + 1, shown: shownRoot(policy.review().parts) };
 }
-
-function entryOf(policy: PolicyDocument, appId: string) {
-  const [path] = policy.apps(appId);
-  if (path === undefined) throw refused(`the policy has no application ${appId}`);
-  const { parts, problems } = policy.review();
-  const rules = parts.apps?.get(appId) ?? problems.join('; ');
-  if (typeof rules === 'string') throw refused(`the file has a mistake: ${rules}`);
-  return { path, rules };
-}
-
-const refused = (reason: string): CommandError => new CommandError('REFUSED', `${reason}; nothing was changed`);

@@ -1,0 +1,75 @@
+import { z } from 'zod';
+import { readJsonFile } from '../../lib/config/json-file.js';
+import { hexText } from '../../lib/config/values.js';
+import type { CommandResult } from '../command-result.js';
+import * as changes from './changes.js';
+import { edit, type PolicyOptions, usage } from './command.js';
+import type { PolicyDocument } from './document.js';
+import type { FileEdit } from './edit.js';
+
+type KmsOptions = PolicyOptions & { readonly measurement: readonly string[] };
+type RootOptions = PolicyOptions & { readonly rootEpoch: number };
+
+const rootFile = z.object({ ca_pubkey: hexText(91), k256_pubkey: hexText(33), epoch: z.int().optional() });
+
+export function allowKms(options: KmsOptions): Promise<CommandResult> {
+  const change = (policy: PolicyDocument): string[] => {
+    for (const measurement of options.measurement) changes.allowKms(policy, measurement);
+    for (const image of options.osImage ?? []) policy.add(['osImages'], image);
+    return ['A machine with this measurement can get the root keys.'];
+  };
+  return edit(options, change, { verb: 'lists' });
+}
+
+export function revokeKms(options: KmsOptions): Promise<CommandResult> {
+  // A mistyped measurement must not pass for a revocation.
+  const missing = new Set(options.measurement);
+  const change = (policy: PolicyDocument): string[] => {
+    for (const measurement of options.measurement) {
+      if (policy.lists(['kms', 'mrAggregated'], measurement)) missing.delete(measurement);
+      changes.revokeKms(policy, measurement);
+    }
+    return ['A revoked KMS keeps the root keys that it has.'];
+  };
+  const check = (): void => {
+    if (missing.size > 0) throw changes.refused(`the policy does not allow ${[...missing].join(', ')}`);
+  };
+  return edit(options, change, { check });
+}
+
+export async function registerRoot(file: string, options: RootOptions): Promise<CommandResult> {
+  const { json, conflicts } = readJsonFile(file);
+  const root = rootFile.safeParse(json).data;
+  if (root === undefined || conflicts.length > 0)
+    throw usage(`${file} must have one ca_pubkey and one k256_pubkey, as the output of a bootstrap or a new root has`);
+  if (root.epoch !== undefined && root.epoch !== options.rootEpoch)
+    throw changes.refused(`${file} has the keys of root epoch ${root.epoch}`);
+  return edit(options, (policy) => {
+    changes.registerRoot(policy, options.rootEpoch, { caPubkey: root.ca_pubkey, k256Pubkey: root.k256_pubkey });
+    return [];
+  });
+}
+
+export function withdrawRoot(options: RootOptions): Promise<CommandResult> {
+  return edit(options, (policy) => {
+    changes.withdrawRoot(policy, options.rootEpoch);
+    return [];
+  });
+}
+
+export function activateRoot(options: RootOptions): Promise<CommandResult> {
+  const change = (policy: PolicyDocument): string[] => {
+    changes.activateRoot(policy, options.rootEpoch);
+    const moved = changes.stayFields(policy).filter((field) => policy.get(field) === undefined);
+    const ids = moved.map(([, id]) => id).join(', ');
+    return moved.length === 0 ? [] : [`These applications do not stay, and follow the new root: ${ids}.`];
+  };
+  const check = (edits: readonly FileEdit[]): void => {
+    const roots = edits.map(({ policy }) =>
+      changes.partOf(policy, 'general').rootEpochs.slice(0, options.rootEpoch + 1),
+    );
+    if (new Set(roots.map((list) => JSON.stringify(list))).size > 1)
+      throw changes.refused('the files register different roots');
+  };
+  return edit(options, change, { check });
+}

@@ -1,0 +1,34 @@
+import { type PolicyService, startPolicyService } from '../../app/policy/policy-service.js';
+import { serve } from '../../daemon/serve.js';
+import { becomeService } from '../../daemon/service-process.js';
+import type { TcpPlace } from '../../http/listen/tcp.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import type { CommandResult } from '../command-result.js';
+
+export interface ServeOptions {
+  readonly policy: string;
+  readonly listen: TcpPlace;
+  readonly cert?: string;
+  readonly key?: string;
+}
+
+/** Runs the policy service until it is stopped. */
+export async function servePolicy({ policy, listen, cert, key }: ServeOptions): Promise<CommandResult> {
+  if ((cert === undefined) !== (key === undefined)) throw new CommandError('USAGE', 'give both --cert and --key');
+  const tls = cert === undefined || key === undefined ? undefined : { cert, key };
+  const own = becomeService('info');
+  let service: PolicyService | undefined;
+  await serve(own, {
+    async start() {
+      service = await startPolicyService({ policy, ...listen, tls, log: own.log });
+      own.log.info({ url: service.url, path: policy }, 'serving the policy');
+      own.announce([
+        `Serving ${policy} at ${service.url}`,
+        'Whoever controls this service or its file controls every key of the KMSs that ask it.',
+      ]);
+    },
+    reload: () => service?.reload(),
+    stop: async (graceMs) => service?.stop(graceMs),
+  });
+  return { text: [], json: {}, status: 0 };
+}
