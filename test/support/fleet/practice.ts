@@ -1,11 +1,10 @@
 import { appendFileSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { startPolicyService } from '../../../src/app/policy/policy-service.js';
 import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/cli/dev/practice-file.js';
 import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';
 import { readMachines } from '../../../src/cli/fleet/machines.js';
-import { decide } from '../machine/policy-service.js';
 import { sparePort } from '../spare-port.js';
 
 // Only the compiled host finds the `dstack` that it starts.
@@ -38,17 +37,7 @@ export async function startPractice(): Promise<Practice> {
   const workspace = createWorkspace(directory, { kms: Number(ports[0]), agent: await sparePort() }, Date.now() / 1000);
   const [fleetFile, policyFile] = [join(directory, 'fleet.toml'), workspace.paths.policy];
   writeFileSync(policyFile, '{}\n');
-  const policyPort = await sparePort();
-  const server = createServer((request, response) => {
-    const policy = {
-      osImages: [],
-      kms: { mrAggregated: [] },
-      apps: {},
-      ...JSON.parse(readFileSync(policyFile, 'utf8')),
-    };
-    void decide(request, policy).then((answer) => response.writeHead(answer ? 200 : 404).end(JSON.stringify(answer)));
-  }).listen(policyPort, '127.0.0.1');
-  const service = { url: `http://127.0.0.1:${policyPort}`, stop: async () => server.close().closeAllConnections() };
+  const service = await startPolicyService({ policy: policyFile, host: '127.0.0.1', port: 0 });
   writeFileSync(fleetFile, await practiceFile(directory, service.url, `https://localhost:${ports[0]}`));
   const host = new PracticeHost(directory);
   const replicas = new Map<string, PracticeReplica>();
