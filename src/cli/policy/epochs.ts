@@ -20,6 +20,10 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
       throw usage(
         `root epoch ${current} is active already, and the file does not say which root the guests booted under: give --root-epoch ${current - 1} if they have not moved, or else --root-epoch ${current}. If only some have moved, name each application with --app-id`,
       );
+    // A gateway that pins the earlier root would not survive the restart that these guests need.
+    const gateway =
+      epoch < shown ? policy.apps(partOf(policy, 'general').gatewayAppId.toLowerCase().replace(/^0x/, '')) : [];
+    fields.push(...gateway.map((entry) => [...entry, 'rootEpoch']).filter((field) => policy.get(field) === undefined));
     for (const field of fields) policy.set(field, epoch);
     const notes = [`A stay on root epoch ${epoch} lasts until \`dstack policy move\` ends it.`];
     if (epoch < shown)

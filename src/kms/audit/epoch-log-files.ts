@@ -12,7 +12,7 @@ import { LogReader } from './log-reader.js';
 import { lastReleases, readLogFile } from './read-log.js';
 import { headerOf, type LogRecord, parseRecord, type SegmentHeader, writtenAfter } from './segment.js';
 import { SegmentFiles, segmentNames } from './segment-files.js';
-import { leakInLogs } from './leak-in-logs.js';
+import { versionsBeforeMark } from './leak-in-logs.js';
 
 // What a rotation needs of the audit logs that are not being written.
 
@@ -34,7 +34,7 @@ export const NO_EPOCH_LOGS: EpochLogs = {
   release: async () => undefined,
   appsHeldTo: async () => [],
   history: async () => NO_HISTORY,
-  leak: async (_appId, appEpoch) => ({ appEpoch, versions: [] }),
+  versionsBeforeMark: async () => [],
 };
 
 export function epochLogs(base: string, segmentBytes: number): EpochLogs {
@@ -61,7 +61,7 @@ export function epochLogs(base: string, segmentBytes: number): EpochLogs {
       return [...newest].flatMap(([appId, epoch]) => (epoch === rootEpoch ? [appId] : []));
     },
     history: () => keyHistory(base),
-    leak: (appId, marked) => leakInLogs(base, appId, marked),
+    versionsBeforeMark: (appId, marked) => versionsBeforeMark(base, appId, marked),
   };
 }
 
@@ -78,7 +78,9 @@ export async function keyHistory(base: string, releases = SEARCHED.releases): Pr
       (records?.length ?? releases) < releases && reader.first?.before.count === 0 && reader.problems.length === 0;
   }
   if (logs.length === 0) return NO_HISTORY;
-  return { extent: isWhole ? 'whole' : 'part', ...callersIn(logs.flat()) };
+  // After a rollback, the log of an earlier epoch has the later records.
+  const all = logs.flat().toSorted((a, b) => Date.parse(String(a['time'])) - Date.parse(String(b['time'])));
+  return { extent: isWhole ? 'whole' : 'part', ...callersIn(all) };
 }
 
 function callersIn(records: readonly LogRecord[]): Pick<KeyHistory, 'apps' | 'gatewayRoots'> {

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type AppLeak, NO_LEAK, versionName } from '../epochs/app-leak.js';
+import { type EarlierVersion, NO_LEAK, versionName } from '../epochs/app-leak.js';
 import { RELEASING_METHODS } from '../release-log.js';
 import { logDirectory, loggedEpochs } from './epoch-logs.js';
 import { readLogFile } from './read-log.js';
@@ -12,23 +12,24 @@ const APP_METHODS = new Set<unknown>(
 );
 
 /**
- * Widens the mark of a leak to every version and epoch that was served before it. A policy knows neither the versions
+ * The versions of an application that were first served without the mark of a leak. A policy knows neither the versions
  * that it has revoked nor the epochs from which it went back. Never rejects: an unreadable file is left out.
  * @param marked the last leaked epoch by the policy
  */
-export async function leakInLogs(base: string, appId: string, marked: number): Promise<AppLeak> {
-  const versions = new Set<string>();
-  let last = marked;
-  let isBeforeMark = false;
+export async function versionsBeforeMark(base: string, appId: string, marked: number): Promise<EarlierVersion[]> {
+  const versions = new Map<string, EarlierVersion & { readonly isBefore: boolean }>();
+  // A mark from before a rollback may have been another one with the same number.
+  let isUndone = false;
   for await (const record of newestFirst(base, appId)) {
-    const { release, composeHash, appEpoch = 0, leakedAppEpoch = NO_LEAK } = record;
-    if (record['appId'] !== appId || !APP_METHODS.has(release)) continue;
-    isBeforeMark ||= Number(leakedAppEpoch) < marked;
-    if (!isBeforeMark || !/^[0-9a-f]{64}$/.test(String(composeHash))) continue;
-    versions.add(versionName(String(composeHash)));
-    last = Math.max(last, Number(appEpoch) >>> 0);
+    const { event, to, release, composeHash, appEpoch = 0, leakedAppEpoch = NO_LEAK } = record;
+    if (record['appId'] !== appId) continue;
+    isUndone ||= event === 'rollback' && Number(to) <= marked;
+    if (!APP_METHODS.has(release) || !/^[0-9a-f]{64}$/.test(String(composeHash))) continue;
+    const [name, firstEpoch] = [versionName(String(composeHash)), Number(appEpoch) >>> 0];
+    const lastEpoch = Math.max(firstEpoch, versions.get(name)?.lastEpoch ?? 0);
+    versions.set(name, { name, firstEpoch, lastEpoch, isBefore: isUndone || Number(leakedAppEpoch) < marked });
   }
-  return { appEpoch: last, versions: [...versions] };
+  return [...versions.values()].filter(({ isBefore }) => isBefore);
 }
 
 /** The records of all root epochs that contain `text`. */

@@ -11,6 +11,13 @@ export interface AppLeak {
   readonly versions: readonly string[];
 }
 
+/** A version from before the mark of a leak, with the first and the highest app epoch that it got. */
+export interface EarlierVersion {
+  readonly name: string;
+  readonly firstEpoch: number;
+  readonly lastEpoch: number;
+}
+
 /** Stands in for the last leaked epoch of an application without a mark. */
 export const NO_LEAK = -1;
 const MAX_VERSIONS = 1000;

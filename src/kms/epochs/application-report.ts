@@ -35,7 +35,7 @@ const REMEDIES: Readonly<Record<EpochSource['kind'], string>> = {
 };
 
 /**
- * Whom the next activation would strand, and who stays on an earlier root. Never rejects.
+ * Whom the next activation would strand, whom the last one did, and who stays on an earlier root. Never rejects.
  * @param next the root epoch that awaits its activation
  */
 export async function applicationReport(
@@ -45,13 +45,15 @@ export async function applicationReport(
   sources: ApplicationSources,
 ): Promise<Findings> {
   const oldest = oldestRootOf(registry);
-  if (next === undefined && oldest >= roots.currentEpoch) return NOTHING;
+  if (next === undefined && roots.currentEpoch === 0) return NOTHING;
   const apps = await applications(registry, sources);
   const isUrgent = roots.firstSafeEpoch() > roots.currentEpoch;
   const parts = [
     next === undefined ? NOTHING : await stranded(apps, next, isUrgent, sources.policy.epochSource),
     oldest < roots.currentEpoch && !isUrgent ? staying(apps, roots, oldest) : NOTHING,
+    isUrgent ? NOTHING : leftBehind(apps, roots),
   ];
+  if (parts.every((part) => part === NOTHING)) return NOTHING;
   return {
     problems: parts.flatMap(({ problems }) => problems),
     doubts: parts.flatMap(({ doubts = [] }) => doubts),
@@ -119,6 +121,15 @@ async function stranded(apps: Applications, next: number, isUrgent: boolean, sou
     id === gateway || [...(history.apps.get(id)?.bootFlows.values() ?? [])].some((flow) => flow !== 'unknown');
   // Scripts rely on a clean report where all clients send their pin, which a replica that never saw them cannot tell.
   const found = ids.some(hasGuests) ? { problems } : { problems: [], doubts: problems };
+  const returned = candidates.filter((id) => (history.apps.get(id)?.newestRoot ?? 0) >= next);
+  notes.push(
+    ...sentence(
+      returned,
+      gateway,
+      (names) =>
+        `These had moved to root epoch ${next} before a rollback: ${names}. If they pin an earlier root now, give them the usual address in kms_urls before the activation.`,
+    ),
+  );
   return { ...found, notes: [...(source.kind === 'listed' ? [] : diskNotes(ids, apps)), ...notes] };
 }
 
@@ -126,6 +137,24 @@ async function droppedOf(ids: readonly string[], source: EpochSource): Promise<r
   if (source.kind !== 'asked') return [];
   const answers = await Promise.all(ids.slice(0, NAMED_APPS).map((id) => source.hasDropped(id).catch(() => false)));
   return ids.filter((_, at) => answers[at]);
+}
+
+/** The applications whose guests have not booted under the root that the policy gives them. */
+function leftBehind({ history, gateway, candidates, stays }: Applications, roots: Roots): Findings {
+  const ids = candidates.filter((id) => {
+    const app = history.apps.get(id);
+    return (
+      app !== undefined &&
+      app.bootFlows.size > 0 &&
+      app.newestRoot < Math.min(stays.get(id) ?? Infinity, roots.currentEpoch)
+    );
+  });
+  if (ids.length === 0) return NOTHING;
+  const remedy = ids.some((id) => (history.apps.get(id)?.newestRoot ?? 0) < roots.firstSafeEpoch())
+    ? 'Copy their data out while they run. Then deploy them with the new pin on a fresh disk, the gateway first'
+    : 'Let them stay on that root, or move them, before they restart';
+  const text = `These last booted here under an earlier root, on which they do not stay: ${appList(ids, gateway)}. With its pin they do not boot again. ${remedy}.`;
+  return { problems: [], notes: [text] };
 }
 
 function staying(apps: Applications, roots: Roots, oldest: number): Findings {
@@ -159,8 +188,9 @@ function staying(apps: Applications, roots: Roots, oldest: number): Findings {
   );
   if (gateway !== undefined && history.gatewayRoots.get(gateway) !== current) {
     const isSafe = (history.gatewayRoots.get(gateway) ?? oldest) >= firstSafe;
+    const boots = (stays.get(gateway) ?? current) <= (history.apps.get(gateway)?.newestRoot ?? oldest);
     const action = isSafe
-      ? 'Restart the gateway before the first guest moves'
+      ? `${boots ? 'Restart the gateway' : 'Let the gateway stay on the root that it pins, and only then restart it,'} before the first guest moves`
       : 'Move the gateway once the data of its guests is out, and do not restart it before unless it stays on the root that it pins';
     notes.push(`${action}: the audit log shows no certificate for it under root epoch ${current}.`);
   }

@@ -10,9 +10,10 @@ import {
 import type { Keyring } from '../keyring.js';
 import type { ServedEpochs } from './served-epochs.js';
 import { type AppSetback, describeSetback, setbackOf, setbacksIn, stayProblems } from './setbacks.js';
-import { type AppLeak, joinedLeaks, NO_LEAK, versionName } from './app-leak.js';
+import { type AppLeak, type EarlierVersion, joinedLeaks, NO_LEAK, versionName } from './app-leak.js';
 import type { EpochLogs } from './next-activation.js';
 import type { BootInfo } from '../../attestation/evidence/boot-info.js';
+import { isDenial } from '../denial.js';
 
 /** A development policy admits any id. */
 const MAX_SEEN_APPS = 100_000;
@@ -44,9 +45,9 @@ export class EpochGuard {
   readonly #log: Log;
   readonly #source: EpochSource;
   readonly #witnesses: EpochWitnesses | undefined;
-  readonly #logs: Pick<EpochLogs, 'leak'>;
+  readonly #logs: Pick<EpochLogs, 'versionsBeforeMark'>;
   /** The searches of the logs that are in progress, by application and mark. */
-  readonly #searches = new Map<string, Promise<AppLeak>>();
+  readonly #searches = new Map<string, Promise<readonly EarlierVersion[]>>();
   /** The epoch in the last decision about each application. */
   readonly #named = new Map<string, number>();
   /** The last leaked epoch in that decision, where it was below the record. */
@@ -59,7 +60,7 @@ export class EpochGuard {
     served: ServedEpochs,
     policy: AppAuthorizer,
     log: Log,
-    logs: Pick<EpochLogs, 'leak'>,
+    logs: Pick<EpochLogs, 'versionsBeforeMark'>,
     peers?: EpochWitnesses,
   ) {
     this.#source = policy.epochSource;
@@ -140,7 +141,12 @@ export class EpochGuard {
   ): Promise<Authorization> {
     const served = this.#served;
     const before = served.appEpochs.get(appId) ?? 0;
-    let decision = await ask();
+    let decision = await ask().catch((error: unknown) => {
+      // Right after a leak a service denies every version, and a denial brings no mark.
+      if (this.#source.kind === 'asked' && isDenial(error) && this.#named.has(appId))
+        void this.published(keyring, appId, 'denials').catch(() => undefined);
+      throw error;
+    });
     const others = await this.#testimony(appId, decision);
     // While the epoch is raised, a later answer can overtake this one.
     if (this.#setbackIn(appId, decision) !== null || objectionOf(others, decision) !== null) decision = await ask();
@@ -187,9 +193,14 @@ export class EpochGuard {
   async #widened(appId: string, marked: number): Promise<AppLeak> {
     if (marked <= (this.#served.leaks.get(appId)?.appEpoch ?? NO_LEAK)) return { appEpoch: marked, versions: [] };
     const key = `${appId}/${marked}`;
-    const search = this.#searches.get(key) ?? this.#logs.leak(appId, marked).finally(() => this.#searches.delete(key));
+    const search =
+      this.#searches.get(key) ?? this.#logs.versionsBeforeMark(appId, marked).finally(() => this.#searches.delete(key));
     this.#searches.set(key, search);
-    return search;
+    const found = await search;
+    return {
+      appEpoch: found.reduce((last, { lastEpoch }) => Math.max(last, lastEpoch), marked),
+      versions: found.map(({ name }) => name),
+    };
   }
 
   /** With a policy file only the peers' leaks count: its copies change one after another. */

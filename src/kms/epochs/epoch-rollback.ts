@@ -4,6 +4,7 @@ import type { Log } from '../../lib/log/log.js';
 import { type AppAuthorizer, appEpochsBy, type CurrentRoot, oldestRootOf } from '../app-authorizer.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedEpochs } from './served-epochs.js';
+import type { EpochLogs } from './next-activation.js';
 
 /** What the audit log says about a rollback. */
 export interface RollbackRecord {
@@ -23,6 +24,7 @@ export interface RollbackServices {
   readonly authorizer: AppAuthorizer;
   /** Resolves when the record is in the audit log: no record, no rollback. */
   readonly record: (rollback: RollbackRecord) => Promise<void>;
+  readonly logs: EpochLogs;
   readonly log: Log;
 }
 
@@ -61,7 +63,7 @@ async function allowStay(to: number, peer: string, { served, record, log }: Roll
 
 /** @param appId 20 bytes, lower-case hex */
 export async function rollBackApp(appId: string, to: number, peer: string, services: RollbackServices): Promise<void> {
-  const { served, authorizer, record, log } = services;
+  const { served, authorizer, record, logs, log } = services;
   const from = served.appEpochs.get(appId) ?? 0;
   if (to >= from && !served.leaks.has(appId))
     throw invalidArgument(`this KMS has served no later app epoch than ${to} for ${appId}`);
@@ -69,7 +71,9 @@ export async function rollBackApp(appId: string, to: number, peer: string, servi
   if (named !== to)
     throw invalidArgument(`the policy names app epoch ${named} for ${appId}, not ${to}: change it first`);
   await record({ event: 'rollback', peer, appId, from, to });
-  await served.lowerApp(appId, to, marked).catch(notStored);
+  const versions = marked === undefined ? [] : await logs.versionsBeforeMark(appId, Infinity);
+  const later = versions.filter(({ firstEpoch }) => firstEpoch > (marked ?? 0)).map(({ name }) => name);
+  await served.lowerApp(appId, to, marked, later).catch(notStored);
   log.warn({ appId, from, to }, `an administrator went back from app epoch ${from} to ${to} for ${appId}`);
 }
 

@@ -4,7 +4,7 @@ import type { Keyring } from '../keyring.js';
 import type { KeyHistory } from './key-history.js';
 import type { LiveKeyring } from './live-keyring.js';
 import type { ServedRecordStore } from './served-epochs.js';
-import type { AppLeak } from './app-leak.js';
+import type { EarlierVersion } from './app-leak.js';
 
 /** Port: the audit logs of the root epochs. */
 export interface EpochLogs {
@@ -16,8 +16,7 @@ export interface EpochLogs {
   appsHeldTo(rootEpoch: number, currentEpoch: number): Promise<readonly string[]>;
   /** Never rejects. */
   history(): Promise<KeyHistory>;
-  /** Widens a policy's last leaked epoch to all that was served before that mark. */
-  leak(appId: string, marked: number): Promise<AppLeak>;
+  versionsBeforeMark(appId: string, marked: number): Promise<readonly EarlierVersion[]>;
 }
 
 /** Ids that a message names. */

@@ -265,9 +265,7 @@ export class PeerEpochs implements EpochWitnesses {
           await this.#askAbout(appId, [url], RELEASE_PATIENCE_MS);
         if (difference === null) continue;
         this.#compared.set(appId, -1);
-        problems.push(
-          disagreement(`${url} ${difference}`, `${NEWEST_POLICY}, and if you mean to go back, confirm that on each`),
-        );
+        problems.push(disagreement(`${url} ${difference[0]}`, difference[1]));
       } catch {
         // The peer is older than this call, or does not know the application.
       }
@@ -276,14 +274,27 @@ export class PeerEpochs implements EpochWitnesses {
   }
 }
 
-function differenceOf(appId: string, theirs: KeyEpochs & Testimony, own: typeof theirs): string | null {
+function differenceOf(
+  appId: string,
+  theirs: KeyEpochs & Testimony,
+  own: typeof theirs,
+): readonly [text: string, advice: string] | null {
   const kind = own.appEpoch === theirs.appEpoch ? 'root' : 'app';
   const [there, here] = [theirs[`${kind}Epoch`], own[`${kind}Epoch`]];
-  if (there !== here) return `serves ${kind} epoch ${there} of ${appId}, and this KMS epoch ${here}`;
+  if (there !== here)
+    return [
+      `serves ${kind} epoch ${there} of ${appId}, and this KMS epoch ${here}`,
+      `${NEWEST_POLICY}, and if you mean to go back, confirm that on each`,
+    ];
   const [known, knownHere] = [theirs, own].map(({ leak }) =>
     leak ? `a leak up to app epoch ${leak.appEpoch}` : 'no leak',
   );
-  return known === knownHere ? null : `knows of ${known} of ${appId}, and this KMS of ${knownHere}`;
+  return known === knownHere
+    ? null
+    : [
+        `knows of ${known} of ${appId}, and this KMS of ${knownHere}`,
+        'give every replica a policy that marks the wider leak',
+      ];
 }
 
 /** After a leak, a rollback is the one thing not to do. */

@@ -81,7 +81,7 @@ export async function reportOf(
       ...(apps?.notes ?? []),
       ...(await next.notes(keyring)),
       ...(registry === undefined && rules.authorizer.epochSource.kind !== 'listed' ? [NO_EPOCHS] : []),
-      ...peers.silent.map((url) => `${url} gave no answer, so its epochs were not compared with these.`),
+      ...peers.silent.map(notCompared),
       ...(isRotated && served.store.path === null ? [FORGETFUL] : []),
     ],
   };
@@ -106,7 +106,10 @@ export async function appEpochReport(
     epoch === null
       ? 'The policy did not say which app epoch is current.'
       : `This KMS has the application at app epoch ${epoch}, and ${mark}.`;
-  return { problems: [...others.filter((text) => text.includes(appId)), ...problems], notes: [state, ...notes] };
+  return {
+    problems: [...others.filter((text) => text.includes(appId)), ...problems],
+    notes: [state, ...notes, ...peers.silent.map(notCompared)],
+  };
 }
 
 /** The applications whose epoch went back, a sentence each. */
@@ -114,4 +117,8 @@ export function appSetbacks(guard: EpochGuard): readonly string[] {
   const all = guard.setbacks();
   const more = all.length > NAMED_APPS ? [`the epochs of ${all.length - NAMED_APPS} more applications went back`] : [];
   return [...all.slice(0, NAMED_APPS).map(describeSetback), ...more, ...guard.stayProblems()];
+}
+
+function notCompared(url: string): string {
+  return `${url} gave no answer, so its epochs were not compared with these.`;
 }

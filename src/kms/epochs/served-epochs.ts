@@ -169,13 +169,19 @@ export class ServedEpochs {
     });
   }
 
-  /** As `lowerRoot`. @param marked the last leaked epoch by the policy, to which a wider leak is cut back */
-  lowerApp(appId: string, epoch: number, marked = NO_LEAK): Promise<void> {
+  /**
+   * As `lowerRoot`.
+   * @param marked the last leaked epoch by the policy, to which a wider leak is cut back
+   * @param later the versions that began after that epoch
+   */
+  lowerApp(appId: string, epoch: number, marked = NO_LEAK, later: readonly string[] = []): Promise<void> {
     const lowered = (appEpochs: Map<string, number>, leaks: Map<string, AppLeak>): Partial<ServedRecord> => {
       if (epoch === 0) appEpochs.delete(appId);
       else appEpochs.set(appId, epoch);
+      const known = leaks.get(appId);
       if (marked === NO_LEAK) leaks.delete(appId);
-      else if (marked < (leaks.get(appId)?.appEpoch ?? NO_LEAK)) leaks.set(appId, { appEpoch: marked, versions: [] });
+      else if (known !== undefined && marked < known.appEpoch)
+        leaks.set(appId, { appEpoch: marked, versions: known.versions.filter((name) => !later.includes(name)) });
       return { appEpochs, leaks };
     };
     return this.#alone(async () => {

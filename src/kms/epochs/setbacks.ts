@@ -35,7 +35,7 @@ export function setbacksIn(
 export function describeSetback({ appId, served, named, unmarked }: AppSetback): string {
   const confirm = `confirm it with \`dstack kms epochs rollback --app-id ${appId} --app-epoch ${named}\` while the KMS runs`;
   return unmarked !== undefined
-    ? `the policy lacks the mark of a leak of ${appId} up to app epoch ${unmarked}, the last one that a thief may have. If a newer policy has that mark, put its entry back whole. Otherwise run \`dstack policy leaked --app-id ${appId} --policy <file>\` for every copy, until this problem ends. Only after a false alarm, ${confirm}`
+    ? `the policy lacks the mark of a leak of ${appId} up to app epoch ${unmarked}, the last one that a thief may have. If a newer policy has that mark, put its entry back whole. Otherwise run \`dstack policy leaked --app-id ${appId} --to ${Math.max(served, named, unmarked) + 1} --policy <file>\` for every copy, or make that edit in your policy service. Only after a false alarm, ${confirm}`
     : `the policy went back from app epoch ${served} to ${named} for ${appId}: undo that, or ${confirm}`;
 }
 

@@ -1,4 +1,5 @@
 // One short sequence of the model for each rule of rotation. `play` checks all invariants after every step.
+import { rmSync } from 'node:fs';
 import { describe, expect, it, onTestFinished } from 'vitest';
 import { discardEpoch } from '../../../src/cli/kms/epochs.js';
 import { move, stay } from '../../../src/cli/policy/epochs.js';
@@ -329,4 +330,36 @@ it('a running caller does not pass for a newer boot flow', async () => {
   const world = await after({ app: 'F1' }, ['stealKeys', 'app']);
   const report = await world.fleet.at(0).admin('CheckAppEpoch', { app_id: appIdOf('app') });
   expect(report.json()['problems']).toEqual([expect.stringContaining('an older boot flow')]);
+});
+
+it('a root that is activated again needs another restart of the gateway', async () => {
+  const back: Step[] = [['reboot', 'gateway'], ['rollBackPolicy', 1], ['confirmRollback'], ['reboot', 'gateway']];
+  const { fleet } = await after({ gateway: 'F3', app: 'F3' }, ['prepare'], ['stay'], ['activate'], ...back, [
+    'activate',
+  ]);
+  expect((await fleet.at(0).epochs()).notes.join()).toContain('Restart the gateway');
+});
+
+it('a recovered application outlasts a time without the mark and its record, as under release 0.3', async () => {
+  const world = await after({ app: 'F3' }, ...APP_LEAK, ['recover']);
+  const [kms, { policy }] = [world.fleet.at(0), world.fleet];
+  await kms.stop();
+  rmSync(kms.path('keys', 'served-epochs.json'));
+  kms.publish({
+    ...policy,
+    apps: { ...policy.apps, app: { composeHashes: [versionOf('app', 1)], currentAppEpoch: 1 } },
+  });
+  await kms.start();
+  expect(await trouble(world)).toBeNull();
+  kms.publish(policy);
+  expect(await trouble(world)).toBeNull();
+});
+
+it('a late stay keeps the gateway too, so that its advised restart works', async () => {
+  const world = await after({ gateway: 'F3', app: 'F3' }, ['prepare'], ['activate']);
+  const kms = world.fleet.at(0);
+  await stay({ policy: kms.workspace.policyFile, json: true, appId: appIdOf('app'), rootEpoch: 0 });
+  await kms.epochs('RollBackEpoch', { root_epoch: 0 });
+  await world.boot(world.guest('gateway'));
+  expect(await trouble(world)).toBeNull();
 });

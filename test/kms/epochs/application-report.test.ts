@@ -20,6 +20,7 @@ const HISTORY: KeyHistory = {
   gatewayRoots: new Map(),
 };
 const FILE = asFile(new Map(['agent', 'old', 'new', 'unseen', GATEWAY].map((id) => [id, 0])));
+const MOVED = { apps: new Map([['new', { ...guest('new'), newestRoot: 1 }]]) };
 const ALL = { agent: 0, old: 0, new: 0, unseen: 0, [GATEWAY]: 0 };
 
 interface Situation {
@@ -114,7 +115,16 @@ it.each<[string, Situation, RegExp, RegExp]>([
     /old/,
     /do not restart it/,
   ],
-  ['no rotation', { ...FILE, active: true }, /^$/, /^$/],
+  ['a forgotten stay', { ...FILE, active: true }, /^$/, /do not stay: old, new\..*Let them stay/],
+  ['the same after a leak', { ...FILE, active: true, leak: true }, /^$/, /do not stay: old, new\..*fresh disk/],
+  [
+    'a late stay without the gateway',
+    { ...FILE, active: true, stays: { old: 0 } },
+    /^$/,
+    /Let the gateway stay.*do not stay: new\./s,
+  ],
+  ['a second activation', { ...FILE, stays: ALL, history: MOVED }, /^$/, /before a rollback: new\./],
+  ['a finished rotation', { ...FILE, active: true, history: MOVED }, /^$/, /^$/],
 ])('reports on %s', async (_, situation, problems, notes) => {
   expect(await report(situation)).toEqual({
     problems: expect.stringMatching(problems),

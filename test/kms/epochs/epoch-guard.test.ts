@@ -8,6 +8,7 @@ import { MACHINE } from '../../support/chain/machines.js';
 import { AS_SERVICE, asFile, registryOf, rootsOf, servedOf } from '../../support/kms/held-roots.js';
 import { guardedPolicy } from '../../../src/kms/epochs/release-policy.js';
 import { NO_EPOCH_LOGS } from '../../../src/kms/audit/epoch-log-files.js';
+import { PolicyError } from '../../../src/lib/errors/policy-error.js';
 
 /** A KMS that has served epoch 2 of `app`. Its policy names the app epochs of `answers` in turn, and then the last. */
 function guarded(answers: number[], more: Partial<AppAuthorizer> = {}, isChain = false, witnesses?: EpochWitnesses) {
@@ -173,4 +174,19 @@ it('does not record an epoch that is refused for its missing mark', async () => 
   await ask();
   await around.appEpoch('app', 'peer');
   expect(await ask()).toBe(2);
+});
+
+it('learns a mark while the service denies every version', async () => {
+  const allowed = [true, false];
+  const authorizeApp = async () => {
+    if (!allowed.shift()) throw new PolicyError('NOT_REGISTERED', 'denied');
+    return { gatewayAppId: '', epochs: registryOf('AB', 2) };
+  };
+  const { ask, served } = guarded([3], {
+    authorizeApp,
+    epochSource: { ...AS_SERVICE.epochSource, leakedAppEpoch: async () => 2 },
+  });
+  await ask();
+  await expect(ask()).rejects.toThrow('denied');
+  await expect.poll(() => served.leaks.get('app')?.appEpoch).toBe(2);
 });

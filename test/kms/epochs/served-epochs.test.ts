@@ -105,12 +105,12 @@ it('a full disk refuses nothing when a stay ends, but the first key after the ma
 });
 
 it.each([
-  [1, { appEpoch: 1, versions: ['old'] }],
-  [0, { appEpoch: 0, versions: [] }],
+  [1, { appEpoch: 1, versions: ['old', 'new'] }],
+  [0, { appEpoch: 0, versions: ['old'] }],
   [undefined, undefined],
 ])('a rollback under a policy with the mark %s leaves the leak %j', async (marked, left) => {
   const { served } = servedOf('');
-  await served.rememberApp(serving('A'), 'app', 3, { appEpoch: 1, versions: ['old'] });
-  await served.lowerApp('app', 2, marked);
+  await served.rememberApp(serving('A'), 'app', 3, { appEpoch: 1, versions: ['old', 'new'] });
+  await served.lowerApp('app', 2, marked, ['new']);
   expect(served.leaks.get('app')).toEqual(left);
 });
