@@ -50,6 +50,7 @@ export const EXAMPLES = {
   'dstack.kms.v1.Admin/CheckAppEpoch': { app_id: '11'.repeat(20) },
   'dstack.kms.v1.Admin/CreateRootEpoch': { replace: false },
   'dstack.kms.v1.Admin/FetchRootEpochs': { source_url: '' },
+  'dstack.kms.v1.Admin/ReadAuditLog': { sign: true },
   'dstack.kms.v1.Admin/RollBackEpoch': { root_epoch: 0 },
   'dstack.kms.v1.Admin/GetKmsKey': { vm_config: '' },
   'dstack.kms.v1.Admin/GetSessionEvidence': { nonce: '00'.repeat(32) },

@@ -12,10 +12,11 @@ import { auditDirectory } from '../../kms/audit/directory.js';
 import { auditMetrics } from '../../kms/audit/metrics.js';
 import { namedLogs, setAsideForeignLog } from '../../kms/audit/epoch-log-files.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
+import { type PeerAlarms, storedAlarms } from '../../kms/audit/peer-alarms.js';
 import { PeerLogs, type PeerLogsOptions } from '../../kms/audit/peer-logs.js';
 import { processLogStore } from '../../kms/audit/process-log-store.js';
 import { readCheckpoint } from '../../kms/audit/read-checkpoint.js';
-import { startRetention } from '../../kms/audit/retention.js';
+import { type Retention, startRetention } from '../../kms/audit/retention.js';
 import { SegmentFiles } from '../../kms/audit/segment-files.js';
 import { createKmsCall } from '../../client/kms-call.js';
 import { withCertificateLog } from '../../kms/certificate-log.js';
@@ -28,6 +29,8 @@ export interface KmsAudit {
   readonly releases: ReleaseLog;
   readonly positions: () => AuditPositions;
   readonly log: AuditLog;
+  readonly alarms: PeerAlarms;
+  readonly retention: Retention | null;
   stopWatchingPeers(): void;
   metrics(): readonly Metric[];
 }
@@ -69,17 +72,17 @@ export async function startAudit(
     root,
     ask: checkpointOf(services),
     memory: directory === null ? NO_CHECKPOINT_FILE : checkpointFile(directory),
-    brokenEarlier: base === null ? [] : await brokenLogs(otherLogs.map(({ epoch }) => logDirectory(base, epoch))),
+    earlier: storedAlarms(base === null ? [] : otherLogs.map(({ epoch }) => checkpointFile(logDirectory(base, epoch)))),
     ownLog: () => audit.checkpoint?.log,
     logsAreTemporary: directory === null,
     log,
   });
   await audit.start();
   const days = config.audit.retentionDays ?? null;
-  const stopRetention = directory === null ? null : startRetention({ directory, days, audit, log });
+  const retention = directory === null ? null : startRetention({ directory, days, audit, log });
   services.closeToo(async () => {
     peers.close();
-    await stopRetention?.();
+    await retention?.stop();
     await audit.close();
   });
   await peers.start();
@@ -89,6 +92,8 @@ export async function startAudit(
     releases: withCertificateLog(audit, log),
     positions: () => ({ own: audit.checkpoint, peers: peers.checkpoints }),
     log: audit,
+    alarms: peers,
+    retention,
     stopWatchingPeers: () => peers.close(),
     metrics: () => [...auditMetrics(audit), ...peers.metrics()],
   };
@@ -113,17 +118,6 @@ export async function recordRestore(
     services.log.error({ error: messageChain(error) }, 'the restore is not in the audit log');
   }
   await Promise.allSettled(closers.map((close) => close()));
-}
-
-async function brokenLogs(directories: readonly string[]): Promise<readonly string[]> {
-  const known = await Promise.all(
-    directories.map((directory) =>
-      checkpointFile(directory)
-        .load()
-        .catch(() => null),
-    ),
-  );
-  return known.flatMap((each) => [...(each?.broken ?? []), ...(each?.replaced ?? []).map(({ log }) => log)]);
 }
 
 function checkpointOf({ evidence, verifier, rules, random }: KmsServices): PeerLogsOptions['ask'] {

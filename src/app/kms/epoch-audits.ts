@@ -1,6 +1,7 @@
 import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import type { ServedRoots } from '../../kms/epochs/served-roots.js';
+import type { AdministeredAudit } from '../../kms/audit/acknowledge.js';
 import { trimLog } from '../../kms/audit/epoch-log-files.js';
 import { logDirectory } from '../../kms/audit/epoch-logs.js';
 import { type KmsAudit, startAudit } from './audit.js';
@@ -49,6 +50,12 @@ export class EpochAudits {
       });
       return audit;
     });
+  }
+
+  /** @param current the audit of the root that is being served */
+  administered(current: KmsAudit): AdministeredAudit {
+    const writers = new Map([...this.#open].map(([epoch, { audit }]) => [epoch, audit.log]));
+    return { ...current, directory: this.#directory, writers };
   }
 
   close(): Promise<void> {

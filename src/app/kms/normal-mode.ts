@@ -116,6 +116,7 @@ export async function prepareServingMode(services: KmsServices, waiting: Waiting
     rotation,
     fleet,
     decisions: () => decisions,
+    audit: () => audits.administered(audit),
     createBackup: (peer) =>
       createBackup(peer, {
         ...services,

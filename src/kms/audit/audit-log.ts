@@ -4,14 +4,14 @@ import { AuditLogError } from '../../lib/errors/audit-log-error.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { ServiceError } from '../../lib/errors/service-error.js';
 import type { BackupRecord } from '../backup/create-backup.js';
-import type { BackupPolicy } from '../backup/holders.js';
 import type { AuditKeys, LogCheckpoint } from '../log-checkpoint.js';
 import type { Release, ReleaseLog } from '../release-log.js';
-import { type Batch, batchAfter, CHECKPOINT_RECORDS, timeMember } from './batch.js';
+import { type Batch, batchAfter, CHECKPOINT_RECORDS, membersOf } from './batch.js';
 import { type ChainEnd, NO_RECORDS } from './chain.js';
-import { LastRoom } from './last-room.js';
+import { LastRoom, LEAVES, partLeftBy } from './last-room.js';
 import type { RecordStore } from './record-store.js';
 import { releaseMembers } from './release-members.js';
+import { type StartOptions, startRecord } from './start-record.js';
 
 /** Bytes written at once, unless a single record is longer. */
 const MAX_WRITE = 256 * 1024;
@@ -22,15 +22,10 @@ const TEND_MS = 5_000;
 /** Milliseconds for which releases are refused at once after a failure, so that a broken disk is not tried for each. */
 const PAUSE_MS = 1_000;
 
-export interface AuditLogOptions {
-  readonly store: RecordStore;
+export interface AuditLogOptions extends StartOptions {
   readonly keys: AuditKeys;
   /** secp256k1 root public key, hex. */
   readonly root: string;
-  /** Recorded at every start; null or missing when backups are off. */
-  readonly backup?: BackupPolicy | null;
-  /** Recorded at every start: the logs of other root epochs in this directory, so that none can vanish unnoticed. */
-  readonly otherLogs?: readonly { readonly epoch: number; readonly log: string }[];
   readonly random: (length: number) => Uint8Array;
   readonly log: ProcessLog;
 }
@@ -43,10 +38,12 @@ export interface ProcessLog {
 }
 
 interface Waiting {
-  /** Members of the record, JSON without braces. */
+  /** Members of the record, JSON without braces; "" to ask only for a signature. */
   readonly members: string;
   /** True when a checkpoint must follow in the same write. */
-  readonly sign?: boolean;
+  readonly sign: boolean;
+  /** The part of the reserve that it may not use. */
+  readonly leaves: number;
   readonly done: () => void;
   readonly failed: (error: unknown) => void;
 }
@@ -71,7 +68,6 @@ export class AuditLog implements ReleaseLog {
   /** The last one written. */
   #checkpoint: LogCheckpoint | null = null;
   #signedAt = 0;
-  #mustSign = false;
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: AuditLogOptions) {
@@ -86,34 +82,43 @@ export class AuditLog implements ReleaseLog {
   }
 
   append(release: Release): Promise<void> {
-    return this.#append(releaseMembers(release, this.#options.keys), release.admission.bootInfo.appId);
-  }
-
-  appendBackup(peer: string, backup: BackupRecord): Promise<void> {
-    return this.#append({ release: 'CreateBackup', peer, backup }, '');
-  }
-
-  #append(record: object, appId: string): Promise<void> {
+    const record = releaseMembers(release, this.#options.keys);
+    if (release.method === 'GetKmsKey') return this.appendSigned(record);
     const failure = this.#failure;
     if (failure !== null && performance.now() - failure.at < PAUSE_MS) return Promise.reject(refusal(failure.error));
-    const members = `${timeMember()},${JSON.stringify(record).slice(1, -1)}`;
-    if (this.#nextProblem !== null && !this.#lastRoom.admits(appId, members.length, this.#options.store.room))
+    const members = membersOf(record);
+    const { room, reserve } = this.#options.store;
+    const { appId } = release.admission.bootInfo;
+    if (this.#nextProblem !== null && !this.#lastRoom.admits(appId, members.length, room - reserve))
       return Promise.reject(
         new ServiceError('RESOURCE_EXHAUSTED', 'the disk of the audit log is full, and what is left is for others'),
       );
+    return this.#queue(members, false, LEAVES.usual);
+  }
+
+  appendBackup(peer: string, backup: BackupRecord): Promise<void> {
+    return this.appendSigned({ release: 'CreateBackup', peer, backup });
+  }
+
+  /** Records an export of the roots, or an act of the KMS itself. Resolves when it is on the disk with a signature. */
+  appendSigned(record: object): Promise<void> {
+    return this.#queue(membersOf(record), true, partLeftBy(record));
+  }
+
+  /** Resolves when a signature covers every record so far. */
+  async signNow(): Promise<void> {
+    if (this.#checkpoint === null || this.#hasUnsigned) await this.#queue('', true, LEAVES.signature);
+  }
+
+  #queue(members: string, sign: boolean, leaves: number): Promise<void> {
     return new Promise((done, failed) => {
-      this.#waiting.push({ members, done, failed });
+      this.#waiting.push({ members, sign, leaves, done, failed });
       this.#writing ??= this.#writeAll();
     });
   }
 
-  /** Records an act of the KMS itself. Resolves when it is on the disk with a signature. */
-  appendSigned(record: object): Promise<void> {
-    const members = `${timeMember()},${JSON.stringify(record).slice(1, -1)}`;
-    return new Promise((done, failed) => {
-      this.#waiting.push({ members, sign: true, done, failed });
-      this.#writing ??= this.#writeAll();
-    });
+  get openFile(): RecordStore['openFile'] {
+    return this.#options.store.openFile;
   }
 
   /** Signed position of the log; null until it could be written. */
@@ -142,7 +147,7 @@ export class AuditLog implements ReleaseLog {
 
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    if (this.#failure === null && this.#hasUnsigned) await this.#sign();
+    if ((this.#failure === null || this.#nextProblem !== null) && this.#hasUnsigned) await this.#sign();
     await this.#writing;
     await this.#options.store.close();
   }
@@ -152,42 +157,52 @@ export class AuditLog implements ReleaseLog {
     return this.#end.count > (this.#checkpoint?.count ?? 0) + 1;
   }
 
+  /** Never rejects. A start takes nothing from the reserve: its record waits for the next write. */
   async #sign(): Promise<void> {
-    this.#mustSign = true;
-    this.#writing ??= this.#writeAll();
-    await this.#writing;
+    const leaves = this.#checkpoint !== null && this.#hasUnsigned ? LEAVES.signature : LEAVES.usual;
+    await this.#queue('', true, leaves).catch(() => undefined);
   }
 
   /** Never rejects. */
   async #writeAll(): Promise<void> {
-    while (this.#waiting.length > 0 || this.#mustSign) {
+    while (this.#waiting.length > 0) {
       // Calls that arrived together reach the log in the same turn of the event loop.
       await nextTurn();
-      const batch = this.#take();
-      this.#mustSign ||= batch.some(({ sign }) => sign === true);
+      const leaves = this.#waiting[0]?.leaves ?? LEAVES.usual;
+      const batch = this.#take(leaves);
       try {
-        await this.#write(batch.map(({ members }) => members));
+        await this.#write(batch, leaves);
         for (const { done } of batch) done();
       } catch (error) {
         this.#note(error);
-        for (const { failed } of [...batch, ...this.#waiting.splice(0)]) failed(refusal(error));
-        this.#mustSign = false;
+        const all = [...batch, ...this.#waiting];
+        this.#waiting = all.filter((each) => each.leaves < leaves);
+        for (const each of all) if (each.leaves >= leaves) each.failed(refusal(error));
       }
     }
     this.#writing = null;
   }
 
-  #take(): readonly Waiting[] {
+  #take(leaves: number): readonly Waiting[] {
     let bytes = 0;
-    const first = this.#waiting.findIndex(({ members }) => (bytes += members.length) > MAX_WRITE);
+    const first = this.#waiting.findIndex(
+      (each) => each.leaves !== leaves || (bytes += each.members.length) > MAX_WRITE,
+    );
     return this.#waiting.splice(0, first === -1 ? this.#waiting.length : Math.max(1, first));
   }
 
-  async #write(records: readonly string[]): Promise<void> {
+  async #write(records: readonly Waiting[], leaves: number): Promise<void> {
     const { store, log } = this.#options;
     if (this.#name === '') await this.#open();
     let batch = this.#batch(records);
-    const isFull = store.room <= 0 || (!store.isFresh && batch.bytes.length > store.room);
+    const left = store.room - batch.bytes.length;
+    let isInReserve = false;
+    if (left < store.reserve)
+      await store.prepareNext().catch((error: unknown) => {
+        if (left < store.reserve * leaves) throw error;
+        isInReserve = true;
+      });
+    const isFull = store.room <= 0 || (!store.isFresh && left < 0);
     if (isFull) {
       await store.startNext(this.#end);
       batch = this.#batch(records);
@@ -200,42 +215,29 @@ export class AuditLog implements ReleaseLog {
     if (batch.checkpoint !== null) {
       this.#checkpoint = batch.checkpoint;
       this.#signedAt = performance.now();
-      this.#mustSign = false;
     }
+    if (isInReserve) return;
     if (this.#failure !== null) log.info({}, 'the audit log can be written again, and keys are released');
     this.#failure = null;
   }
 
   async #open(): Promise<void> {
-    const { store, log, random, otherLogs = [] } = this.#options;
-    const { log: name, end, cut, isDamaged } = await store.open();
-    let kept = '';
-    if (isDamaged) {
-      kept = await store.keepDamaged().catch(() => 'nowhere: it could not be copied');
-      log.error(
-        { records: end.count, cut, kept },
-        'the audit log is damaged after its last good record, and goes on there',
-      );
-    } else if (cut > 0)
-      log.warn(
-        { records: end.count, cut },
-        'the last write of the audit log was interrupted; what there is of it is cut off',
-      );
-    this.#start = `${timeMember()},"event":"start"${cut === 0 ? '' : `,"cut":${cut}`}${kept === '' ? '' : `,"kept":${JSON.stringify(kept)}`}`;
-    if (this.#options.backup) this.#start += `,"backup":${JSON.stringify(this.#options.backup)}`;
-    if (otherLogs.length > 0) this.#start += `,"otherLogs":${JSON.stringify(otherLogs)}`;
-    this.#end = end;
-    this.#name = name ?? hex(random(16));
+    const found = await this.#options.store.open();
+    this.#start = await startRecord(found, this.#options);
+    this.#end = found.end;
+    this.#name = found.log ?? hex(this.#options.random(16));
   }
 
-  #batch(records: readonly string[]): Batch {
+  #batch(waiting: readonly Waiting[]): Batch {
+    const records = waiting.map(({ members }) => members).filter((members) => members !== '');
+    const mustSign = waiting.some(({ sign }) => sign);
     const { store, keys, root } = this.#options;
     const content = {
       log: this.#name,
       root,
       isFirst: store.isFresh,
       records: this.#start === null ? records : [this.#start, ...records],
-      signFrom: this.#mustSign || this.#checkpoint === null ? 0 : this.#checkpoint.count + CHECKPOINT_RECORDS + 1,
+      signFrom: mustSign || this.#checkpoint === null ? 0 : this.#checkpoint.count + CHECKPOINT_RECORDS + 1,
     };
     return batchAfter(this.#end, content, keys);
   }

@@ -52,6 +52,11 @@ export function batchAfter(
 }
 
 /** When a record was asked for, as a member of it. */
-export function timeMember(): string {
+function timeMember(): string {
   return `"time":"${new Date().toISOString()}"`;
+}
+
+/** A record with the present time, as JSON without braces. */
+export function membersOf(record: object): string {
+  return `${timeMember()},${JSON.stringify(record).slice(1, -1)}`;
 }

@@ -3,7 +3,7 @@ import { JsonFields } from '../../lib/encoding/json-fields.js';
 import { KeyStoreError } from '../../lib/errors/key-store-error.js';
 import { readFileBounded } from '../../lib/files/bounded-file.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
-import type { CheckpointMemory, KnownLogs } from './peer-logs.js';
+import type { CheckpointMemory, KnownLogs } from './peer-alarms.js';
 import { checkpointJson, MAX_PEER_CHECKPOINTS, readCheckpoint } from './read-checkpoint.js';
 
 const MAX_BYTES = 256 * 1024;

@@ -159,7 +159,7 @@ export async function firstHeader(directory: string): Promise<SegmentHeader | nu
   return first === undefined ? null : headerOfFile(join(directory, first)).catch(() => null);
 }
 
-async function headerOfFile(path: string): Promise<SegmentHeader | null> {
+export async function headerOfFile(path: string): Promise<SegmentHeader | null> {
   const file = await open(path);
   const { buffer } = await file.read(Buffer.alloc(HEADER_BYTES)).finally(() => file.close());
   const record = parseRecord(buffer.toString('utf8', 0, Math.max(0, buffer.indexOf('\n'))));

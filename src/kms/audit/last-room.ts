@@ -18,3 +18,15 @@ export class LastRoom {
     this.#used.clear();
   }
 }
+
+/**
+ * The end of a file is a reserve for as long as no next file can be allocated. Each kind of record leaves this part of
+ * it to the kinds after it. So neither restarts nor scheduled backups use up the room for a handover or a deletion.
+ */
+export const LEAVES = { usual: 1, signature: 0.5, administration: 0.25, wayOut: 0 } as const;
+
+export function partLeftBy(record: object): number {
+  const kind = 'release' in record ? record.release : 'event' in record ? record.event : null;
+  if (kind === 'GetKmsKey' || kind === 'retention' || 'archived' in record) return LEAVES.wayOut;
+  return kind === 'CreateBackup' || ('event' in record && kind !== 'time') ? LEAVES.administration : LEAVES.usual;
+}

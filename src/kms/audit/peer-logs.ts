@@ -1,9 +1,18 @@
+import { oneAtATime } from '../../lib/async/one-at-a-time.js';
 import { messageChain } from '../../lib/errors/base.js';
 import { isSignedBy, type LogCheckpoint } from '../log-checkpoint.js';
 import { gauge, type Metric } from '../../lib/metrics/metric.js';
 import type { ProcessLog } from './audit-log.js';
+import {
+  alarmsIn,
+  type CheckpointMemory,
+  type KnownLogs,
+  type PeerAlarm,
+  type PeerAlarms,
+  withoutAlarm,
+} from './peer-alarms.js';
 import { MAX_PEER_CHECKPOINTS } from './read-checkpoint.js';
-import { type PeerAddress, ReplacedLogs, type Replacement } from './replaced-logs.js';
+import { ReplacedLogs } from './replaced-logs.js';
 
 /** Milliseconds between two rounds. */
 const ROUND_MS = 60_000;
@@ -20,7 +29,7 @@ export interface PeerLogsOptions {
   /** Where the checkpoints survive a restart. */
   readonly memory: CheckpointMemory;
   /** Logs of other root epochs that were found broken or replaced. A rotation clears no alarm. */
-  readonly brokenEarlier?: readonly string[];
+  readonly earlier?: PeerAlarms;
   /** Name of the log of this KMS, which a URL may lead to as well. */
   readonly ownLog?: () => string | undefined;
   /** True where replicas have no audit directory, and so begin a log at every start. */
@@ -28,27 +37,11 @@ export interface PeerLogsOptions {
   readonly log: ProcessLog;
 }
 
-export interface KnownLogs {
-  /** The last position of each log, or that from which it went back. */
-  readonly checkpoints: readonly LogCheckpoint[];
-  /** Names of logs that went back. */
-  readonly broken: readonly string[];
-  readonly places?: readonly PeerAddress[];
-  readonly replaced?: readonly Replacement[];
-  /** The last position of each log that replaced another. */
-  readonly successors?: readonly LogCheckpoint[];
-}
-
-export interface CheckpointMemory {
-  load(): Promise<KnownLogs>;
-  save(known: KnownLogs): Promise<void>;
-}
-
 /**
  * Keeps the last checkpoint of the audit log of every peer, so that a peer whose log was cut, rewritten or removed is found out.
  * Responses need no verified connection: only the holders of the root can sign a checkpoint.
  */
-export class PeerLogs {
+export class PeerLogs implements PeerAlarms {
   readonly #options: PeerLogsOptions;
   /** By name of the log, the one changed last at the end. */
   readonly #known = new Map<string, LogCheckpoint>();
@@ -56,6 +49,8 @@ export class PeerLogs {
   readonly #broken = new Set<string>();
   readonly #replaced = new ReplacedLogs();
   readonly #stopped = new AbortController();
+  readonly #saving = oneAtATime();
+  #earlier: readonly PeerAlarm[] = [];
   #timer: NodeJS.Timeout | undefined;
 
   constructor(options: PeerLogsOptions) {
@@ -64,6 +59,7 @@ export class PeerLogs {
 
   async start(): Promise<void> {
     const { peers, memory, log, root } = this.#options;
+    this.#earlier = (await this.#options.earlier?.list()) ?? [];
     if (peers.length === 0) return;
     try {
       const { checkpoints, broken, places = [], replaced = [], successors = [] } = await memory.load();
@@ -87,16 +83,42 @@ export class PeerLogs {
     return [...this.#known.values()].filter(({ log }) => !this.#replaced.isSuccessor(log));
   }
 
+  get #state(): KnownLogs {
+    return {
+      checkpoints: this.checkpoints,
+      broken: [...this.#broken],
+      places: this.#replaced.addresses,
+      replaced: this.#replaced.replacements,
+      successors: [...this.#known.values()].filter((checkpoint) => this.#replaced.isSuccessor(checkpoint.log)),
+    };
+  }
+
+  get #alarms(): readonly PeerAlarm[] {
+    return [...this.#earlier, ...alarmsIn(this.#state)];
+  }
+
+  async list(): Promise<readonly PeerAlarm[]> {
+    return this.#alarms;
+  }
+
+  /** An alarm stays unless its end could be stored, since a restart would bring it back. */
+  clear(name: string): Promise<void> {
+    return this.#saving(async () => {
+      await this.#options.earlier?.clear(name);
+      this.#earlier = this.#earlier.filter(({ log }) => log !== name);
+      if (!this.#alarms.some(({ log }) => log === name)) return;
+      await this.#options.memory.save(withoutAlarm(this.#state, name));
+      if (this.#broken.delete(name)) this.#known.delete(name);
+      this.#replaced.forget(name);
+    });
+  }
+
   metrics(): readonly Metric[] {
     return [
       gauge(
         'dstack_kms_peer_audit_logs_broken',
         'Audit logs of other KMSs that have lost records which they had before.',
-        new Set([
-          ...(this.#options.brokenEarlier ?? []),
-          ...this.#broken,
-          ...this.#replaced.replacements.map(({ log }) => log),
-        ]).size,
+        new Set(this.#alarms.map(({ log }) => log)).size,
       ),
     ];
   }
@@ -125,7 +147,8 @@ export class PeerLogs {
             );
             return false;
           }
-          const kept = before.get(checkpoint.log);
+          // An administrator may have given that position up meanwhile.
+          const kept = this.#known.has(checkpoint.log) ? before.get(checkpoint.log) : undefined;
           const hasMoved = await this.#follow(url, checkpoint, kept, signal);
           return this.#compare(url, checkpoint, kept) || hasMoved;
         } catch (error) {
@@ -136,14 +159,7 @@ export class PeerLogs {
       }),
     );
     if (!news.includes(true)) return;
-    const known = {
-      checkpoints: this.checkpoints,
-      broken: [...this.#broken],
-      places: this.#replaced.addresses,
-      replaced: this.#replaced.replacements,
-      successors: [...this.#known.values()].filter((checkpoint) => this.#replaced.isSuccessor(checkpoint.log)),
-    };
-    await memory.save(known).catch((error: unknown) => {
+    await this.#saving(() => memory.save(this.#state)).catch((error: unknown) => {
       log.warn({ error: messageChain(error) }, 'the positions of the audit logs of other KMSs are kept in memory only');
     });
   }

@@ -14,6 +14,8 @@ export function processLogStore(log: RecordLog): RecordStore {
       return isFresh;
     },
     room: Number.POSITIVE_INFINITY,
+    reserve: 0,
+    openFile: null,
     open: async () => ({ log: null, end: NO_RECORDS, cut: 0, isDamaged: false }),
     keepDamaged: async () => '',
     write: async (records) => {

@@ -17,6 +17,10 @@ export interface RecordStore {
   readonly isFresh: boolean;
   /** Bytes that can be written before `startNext`. */
   readonly room: number;
+  /** Bytes at the end of `room` that are kept back while `prepareNext` fails. */
+  readonly reserve: number;
+  /** The file that is being written, and the bytes of it that count as written; null without one. */
+  readonly openFile: { readonly name: string; readonly bytes: number } | null;
   /** Finds the end of the log. Nothing else may be called before. */
   open(): Promise<FoundLog>;
   /** Copies the file whose end is damaged, before it is overwritten. Returns the name of the copy. */

@@ -47,6 +47,10 @@ export class ReplacedLogs {
     this.#successors.set(log, by);
   }
 
+  forget(log: string): void {
+    this.#successors.delete(log);
+  }
+
   /** Notes that `url` shows a log with all its known records, which is therefore not gone. True when that is news. */
   shows(url: string, log: string, isShared: boolean): boolean {
     const before = this.#addresses.get(url);

@@ -7,7 +7,7 @@ import { readLogFile } from './read-log.js';
 import { parseRecord } from './segment.js';
 import { segmentNames } from './segment-files.js';
 
-export const CLOCK_FILE = 'retention.json';
+const CLOCK_FILE = 'retention.json';
 const MAX_BYTES = 1024;
 /** A little faster than time itself, to make up for the hours in which the KMS did not run. */
 const PACE = 1.1;
@@ -48,6 +48,10 @@ export class RetentionClock {
     return ms;
   }
 
+  set(ms: number): void {
+    this.#last = { ms, at: this.#monotonicMs() };
+  }
+
   async save(): Promise<void> {
     if (this.#last === null) return;
     const content = `${JSON.stringify({ time: new Date(this.#last.ms).toISOString() })}\n`;
@@ -58,7 +62,8 @@ export class RetentionClock {
     const bytes = await readFileBounded(join(this.#directory, CLOCK_FILE), MAX_BYTES);
     if (bytes === null) return null;
     const ms = Date.parse(String(parseRecord(bytes.toString('utf8').trim())?.['time']));
-    if (Number.isNaN(ms)) throw new Error(`${CLOCK_FILE} has no time: write the present one into it`);
+    if (Number.isNaN(ms))
+      throw new Error(`${CLOCK_FILE} has no time: if the clock is right, run dstack kms acknowledge --clock`);
     return ms;
   }
 

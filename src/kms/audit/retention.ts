@@ -1,10 +1,10 @@
 import { constants } from 'node:fs';
-import { open, unlink } from 'node:fs/promises';
+import { open, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { messageChain } from '../../lib/errors/base.js';
 import type { Log } from '../../lib/log/log.js';
 import { DurableFiles } from '../../lib/files/durable-files.js';
-import { CLOCK_FILE, recordTimes, RetentionClock } from './retention-clock.js';
+import { recordTimes, RetentionClock } from './retention-clock.js';
 import { headerOf, type LogRecord, parseRecord } from './segment.js';
 import { segmentNames } from './segment-files.js';
 
@@ -28,6 +28,12 @@ export interface RetentionOptions {
   readonly log: Log;
 }
 
+export interface Retention {
+  /** Takes a time that an administrator has confirmed, in Unix milliseconds, and deletes the files that have expired. */
+  setTime(ms: number): Promise<void>;
+  readonly stop: () => Promise<void>;
+}
+
 /** null for any other record. */
 export function expiryIn({ event, through, before }: LogRecord): Expiry | null {
   return event === 'retention' && typeof through === 'number' && typeof before === 'string'
@@ -37,12 +43,12 @@ export function expiryIn({ event, through, before }: LogRecord): Expiry | null {
 
 /**
  * Deletes expired files now and every hour. Without `days` it only keeps the time, so that a clock that is wrong when
- * retention is turned on deletes nothing. Returns a function that stops it.
+ * retention is turned on deletes nothing.
  */
 export function startRetention(
   { days, ...options }: Omit<RetentionOptions, 'days'> & { readonly days: number | null },
   monotonicMs: () => number = () => performance.now(),
-): () => Promise<void> {
+): Retention {
   const { directory, log } = options;
   const clock = new RetentionClock(directory, monotonicMs);
   let wasBehind = false;
@@ -55,7 +61,7 @@ export function startRetention(
     if (isBehind && !wasBehind)
       log.warn(
         { clock: new Date(wallMs).toISOString(), used: new Date(nowMs).toISOString() },
-        `the clock has jumped or the KMS was stopped for long, and audit retention does not count that time; if the clock is right, see ${CLOCK_FILE} in the guide to the audit log`,
+        'the clock has jumped or the KMS was stopped for long, and audit retention does not count that time; if the clock is right, run dstack kms acknowledge --clock',
       );
     wasBehind = isBehind;
     // Deleting comes first, since it makes room on a full disk.
@@ -70,9 +76,19 @@ export function startRetention(
   };
   run();
   const timer = setInterval(run, HOUR_MS).unref();
-  return () => {
-    clearInterval(timer);
-    return running;
+  return {
+    setTime(ms) {
+      const done = running.then(() => {
+        clock.set(ms);
+        return days === null ? clock.save() : expire();
+      });
+      running = done.catch(() => undefined);
+      return done;
+    },
+    stop() {
+      clearInterval(timer);
+      return running;
+    },
   };
 }
 
@@ -101,12 +117,17 @@ export async function deleteExpired(
   }
   if (files === 0) return;
   await audit.appendSigned({ event: 'retention', days, through, before });
+  await deleteFiles(directory, names.slice(0, files));
+  log.info({ files, through, before }, 'deleted expired audit files');
+}
+
+/** Deletes in the given order, so an interruption leaves no gap. */
+export async function deleteFiles(directory: string, names: readonly string[]): Promise<void> {
   const disk = new DurableFiles();
-  for (const name of names.slice(0, files)) {
-    await unlink(join(directory, name));
+  for (const name of names) {
+    await rm(join(directory, name), { force: true });
     await disk.syncDirectory(directory);
   }
-  log.info({ files, through, before }, 'deleted expired audit files');
 }
 
 async function startOf(path: string): Promise<{ readonly n: number; readonly time: string } | null> {

@@ -38,6 +38,12 @@ export async function segmentNames(directory: string): Promise<readonly string[]
   return (await readdir(directory)).filter((name) => SEGMENT.test(name)).toSorted();
 }
 
+/** The number of the record that a file begins with; null for a name that no file of a log has. */
+export function firstRecordOf(name: string): number | null {
+  const digits = SEGMENT.exec(name)?.[1];
+  return digits === undefined ? null : Number(digits);
+}
+
 /**
  * A log in files of one size, whose blocks are allocated before they are needed: records overwrite zeros. So a full disk
  * stops the log only when this file and the next are full.
@@ -70,6 +76,14 @@ export class SegmentFiles implements RecordStore {
     return this.#size - this.#at;
   }
 
+  get reserve(): number {
+    return this.#size / 16;
+  }
+
+  get openFile(): RecordStore['openFile'] {
+    return this.#name === '' ? null : { name: this.#name, bytes: this.#at };
+  }
+
   async open(): Promise<FoundLog> {
     await this.#enter();
     return this.#findEnd();
@@ -92,7 +106,7 @@ export class SegmentFiles implements RecordStore {
     const problem =
       (await whyUnlockable(directory)) ??
       (this.#name === '' ? null : await whyUnopenable(this.#path(this.#name), SYNCED)) ??
-      (this.room < RECORD ? noNext : null);
+      (this.room < this.reserve + RECORD ? noNext : null);
     return { problem, nextProblem: noNext ?? noRoom, freeBytes };
   }
 

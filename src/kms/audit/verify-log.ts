@@ -31,6 +31,10 @@ export interface VerifyLogOptions {
   readonly onRelease?: (record: LogRecord) => void;
   /** The same for starts, rollbacks and deletions. */
   readonly onEvent?: (record: LogRecord) => void;
+  /** Called with every record once a signature covers it, up to the first problem. */
+  readonly onSigned?: (record: LogRecord) => void;
+  /** With `onSigned`: called at the end with the records after the last signature. */
+  readonly onUnsigned?: (record: LogRecord) => void;
 }
 
 export interface RecordRange {
@@ -82,6 +86,7 @@ export class LogCheck {
   #signed: LogCheckpoint | null = null;
   /** Number of the first record after the last signature. */
   #unsignedFrom = 1;
+  readonly #unsigned: LogRecord[] = [];
   #hasUnsignedRelease = false;
   #unsignedExpiry: Expiry | null = null;
   #expired: Expiry | null = null;
@@ -136,6 +141,7 @@ export class LogCheck {
     )
       reader.report(`none of the checkpoints is of this log, ${log}`);
     for (const checkpoint of this.#unseen) if (checkpoint.log === log) reader.report(this.#missing(checkpoint));
+    for (const record of this.#unsigned.splice(0)) this.#options.onUnsigned?.(record);
     return {
       log,
       root,
@@ -193,6 +199,7 @@ export class LogCheck {
 
   #record(name: string, { record, before, end }: LinkedRecord): void {
     this.#compareCutoff(record['time'], 'a later record');
+    if (this.#options.onSigned !== undefined && this.#unsigned.length <= MAX_UNSIGNED) this.#unsigned.push(record);
     if (record['release'] !== undefined) {
       this.#releases++;
       this.#hasUnsignedRelease = true;
@@ -238,6 +245,8 @@ export class LogCheck {
     this.#checkInterval(checkpoint.count);
     // Beyond a break in the chain, a signature says nothing about the records before the break.
     if (this.#reader.problems.length === 0) this.#signed = checkpoint;
+    for (const record of this.#unsigned.splice(0))
+      if (this.#reader.problems.length === 0) this.#options.onSigned?.(record);
     if (this.#unsignedExpiry !== null) this.#acceptExpiry(this.#unsignedExpiry);
     this.#unsignedFrom = end.count + 1;
     this.#hasUnsignedRelease = false;

@@ -4,6 +4,8 @@ import { hex } from '../../lib/encoding/hex.js';
 import { invalidArgument } from '../../lib/errors/service-error.js';
 import { healthRoute } from '../../http/rest/health-route.js';
 import { type ClearableImages, clearImageCache } from '../clear-image-cache.js';
+import { acknowledge, type AdministeredAudit } from '../audit/acknowledge.js';
+import { listLogs, readPage } from '../audit/log-pages.js';
 import type { MadeBackup } from '../backup/create-backup.js';
 import type { Handover } from '../handover.js';
 import type { ListedRefusal, RefusalList } from '../refusals/refusal-list.js';
@@ -39,6 +41,7 @@ export interface ServingKms {
   readonly fleet: FleetView;
   /** Those of the root that is current now. */
   readonly decisions: () => HandoverDependencies;
+  readonly audit: () => AdministeredAudit;
   readonly createBackup: (peer: string) => Promise<MadeBackup>;
 }
 
@@ -117,8 +120,13 @@ export function adminService({
       }),
 
       acknowledge: anonymous(
-        async ({ backup }, { caller }) => {
-          await serving().fleet.confirmBackup(backup, peerText(caller.peer));
+        async ({ backup, alarm, archived: range, clock }, { caller }) => {
+          if ([backup, alarm, range, clock].filter(Boolean).length !== 1)
+            throw invalidArgument('name exactly one of backup, alarm, archived and clock');
+          const peer = peerText(caller.peer);
+          const archived = range && { ...range, first: Number(range.first), last: Number(range.last) };
+          if (backup === '') await acknowledge(serving().audit(), peer, { alarm, archived, clock: Number(clock) });
+          else await serving().fleet.confirmBackup(backup, peer);
           return {};
         },
         { postOnly: true, maxBody: 2 * MAX_BACKUP_BYTES },
@@ -182,6 +190,16 @@ export function adminService({
             await rotation.rollBack(hex(appId), appEpoch, peer);
           else throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
           return rotation.report();
+        },
+        { postOnly: true },
+      ),
+
+      readAuditLog: anonymous(
+        async (request) => {
+          const audit = serving().audit();
+          if (request.file !== '') return readPage(audit, request);
+          const alarms = (await audit.alarms.list()).map((alarm) => ({ ...alarm, records: BigInt(alarm.records) }));
+          return { ...(await listLogs(audit, request.sign)), alarms };
         },
         { postOnly: true },
       ),

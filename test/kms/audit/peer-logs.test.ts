@@ -6,7 +6,8 @@ import type { LogCheckpoint } from '../../../src/kms/log-checkpoint.js';
 import { SILENT } from '../../../src/lib/log/log.js';
 import { metricsText } from '../../../src/lib/metrics/metric.js';
 import { checkpointFile } from '../../../src/kms/audit/checkpoint-file.js';
-import { type KnownLogs, PeerLogs } from '../../../src/kms/audit/peer-logs.js';
+import type { KnownLogs } from '../../../src/kms/audit/peer-alarms.js';
+import { PeerLogs } from '../../../src/kms/audit/peer-logs.js';
 import { auditKeys, newDirectory, root } from '../../support/kms/audit-log.js';
 
 const URL_OF_PEER = 'https://kms-a.example';

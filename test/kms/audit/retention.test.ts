@@ -107,7 +107,7 @@ it('deletes nothing early under a clock that is ahead, however often the KMS sta
     const opened = await openLog(directory, undefined, 8192);
     const readings = [0, runningDays * 86_400_000];
     vi.useFakeTimers({ toFake: ['Date', 'setInterval', 'clearInterval'], now: day(date) });
-    const stop = startRetention({ directory, days: 10, audit: opened.audit, log }, () => readings.shift() ?? 0);
+    const { stop } = startRetention({ directory, days: 10, audit: opened.audit, log }, () => readings.shift() ?? 0);
     vi.advanceTimersByTime(3_600_000);
     await stop();
     await opened.audit.close();
@@ -132,7 +132,7 @@ it('deletes nothing when it is turned on under a clock that was ahead before', a
   ] as const) {
     vi.setSystemTime(day(date));
     const opened = await openLog(directory, undefined, 8192);
-    await startRetention({ directory, days, audit: opened.audit, log: SILENT })();
+    await startRetention({ directory, days, audit: opened.audit, log: SILENT }).stop();
     await opened.audit.append(releaseTo('a caller'));
     await opened.audit.close();
   }
@@ -142,7 +142,7 @@ it('deletes nothing when it is turned on under a clock that was ahead before', a
 it('keeps what a quiet KMS has written under a clock that was behind', async () => {
   const kms = await eightDays();
   vi.useFakeTimers({ toFake: ['Date', 'setInterval', 'clearInterval'], now: day(20) });
-  const stop = startRetention({ ...kms, days: 400 }, () => 0);
+  const { stop } = startRetention({ ...kms, days: 400 }, () => 0);
   vi.advanceTimersByTime(6 * 3_600_000);
   await stop();
   vi.setSystemTime(day(8));

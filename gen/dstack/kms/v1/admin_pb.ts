@@ -17,7 +17,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/admin.proto.
  */
 export const file_dstack_kms_v1_admin: GenFile = /*@__PURE__*/
-  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSK7AwoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEiJAoSQWNrbm93bGVkZ2VSZXF1ZXN0Eg4KBmJhY2t1cBgBIAEoCSIcCgxEcmFpblJlcXVlc3QSDAoEdW5kbxgBIAEoCCIrChhTZXRIYW5kb3ZlcldpbmRvd1JlcXVlc3QSDwoHc2Vjb25kcxgBIAEoDSJAChRMaXN0UmVmdXNhbHNSZXNwb25zZRIoCghyZWZ1c2FscxgBIAMoCzIWLmRzdGFjay5rbXMudjEuUmVmdXNhbCKiAgoHUmVmdXNhbBIMCgRyb2xlGAEgASgJEhAKCHBsYXRmb3JtGAIgASgJEg4KBmFwcF9pZBgDIAEoDBIUCgxjb21wb3NlX2hhc2gYBCABKAwSFQoNb3NfaW1hZ2VfaGFzaBgFIAEoDBIRCglkZXZpY2VfaWQYBiABKAwSFQoNbXJfYWdncmVnYXRlZBgHIAEoDBItCgdyZWFzb25zGAggAygLMhwuZHN0YWNrLmttcy52MS5SZWZ1c2FsUmVhc29uEi8KC3RvX3JlZ2lzdGVyGAkgAygLMhouZHN0YWNrLmttcy52MS5Qb2xpY3lFbnRyeRINCgVjb3VudBgKIAEoDRIQCghmaXJzdF9hdBgLIAEoBBIPCgdsYXN0X2F0GAwgASgEIisKDVJlZnVzYWxSZWFzb24SDAoEY29kZRgBIAEoCRIMCgR0ZXh0GAIgASgJIioKC1BvbGljeUVudHJ5Eg0KBXBsYWNlGAEgASgJEgwKBHRleHQYAiABKAkiJgoUQ2hlY2tBcHBFcG9jaFJlcXVlc3QSDgoGYXBwX2lkGAEgASgMIjgKFUNoZWNrQXBwRXBvY2hSZXNwb25zZRIQCghwcm9ibGVtcxgBIAMoCRINCgVub3RlcxgCIAMoCSI5ChZDcmVhdGVSb290RXBvY2hSZXF1ZXN0Eg8KB3JlcGxhY2UYASABKAgSDgoGbGVha2VkGAIgASgIIlkKFkZldGNoUm9vdEVwb2Noc1JlcXVlc3QSEgoKc291cmNlX3VybBgBIAEoCRIUCgxzb3VyY2VfdG9rZW4YAiABKAkSFQoNbGF1bmNoX3RpY2tldBgDIAEoCSJ0ChRSb2xsQmFja0Vwb2NoUmVxdWVzdBIXCgpyb290X2Vwb2NoGAEgASgNSACIAQESDgoGYXBwX2lkGAIgASgMEhYKCWFwcF9lcG9jaBgDIAEoDUgBiAEBQg0KC19yb290X2Vwb2NoQgwKCl9hcHBfZXBvY2gifQoSUm9vdEVwb2Noc1Jlc3BvbnNlEigKBmVwb2NocxgBIAMoCzIYLmRzdGFjay5rbXMudjEuUm9vdEVwb2NoEhAKCHByb2JsZW1zGAIgAygJEg0KBW5vdGVzGAMgAygJEhwKFGFwcGxpY2F0aW9uX3Byb2JsZW1zGAQgAygJIooBCglSb290RXBvY2gSDQoFZXBvY2gYASABKA0SDQoFc3RhdGUYAiABKAkSEQoJY2FfcHVia2V5GAMgASgMEhMKC2syNTZfcHVia2V5GAQgASgMEhIKCmNoYWluX2hhc2gYBSABKAwSEwoLYXR0ZXN0YXRpb24YBiABKAwSDgoGbGVha2VkGAcgASgIMrcLCgVBZG1pbhJQCg9DbGVhckltYWdlQ2FjaGUSJS5kc3RhY2sua21zLnYxLkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSRQoJR2V0U3RhdHVzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiAuZHN0YWNrLmttcy52MS5HZXRTdGF0dXNSZXNwb25zZRI/CgZSZWxvYWQSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaHS5kc3RhY2sua21zLnYxLlJlbG9hZFJlc3BvbnNlEjwKBURyYWluEhsuZHN0YWNrLmttcy52MS5EcmFpblJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSSwoMTGlzdFJlZnVzYWxzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiMuZHN0YWNrLmttcy52MS5MaXN0UmVmdXNhbHNSZXNwb25zZRJLCgxDcmVhdGVCYWNrdXASFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkNyZWF0ZUJhY2t1cFJlc3BvbnNlEkgKC0Fja25vd2xlZGdlEiEuZHN0YWNrLmttcy52MS5BY2tub3dsZWRnZVJlcXVlc3QaFi5nb29nbGUucHJvdG9idWYuRW1wdHkSVAoRU2V0SGFuZG92ZXJXaW5kb3cSJy5kc3RhY2sua21zLnYxLlNldEhhbmRvdmVyV2luZG93UmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJLCg5MaXN0Um9vdEVwb2NocxIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlEloKDUNoZWNrQXBwRXBvY2gSIy5kc3RhY2sua21zLnYxLkNoZWNrQXBwRXBvY2hSZXF1ZXN0GiQuZHN0YWNrLmttcy52MS5DaGVja0FwcEVwb2NoUmVzcG9uc2USWwoPQ3JlYXRlUm9vdEVwb2NoEiUuZHN0YWNrLmttcy52MS5DcmVhdGVSb290RXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWwoPRmV0Y2hSb290RXBvY2hzEiUuZHN0YWNrLmttcy52MS5GZXRjaFJvb3RFcG9jaHNSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USTQoQRGlzY2FyZFJvb3RFcG9jaBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRohLmRzdGFjay5rbXMudjEuUm9vdEVwb2Noc1Jlc3BvbnNlElcKDVJvbGxCYWNrRXBvY2gSIy5kc3RhY2sua21zLnYxLlJvbGxCYWNrRXBvY2hSZXF1ZXN0GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USSwoJR2V0S21zS2V5Eh8uZHN0YWNrLmttcy52MS5HZXRLbXNLZXlSZXF1ZXN0Gh0uZHN0YWNrLmttcy52MS5LbXNLZXlSZXNwb25zZRJeChJHZXRTZXNzaW9uRXZpZGVuY2USKC5kc3RhY2sua21zLnYxLkdldFNlc3Npb25FdmlkZW5jZVJlcXVlc3QaHi5kc3RhY2sua21zLnYxLlNlc3Npb25FdmlkZW5jZRJOChNHZXRTZXNzaW9uQ2hhbGxlbmdlEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5Gh8uZHN0YWNrLmttcy52MS5TZXNzaW9uQ2hhbGxlbmdlElQKC0JpbmRTZXNzaW9uEiEuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlcXVlc3QaIi5kc3RhY2sua21zLnYxLkJpbmRTZXNzaW9uUmVzcG9uc2VCFVoTZHN0YWNrL2ttcy92MTtrbXN2MWIGcHJvdG8z", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
+  fileDesc("Chlkc3RhY2sva21zL3YxL2FkbWluLnByb3RvEg1kc3RhY2sua21zLnYxIkEKFkNsZWFySW1hZ2VDYWNoZVJlcXVlc3QSEgoKaW1hZ2VfaGFzaBgBIAEoCRITCgtjb25maWdfaGFzaBgCIAEoCSK7AwoRR2V0U3RhdHVzUmVzcG9uc2USDAoEbGlmZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEg0KBXJlYWR5GAMgASgIEi0KBmNoZWNrcxgEIAMoCzIdLmRzdGFjay5rbXMudjEuUmVhZGluZXNzQ2hlY2sSEwoLazI1Nl9wdWJrZXkYBSABKAwSEAoIaGFuZG92ZXIYBiABKAkSHQoVaGFuZG92ZXJfc2Vjb25kc19sZWZ0GAcgASgNEisKCndlYWtuZXNzZXMYCCADKAsyFy5kc3RhY2sua21zLnYxLldlYWtuZXNzEhUKDXBvbGljeV9kaWdlc3QYCSABKAkSNQoPc2hhcmVkX3NldHRpbmdzGAogAygLMhwuZHN0YWNrLmttcy52MS5TaGFyZWRTZXR0aW5nEhIKCnJvb3RfZXBvY2gYCyABKA0SGAoQaGVsZF9yb290X2hhc2hlcxgMIAMoDBIWCg5iYWNrZWRfdXBfaGFzaBgNIAEoDBIUCgxuZWVkX3Jlc3RhcnQYDiADKAkSLAoFcGVlcnMYDyADKAsyHS5kc3RhY2sua21zLnYxLlBlZXJDb21wYXJpc29uIiwKDVNoYXJlZFNldHRpbmcSDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSJICg5QZWVyQ29tcGFyaXNvbhILCgN1cmwYASABKAkSEwoLZGlmZmVyZW5jZXMYAiADKAkSFAoMbm90X2NvbXBhcmVkGAMgASgJIkYKCFdlYWtuZXNzEgoKAmlkGAEgASgJEgwKBHNheXMYAiABKAkSDgoGcmVtZWR5GAMgASgJEhAKCGFjY2VwdGVkGAQgASgIIk4KDlJlYWRpbmVzc0NoZWNrEgwKBG5hbWUYASABKAkSDgoGc3RhdHVzGAIgASgJEg4KBnJlYXNvbhgDIAEoCRIOCgZkZXRhaWwYBCABKAkiZwoOUmVsb2FkUmVzcG9uc2USDwoHY2hhbmdlcxgBIAMoCRIUCgxuZWVkX3Jlc3RhcnQYAiADKAkSEAoIcHJvYmxlbXMYAyADKAkSHAoOZXBvY2hfcHJvYmxlbXMYBCADKAlCBJC1GAEidAoSQWNrbm93bGVkZ2VSZXF1ZXN0Eg4KBmJhY2t1cBgBIAEoCRINCgVhbGFybRgCIAEoCRIwCghhcmNoaXZlZBgDIAEoCzIeLmRzdGFjay5rbXMudjEuQXJjaGl2ZWRSZWNvcmRzEg0KBWNsb2NrGAQgASgEIhwKDERyYWluUmVxdWVzdBIMCgR1bmRvGAEgASgIIisKGFNldEhhbmRvdmVyV2luZG93UmVxdWVzdBIPCgdzZWNvbmRzGAEgASgNIkAKFExpc3RSZWZ1c2Fsc1Jlc3BvbnNlEigKCHJlZnVzYWxzGAEgAygLMhYuZHN0YWNrLmttcy52MS5SZWZ1c2FsIqICCgdSZWZ1c2FsEgwKBHJvbGUYASABKAkSEAoIcGxhdGZvcm0YAiABKAkSDgoGYXBwX2lkGAMgASgMEhQKDGNvbXBvc2VfaGFzaBgEIAEoDBIVCg1vc19pbWFnZV9oYXNoGAUgASgMEhEKCWRldmljZV9pZBgGIAEoDBIVCg1tcl9hZ2dyZWdhdGVkGAcgASgMEi0KB3JlYXNvbnMYCCADKAsyHC5kc3RhY2sua21zLnYxLlJlZnVzYWxSZWFzb24SLwoLdG9fcmVnaXN0ZXIYCSADKAsyGi5kc3RhY2sua21zLnYxLlBvbGljeUVudHJ5Eg0KBWNvdW50GAogASgNEhAKCGZpcnN0X2F0GAsgASgEEg8KB2xhc3RfYXQYDCABKAQiKwoNUmVmdXNhbFJlYXNvbhIMCgRjb2RlGAEgASgJEgwKBHRleHQYAiABKAkiKgoLUG9saWN5RW50cnkSDQoFcGxhY2UYASABKAkSDAoEdGV4dBgCIAEoCSImChRDaGVja0FwcEVwb2NoUmVxdWVzdBIOCgZhcHBfaWQYASABKAwiOAoVQ2hlY2tBcHBFcG9jaFJlc3BvbnNlEhAKCHByb2JsZW1zGAEgAygJEg0KBW5vdGVzGAIgAygJIjkKFkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QSDwoHcmVwbGFjZRgBIAEoCBIOCgZsZWFrZWQYAiABKAgiWQoWRmV0Y2hSb290RXBvY2hzUmVxdWVzdBISCgpzb3VyY2VfdXJsGAEgASgJEhQKDHNvdXJjZV90b2tlbhgCIAEoCRIVCg1sYXVuY2hfdGlja2V0GAMgASgJInQKFFJvbGxCYWNrRXBvY2hSZXF1ZXN0EhcKCnJvb3RfZXBvY2gYASABKA1IAIgBARIOCgZhcHBfaWQYAiABKAwSFgoJYXBwX2Vwb2NoGAMgASgNSAGIAQFCDQoLX3Jvb3RfZXBvY2hCDAoKX2FwcF9lcG9jaCJ9ChJSb290RXBvY2hzUmVzcG9uc2USKAoGZXBvY2hzGAEgAygLMhguZHN0YWNrLmttcy52MS5Sb290RXBvY2gSEAoIcHJvYmxlbXMYAiADKAkSDQoFbm90ZXMYAyADKAkSHAoUYXBwbGljYXRpb25fcHJvYmxlbXMYBCADKAkiigEKCVJvb3RFcG9jaBINCgVlcG9jaBgBIAEoDRINCgVzdGF0ZRgCIAEoCRIRCgljYV9wdWJrZXkYAyABKAwSEwoLazI1Nl9wdWJrZXkYBCABKAwSEgoKY2hhaW5faGFzaBgFIAEoDBITCgthdHRlc3RhdGlvbhgGIAEoDBIOCgZsZWFrZWQYByABKAgiVQoTUmVhZEF1ZGl0TG9nUmVxdWVzdBISCgpyb290X2Vwb2NoGAEgASgNEgwKBGZpbGUYAiABKAkSDgoGb2Zmc2V0GAMgASgNEgwKBHNpZ24YBCABKAgixgEKFFJlYWRBdWRpdExvZ1Jlc3BvbnNlEisKBGxvZ3MYASADKAsyHS5kc3RhY2sua21zLnYxLlN0b3JlZEF1ZGl0TG9nEikKBmFsYXJtcxgCIAMoCzIZLmRzdGFjay5rbXMudjEuQXVkaXRBbGFybRIQCghwcm9ibGVtcxgDIAMoCRIMCgRkYXRhGAQgASgMEgwKBHNpemUYBSABKA0SFQoNcHJldmlvdXNfZmlsZRgGIAEoCRIRCgluZXh0X2ZpbGUYByABKAkicAoOU3RvcmVkQXVkaXRMb2cSEgoKcm9vdF9lcG9jaBgBIAEoDRILCgNsb2cYAiABKAkSEgoKZmlyc3RfZmlsZRgDIAEoCRIRCglsYXN0X2ZpbGUYBCABKAkSFgoOc2lnbmVkX3JlY29yZHMYBSABKAQiTAoKQXVkaXRBbGFybRILCgNsb2cYASABKAkSCwoDdXJsGAIgASgJEhMKC3JlcGxhY2VkX2J5GAMgASgJEg8KB3JlY29yZHMYBCABKAQiSQoPQXJjaGl2ZWRSZWNvcmRzEgsKA2xvZxgBIAEoCRINCgVmaXJzdBgCIAEoBBIMCgRsYXN0GAMgASgEEgwKBGhlYWQYBCABKAkykAwKBUFkbWluElAKD0NsZWFySW1hZ2VDYWNoZRIlLmRzdGFjay5rbXMudjEuQ2xlYXJJbWFnZUNhY2hlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJFCglHZXRTdGF0dXMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIC5kc3RhY2sua21zLnYxLkdldFN0YXR1c1Jlc3BvbnNlEj8KBlJlbG9hZBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRodLmRzdGFjay5rbXMudjEuUmVsb2FkUmVzcG9uc2USPAoFRHJhaW4SGy5kc3RhY2sua21zLnYxLkRyYWluUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJLCgxMaXN0UmVmdXNhbHMSFi5nb29nbGUucHJvdG9idWYuRW1wdHkaIy5kc3RhY2sua21zLnYxLkxpc3RSZWZ1c2Fsc1Jlc3BvbnNlEksKDENyZWF0ZUJhY2t1cBIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRojLmRzdGFjay5rbXMudjEuQ3JlYXRlQmFja3VwUmVzcG9uc2USSAoLQWNrbm93bGVkZ2USIS5kc3RhY2sua21zLnYxLkFja25vd2xlZGdlUmVxdWVzdBoWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRJUChFTZXRIYW5kb3ZlcldpbmRvdxInLmRzdGFjay5rbXMudjEuU2V0SGFuZG92ZXJXaW5kb3dSZXF1ZXN0GhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5EksKDkxpc3RSb290RXBvY2hzEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USWgoNQ2hlY2tBcHBFcG9jaBIjLmRzdGFjay5rbXMudjEuQ2hlY2tBcHBFcG9jaFJlcXVlc3QaJC5kc3RhY2sua21zLnYxLkNoZWNrQXBwRXBvY2hSZXNwb25zZRJbCg9DcmVhdGVSb290RXBvY2gSJS5kc3RhY2sua21zLnYxLkNyZWF0ZVJvb3RFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJbCg9GZXRjaFJvb3RFcG9jaHMSJS5kc3RhY2sua21zLnYxLkZldGNoUm9vdEVwb2Noc1JlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJNChBEaXNjYXJkUm9vdEVwb2NoEhYuZ29vZ2xlLnByb3RvYnVmLkVtcHR5GiEuZHN0YWNrLmttcy52MS5Sb290RXBvY2hzUmVzcG9uc2USVwoNUm9sbEJhY2tFcG9jaBIjLmRzdGFjay5rbXMudjEuUm9sbEJhY2tFcG9jaFJlcXVlc3QaIS5kc3RhY2sua21zLnYxLlJvb3RFcG9jaHNSZXNwb25zZRJXCgxSZWFkQXVkaXRMb2cSIi5kc3RhY2sua21zLnYxLlJlYWRBdWRpdExvZ1JlcXVlc3QaIy5kc3RhY2sua21zLnYxLlJlYWRBdWRpdExvZ1Jlc3BvbnNlEksKCUdldEttc0tleRIfLmRzdGFjay5rbXMudjEuR2V0S21zS2V5UmVxdWVzdBodLmRzdGFjay5rbXMudjEuS21zS2V5UmVzcG9uc2USXgoSR2V0U2Vzc2lvbkV2aWRlbmNlEiguZHN0YWNrLmttcy52MS5HZXRTZXNzaW9uRXZpZGVuY2VSZXF1ZXN0Gh4uZHN0YWNrLmttcy52MS5TZXNzaW9uRXZpZGVuY2USTgoTR2V0U2Vzc2lvbkNoYWxsZW5nZRIWLmdvb2dsZS5wcm90b2J1Zi5FbXB0eRofLmRzdGFjay5rbXMudjEuU2Vzc2lvbkNoYWxsZW5nZRJUCgtCaW5kU2Vzc2lvbhIhLmRzdGFjay5rbXMudjEuQmluZFNlc3Npb25SZXF1ZXN0GiIuZHN0YWNrLmttcy52MS5CaW5kU2Vzc2lvblJlc3BvbnNlQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_kms_v1_backup, file_dstack_kms_v1_kms, file_dstack_options_v1_options, file_google_protobuf_empty]);
 
 /**
  * ClearImageCacheRequest tells what to delete.
@@ -356,7 +356,7 @@ export const ReloadResponseSchema: GenMessage<ReloadResponse> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_admin, 6);
 
 /**
- * AcknowledgeRequest says what an administrator has dealt with.
+ * AcknowledgeRequest says what an administrator has dealt with. Exactly one field must be set.
  *
  * @generated from message dstack.kms.v1.AcknowledgeRequest
  */
@@ -367,6 +367,27 @@ export type AcknowledgeRequest = Message<"dstack.kms.v1.AcknowledgeRequest"> & {
    * @generated from field: string backup = 1;
    */
   backup: string;
+
+  /**
+   * The `log` of an alarm whose cause is known. The KMS clears that alarm.
+   *
+   * @generated from field: string alarm = 2;
+   */
+  alarm: string;
+
+  /**
+   * Audit records that are stored elsewhere. The KMS deletes their files.
+   *
+   * @generated from field: dstack.kms.v1.ArchivedRecords archived = 3;
+   */
+  archived?: ArchivedRecords | undefined;
+
+  /**
+   * The present time, unix seconds. If the KMS's clock agrees within 5 minutes, retention follows that clock again.
+   *
+   * @generated from field: uint64 clock = 4;
+   */
+  clock: bigint;
 };
 
 /**
@@ -848,6 +869,244 @@ export const RootEpochSchema: GenMessage<RootEpoch> = /*@__PURE__*/
   messageDesc(file_dstack_kms_v1_admin, 20);
 
 /**
+ * ReadAuditLogRequest names a page. Without `file` it asks for the list of logs.
+ *
+ * @generated from message dstack.kms.v1.ReadAuditLogRequest
+ */
+export type ReadAuditLogRequest = Message<"dstack.kms.v1.ReadAuditLogRequest"> & {
+  /**
+   * Root epoch of the log.
+   *
+   * @generated from field: uint32 root_epoch = 1;
+   */
+  rootEpoch: number;
+
+  /**
+   * Name of one of its files, such as `audit-000000000000001.jsonl`.
+   *
+   * @generated from field: string file = 2;
+   */
+  file: string;
+
+  /**
+   * Bytes of that file to skip.
+   *
+   * @generated from field: uint32 offset = 3;
+   */
+  offset: number;
+
+  /**
+   * For the list: first sign the records that no signature covers yet.
+   *
+   * @generated from field: bool sign = 4;
+   */
+  sign: boolean;
+};
+
+/**
+ * Describes the message dstack.kms.v1.ReadAuditLogRequest.
+ * Use `create(ReadAuditLogRequestSchema)` to create a new message.
+ */
+export const ReadAuditLogRequestSchema: GenMessage<ReadAuditLogRequest> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 21);
+
+/**
+ * ReadAuditLogResponse has either the list, in its first three fields, or a page.
+ *
+ * @generated from message dstack.kms.v1.ReadAuditLogResponse
+ */
+export type ReadAuditLogResponse = Message<"dstack.kms.v1.ReadAuditLogResponse"> & {
+  /**
+   * The logs, oldest first; none if the KMS records in its process log.
+   *
+   * @generated from field: repeated dstack.kms.v1.StoredAuditLog logs = 1;
+   */
+  logs: StoredAuditLog[];
+
+  /**
+   * The logs of other KMSs that have lost records.
+   *
+   * @generated from field: repeated dstack.kms.v1.AuditAlarm alarms = 2;
+   */
+  alarms: AuditAlarm[];
+
+  /**
+   * Reasons why a log cannot be signed or listed.
+   *
+   * @generated from field: repeated string problems = 3;
+   */
+  problems: string[];
+
+  /**
+   * At most 256 KiB of the file. A page can end inside a record.
+   *
+   * @generated from field: bytes data = 4;
+   */
+  data: Uint8Array;
+
+  /**
+   * Bytes that the file has now, without its unused room; 0 if there is no such file.
+   *
+   * @generated from field: uint32 size = 5;
+   */
+  size: number;
+
+  /**
+   * The file before it; empty for none.
+   *
+   * @generated from field: string previous_file = 6;
+   */
+  previousFile: string;
+
+  /**
+   * The file after it; empty for none. A file that has one no longer grows.
+   *
+   * @generated from field: string next_file = 7;
+   */
+  nextFile: string;
+};
+
+/**
+ * Describes the message dstack.kms.v1.ReadAuditLogResponse.
+ * Use `create(ReadAuditLogResponseSchema)` to create a new message.
+ */
+export const ReadAuditLogResponseSchema: GenMessage<ReadAuditLogResponse> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 22);
+
+/**
+ * StoredAuditLog is the log of one root epoch.
+ *
+ * @generated from message dstack.kms.v1.StoredAuditLog
+ */
+export type StoredAuditLog = Message<"dstack.kms.v1.StoredAuditLog"> & {
+  /**
+   * That epoch.
+   *
+   * @generated from field: uint32 root_epoch = 1;
+   */
+  rootEpoch: number;
+
+  /**
+   * Name of the log, hex text; empty if damage hides it.
+   *
+   * @generated from field: string log = 2;
+   */
+  log: string;
+
+  /**
+   * Its oldest file.
+   *
+   * @generated from field: string first_file = 3;
+   */
+  firstFile: string;
+
+  /**
+   * Its newest file.
+   *
+   * @generated from field: string last_file = 4;
+   */
+  lastFile: string;
+
+  /**
+   * Number of the last record that the KMS has signed; 0 for a log that it is not writing.
+   *
+   * @generated from field: uint64 signed_records = 5;
+   */
+  signedRecords: bigint;
+};
+
+/**
+ * Describes the message dstack.kms.v1.StoredAuditLog.
+ * Use `create(StoredAuditLogSchema)` to create a new message.
+ */
+export const StoredAuditLogSchema: GenMessage<StoredAuditLog> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 23);
+
+/**
+ * AuditAlarm is a log of another KMS that has lost records.
+ *
+ * @generated from message dstack.kms.v1.AuditAlarm
+ */
+export type AuditAlarm = Message<"dstack.kms.v1.AuditAlarm"> & {
+  /**
+   * Name of the log, hex text.
+   *
+   * @generated from field: string log = 1;
+   */
+  log: string;
+
+  /**
+   * URL of that KMS; empty if it is no longer known.
+   *
+   * @generated from field: string url = 2;
+   */
+  url: string;
+
+  /**
+   * Name of the log that took its place; empty if it was cut or rewritten.
+   *
+   * @generated from field: string replaced_by = 3;
+   */
+  replacedBy: string;
+
+  /**
+   * Records that it is known to have had.
+   *
+   * @generated from field: uint64 records = 4;
+   */
+  records: bigint;
+};
+
+/**
+ * Describes the message dstack.kms.v1.AuditAlarm.
+ * Use `create(AuditAlarmSchema)` to create a new message.
+ */
+export const AuditAlarmSchema: GenMessage<AuditAlarm> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 24);
+
+/**
+ * ArchivedRecords is a range of one audit log, from the oldest record that the KMS has to the end of a finished file.
+ *
+ * @generated from message dstack.kms.v1.ArchivedRecords
+ */
+export type ArchivedRecords = Message<"dstack.kms.v1.ArchivedRecords"> & {
+  /**
+   * Name of the log, hex text.
+   *
+   * @generated from field: string log = 1;
+   */
+  log: string;
+
+  /**
+   * Number of the first record in the archive.
+   *
+   * @generated from field: uint64 first = 2;
+   */
+  first: bigint;
+
+  /**
+   * Number of the last record to delete.
+   *
+   * @generated from field: uint64 last = 3;
+   */
+  last: bigint;
+
+  /**
+   * The `hash` of that record, hex text.
+   *
+   * @generated from field: string head = 4;
+   */
+  head: string;
+};
+
+/**
+ * Describes the message dstack.kms.v1.ArchivedRecords.
+ * Use `create(ArchivedRecordsSchema)` to create a new message.
+ */
+export const ArchivedRecordsSchema: GenMessage<ArchivedRecords> = /*@__PURE__*/
+  messageDesc(file_dstack_kms_v1_admin, 25);
+
+/**
  * Admin is for operators of the KMS, on a listener of its own that asks for a credential.
  *
  * @generated from service dstack.kms.v1.Admin
@@ -993,6 +1252,16 @@ export const Admin: GenService<{
     methodKind: "unary";
     input: typeof RollBackEpochRequestSchema;
     output: typeof RootEpochsResponseSchema;
+  },
+  /**
+   * ReadAuditLog lists the audit logs of all root epochs, or returns one page of a file. It does not ask the policy.
+   *
+   * @generated from rpc dstack.kms.v1.Admin.ReadAuditLog
+   */
+  readAuditLog: {
+    methodKind: "unary";
+    input: typeof ReadAuditLogRequestSchema;
+    output: typeof ReadAuditLogResponseSchema;
   },
   /**
    * GetKmsKey is KMS.GetKmsKey behind the admin credential. It also needs an attested client certificate, so it works

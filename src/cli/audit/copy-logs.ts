@@ -1,0 +1,136 @@
+import { existsSync } from 'node:fs';
+import { mkdir, readdir, rm } from 'node:fs/promises';
+import { dirname, join, resolve } from 'node:path';
+import { statedEnd } from '../../kms/audit/chain.js';
+import { logDirectory } from '../../kms/audit/epoch-logs.js';
+import { type StoredLog, storedLogs } from '../../kms/audit/log-pages.js';
+import { readLogFile } from '../../kms/audit/read-log.js';
+import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
+import { lockIfPossible } from '../../kms/store/open-key-store.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { DurableFiles, isTemporary } from '../../lib/files/durable-files.js';
+import type { AdminCall } from '../kms/admin-client.js';
+import { fetchFile } from './remote-logs.js';
+
+/** Saved bytes that are fetched again. They hold the hash of the last record, which depends on all before it. */
+const OVERLAP = 128;
+/** Milliseconds to wait for another command that uses the folder. */
+const LOCK = { pollIntervalMs: 50, deadlineMs: 60_000 };
+const ADVICE = 'The copy is evidence and stays as it is; move it away to copy the log anew';
+
+const disk = new DurableFiles();
+
+export interface Copied {
+  /** The KMS contradicts the copy. */
+  readonly problems: string[];
+  /** Saved records were moved to a subfolder. */
+  readonly notes: string[];
+}
+
+/** Makes the folder of a copy, and keeps other commands out of it. @throws CommandError */
+export async function inCopy<T>(folder: string, work: () => Promise<T>): Promise<T> {
+  try {
+    await makeFolder(folder);
+    const lock = await lockIfPossible({ path: resolve(folder, '.lock'), ...LOCK });
+    return await work().finally(() => lock.release());
+  } catch (cause) {
+    if (cause instanceof CommandError || !(cause instanceof Error && 'code' in cause)) throw cause;
+    throw new CommandError('USAGE', `cannot keep a copy in ${folder}: ${messageChain(cause)}`, { cause });
+  }
+}
+
+/** Adds the records that `folder` lacks, and verifies none. A saved file is only ever replaced by a longer one. */
+export async function copyLogs(call: AdminCall, folder: string, logs: readonly StoredLog[]): Promise<Copied> {
+  const [problems, notes]: [string[], string[]] = [[], []];
+  const isPresent = (own: StoredLog): boolean =>
+    logs.some(({ log, rootEpoch }) => log === own.log && rootEpoch === own.rootEpoch);
+  let saved = await storedLogs(folder);
+  if (saved.length > 0 && logs.length > 0 && !saved.some(isPresent)) {
+    notes.push(`the KMS has begun another log; the saved one is now in ${await setAside(folder, saved)}`);
+    saved = [];
+  }
+  for (const { log, rootEpoch } of saved.filter((own) => !isPresent(own)))
+    problems.push(`the KMS no longer has log ${log} of root epoch ${rootEpoch}, which is in ${folder}. ${ADVICE}`);
+  for (const { rootEpoch, firstFile } of logs) {
+    const own = saved.find((each) => each.rootEpoch === rootEpoch);
+    if (own !== undefined && !isPresent(own)) continue;
+    const directory = logDirectory(folder, rootEpoch);
+    await makeFolder(directory);
+    for (const name of (await readdir(directory)).filter(isTemporary))
+      if (name.startsWith('.audit-')) await rm(join(directory, name), { force: true });
+    const isBehind = own !== undefined && own.lastFile < firstFile;
+    if (isBehind && (await lastRecordIn(directory, own.lastFile)) + 1 < (firstRecordOf(firstFile) ?? 0))
+      notes.push(
+        `the KMS has deleted records that were never saved; those before them are now in ${await setAside(folder, [own])}`,
+      );
+    if (!(await extend(call, directory, rootEpoch, own === undefined || isBehind ? firstFile : own.lastFile)))
+      problems.push(
+        `the log of root epoch ${rootEpoch} was cut or rewritten: the KMS lacks records that are in ${folder}. ${ADVICE}`,
+      );
+  }
+  return { problems, notes };
+}
+
+/** Begins a copy in an empty folder with as few files as hold the last `releases` of each log. */
+export async function copyEnds(
+  call: AdminCall,
+  folder: string,
+  logs: readonly StoredLog[],
+  releases: number,
+): Promise<void> {
+  for (const { rootEpoch, lastFile } of logs) {
+    const directory = logDirectory(folder, rootEpoch);
+    await makeFolder(directory);
+    for (let [name, found] = [lastFile, 0]; name !== '' && found <= releases;) {
+      const { bytes, previousFile } = await fetchFile(call, rootEpoch, name, 0);
+      if (bytes.length > 0) await disk.replace(join(directory, name), bytes, 0o600);
+      for (let at = 0; (at = bytes.indexOf(',"release":"', at + 1)) !== -1;) found++;
+      name = previousFile;
+    }
+  }
+}
+
+/** Copies from the file `from` on. Returns false if the KMS's file does not continue the saved one. */
+async function extend(call: AdminCall, directory: string, rootEpoch: number, from: string): Promise<boolean> {
+  for (let name = from; name !== '';) {
+    const saved = existsSync(join(directory, name)) ? await wholeLines(directory, name) : Buffer.alloc(0);
+    const known = saved.subarray(-OVERLAP);
+    const { bytes, nextFile } = await fetchFile(call, rootEpoch, name, saved.length - known.length);
+    if (!bytes.subarray(0, known.length).equals(known)) return false;
+    if (bytes.length > known.length)
+      await disk.replace(join(directory, name), Buffer.concat([saved, bytes.subarray(known.length)]), 0o600);
+    name = nextFile;
+  }
+  return true;
+}
+
+/** A file that was copied by other means may end in zeros. */
+async function wholeLines(directory: string, name: string): Promise<Buffer> {
+  const bytes = await readLogFile(directory, name);
+  return bytes.subarray(0, bytes.lastIndexOf('\n') + 1);
+}
+
+async function lastRecordIn(directory: string, name: string): Promise<number> {
+  const lines = (await wholeLines(directory, name)).subarray(0, -1);
+  return statedEnd(lines.toString('utf8', lines.lastIndexOf('\n') + 1))?.count ?? 0;
+}
+
+/** The subfolder is named after the file that moves last, so a run that was killed goes on with the same one. */
+async function setAside(folder: string, logs: readonly StoredLog[]): Promise<string> {
+  const { log = '', lastFile = '', rootEpoch: newest = 0 } = logs.at(-1) ?? {};
+  const base = join(folder, `earlier-${log.replace(/[^0-9a-f]/g, '').slice(0, 32)}-${firstRecordOf(lastFile)}`);
+  let aside = base;
+  for (let n = 2; existsSync(join(logDirectory(aside, newest), lastFile)); n++) aside = `${base}.${n}`;
+  await makeFolder(aside);
+  for (const { rootEpoch } of logs) {
+    const [from, to] = [logDirectory(folder, rootEpoch), logDirectory(aside, rootEpoch)];
+    await makeFolder(to);
+    for (const name of await segmentNames(from)) await disk.rename(join(from, name), join(to, name), [to, from]);
+  }
+  return aside;
+}
+
+async function makeFolder(path: string): Promise<void> {
+  if ((await mkdir(path, { recursive: true, mode: 0o700 })) !== undefined) await disk.syncDirectory(dirname(path));
+}
