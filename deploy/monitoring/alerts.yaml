@@ -92,6 +92,18 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Another replica has lost audit records, or its whole log. Run dstack audit verify --checkpoint on its log.
+      - alert: DstackKmsReplicasDiffer
+        expr: dstack_kms_peer_differences > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.peer }} has another policy, other settings or other roots, so a revocation may be void. Run dstack kms status.'
+      - alert: DstackKmsBackupMissing
+        expr: dstack_kms_roots_backed_up == 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: A root is in no stored backup for today's holders. Run dstack kms backup.
       - alert: DstackKmsRootEpochsDiffer
         expr: max by (job) (dstack_kms_root_epoch) != min by (job) (dstack_kms_root_epoch)
         for: 5m

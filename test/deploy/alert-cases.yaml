@@ -146,6 +146,24 @@ tests:
           - { labels: '{job="dstack-kms",instance="bad",severity="critical"}', value: 1 }
   - interval: 1m
     input_series:
+      - { series: 'dstack_kms_peer_differences{job="dstack-kms",peer="bad"}', values: '1x30' }
+      - { series: 'dstack_kms_peer_differences{job="dstack-kms",peer="good"}', values: '0x25 1x4' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsReplicasDiffer",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{job="dstack-kms",peer="bad",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
+      - { series: 'dstack_kms_roots_backed_up{job="dstack-kms",instance="bad"}', values: '0x30' }
+      - { series: 'dstack_kms_roots_backed_up{job="dstack-kms",instance="good"}', values: '1x25 0x4' }
+    promql_expr_test:
+      - expr: sum without (alertname, alertstate) (ALERTS{alertname="DstackKmsBackupMissing",alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - { labels: '{job="dstack-kms",instance="bad",severity="warning"}', value: 1 }
+  - interval: 1m
+    input_series:
       - { series: 'dstack_kms_root_epoch{job="bad",instance="a"}', values: '1x30' }
       - { series: 'dstack_kms_root_epoch{job="bad",instance="b"}', values: '0x30' }
       - { series: 'dstack_kms_root_epoch{job="good",instance="a"}', values: '1x27 2x2' }

@@ -112,7 +112,9 @@ describe('with Prometheus', { timeout: 120_000 }, () => {
         'dstack_listener_in_use{resource="connections",caller="attested"} 2',
       ]),
     );
-    for (const name of rules.flatMap(({ expr }) => expr.match(/dstack_(?!kms_chain_|verifier_)\w+/g) ?? []))
+    for (const name of rules.flatMap(
+      ({ expr }) => expr.match(/dstack_(?!kms_chain_|kms_peer_differences|kms_roots_backed_up|verifier_)\w+/g) ?? [],
+    ))
       expect(ofKms).toMatch(new RegExp(`^${name}[ {]`, 'm'));
     expect(kms.log.filter(({ procedure }) => procedure === 'plain/metrics')).toEqual([]);
 

@@ -21,11 +21,13 @@ export interface MadeBackup {
   readonly backup: string;
   /** A sentence for each of its roots that is not registered, and for each peer with a later root or other holders. */
   readonly problems: string[];
+  /** A sentence for each peer that could not be asked. */
+  readonly warnings: string[];
 }
 
 export interface BackupDependencies extends Pick<KmsKeyDependencies, 'self' | 'rules' | 'tmpCaKey'> {
   readonly rotation: Pick<RootRotation, 'rootsToBackUp'>;
-  readonly fleet: Pick<FleetView, 'backupProblems' | 'settingsDigest'>;
+  readonly fleet: Pick<FleetView, 'judgeBackup' | 'settingsDigest'>;
   readonly served: Pick<ServedEpochs, 'record'>;
   /** The name of this KMS; "" if it has none on record. */
   readonly domain: string;
@@ -50,7 +52,7 @@ export async function createBackup(
   if (rules.authorizer.development) throw invalidArgument('a KMS with a development policy exports no root keys');
   await self.check('kms_export_keys');
   const { keyring, problems } = await rotation.rootsToBackUp();
-  problems.push(...(await fleet.backupProblems(keyring, policy)));
+  const ofPeers = await fleet.judgeBackup(keyring, policy);
   const roots = keyring.epochs;
   if (roots.length > MAX_BACKUP_EPOCHS)
     throw invalidArgument(`a backup holds at most ${MAX_BACKUP_EPOCHS} root epochs`);
@@ -63,5 +65,5 @@ export async function createBackup(
   const latestRootEpoch = roots.length - 1;
   const latestRootEpochHash = keyring.hashAt(latestRootEpoch) ?? '';
   await audit.appendBackup(peer, { id: backupId(backup), latestRootEpoch, latestRootEpochHash, ...policy });
-  return { backup: writeBackup(backup), problems };
+  return { backup: writeBackup(backup), problems: [...problems, ...ofPeers.problems], warnings: ofPeers.warnings };
 }

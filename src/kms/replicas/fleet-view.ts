@@ -90,10 +90,13 @@ export class FleetView {
    * Why a backup of `keyring` may not protect the fleet. A peer proves nothing, so it cannot prevent the backup.
    * @throws ServiceError INVALID_ARGUMENT when the shares would go to replaced holders
    */
-  async backupProblems(keyring: Keyring, policy: BackupPolicy): Promise<readonly string[]> {
+  async judgeBackup(keyring: Keyring, policy: BackupPolicy): Promise<Record<'problems' | 'warnings', string[]>> {
     await this.look();
     if (this.#hasOldHolders) throw invalidArgument(`no backup is made, since ${OLD_HOLDERS}`);
-    return this.peers.backupProblems(keyring.epochs, policy);
+    return {
+      problems: this.peers.backupProblems(keyring.epochs, policy),
+      warnings: this.peers.silent.map((url) => `${url} gives no answer, so its roots and holders were not compared`),
+    };
   }
 
   /** @param text of a backup file. @throws ServiceError */

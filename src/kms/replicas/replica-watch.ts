@@ -76,6 +76,10 @@ export class ReplicaWatch {
     return [...this.#seen].map(([url, { differences, notCompared }]) => ({ url, differences, notCompared }));
   }
 
+  get silent(): string[] {
+    return [...this.#seen].filter(([, { isSilent }]) => isSilent).map(([url]) => url);
+  }
+
   /** A sentence for each peer whose policy has differed for a while. */
   get policyProblems(): string[] {
     return [...this.#seen]

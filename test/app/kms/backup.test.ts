@@ -147,6 +147,23 @@ async function keysOfEveryEpoch({ app }: Started): Promise<unknown[]> {
   return keys;
 }
 
+it('a restore names the settings that were left behind', async () => {
+  const lost = await start('with keys', {
+    identity: { issuer: 'https://issuer.example' },
+    require_session_binding: true,
+  });
+  const made = await createAdminCall({ config: null, address: adminOf(lost), token: null })('CreateBackup');
+  const file = { backup: fileOf(readBackup(String(made['backup']))), domain: 'localhost' };
+  const kms = await start('empty');
+  for (const name of ['a', 'b']) await send(kms, name, file);
+  expect(await send(kms, 'c', file)).toMatchObject({
+    restored: true,
+    warnings: [
+      'this KMS differs from the one that made the backup in core.identity.issuer, core.require_session_binding',
+    ],
+  });
+}, 60_000);
+
 it('3 of 5 holders restore the same keys in every epoch, and 2 restore nothing', async () => {
   const lost = await start('with keys');
   const before = await keysOfEveryEpoch(lost);

@@ -141,7 +141,7 @@ it('a backup is recorded with its roots, and none is made under a development po
       rules,
       served: { record: NOTHING_SERVED },
       domain: '',
-      fleet: { backupProblems: async () => [], settingsDigest: new Uint8Array() },
+      fleet: { judgeBackup: async () => ({ problems: [], warnings: [] }), settingsDigest: new Uint8Array() },
       rotation: { rootsToBackUp: async () => ({ keyring, problems: [] }) },
       tmpCaKey,
       audit: { appendBackup: async (_peer, record) => void records.push(record) },

@@ -11,7 +11,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file dstack/kms/v1/backup.proto.
  */
 export const file_dstack_kms_v1_backup: GenFile = /*@__PURE__*/
-  fileDesc("Chpkc3RhY2sva21zL3YxL2JhY2t1cC5wcm90bxINZHN0YWNrLmttcy52MSJPCgxCYWNrdXBQb2xpY3kSEQoJdGhyZXNob2xkGAEgASgNEiwKB2hvbGRlcnMYAiADKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cEhvbGRlciIvCgxCYWNrdXBIb2xkZXISDAoEbmFtZRgBIAEoCRIRCglyZWNpcGllbnQYAiABKAkiOAoUQ3JlYXRlQmFja3VwUmVzcG9uc2USDgoGYmFja3VwGAEgASgJEhAKCHByb2JsZW1zGAIgAygJIikKFEdldFJlc3RvcmVLZXlSZXF1ZXN0EhEKCWNoYWxsZW5nZRgBIAEoDCI/ChVHZXRSZXN0b3JlS2V5UmVzcG9uc2USEQoJcmVjaXBpZW50GAEgASgJEhMKC2F0dGVzdGF0aW9uGAIgASgMIj0KElN1Ym1pdFNoYXJlUmVxdWVzdBIOCgZiYWNrdXAYASABKAkSFwoPZW5jcnlwdGVkX3NoYXJlGAIgASgJImcKE1N1Ym1pdFNoYXJlUmVzcG9uc2USDwoHaG9sZGVycxgBIAMoCRIVCg1vdGhlcl9ob2xkZXJzGAIgAygJEhAKCHJlc3RvcmVkGAMgASgIEhYKCHdhcm5pbmdzGAQgAygJQgSQtRgBQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_options_v1_options]);
+  fileDesc("Chpkc3RhY2sva21zL3YxL2JhY2t1cC5wcm90bxINZHN0YWNrLmttcy52MSJPCgxCYWNrdXBQb2xpY3kSEQoJdGhyZXNob2xkGAEgASgNEiwKB2hvbGRlcnMYAiADKAsyGy5kc3RhY2sua21zLnYxLkJhY2t1cEhvbGRlciIvCgxCYWNrdXBIb2xkZXISDAoEbmFtZRgBIAEoCRIRCglyZWNpcGllbnQYAiABKAkiUAoUQ3JlYXRlQmFja3VwUmVzcG9uc2USDgoGYmFja3VwGAEgASgJEhAKCHByb2JsZW1zGAIgAygJEhYKCHdhcm5pbmdzGAMgAygJQgSQtRgBIikKFEdldFJlc3RvcmVLZXlSZXF1ZXN0EhEKCWNoYWxsZW5nZRgBIAEoDCI/ChVHZXRSZXN0b3JlS2V5UmVzcG9uc2USEQoJcmVjaXBpZW50GAEgASgJEhMKC2F0dGVzdGF0aW9uGAIgASgMIj0KElN1Ym1pdFNoYXJlUmVxdWVzdBIOCgZiYWNrdXAYASABKAkSFwoPZW5jcnlwdGVkX3NoYXJlGAIgASgJImcKE1N1Ym1pdFNoYXJlUmVzcG9uc2USDwoHaG9sZGVycxgBIAMoCRIVCg1vdGhlcl9ob2xkZXJzGAIgAygJEhAKCHJlc3RvcmVkGAMgASgIEhYKCHdhcm5pbmdzGAQgAygJQgSQtRgBQhVaE2RzdGFjay9rbXMvdjE7a21zdjFiBnByb3RvMw", [file_dstack_options_v1_options]);
 
 /**
  * BackupPolicy says who can recover the root keys from a backup, without any KMS.
@@ -88,6 +88,13 @@ export type CreateBackupResponse = Message<"dstack.kms.v1.CreateBackupResponse">
    * @generated from field: repeated string problems = 2;
    */
   problems: string[];
+
+  /**
+   * A sentence for each peer that could not be asked.
+   *
+   * @generated from field: repeated string warnings = 3;
+   */
+  warnings: string[];
 };
 
 /**

@@ -41,15 +41,15 @@ export async function saveBackup(
   } catch (error) {
     throw new CommandError('USAGE', `cannot write ${file}: ${messageChain(error)}`);
   }
-  const problems = Array.isArray(answer['problems']) ? answer['problems'].map(String) : [];
+  const textsOf = (name: string): string[] => [answer[name] ?? []].flat().map(String);
+  const [problems, warnings] = [textsOf('problems'), textsOf('warnings')];
   if (problems.length > 0) {
     const result = describeBackup(`Wrote ${file}, but do not rely on it.`, backup, { file, problems });
     return { ...result, text: [...result.text, '', ...problems.map((problem) => `PROBLEM: ${problem}`)], status: 1 };
   }
   // The file is good, also if a full disk keeps the KMS from recording that.
-  const warnings = await confirmBackup(call, text).then(
-    () => [],
-    (error: unknown) => [`the KMS has not noted that this backup is stored: ${messageChain(error)}`],
+  await confirmBackup(call, text).catch((error: unknown) =>
+    warnings.push(`the KMS has not noted that this backup is stored: ${messageChain(error)}`),
   );
   const more = { file, ...(warnings.length > 0 && { warnings }) };
   const result = describeBackup(`Wrote ${file}. Give every holder a copy.`, backup, more);

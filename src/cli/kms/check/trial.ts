@@ -4,6 +4,7 @@ import { messageChain } from '../../../lib/errors/base.js';
 /**
  * One rule holds for every row. What was tried, and would keep the KMS from starting or from releasing keys to the
  * applications that it is configured for, has `failed`. A `warning` is only for a KMS that still serves.
+ * A KMS that lacks the current root of a peer has `failed` too: it would release the wrong keys.
  * `test/cli/kms/check-faults.test.ts` holds this against a real KMS.
  */
 export type TrialStatus = 'ok' | 'warning' | 'failed';
