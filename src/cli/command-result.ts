@@ -2,8 +2,8 @@ import { DstackError as ClientError } from '../../sdk/typescript/src/index.js';
 import { printable, printableJson } from '../lib/encoding/printable.js';
 import { CommandError } from '../lib/errors/command-error.js';
 
-/** 0 done, 1 refused, 2 used wrongly, 3 no service answers. */
-export type ExitStatus = 0 | 1 | 2 | 3;
+/** 0 done, 1 refused, 2 used wrongly, 3 no service answers, 4 a person must act. */
+export type ExitStatus = 0 | 1 | 2 | 3 | 4;
 
 /** Standard streams of a command. */
 export interface CommandOutput {

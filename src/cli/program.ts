@@ -11,6 +11,7 @@ import { configCommand } from './config/definition.js';
 import { devCommand } from './dev/definition.js';
 import { doctorCommand } from './doctor/definition.js';
 import { envCommand } from './env/definition.js';
+import { fleetCommand } from './fleet/definition.js';
 import { initCommand } from './init/definition.js';
 import { getKeyCommand, getKeysCommand } from './kms-client/definition.js';
 import { kmsCommand } from './kms/definition.js';
@@ -50,6 +51,7 @@ export function createProgram(): Command {
     .addCommand(getKeyCommand())
     .commandsGroup('Services:')
     .addCommand(kmsCommand())
+    .addCommand(fleetCommand())
     .addCommand(policyCommand())
     .addCommand(chainCommand())
     .addCommand(auditCommand())

@@ -1,0 +1,47 @@
+// secrets/admin-<n>.token is sent only to a KMS that proves root epoch n or a later one. Each leak begins a new token.
+import { createHash, randomBytes } from 'node:crypto';
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import type { FleetFile } from './fleet-file.js';
+import { type Machine, readMachines } from './machines.js';
+import { keep, readKept, refused } from './run.js';
+
+export interface AdminToken {
+  readonly text: string;
+  readonly firstEpoch: number;
+}
+
+const folderOf = (fleet: FleetFile): string => join(fleet.directory, 'secrets');
+const hashOf = (text: string): string => createHash('sha256').update(text).digest('hex');
+
+/** Makes a token unless there is one for `firstEpoch` or later, and returns the hash of the newest. */
+export async function newestTokenHash(fleet: FleetFile, firstEpoch = 0): Promise<string> {
+  // With a file missing, the newest one that is left may have leaked.
+  if (firstEpoch === 0) for (const machine of readMachines(fleet)) if (!machine.isAdopted) tokenOf(fleet, machine);
+  const newest = tokens(fleet).at(-1);
+  if (newest !== undefined && newest.firstEpoch >= firstEpoch) return hashOf(newest.text);
+  const text = randomBytes(32).toString('hex');
+  await keep(join(folderOf(fleet), '.gitignore'), '*\n');
+  await keep(join(folderOf(fleet), `admin-${firstEpoch}.token`), `${text}\n`, 0o600);
+  return hashOf(text);
+}
+
+/** @throws CommandError REFUSED */
+export function tokenOf(fleet: FleetFile, { name, tokenHash }: Machine): AdminToken {
+  const given = process.env['DSTACK_KMS_ADMIN_TOKEN'] ?? '';
+  const kept = tokens(fleet).find(({ text }) => hashOf(text) === (tokenHash ?? hashOf(given)));
+  if (kept !== undefined) return kept;
+  if (tokenHash !== null) throw refused(`${folderOf(fleet)} lacks the admin token of ${name}: put your copy back`);
+  if (given === '') throw refused(`set DSTACK_KMS_ADMIN_TOKEN to the admin token of ${name}`);
+  return { text: given, firstEpoch: 0 };
+}
+
+function tokens(fleet: FleetFile): readonly AdminToken[] {
+  const folder = folderOf(fleet);
+  return (existsSync(folder) ? readdirSync(folder) : [])
+    .flatMap((name) => {
+      const epoch = /^admin-(\d+)\.token$/.exec(name)?.[1];
+      return epoch === undefined ? [] : { text: readKept(join(folder, name)).trim(), firstEpoch: Number(epoch) };
+    })
+    .toSorted((a, b) => a.firstEpoch - b.firstEpoch);
+}

@@ -1,0 +1,97 @@
+import { join } from 'node:path';
+import { lockIfPossible } from '../../kms/store/open-key-store.js';
+import { printable } from '../../lib/encoding/printable.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { EvidenceSourceError } from '../../lib/errors/evidence-source-error.js';
+import type { CommandResult } from '../command-result.js';
+import { apply } from './apply.js';
+import { backUp } from './backup.js';
+import { readFleetFile } from './fleet-file.js';
+import { assertNoOpenLeak } from './leak-file.js';
+import { readMachines } from './machines.js';
+import { rotateApp } from './rotate-app.js';
+import { rotateAfterLeak } from './rotate-leaked.js';
+import { rotateRoot } from './rotate-root.js';
+import { PersonMustAct, refused, type Run } from './run.js';
+import { status } from './status.js';
+
+export interface FleetOptions {
+  readonly file: string;
+  readonly without: readonly string[];
+}
+
+export interface RotateOptions extends FleetOptions {
+  readonly activate?: boolean;
+  readonly leaked?: boolean;
+  readonly app?: string;
+  readonly to?: number;
+}
+
+/** Returns the closing sentences. */
+type Procedure = (run: Run) => Promise<readonly string[]>;
+
+export async function statusFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+  return status(runOf(options, say));
+}
+
+export function applyFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+  return alone(options, say, unlessLeaking(apply));
+}
+
+export function backupFleet(options: FleetOptions, say: Run['say']): Promise<CommandResult> {
+  return alone(options, say, unlessLeaking(backUp));
+}
+
+export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
+  const { activate = false, leaked = false, app, to } = options;
+  if (app !== undefined)
+    return alone(
+      options,
+      say,
+      unlessLeaking((run) => rotateApp(run, app, to, leaked)),
+    );
+  if (to !== undefined) throw new CommandError('USAGE', '--to needs --app');
+  return alone(
+    options,
+    say,
+    leaked ? (run) => rotateAfterLeak(run, activate) : unlessLeaking((run) => rotateRoot(run, activate)),
+  );
+}
+
+function unlessLeaking(procedure: Procedure): Procedure {
+  return (run) => {
+    assertNoOpenLeak(run.fleet);
+    return procedure(run);
+  };
+}
+
+function runOf({ file, without }: FleetOptions, say: Run['say']): Run {
+  const fleet = readFleetFile(file);
+  const names = new Set([...fleet.replicas, ...readMachines(fleet)].map(({ name }) => name));
+  const run: Run = { fleet, without, say: (line) => say(printable(line)) };
+  // An earlier run may have retired it.
+  for (const name of without) if (!names.has(name)) run.say(`Note: the fleet has no replica ${name}.`);
+  return run;
+}
+
+async function alone(options: FleetOptions, say: Run['say'], procedure: Procedure): Promise<CommandResult> {
+  const run = runOf(options, say);
+  const path = join(run.fleet.directory, '.fleet.lock');
+  const lock = await lockIfPossible({ path, pollIntervalMs: 50, deadlineMs: 200 }).catch((error: unknown) => {
+    const isBusy = error instanceof EvidenceSourceError && error.code === 'DEVICE_BUSY';
+    throw isBusy ? refused(`another command is changing the fleet of ${run.fleet.path}`) : error;
+  });
+  try {
+    const text = [...(await procedure(run)), ...run.without.map((name) => `${name} was left out.`)];
+    return { text, json: { done: true, text } };
+  } catch (error) {
+    if (!(error instanceof PersonMustAct)) throw error;
+    return {
+      text: ['Your turn:', ...error.lines.map((line) => `  ${line}`)],
+      json: { done: false, text: error.lines },
+      status: 4,
+    };
+  } finally {
+    lock.release();
+  }
+}

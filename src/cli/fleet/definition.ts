@@ -1,0 +1,44 @@
+import { Command, Option } from 'commander';
+import { epochArgument, hexArgument } from '../option-values.js';
+import type { RotateOptions } from './commands.js';
+
+const EXIT_STATUS =
+  'Exit status: 0 done, 1 a problem, 2 used wrongly, 3 no answer, 4 you must act and then repeat the command.';
+
+export function fleetCommand(): Command {
+  const rotate = subcommand('rotate', 'prepare and activate the next root, or give one application new keys')
+    .option('--activate', 'make the prepared root the current one', false)
+    .option('--leaked', 'the keys so far have leaked. A root is then made on new machines', false)
+    .addOption(
+      new Option('--app <hex>', 'the application, in place of the root')
+        .argParser(hexArgument(20))
+        .conflicts('activate'),
+    )
+    .option('--to <number>', 'its new app epoch', epochArgument);
+  return new Command('fleet')
+    .description('all replicas of a KMS, as fleet.toml describes them')
+    .addCommand(subcommand('status', 'compare the replicas with each other and with the file'))
+    .addCommand(subcommand('apply', 'describe, bootstrap, join and retire machines until the fleet matches the file'))
+    .addCommand(subcommand('backup', 'save the roots for their holders, with policy, settings and audit logs'))
+    .addCommand(rotate);
+}
+
+function subcommand(name: 'status' | 'apply' | 'backup' | 'rotate', description: string): Command {
+  return new Command(name)
+    .description(description)
+    .option('-f, --file <file>', 'the description of the fleet', 'fleet.toml')
+    .option(
+      '--without <name>',
+      'go on without a replica that is down or lost; may be repeated',
+      (one, all: string[]) => [...all, one],
+      [],
+    )
+    .option('--json', 'print the result as JSON, and the steps to standard error', false)
+    .addHelpText('after', `\n${EXIT_STATUS}`)
+    .action(async (options: RotateOptions & { json: boolean }) => {
+      const [commands, { runCommand }] = await Promise.all([import('./commands.js'), import('../run-command.js')]);
+      await runCommand(options.json, (io) =>
+        commands[`${name}Fleet`](options, (line) => io[options.json ? 'err' : 'out'](line)),
+      );
+    });
+}

@@ -1,0 +1,104 @@
+// Brings the root keys to the replicas that lack them.
+import { z } from 'zod';
+import { messageChain } from '../../lib/errors/base.js';
+import { finishKms } from '../kms/finish.js';
+import { callOnboard } from '../kms/onboard-client.js';
+import type { Machine } from './machines.js';
+import { listing } from './policy-steps.js';
+import {
+  callForRoots,
+  fieldsOf,
+
+  isAdministered,
+  onboardUrl,
+  type Replica,
+  serves,
+  type Serving,
+} from './replicas.js';
+import { refused, type Run } from './run.js';
+import { rootSchema } from './trusted-roots.js';
+import { hostOf } from './fleet-schema.js';
+
+/** A window that a killed command leaves open ends after this. */
+const WINDOW_SECONDS = 120;
+const REGISTERED = new Set(['retired', 'current', 'registered']);
+const setupSchema = rootSchema.extend({ provisioned: z.boolean() });
+
+/** The newest registered root that a replica holds. */
+export function newestHeld({ port, rootEpoch }: Serving): number {
+  return Math.max(rootEpoch, port?.roots.epochs.findLastIndex(({ state }) => REGISTERED.has(state)) ?? 0);
+}
+
+/** @throws CommandError REFUSED */
+export function sourceAmong(replicas: readonly Replica[]): Serving {
+  const rank = (one: Serving): number => 2 * newestHeld(one) + Number(one.port !== null);
+  const able = replicas.filter(serves).filter(({ isReady, port }) => isReady && port?.status.handover !== 'off');
+  const [source] = able.toSorted((a, b) => rank(b) - rank(a));
+  if (source !== undefined) return source;
+  throw refused(
+    'no replica is ready to hand the root keys over: see `dstack fleet status`. If all are lost, restore a backup',
+  );
+}
+
+export async function setupOf(machine: Machine): Promise<z.infer<typeof setupSchema>> {
+  return fieldsOf(setupSchema, await callOnboard(onboardUrl(machine), 'GetSetupStatus', {}), machine);
+}
+
+/** Calls Bootstrap or Onboard. The call of a killed command may still be running, and then this one is refused. */
+export async function provision(machine: Machine, method: string, message: object): Promise<void> {
+  try {
+    await callOnboard(onboardUrl(machine), method, { domain: hostOf(machine.url), ...message });
+  } catch (error) {
+    if ((await setupOf(machine)).provisioned) return;
+    throw refused(
+      `${machine.name} got no keys: ${messageChain(error)}`,
+      `The policy in force must ${listing(machine).order}.`,
+    );
+  }
+}
+
+export async function finish({ say }: Run, machine: Machine): Promise<void> {
+  say(`Ending the setup of ${machine.name}.`);
+  await finishKms(onboardUrl(machine).origin);
+}
+
+export async function withWindow({ say }: Run, { name, port }: Serving, step: () => Promise<unknown>): Promise<void> {
+  if (port?.status.handover !== 'window') return void (await step());
+  say(`Opening the handover window of ${name} for one call.`);
+  await port.call('SetHandoverWindow', { seconds: WINDOW_SECONDS });
+  await step().finally(() => port.call('SetHandoverWindow', { seconds: 0 }));
+}
+
+export async function closeWindows({ say }: Run, replicas: readonly Replica[]): Promise<void> {
+  for (const { name, port } of replicas.filter(isAdministered)) {
+    if (port.status.handover_seconds_left === 0) continue;
+    say(`Closing the handover window of ${name}.`);
+    await port.call('SetHandoverWindow', { seconds: 0 });
+  }
+}
+
+/** Joins the machines that wait for keys, and has the others fetch the roots that they lack. */
+export async function spreadRoots(run: Run, replicas: readonly Replica[], sources = replicas): Promise<void> {
+  await closeWindows(run, sources);
+  const newest = Math.max(...sources.filter(serves).map(newestHeld));
+  for (const replica of replicas) {
+    if (replica.state === 'onboarding' && !replica.isAdopted) await join(run, replica, sources);
+    if (!isAdministered(replica) || newestHeld(replica) >= newest) continue;
+    const source = sourceAmong(sources);
+    await withWindow(run, source, () => {
+      run.say(`Fetching root epoch ${newest} from ${source.name} to ${replica.name}.`);
+      return callForRoots(replica, replica.port.call, 'FetchRootEpochs', { source_url: source.url });
+    });
+  }
+}
+
+async function join(run: Run, machine: Machine, sources: readonly Replica[]): Promise<void> {
+  if (!(await setupOf(machine)).provisioned) {
+    const source = sourceAmong(sources);
+    await withWindow(run, source, () => {
+      run.say(`Joining ${machine.name} to ${source.name}.`);
+      return provision(machine, 'Onboard', { source_url: source.url });
+    });
+  }
+  await finish(run, machine);
+}

@@ -1,0 +1,25 @@
+// leak.json exists from the first step after a leak to the last. It holds the facts that a thief could forge elsewhere.
+import { join } from 'node:path';
+import { z } from 'zod';
+import type { FleetFile } from './fleet-file.js';
+import { readKeptJson, refused } from './run.js';
+
+const leakSchema = z.object({
+  /** The first safe one. */
+  rootEpoch: z.int().min(1),
+  /** Names of the machines from before, until they are retired. */
+  machines: z.array(z.string()),
+  /** The compose hashes that were allowed under the leaked root. */
+  versions: z.array(z.string()),
+});
+
+export type Leak = z.infer<typeof leakSchema>;
+
+export const leakFile = (fleet: FleetFile): string => join(fleet.directory, 'leak.json');
+export const readLeak = (fleet: FleetFile): Leak | null => readKeptJson(leakFile(fleet), leakSchema);
+
+/** The other commands would hand roots to the machines from before. */
+export function assertNoOpenLeak(fleet: FleetFile): void {
+  if (readLeak(fleet)?.machines.length)
+    throw refused('the leaked root is being replaced: go on with `dstack fleet rotate --leaked`');
+}

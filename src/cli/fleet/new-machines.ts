@@ -1,0 +1,55 @@
+import { join } from 'node:path';
+import { newestTokenHash } from './admin-tokens.js';
+import type { ReplicaEntry } from './fleet-file.js';
+import { describeMachine, outdatedBy, readMachines } from './machines.js';
+import { changePolicy, listing } from './policy-steps.js';
+import type { Replica } from './replicas.js';
+import { PersonMustAct, refused, type Run } from './run.js';
+import { newestServed, trustedRoots } from './trusted-roots.js';
+
+/** Writes the files of each entry that has none yet, and lists its computed measurement. */
+export async function describeAndList(run: Run, entries: readonly ReplicaEntry[], tokenFromEpoch = 0): Promise<void> {
+  const { fleet, without, say } = run;
+  const outdated = outdatedReplicas(run);
+  for (const entry of entries.filter(({ name, isAdopted }) => !isAdopted && !without.includes(name))) {
+    let machine = readMachines(fleet).find(({ name }) => name === entry.name);
+    if (machine === undefined) {
+      const twin = readMachines(fleet).find(({ url, admin }) => url === entry.url || admin === entry.admin);
+      if (twin !== undefined)
+        throw refused(`${entry.name} has an address of ${twin.name}, which is not retired yet: give it another`);
+      say(`Describing ${entry.name}, and computing its measurement.`);
+      const others = fleet.replicas.filter((other) => other !== entry);
+      const lasting = others.filter(({ name }) => !outdated.has(name));
+      machine = await describeMachine(fleet, entry, {
+        tokenHash: await newestTokenHash(fleet, tokenFromEpoch),
+        expectedRoot: trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null,
+        peers: (lasting.length > 0 ? lasting : others).map(({ url }) => url),
+      });
+    }
+    if (!machine.isAdopted) await changePolicy(run, listing(machine));
+  }
+}
+
+/** The keys of fleet.toml that have changed since each machine was described, by its name. */
+export function outdatedReplicas({ fleet }: Run): ReadonlyMap<string, readonly string[]> {
+  const changes = readMachines(fleet).map((machine) => {
+    const entry = fleet.replicas.find(({ name }) => name === machine.name);
+    return [machine.name, entry === undefined ? [] : outdatedBy(fleet, entry, machine)] as const;
+  });
+  return new Map(changes.filter(([, keys]) => keys.length > 0));
+}
+
+/** @throws PersonMustAct while a machine is down; CommandError REFUSED while one is unusable */
+export function assertDeployed({ fleet }: Run, replicas: readonly Replica[]): void {
+  const unusable = replicas.flatMap((one) => (one.state === 'unusable' ? `${one.name}: ${one.why}` : []));
+  if (unusable.length > 0) throw refused(...unusable);
+  const steps = replicas.flatMap((one) => {
+    if (one.state !== 'down') return [];
+    if (one.isAdopted) return `Start ${one.name} (${one.why}).`;
+    return [
+      ...(fleet.policyFiles.length === 0 ? [`Change the policy: ${listing(one).order}.`] : []),
+      `Deploy ${one.name} from ${join(one.folder, 'vm.json')}, or start it if it exists. Nothing answers at ${one.url}.`,
+    ];
+  });
+  if (steps.length > 0) throw new PersonMustAct(...steps, 'Then repeat this command.');
+}

@@ -1,0 +1,87 @@
+import { z } from 'zod';
+import { openPinnedKms } from '../../client/pinned-kms.js';
+import { MAY_STRAND, WOULD_STRAND } from '../../kms/epochs/key-history.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { markLeaked, setAppEpoch } from '../policy/changes.js';
+import { assertSound } from './findings.js';
+import { changePolicy, policiesOf } from './policy-steps.js';
+import { type Administered, fieldsOf, SLOW_CALL_MS } from './replicas.js';
+import { fleetForRotation } from './rotate-root.js';
+import { refused, type Run } from './run.js';
+import { trustedRoots } from './trusted-roots.js';
+
+const checkSchema = z.object({ problems: z.array(z.string()) });
+
+/** `dstack fleet rotate --app`. The operator names the epoch, so that a repetition raises nothing twice. */
+export async function rotateApp(
+  run: Run,
+  appId: string,
+  to: number | undefined,
+  isLeaked: boolean,
+): Promise<readonly string[]> {
+  const policies = policiesOf(run.fleet);
+  if (policies.some(({ apps }) => apps?.has(appId) !== true)) throw refused(`the policy has no application ${appId}`);
+  const replicas = await fleetForRotation(run);
+  const states = (): Promise<AppState[]> => Promise.all(replicas.map((one) => stateOn(run, one, appId)));
+  const current = Math.max(...(await states()).map(({ epoch }) => epoch));
+  if (to === undefined || to < Math.max(current, 1))
+    throw new CommandError('USAGE', `this application is at app epoch ${current}: give --to ${current + 1}`);
+  const strandings = await strandingsOf(replicas, appId);
+  if (!isLeaked && current < to) {
+    // A copy of the policy that lacks a revocation would give that version the new keys.
+    await assertSound(run);
+    if (strandings.length > 0)
+      throw refused(...strandings, 'If you know better, set the app epoch in the policy yourself.');
+  }
+  await changePolicy(run, {
+    order: `${isLeaked ? 'mark the leak, refuse every version so far, and ' : ''}set the app epoch of ${appId} to ${to}`,
+    edit: (policy) => (isLeaked ? markLeaked : setAppEpoch)(policy, appId, to),
+    behind: async () =>
+      (await states()).flatMap(({ name, epoch, isMarked }) => (epoch === to && (isMarked || !isLeaked) ? [] : name)),
+  });
+  if ((await states()).some(({ isExposed }) => isExposed))
+    throw refused(
+      `app epoch ${to} was served before the leak, so the thief may have it: repeat this command with --leaked --to ${to + 1}`,
+    );
+  await assertSound(run);
+  return [
+    `Every replica has ${appId} at app epoch ${to}.`,
+    ...(isLeaked
+      ? [
+          'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',
+          ...strandings,
+        ]
+      : ['Its machines get the new keys when they boot.']),
+  ];
+}
+
+interface AppState {
+  readonly name: string;
+  readonly epoch: number;
+  readonly isMarked: boolean;
+  readonly isExposed: boolean;
+}
+
+async function stateOn({ fleet }: Run, { name, url, rootEpoch }: Administered, appId: string): Promise<AppState> {
+  const kms = await openPinnedKms(url, Buffer.from(trustedRoots(fleet)[rootEpoch]?.ca_pubkey ?? '', 'hex'));
+  const key = await kms.call('GetSealedEnvPubKey', { app_id: appId });
+  return {
+    name,
+    epoch: key.integer('app_epoch', 2 ** 32),
+    isMarked: key.has('leak_notice'),
+    isExposed: key.has('leaked'),
+  };
+}
+
+/** A replica that the application never called has a doubt, which counts only if all have it. */
+async function strandingsOf(replicas: readonly Administered[], appId: string): Promise<readonly string[]> {
+  const reports = await Promise.all(
+    replicas.map(async (one) =>
+      fieldsOf(checkSchema, await one.port.call('CheckAppEpoch', { app_id: appId }, SLOW_CALL_MS), one),
+    ),
+  );
+  const those = (start: string): string[] =>
+    reports.flatMap(({ problems }) => problems.filter((text) => text.startsWith(start)));
+  const doubts = those(MAY_STRAND);
+  return [...new Set([...those(WOULD_STRAND), ...(doubts.length === replicas.length ? doubts : [])])];
+}

@@ -1,0 +1,230 @@
+// The thief can pose as every KMS under the leaked root. docs/design/fleet.md explains the order of these steps.
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { messageChain } from '../../lib/errors/base.js';
+import { activateRoot, endStays, revokeKms, withdrawRoot } from '../policy/changes.js';
+import { ensureBackup, saveLogOf } from './backup.js';
+import { assertSound } from './findings.js';
+import type { FleetFile } from './fleet-file.js';
+import { closeWindows, finish, provision, setupOf, sourceAmong, spreadRoots, withWindow } from './handover.js';
+import { type Leak, leakFile, readLeak } from './leak-file.js';
+import { readMachines, retireMachine } from './machines.js';
+import { assertDeployed, describeAndList } from './new-machines.js';
+import { changePolicy, policiesOf, registration } from './policy-steps.js';
+import { isAdministered, isListed, lookAt, type Replica, serves, wholeFleet } from './replicas.js';
+import { keepJson, PersonMustAct, refused, type Run } from './run.js';
+import { writeTokenKeys } from './token-keys.js';
+import { distrustPendingRoot, isSameRoot, newestServed, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
+
+/** `dstack fleet rotate --leaked`. */
+export async function rotateAfterLeak(run: Run, activate: boolean): Promise<readonly string[]> {
+  const { fleet } = run;
+  const isAllNew =
+    fleet.replicas.length > 0 &&
+    !fleet.replicas.some(({ isAdopted }) => isAdopted) &&
+    !readMachines(fleet).some((one) => isListed(fleet, one));
+  let leak = isAllNew ? await begin(run) : readLeak(fleet);
+  if (
+    leak === null &&
+    activate &&
+    (await wholeFleet(run)).every(({ port, rootEpoch }) => port.roots.epochs[rootEpoch - 1]?.leaked)
+  )
+    return [`The steps after the last leak are finished. For another leak, run this command without --activate.`];
+  const hasOldMachines = fleet.replicas.some(({ name, isAdopted }) => isAdopted || leak?.machines.includes(name));
+  // Once the root is replaced, a call without --activate is about another leak.
+  if (leak === null || hasOldMachines || (leak.machines.length === 0 && !activate))
+    throw new PersonMustAct(
+      ...(fleet.config.identity.issuer === null
+        ? []
+        : ["First stop Vault and the clouds from trusting this KMS's tokens."]),
+      `Replace every [[replica]] in ${fleet.path} by one with a new name and new addresses. Leave the old machines running.`,
+      "Replace each holder's key that may have leaked, and the image if it caused the leak.",
+      'Then repeat this command.',
+      ...(leak?.machines.length === 0 ? ['To finish the steps after the last leak instead, add --activate.'] : []),
+    );
+  if (leak.machines.length > 0) leak = await replaceRoot(run, leak, activate);
+  return conclude(run, leak);
+}
+
+async function begin(run: Run): Promise<Leak> {
+  const { fleet, say } = run;
+  // The look notices an activation that no command has seen yet.
+  await lookAt(run, 'leaving');
+  const leaked = newestServed(fleet);
+  const machines = readMachines(fleet).map(({ name }) => name);
+  if (leaked < 0 || machines.length === 0)
+    throw refused('no machine of this fleet is known here: adopt it first, with `dstack fleet apply`');
+  if (policiesOf(fleet).some(({ general }) => general?.currentRootEpoch !== leaked))
+    throw refused(`root epoch ${leaked} is the newest that was served: make it the current one in the policy first`);
+  say(`Recording that the roots up to epoch ${leaked} have leaked.`);
+  await distrustPendingRoot(fleet);
+  const leak = { rootEpoch: leaked + 1, machines, versions: allowedVersions(fleet) };
+  await keepJson(leakFile(fleet), leak);
+  return leak;
+}
+
+async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<Leak> {
+  const { fleet, say } = run;
+  const { rootEpoch } = before;
+  await describeAndList(run, fleet.replicas, rootEpoch);
+  const replicas = await lookAt(run, 'listed');
+  assertDeployed(run, replicas);
+  const isActive =
+    newestServed(fleet) >= rootEpoch ||
+    policiesOf(fleet).some(({ general }) => general?.currentRootEpoch === rootEpoch);
+  const root = (isActive ? trustedRoots(fleet)[rootEpoch] : undefined) ?? (await makeRoot(run, replicas, rootEpoch));
+  if (!isActive && !activate)
+    throw new PersonMustAct(
+      `Root epoch ${rootEpoch} is made and verified. From its activation on, the old KMSs serve nothing, and no guest with the old pin boots.`,
+      'Running guests keep their keys, so restart none before its data is copied out.',
+      'Run `dstack fleet rotate --leaked --activate`.',
+    );
+  const leak = isActive
+    ? before
+    : { ...before, versions: [...new Set([...before.versions, ...allowedVersions(fleet)])] };
+  await keepJson(leakFile(fleet), leak);
+  await activation(run, rootEpoch, root);
+  await spreadRoots(run, await lookAt(run, 'listed'));
+  say(await ensureBackup(run));
+  await checkHandovers(run, rootEpoch);
+  await retireOldMachines(run);
+  const rest = { ...leak, machines: [] };
+  await keepJson(leakFile(fleet), rest);
+  return rest;
+}
+
+/** One new machine joins an old one, and creates the root in the same call. */
+async function makeRoot(run: Run, replicas: readonly Replica[], epoch: number): Promise<Root> {
+  const { fleet, say } = run;
+  const [first, verified] = [trustedRoots(fleet)[0], trustedRoots(fleet)[epoch]];
+  const serving = replicas.find(serves);
+  if (serving !== undefined && verified !== undefined) return verified;
+  const [maker] = replicas;
+  if (serving !== undefined || maker === undefined)
+    throw new PersonMustAct(
+      `The setup of ${serving?.name ?? 'a replica'} ended before its root was verified. Deploy it again on an empty disk, and repeat this command.`,
+    );
+  if (first !== undefined && epoch === 1) await changePolicy(run, registration(fleet, 0, first));
+  await changePolicy(run, {
+    order: `withdraw the root that was prepared as epoch ${epoch} before the leak`,
+    edit: (policy) => withdrawRoot(policy, epoch),
+  });
+  const old = await lookAt(run, 'leaving');
+  await closeWindows(run, old);
+  if (!(await setupOf(maker)).provisioned) {
+    const source = sourceAmong(old);
+    await withWindow(run, source, () => {
+      say(`Having ${maker.name} join ${source.name}, and create root epoch ${epoch}.`);
+      return provision(maker, 'Onboard', { source_url: source.url, rotate: true, leaked: true });
+    });
+  }
+  const root = await setupOf(maker);
+  await trustRoot(run, epoch, root, [maker.measurement ?? '']);
+  await finish(run, maker);
+  return root;
+}
+
+/** It is one edit, so that no old machine is ever listed beside the new root. */
+async function activation(run: Run, epoch: number, root: Root): Promise<void> {
+  const { fleet } = run;
+  const kept = newMeasurements(fleet);
+  const { order, edit } = registration(fleet, epoch, root);
+  await changePolicy(run, {
+    order: `remove every KMS but the new ones, end all stays, ${order}, and activate it`,
+    edit(policy) {
+      const { kms, general } = policy.review().parts;
+      for (const listed of kms?.mrAggregated ?? []) if (!kept.has(listed)) revokeKms(policy, listed);
+      // A later stay is the operator's way to save data.
+      if (general?.currentRootEpoch === epoch) return;
+      endStays(policy);
+      edit(policy);
+      activateRoot(policy, epoch);
+    },
+    async behind() {
+      const replicas = await lookAt(run, 'listed');
+      return replicas.some((one) => isAdministered(one) && one.isReady) ? [] : replicas.map(({ name }) => name);
+    },
+  });
+  // The request for the root was plain HTTP, so somebody could have changed it.
+  for (const { name, port } of (await lookAt(run, 'listed')).filter(isAdministered))
+    if (port.roots.epochs[epoch - 1]?.leaked !== true || !isSameRoot(port.roots.epochs[epoch], root))
+      throw refused(
+        `the root of ${name} does not mark the leak. Replace every replica in ${fleet.path} once more, with release 0.4 or later, and repeat this command`,
+      );
+}
+
+async function checkHandovers(run: Run, epoch: number): Promise<void> {
+  const expected = newMeasurements(run.fleet);
+  const [known, strangers]: [string[], string[]] = [[], []];
+  for (const replica of await wholeFleet(run)) {
+    const isSaved = await saveLogOf(run, replica, ({ release, mrAggregated, peer }, logEpoch) => {
+      if (release !== 'GetKmsKey') return;
+      const name = logEpoch >= epoch ? expected.get(String(mrAggregated)) : undefined;
+      if (name === undefined) strangers.push(`${replica.name} to ${String(mrAggregated)} at ${String(peer)}`);
+      else known.push(`${replica.name} to ${name}`);
+    });
+    if (!isSaved) throw refused(`${replica.name} does not serve its audit log, so its handovers are unknown`);
+  }
+  if (strangers.length > 0)
+    throw refused(
+      `root keys went from ${strangers.join(', from ')}. Treat root epoch ${epoch} as leaked too, and begin again with new replicas`,
+    );
+  run.say(`The signed logs show ${known.length} handovers: ${known.join(', ') || 'none'}.`);
+}
+
+/** The thief may control these machines, so none of them can hold the procedure up. */
+async function retireOldMachines(run: Run): Promise<void> {
+  const { fleet, say } = run;
+  const reachable = (await lookAt(run, 'leaving')).filter(isAdministered);
+  for (const machine of readMachines(fleet).filter((one) => !isListed(fleet, one))) {
+    const replica = reachable.find(({ name }) => name === machine.name);
+    const isSaved = replica && (await saveLogOf(run, replica).catch((error: unknown) => say(messageChain(error))));
+    say(
+      `Retiring ${machine.name}. Shut its machine down${isSaved ? '' : ', and keep its disk: its audit log is not saved'}.`,
+    );
+    await retireMachine(fleet, machine);
+  }
+}
+
+async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
+  const { fleet } = run;
+  await assertSound(run);
+  const replicas = await wholeFleet(run);
+  const tokens = await writeTokenKeys(run, replicas[0]);
+  const done = [
+    `Root epoch ${rootEpoch} is served at ${replicas.map(({ url }) => url).join(', ')}. Its certificate is ${join(fleet.directory, 'kms-ca.pem')}.`,
+    ...(tokens === null ? [] : [`Set the relying parties up again, with the token keys in ${tokens.folder}.`]),
+  ];
+  const move =
+    'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
+  const allowed = allowedVersions(fleet).filter((hash) => versions.includes(hash));
+  const stays = new Set(replicas.flatMap(({ port }) => port.roots.application_problems));
+  if (allowed.length + stays.size > 0)
+    throw new PersonMustAct(
+      ...done,
+      move,
+      ...stays,
+      ...(allowed.length === 0
+        ? []
+        : [`Revoke the versions that had the leaked keys with \`dstack policy revoke\`: ${allowed.join(', ')}.`]),
+      'Then run `dstack fleet rotate --leaked --activate` again.',
+    );
+  await rm(leakFile(fleet));
+  return fleet.policyFiles.length > 0
+    ? [...done, 'No machine and no version from before the leak is allowed any more.']
+    : [
+        ...done,
+        move,
+        'This command cannot read your policy: check there that no old KMS and no earlier version is left.',
+      ];
+}
+
+/** The names of the listed machines, by measurement. */
+function newMeasurements(fleet: FleetFile): ReadonlyMap<string | null, string> {
+  return new Map(readMachines(fleet).flatMap((one) => (isListed(fleet, one) ? [[one.measurement, one.name]] : [])));
+}
+
+function allowedVersions(fleet: FleetFile): string[] {
+  const entries = policiesOf(fleet).flatMap(({ apps }) => [...(apps?.values() ?? [])]);
+  return [...new Set(entries.flatMap((entry) => (typeof entry === 'string' ? [] : entry.composeHashes)))];
+}

@@ -1,0 +1,71 @@
+// One run of a fleet command. It keeps no journal: each step is chosen from the state that it finds.
+import { existsSync } from 'node:fs';
+import { mkdir } from 'node:fs/promises';
+import { dirname } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { z } from 'zod';
+import { readJson } from '../../lib/encoding/json.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { DurableFiles } from '../../lib/files/durable-files.js';
+import { readWholeFileSync } from '../../lib/files/read-file.js';
+import { readNamed } from '../run-command.js';
+import type { FleetFile } from './fleet-file.js';
+
+export interface Run {
+  readonly fleet: FleetFile;
+  /** Names of the replicas that are neither asked nor waited for. */
+  readonly without: readonly string[];
+  /** Announces a step before it is taken. */
+  readonly say: (line: string) => void;
+}
+
+/** Ends a run at a step that only a person can take. */
+export class PersonMustAct extends Error {
+  readonly lines: readonly string[];
+
+  constructor(...lines: readonly string[]) {
+    super(lines.join('\n'));
+    this.lines = lines;
+  }
+}
+
+/** Milliseconds. A replica keeps its policy's answers for a second or two. */
+const SETTLING = { total: 8_000, again: 400 };
+const MAX_FILE_BYTES = 16 * 1024 * 1024;
+
+export const refused = (...lines: readonly string[]): CommandError => new CommandError('REFUSED', lines.join('\n'));
+
+/** Repeats a check while the replicas take a change in, and returns the faults that remain. */
+export async function lasting(faults: () => Promise<readonly string[]>): Promise<readonly string[]> {
+  const until = performance.now() + SETTLING.total;
+  for (;;) {
+    const isLast = performance.now() > until;
+    const found = await faults();
+    if (found.length === 0 || isLast) return found;
+    await delay(SETTLING.again);
+  }
+}
+
+/** Writes a file beside fleet.toml, atomically. */
+export async function keep(path: string, content: string | Uint8Array, mode = 0o644): Promise<void> {
+  await mkdir(dirname(path), { recursive: true });
+  await new DurableFiles().replace(path, content, mode);
+}
+
+export function keepJson(path: string, fields: object): Promise<void> {
+  return keep(path, `${JSON.stringify({ version: 1, ...fields }, null, 2)}\n`);
+}
+
+export function readKept(path: string): string {
+  return readNamed(path, () => Buffer.from(readWholeFileSync(path, MAX_FILE_BYTES)).toString());
+}
+
+/** null without that file. @throws CommandError USAGE */
+export function readKeptJson<T>(path: string, schema: z.ZodType<T>): T | null {
+  if (!existsSync(path)) return null;
+  const json = readNamed(path, () => readJson(readKept(path)));
+  const { data } = schema.safeParse(json);
+  if (data === undefined || Reflect.get(Object(json), 'version') !== 1)
+    throw new CommandError('USAGE', `${path} is damaged, or was written by a later release`);
+  return data;
+}

@@ -1,0 +1,131 @@
+import type { CommandResult } from '../command-result.js';
+import { table } from '../table.js';
+import { faultsOf, isBackedUp } from './findings.js';
+import { newestHeld } from './handover.js';
+import { readLeak } from './leak-file.js';
+import { readMachines } from './machines.js';
+import { outdatedReplicas } from './new-machines.js';
+import { listedMeasurements } from './policy-steps.js';
+import { type Administered, isAdministered, isListed, lookAt, type Replica, serves } from './replicas.js';
+import type { Run } from './run.js';
+
+/** `dstack fleet status`. */
+export async function status(run: Run): Promise<CommandResult> {
+  const { fleet, without } = run;
+  const replicas = await lookAt(run, 'listed');
+  const asked = replicas.filter(isAdministered);
+  const toApply = unapplied(run, replicas);
+  const leak = readLeak(fleet);
+  const isLeaking = leak !== null;
+  const needsBackup = fleet.config.backup !== null && asked.length > 0 && !isBackedUp(replicas);
+  const problems = [
+    ...(isLeaking ? ['the steps after a leak are not finished'] : []),
+    ...toApply,
+    ...faultsOf(fleet, replicas),
+    ...asked.flatMap(warningsOf),
+    ...new Set(
+      asked.flatMap(({ port: { roots } }) =>
+        roots.problems.filter((text) => roots.application_problems.includes(text)),
+      ),
+    ),
+    ...(new Set(asked.map(({ port }) => port.status.version)).size > 1 ? ['the replicas run different releases'] : []),
+    ...(needsBackup ? ['no replica knows of a stored backup of the newest root'] : []),
+  ];
+  const steps: readonly (readonly [boolean, string])[] = [
+    [leak?.machines.length === 0, 'rotate --leaked --activate'],
+    [isLeaking, 'rotate --leaked'],
+    [toApply.length > 0 || !replicas.every(serves), 'apply'],
+    [asked.some((one) => newestHeld(one) > one.rootEpoch), 'rotate --activate'],
+    [needsBackup, 'backup'],
+  ];
+  const next = steps.flatMap(([isDue, command]) => (isDue ? `dstack fleet ${command}` : []))[0] ?? null;
+  const notes = [
+    ...without.map((name) => `${name} was left out.`),
+    ...unchecked(run, replicas),
+    ...rotationNotes(asked),
+  ];
+  const rows = replicas.map(rowOf);
+  return {
+    text: [
+      ...table([
+        ['replica', 'state', 'release', 'root', 'holds', 'policy'],
+        ...rows.map((row) => Object.values(row).map((cell) => String(cell ?? '-'))),
+      ]),
+      '',
+      ...notes,
+      ...(problems.length === 0 ? ['No problem was found.'] : problems.map((text) => `PROBLEM: ${text}`)),
+      ...(next === null ? [] : [`Next: ${next}`]),
+    ],
+    json: { replicas: rows, problems, notes, next },
+    status: problems.length === 0 ? 0 : 1,
+  };
+}
+
+/** The replicas' notes on stays and moves. Each knows only its own callers. */
+export function rotationNotes(replicas: readonly Administered[]): readonly string[] {
+  const all = new Set(replicas.flatMap(({ port }) => port.roots.notes));
+  return [...all].map((note) => {
+    const names = replicas.flatMap(({ name, port }) => (port.roots.notes.includes(note) ? name : []));
+    return names.length === replicas.length ? note : `${names.join(', ')}: ${note}`;
+  });
+}
+
+function rowOf(replica: Replica): Readonly<Record<string, string | number | null>> {
+  const serving = serves(replica) ? replica : null;
+  return {
+    name: replica.name,
+    state: serving?.isReady === false ? 'not ready' : replica.state,
+    release: serving?.port?.status.version ?? null,
+    rootEpoch: serving?.rootEpoch ?? null,
+    newestRootEpoch: serving && newestHeld(serving),
+    policy: serving?.port?.status.policy_digest.slice(0, 12) || null,
+  };
+}
+
+function unapplied(run: Run, replicas: readonly Replica[]): readonly string[] {
+  const { fleet } = run;
+  const machines = readMachines(fleet);
+  return [
+    ...(fleet.replicas.length === 0 ? [`${fleet.path} lists no replica`] : []),
+    ...fleet.replicas.flatMap(({ name }) => (machines.some((one) => one.name === name) ? [] : `${name}: it is new`)),
+    ...machines.flatMap((one) => (isListed(fleet, one) ? [] : `${one.name}: it has left the file, and is not retired`)),
+    ...[...outdatedReplicas(run)].map(([name, keys]) => `${name}: it was described with another ${keys.join(', ')}`),
+    ...replicas
+      .filter(isAdministered)
+      .flatMap(({ name, port }) =>
+        port.status.handover_seconds_left > 0 ? `${name}: its handover window is open` : [],
+      ),
+  ];
+}
+
+/** The checks that compare are left out, since this command has compared anew. */
+function warningsOf({
+  name,
+  port: {
+    status: { checks, need_restart: changed },
+  },
+}: Administered): readonly string[] {
+  const warnings = checks.filter(
+    (check) => check.status === 'warning' && !['replicas', 'backup', 'epochs'].includes(check.name),
+  );
+  return [
+    ...warnings.map(({ reason, detail }) => `${name}: ${detail || reason}`),
+    ...(changed.length > 0 ? [`${name}: it needs a restart for ${changed.join(', ')}`] : []),
+  ];
+}
+
+function unchecked({ fleet }: Run, replicas: readonly Replica[]): readonly string[] {
+  const known = new Set([...readMachines(fleet), ...replicas].map(({ measurement }) => measurement));
+  const strangers = [...new Set(listedMeasurements(fleet))].filter((one) => !known.has(one));
+  return [
+    ...replicas.filter(serves).flatMap(({ name, port }) => {
+      if (!port?.status.shared_settings.length)
+        return `${name} shows neither its settings nor its policy, so they were not compared.`;
+      return port.status.policy_digest === ''
+        ? `The policy of ${name} has no digest, so only its address was compared.`
+        : [];
+    }),
+    ...strangers.map((one) => `The policy also allows the KMS ${one}, which is not of this fleet.`),
+    ...(fleet.config.backup === null ? [`${fleet.path} names no holders, so the fleet has no backup.`] : []),
+  ];
+}

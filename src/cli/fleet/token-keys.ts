@@ -1,0 +1,46 @@
+import { join } from 'node:path';
+import { z } from 'zod';
+import { JWKS_PATH } from '../../kms/identity/openid-documents.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { callUrl } from '../call-url.js';
+import { writeIssuer } from '../kms/issuer.js';
+import { terminalIo } from '../terminal-io.js';
+import { type Serving, SLOW_CALL_MS } from './replicas.js';
+import { PersonMustAct, type Run } from './run.js';
+import { caFile } from './trusted-roots.js';
+
+const written = z.object({ keys: z.array(z.object({ kid: z.string(), state: z.string() })) });
+
+export interface TokenKeys {
+  readonly folder: string;
+  readonly issuer: string;
+  readonly keys: z.infer<typeof written>['keys'];
+}
+
+/** Writes the issuer's static files; null where tokens are off. */
+export async function writeTokenKeys({ fleet, say }: Run, { url, rootEpoch }: Serving): Promise<TokenKeys | null> {
+  const { issuer } = fleet.config.identity;
+  if (issuer === null) return null;
+  const { host, pathname } = new URL(issuer);
+  const folder = join(fleet.directory, 'issuer', host.replaceAll(':', '_'), pathname);
+  say(`Writing the token keys to ${folder}.`);
+  const { json } = await writeIssuer({ kmsUrl: url, rootCa: caFile(fleet, rootEpoch), output: folder }, terminalIo());
+  return { folder, issuer, ...written.parse(json) };
+}
+
+/** This prevents failed logins and grants nothing, so the issuer's certificate is not checked. @throws PersonMustAct */
+export async function assertPublished({ folder, issuer, keys }: TokenKeys): Promise<void> {
+  const url = new URL(issuer + JWKS_PATH);
+  const fault = await callUrl(url, { timeoutMs: SLOW_CALL_MS, maxAnswer: 2 ** 20 }).then(
+    ({ body }) =>
+      keys.every(({ kid, state }) => state === 'retired' || Buffer.from(body).includes(kid))
+        ? null
+        : `${url.href} lacks the next token key`,
+    (error: unknown) => messageChain(error),
+  );
+  if (fault !== null)
+    throw new PersonMustAct(
+      `Logins would fail, since ${fault}.`,
+      `Publish ${folder} at ${issuer}, and repeat this command.`,
+    );
+}

@@ -1,0 +1,96 @@
+// roots/<epoch>.json has a root that this workstation has verified. Its CA certificate joins it once it is current.
+import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { onlyRoot } from '../../client/kms-server-trust.js';
+import { openPinnedKms } from '../../client/pinned-kms.js';
+import { readRootPin } from '../../client/root-pin.js';
+import { hex } from '../../lib/encoding/hex.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { readNamed } from '../run-command.js';
+import type { FleetFile } from './fleet-file.js';
+import { keep, keepJson, readKept, readKeptJson, refused, type Run } from './run.js';
+import { verifyRoot } from './verify-root.js';
+
+const MAX_ROOTS = 1000;
+const hexText = z
+  .string()
+  .regex(/^[0-9a-f]*$/)
+  .default('');
+
+/** An adopted root has no evidence here, and no CA key if it was retired by then. */
+export const rootSchema = z.object({ ca_pubkey: hexText, k256_pubkey: hexText, attestation: hexText });
+export type Root = z.infer<typeof rootSchema>;
+
+export const rootFile = (fleet: FleetFile, epoch: number): string => join(fleet.directory, 'roots', `${epoch}.json`);
+export const caFile = (fleet: FleetFile, epoch: number): string => join(fleet.directory, 'roots', `${epoch}.pem`);
+
+export function trustedRoots(fleet: FleetFile): readonly Root[] {
+  const roots: Root[] = [];
+  for (;;) {
+    const root = readKeptJson(rootFile(fleet, roots.length), rootSchema);
+    if (root === null) return roots;
+    roots.push(root);
+  }
+}
+
+/** The newest root that a replica has been seen to serve; -1 for none. */
+export function newestServed(fleet: FleetFile): number {
+  return trustedRoots(fleet).findLastIndex((_, epoch) => existsSync(caFile(fleet, epoch)));
+}
+
+export const isSameRoot = (one: Root | undefined, other: Root | undefined): boolean =>
+  one !== undefined && one.k256_pubkey === other?.k256_pubkey && one.ca_pubkey === other.ca_pubkey;
+
+/** @param measurements computed ones, of the machines that may have made it */
+export async function trustRoot(
+  { fleet, say }: Run,
+  epoch: number,
+  root: Root,
+  measurements: readonly string[],
+): Promise<void> {
+  if (isSameRoot(root, trustedRoots(fleet)[epoch])) return;
+  if (epoch <= newestServed(fleet)) throw refused(`another root has been served as epoch ${epoch}`);
+  say(`Verifying the evidence of root epoch ${epoch}.`);
+  await verifyRoot(fleet, root, measurements);
+  await keepJson(rootFile(fleet, epoch), rootSchema.parse(root));
+}
+
+export function distrustPendingRoot(fleet: FleetFile): Promise<void> {
+  return rm(rootFile(fleet, newestServed(fleet) + 1), { force: true });
+}
+
+/** Fetches the CA certificate of a verified root from a replica that serves it. */
+export async function keepCa(fleet: FleetFile, epoch: number, { ca_pubkey }: Root, url: string): Promise<void> {
+  if (existsSync(caFile(fleet, epoch))) return;
+  const kms = await openPinnedKms(url, Buffer.from(ca_pubkey, 'hex'));
+  const pem = onlyRoot((await kms.call('GetMeta')).string('ca_cert'));
+  if (hex(readRootPin(pem)) !== ca_pubkey) throw refused(`${url} has changed its root just now`);
+  if (epoch > newestServed(fleet)) await keep(join(fleet.directory, 'kms-ca.pem'), pem);
+  await keep(caFile(fleet, epoch), pem);
+}
+
+/** Takes over the roots that lead to `root_ca`, which the operator has verified by other means. */
+export async function adoptRoots({ fleet, say }: Run): Promise<void> {
+  const [{ rootCa }, known] = [fleet, trustedRoots(fleet)];
+  if (rootCa === null) return;
+  const pin = readNamed(rootCa, () => readRootPin(readKept(rootCa)));
+  if (known.some(({ ca_pubkey }) => ca_pubkey === hex(pin))) return;
+  say(`Adopting the root of ${rootCa}.`);
+  const kms = await Promise.any(fleet.replicas.map(({ url }) => openPinnedKms(url, pin))).catch(
+    ({ errors }: AggregateError) => {
+      throw refused(
+        `no replica has ${rootCa} as its current root`,
+        ...errors.map((error: unknown) => messageChain(error)),
+      );
+    },
+  );
+  const earlier = (await kms.call('GetMeta')).strings('earlier_k256_pubkeys', MAX_ROOTS, 'optional');
+  const keys = [...earlier, hex(kms.signer)];
+  if (known.slice(0, newestServed(fleet) + 1).some(({ k256_pubkey }, epoch) => k256_pubkey !== keys[epoch]))
+    throw refused(`${rootCa} belongs to another fleet than ${rootFile(fleet, 0)}`);
+  for (const [epoch, key] of keys.entries())
+    if (known[epoch]?.k256_pubkey !== key)
+      await keepJson(rootFile(fleet, epoch), { k256_pubkey: key, ca_pubkey: epoch === earlier.length ? hex(pin) : '' });
+}

@@ -1,0 +1,145 @@
+// One fleet, in order, on which things go wrong.
+import { readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { generateX25519Identity, identityToRecipient } from 'age-encryption';
+import { afterAll, expect, it, onTestFinished, vi } from 'vitest';
+import { applyFleet, backupFleet, rotateFleet } from '../../../src/cli/fleet/commands.js';
+import { APP, Operator } from '../../support/fleet/operator.js';
+import { startPractice } from '../../support/fleet/practice.js';
+import { lockIfPossible } from '../../../src/kms/store/open-key-store.js';
+
+vi.setConfig({ testTimeout: 300_000 });
+const practice = await startPractice();
+afterAll(() => practice.close());
+const operator = new Operator(practice);
+const path = (name: string): string => join(practice.directory, name);
+
+function editForThisTest(from: string | RegExp, to: string): void {
+  const text = readFileSync(practice.fleetFile);
+  onTestFinished(() => writeFileSync(practice.fleetFile, text));
+  operator.edit(from, to);
+}
+
+it('trusts no root of a machine with another measurement, and resumes after its restart', async () => {
+  practice.addReplicas('a', 'b', 'c');
+  await operator.run('apply', 4);
+  await practice.deploy('a');
+  const body = JSON.stringify({ domain: 'localhost' });
+  await fetch(`http://localhost:${operator.portOf('a')}/prpc/Onboard.Bootstrap?json`, { method: 'POST', body });
+  const [measurement] = operator.policy.kms.mrAggregated;
+  const files = [path('machines/a/machine.json'), practice.policyFile];
+  const swap = (from: string, to: string) =>
+    files.map((file) => writeFileSync(file, readFileSync(file, 'utf8').replace(from, to)));
+  swap(measurement, 'ab'.repeat(32));
+  expect(await operator.run('apply', 1)).toMatch(/Verifying the evidence.*\ndstack:/);
+  expect(operator.policy.rootEpochs).toBeUndefined();
+  swap('ab'.repeat(32), measurement);
+  await practice.stop('a');
+  await practice.deploy('a');
+  await operator.run('apply', 4);
+  await practice.deploy('b', 'c');
+  await operator.run('apply');
+  await operator.allowApp();
+});
+
+it('makes no second root when its own files are lost', async () => {
+  for (const name of ['roots', 'machines']) {
+    renameSync(path(name), path(`${name}.lost`));
+    onTestFinished(() => renameSync(path(`${name}.lost`), path(name)));
+    expect(await operator.run('apply', 1)).toContain('no second root');
+  }
+});
+
+it('lets one of two commands run at a time', async () => {
+  for (const [command, status] of [
+    ['apply', 0],
+    ['backup', 0],
+    ['rotate', 4],
+  ] as const) {
+    const both = await Promise.all([operator.start(command), operator.start(command)]);
+    const ran = both.filter(({ text }) => !text.includes('another command is changing'));
+    expect(new Set(ran.map((one) => one.status)), JSON.stringify(both)).toEqual(new Set([status]));
+  }
+  expect(operator.policy.rootEpochs).toHaveLength(2);
+  const lock = await lockIfPossible({ path: path('.fleet.lock'), pollIntervalMs: 10, deadlineMs: 100 });
+  onTestFinished(() => lock.release());
+  for (const command of [applyFleet, backupFleet, rotateFleet])
+    await expect(command({ file: practice.fleetFile, without: [] }, () => undefined)).rejects.toThrow(
+      'another command',
+    );
+});
+
+it('backs up for nobody but the holders of the file', async () => {
+  editForThisTest(/age1\w+/, await identityToRecipient(await generateX25519Identity()));
+  expect(await operator.run('backup', 1)).toContain('and the holders of');
+  expect(await operator.run('apply', 4)).toContain('a machine cannot change');
+});
+
+it('raises no app epoch while a revocation has not reached the replicas', async () => {
+  writeFileSync(path('copy.json'), readFileSync(practice.policyFile, 'utf8').replace(APP.composeHash, 'ab'.repeat(32)));
+  editForThisTest('policy.json', 'copy.json');
+  expect(await operator.run(`rotate --app ${APP.appId} --to 1`, 1)).toContain('a: its policy differs');
+  expect(readFileSync(path('copy.json'), 'utf8')).not.toContain('currentAppEpoch');
+});
+
+it('prints the change for a policy that it cannot edit, and waits for it', async () => {
+  editForThisTest(/^policy = .*/m, '');
+  expect(await operator.run('rotate --activate', 4)).toContain('Change the policy: activate root epoch 1');
+  await operator.editPolicy('activate-root --root-epoch 1');
+  await operator.run('rotate --activate');
+});
+
+it('reports no success with a replica down, unless it is left out by name', async () => {
+  const key = await operator.key(operator.portOf('c'));
+  await practice.stop('c');
+  const before = operator.policy;
+  const outcomes = { status: 1, apply: 4, backup: 3, rotate: 3, [`rotate --app ${APP.appId} --to 1`]: 3 };
+  for (const [command, status] of Object.entries(outcomes))
+    expect(await operator.run(command, status)).toMatch(/ c[: ]/);
+  expect(operator.policy).toEqual(before);
+  await operator.run('rotate --without c', 4);
+  await operator.run('rotate --activate --without c');
+  await practice.deploy('c');
+  expect(await operator.run('status', 1)).toContain('c: it lacks root epoch 2');
+  await operator.run('apply');
+  expect(await operator.key(operator.portOf('c'))).toBe(key);
+});
+
+it('marks the leak of an application once, however often it runs', async () => {
+  expect(await operator.run(`rotate --leaked --app ${APP.appId}`, 2)).toContain('--to 1');
+  for (let round = 0; round < 2; round++) await operator.run(`rotate --leaked --app ${APP.appId} --to 1`);
+  expect(operator.policy.apps[APP.appId]).toMatchObject({ currentAppEpoch: 1, leak: { appEpoch: 0 } });
+  expect(await operator.key(operator.portOf('b'))).toContain('leaked');
+});
+
+it('retires nothing before two others have the keys and its log is saved', async () => {
+  practice.removeReplicas('b', 'c');
+  expect(await operator.run('apply', 1)).toContain('two other replicas');
+  practice.addReplicas('b');
+  await practice.wipe('c');
+  expect(await operator.run('apply', 4)).toContain('--without c');
+  expect(operator.policy.kms.mrAggregated).toHaveLength(3);
+  await operator.run('apply --without c');
+  expect(operator.policy.kms.mrAggregated).toHaveLength(2);
+});
+
+it('adopts a rotated fleet by its CA certificate, and replaces its root with one old machine down', async () => {
+  operator.env = { DSTACK_KMS_ADMIN_TOKEN: readFileSync(path('secrets/admin-0.token'), 'utf8').trim() };
+  for (const name of ['roots', 'secrets', 'audit']) rmSync(path(name), { recursive: true });
+  renameSync(path('machines'), path('by-hand'));
+  operator.edit('version = 1', 'version = 1\nroot_ca = "kms-ca.pem"');
+  operator.edit(/^admin = .*/gm, '$&\nadopted = true');
+  await operator.runKilled('apply');
+  await operator.run('backup');
+  expect(await operator.run('rotate --leaked', 4)).toContain('Replace every [[replica]]');
+
+  await practice.stop('a');
+  operator.edit(/\n\[\[replica[^]*/, '');
+  practice.addReplicas('d', 'e');
+  await operator.run('rotate --leaked', 4);
+  await practice.deploy('d');
+  expect(await operator.run('rotate --leaked --activate', 4)).toContain('Deploy e');
+  await practice.deploy('e');
+  expect(await operator.run('rotate --leaked --activate')).toMatch(/Retiring a.*log is not saved/);
+  expect(operator.policy.currentRootEpoch).toBe(3);
+});

@@ -1,0 +1,121 @@
+// The life of one fleet, in order. Every command is killed at each of its steps.
+import { globSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { afterAll, expect, it, vi } from 'vitest';
+import { readMachines } from '../../../src/cli/fleet/machines.js';
+import { dstack } from '../../support/bin/run-dstack.js';
+import { APP, Operator } from '../../support/fleet/operator.js';
+import { startPractice } from '../../support/fleet/practice.js';
+
+vi.setConfig({ testTimeout: 600_000 });
+const practice = await startPractice();
+afterAll(() => practice.close());
+const operator = new Operator(practice);
+const portsOf = (...names: string[]) => names.map((name) => operator.portOf(name));
+const measurements = () => readMachines(practice).map(({ measurement }) => measurement);
+let addresses: number[] = [];
+let key = '';
+
+/** Calls each of the application's addresses in turn, without failover. */
+async function underTraffic(work: () => Promise<void>): Promise<void> {
+  const state = { isDone: false };
+  const answers: string[] = [];
+  const traffic = async () => {
+    for (; !state.isDone; await delay(100)) answers.push(await operator.key(Number(addresses[answers.length % 3])));
+  };
+  await Promise.all([traffic(), work().finally(() => (state.isDone = true))]);
+  expect(new Set(answers)).toEqual(new Set([key]));
+}
+
+async function expectBackupOf(epoch: number): Promise<void> {
+  const file = globSync(join(practice.directory, 'backups/*/backup.json')).toSorted().at(-1);
+  const holder = join(practice.directory, 'holders/alice.key');
+  const root = operator.policy.rootEpochs[epoch].k256Pubkey;
+  expect(
+    await dstack(['kms', 'verify-backup', String(file), '--expected-root', root, '--identity', holder]),
+  ).toMatchObject({ status: 0 });
+}
+
+it('sets up three replicas and their backup in four commands', async () => {
+  practice.addReplicas('a', 'b', 'c');
+  expect(await operator.runKilled('apply', 4)).toContain('Deploy a ');
+  await practice.deploy('a');
+  expect(await operator.runKilled('apply', 4)).toMatch(/Deploy b .*Deploy c /s);
+  await practice.deploy('b', 'c');
+  await operator.runKilled('apply');
+  expect(await operator.run('status', 1)).toContain('Next: dstack fleet backup');
+  await operator.runKilled('backup');
+  await operator.run('status');
+  await expectBackupOf(0);
+  await operator.allowApp();
+  addresses = portsOf('a', 'b', 'c');
+  key = await operator.key(operator.portOf('c'));
+  expect(key).toMatch(/^[0-9a-f]{64}$/);
+});
+
+it('rotates in two commands, and loses no call', async () => {
+  await underTraffic(async () => {
+    await operator.runKilled('rotate', 4);
+    expect(operator.policy.currentRootEpoch ?? 0).toBe(0);
+    await expectBackupOf(1);
+    expect(await operator.runKilled('rotate --activate')).toContain('Every replica serves root epoch 1');
+  });
+  expect(operator.policy).toMatchObject({ currentRootEpoch: 1, rootEpochs: { length: 2 } });
+  await operator.run('status');
+});
+
+it('upgrades in three commands, and loses no call', async () => {
+  await underTraffic(async () => {
+    operator.edit('sha256:1', 'sha256:2');
+    practice.addReplicas('d', 'e', 'f');
+    await operator.runKilled('apply', 4);
+    await practice.deploy('d', 'e', 'f');
+    expect(await operator.runKilled('apply', 4)).toContain('remove the old replicas');
+    addresses = portsOf('d', 'e', 'f');
+    const old = operator.portOf('a');
+    practice.removeReplicas('a', 'b', 'c');
+    await operator.runKilled('apply');
+    expect(await operator.key(old)).not.toBe(key);
+  });
+  await Promise.all(['a', 'b', 'c'].map((name) => practice.stop(name)));
+  expect(operator.policy.kms.mrAggregated).toEqual(measurements());
+  const log = globSync(join(practice.directory, 'audit/a/**/*.jsonl')).map((file) => readFileSync(file, 'utf8'));
+  expect(log.join()).toContain(APP.appId);
+  await operator.run('status');
+});
+
+it('gives one application new keys, once', async () => {
+  await operator.runKilled(`rotate --app ${APP.appId} --to 1`);
+  await operator.run(`rotate --app ${APP.appId} --to 1`);
+  const keys = new Set(await Promise.all(addresses.map((port) => operator.key(port))));
+  expect([...keys]).toEqual([expect.stringMatching(/^[0-9a-f]{64}$/)]);
+  expect(keys).not.toContain(key);
+});
+
+it('leaves a leaked root and a prepared one in five commands', async () => {
+  await operator.run('rotate', 4);
+  const stolen = operator.policy.rootEpochs[2];
+  const [old] = readMachines(practice);
+  practice.removeReplicas('d', 'e', 'f');
+  practice.addReplicas('g', 'h', 'i');
+  await operator.runKilled('rotate --leaked', 4);
+  await practice.deploy('g', 'h', 'i');
+  expect(await operator.run('apply', 1)).toContain('the leaked root is being replaced');
+  await operator.runKilled('rotate --leaked', 4);
+  expect(practice.log('g'), 'the new token is not sent under the leaked root').not.toContain('ListRootEpochs');
+  expect(await operator.runKilled('rotate --leaked --activate', 4)).toMatch(
+    new RegExp(`g to h.*Revoke .*${APP.composeHash}`, 's'),
+  );
+  expect(practice.log('g')).toContain('ListRootEpochs');
+  expect(await operator.key(operator.portOf('h'))).toContain('a root has leaked');
+  expect(await operator.key(Number(addresses[0]))).not.toMatch(/^[0-9a-f]{64}$/);
+  await operator.editPolicy(`revoke --app-id ${APP.appId}`);
+  await operator.runKilled('rotate --leaked --activate');
+
+  expect(operator.policy).toMatchObject({ currentRootEpoch: 2, kms: { mrAggregated: measurements() } });
+  expect(operator.policy.rootEpochs).not.toContainEqual(stolen);
+  expect(readMachines(practice).map(({ tokenHash }) => tokenHash)).not.toContain(old?.tokenHash);
+  await expectBackupOf(2);
+  await operator.run('status');
+});

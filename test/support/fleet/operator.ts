@@ -1,0 +1,107 @@
+// An operator at a practice fleet, and one application that calls it.
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { createInterface } from 'node:readline';
+import { expect } from 'vitest';
+import { attestedPair, machineOf, OTHER_APPS } from '../../../src/cli/dev/clients.js';
+import { readMachines } from '../../../src/cli/fleet/machines.js';
+import { hex } from '../../../src/lib/encoding/hex.js';
+import { DSTACK } from '../bin/dev.js';
+import { dstack } from '../bin/run-dstack.js';
+import { type ClientIdentity, TlsClient } from '../tls-client.js';
+import type { Practice } from './practice.js';
+
+export const APP = OTHER_APPS.otherApp;
+
+export class Operator {
+  readonly practice: Practice;
+  env: Record<string, string> = {};
+  #identity: ClientIdentity = null;
+
+  constructor(practice: Practice) {
+    this.practice = practice;
+  }
+
+  /** Runs `dstack fleet …`. @param killAt asked about each line as it is printed */
+  async start(command: string, killAt: (line: string) => boolean = () => false) {
+    const env = { ...process.env, ...this.env };
+    const child = spawn(process.execPath, [DSTACK, 'fleet', ...command.split(' ')], {
+      cwd: this.practice.directory,
+      env,
+    });
+    let text = '';
+    for (const input of [child.stdout, child.stderr])
+      createInterface({ input }).on('line', (line) => {
+        text += `${line}\n`;
+        if (!child.killed && killAt(line)) child.kill('SIGKILL');
+      });
+    const [status] = (await once(child, 'close')) as [number | null];
+    return { status, text };
+  }
+
+  async run(command: string, expected = 0): Promise<string> {
+    const { status, text } = await this.start(command);
+    expect(status, `fleet ${command}\n${text}`).toBe(expected);
+    return text;
+  }
+
+  /** Kills the command whenever it announces a step for the first time, until it ends by itself. Returns all output. */
+  async runKilled(command: string, expected = 0): Promise<string> {
+    const seen = new Set<string>();
+    let all = '';
+    for (;;) {
+      const { status, text } = await this.start(
+        command,
+        (line) => /^[A-Z]\w+ing /.test(line) && !seen.has(line) && Boolean(seen.add(line)),
+      );
+      all += text;
+      if (status === null) continue;
+      expect(status, `fleet ${command}\n${all}`).toBe(expected);
+      return all;
+    }
+  }
+
+  edit(from: string | RegExp, to: string): void {
+    const text = readFileSync(this.practice.fleetFile, 'utf8');
+    expect(text).toMatch(from);
+    writeFileSync(this.practice.fleetFile, text.replace(from, to));
+  }
+
+  get policy() {
+    return JSON.parse(readFileSync(this.practice.policyFile, 'utf8'));
+  }
+
+  async editPolicy(command: string): Promise<void> {
+    const { status, stderr } = await dstack(['policy', ...command.split(' '), '--policy', this.practice.policyFile]);
+    expect(status, stderr).toBe(0);
+  }
+
+  allowApp(): Promise<void> {
+    return this.editPolicy(
+      `allow --app-id ${APP.appId} --compose-hash ${APP.composeHash} --os-image ${hex(this.practice.workspace.image)}`,
+    );
+  }
+
+  portOf(name: string): number {
+    return Number(new URL(String(readMachines(this.practice).find((one) => one.name === name)?.url)).port);
+  }
+
+  /** The key that the running application gets there, or the refusal. */
+  async key(port: number): Promise<string> {
+    const call = (method: string, message = {}) => {
+      const client = new TlsClient(port, this.#identity);
+      return client
+        .call(method, message)
+        .then((answer) => answer.json())
+        .finally(() => client.close());
+    };
+    if (this.#identity === null) {
+      const { temp_ca_cert: cert, temp_ca_key: key } = await call('GetTempCaCert');
+      const machine = machineOf(this.practice.workspace, APP);
+      await machine.emitEvent?.('system-ready', new Uint8Array());
+      this.#identity = await attestedPair(machine, { cert: String(cert), key: String(key) });
+    }
+    return call('GetKey', { name: 'a' }).then(({ key, error }) => String(key ?? error), String);
+  }
+}
