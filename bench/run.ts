@@ -77,7 +77,8 @@ const { values, positionals } = parseArgs({
     audit: {
       type: 'boolean',
       default: false,
-      description: 'instead: 100,000 released keys, compared with the audit log',
+      description:
+        'instead: 100,000 released keys, compared with the audit log; with --memory, reading a million records',
     },
     chain: { type: 'boolean', default: false, description: 'instead: GetAppKey with a chain and with a policy file' },
     strangers: {
@@ -174,6 +175,8 @@ else if (values['quote-storm']) await (await import('./quote-storm.js')).quoteSt
 else if (values.fleet) await (await import('./replicas.js')).benchFleet(await newWorkspace(), { clients, seconds });
 else if (values.image) await (await import('./image.js')).benchImage(directory, memorySeconds);
 else if (values.chain) await (await import('./chain.js')).benchChain(directory);
+else if (values.audit && values.memory)
+  await (await import('./audit-read.js')).benchAuditRead(await newWorkspace(), 1_000_000);
 else if (values.audit) await (await import('./audit.js')).benchAudit(await newWorkspace(), 100_000);
 else if (values.strangers) await (await import('./strangers.js')).benchStrangers(await newWorkspace(), positionals);
 else if (values['verify-storm']) {

@@ -91,7 +91,7 @@ groups:
         expr: dstack_kms_peer_audit_logs_broken > 0
         labels: { severity: critical }
         annotations:
-          summary: Another replica has lost audit records, or its whole log. Run dstack audit verify --checkpoint on its log.
+          summary: Another replica has lost audit records, or its whole log. Run dstack audit verify --checkpoint on its log, and then dstack kms acknowledge on this replica.
       - alert: DstackKmsReplicasDiffer
         expr: dstack_kms_peer_differences > 0
         for: 10m

@@ -43,6 +43,8 @@ it('the commands read the log of a KMS with a disk, and that of one without', as
   const stop = await follow('docs/guides/audit-log.md', {
     folder,
     own: {
+      '--admin https://kms-a.example.com:8001 --root-ca kms-ca.pem': '--admin unix:kms-a/admin.sock',
+      '--admin https://kms-b.example.com:8001 --root-ca kms-ca.pem': '--admin unix:kms-b/admin.sock',
       ...own,
       '/etc/kms/certs': 'kms-a',
       '3327603e': APP_ID.slice(0, 8),

@@ -16,7 +16,7 @@ import { fetchFile } from './remote-logs.js';
 /** Saved bytes that are fetched again. They hold the hash of the last record, which depends on all before it. */
 const OVERLAP = 128;
 /** Milliseconds to wait for another command that uses the folder. */
-const LOCK = { pollIntervalMs: 50, deadlineMs: 60_000 };
+const LOCK_MS = 60_000;
 const ADVICE = 'The copy is evidence and stays as it is; move it away to copy the log anew';
 
 const disk = new DurableFiles();
@@ -29,14 +29,14 @@ export interface Copied {
 }
 
 /** Makes the folder of a copy, and keeps other commands out of it. @throws CommandError */
-export async function inCopy<T>(folder: string, work: () => Promise<T>): Promise<T> {
+export async function inCopy<T>(folder: string, work: () => Promise<T>, deadlineMs = LOCK_MS): Promise<T> {
   try {
     await makeFolder(folder);
-    const lock = await lockIfPossible({ path: resolve(folder, '.lock'), ...LOCK });
+    const lock = await lockIfPossible({ path: resolve(folder, '.lock'), pollIntervalMs: 50, deadlineMs });
     return await work().finally(() => lock.release());
   } catch (cause) {
     if (cause instanceof CommandError || !(cause instanceof Error && 'code' in cause)) throw cause;
-    throw new CommandError('USAGE', `cannot keep a copy in ${folder}: ${messageChain(cause)}`, { cause });
+    throw new CommandError('USAGE', `cannot use ${folder} as a copy: ${messageChain(cause)}`, { cause });
   }
 }
 

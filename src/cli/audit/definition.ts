@@ -4,9 +4,9 @@ import type { VerifyAuditOptions } from './verify.js';
 import { terminalIo } from '../terminal-io.js';
 
 const DIRECTORY =
-  'folder of the log: core.audit.directory of the KMS, or `audit` in its key directory. Or a saved pod log; - for standard input';
+  'folder of the log: core.audit.directory of the KMS, or `audit` in its key directory. Or a saved pod log; - for standard input. With --admin: a folder that keeps a copy';
 const EXIT_STATUS =
-  '\nExit status: 0 done, 1 records are damaged or missing (named on standard error), 2 unreadable or used wrongly.';
+  '\nExit status: 0 done, 1 records are damaged or missing (named on standard error), 2 unreadable or used wrongly,\n3 the KMS does not answer.';
 
 const VERIFY_HELP = `
 The verdict names the record and time up to which the log is signed; changes after that cannot be detected. Whether its end
@@ -15,7 +15,8 @@ and of the KMSs that it watches.
 
 Exit status: 0 the log is whole that far, 1 it is not, 2 unreadable or used wrongly, 3 the KMS does not answer.
 
-Example:
+Examples:
+  dstack audit verify copy-of-kms-a --admin https://kms-a.example.com:8001 --root-ca kms-ca.pem
   dstack audit verify /etc/kms/certs/audit --checkpoint https://other-kms.example.com:8000`;
 
 const several = (value: string, before: readonly string[]): readonly string[] => [...before, value];
@@ -28,10 +29,22 @@ export function auditCommand(): Command {
     .addCommand(exportCommand());
 }
 
+function readingCommand(name: string, description: string): Command {
+  return new Command(name)
+    .description(description)
+    .argument('[folder]', DIRECTORY)
+    .option(
+      '--admin <address>',
+      'fetch the log from this admin URL or unix:<path>; its token is taken from DSTACK_KMS_ADMIN_TOKEN',
+    )
+    .option(
+      '--root-ca <file>',
+      "CA certificate of an https address, such as the KMS's root (default: the system's CAs)",
+    );
+}
+
 function verifyCommand(): Command {
-  return new Command('verify')
-    .description('is the log whole?')
-    .argument('<folder>', DIRECTORY)
+  return readingCommand('verify', 'is the log whole?')
     .option(
       '--checkpoint <source>',
       'answer to GetMeta: a file, or the https URL of a KMS; may be repeated',
@@ -47,36 +60,32 @@ function verifyCommand(): Command {
     .option('--partial', 'the oldest files have been moved away', false)
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', VERIFY_HELP)
-    .action(async (directory: string, options: VerifyAuditOptions) => {
+    .action(async (directory: string | undefined, options: VerifyAuditOptions) => {
       const { verifyAudit } = await import('./verify.js');
       process.exitCode = await verifyAudit(directory, options, terminalIo());
     });
 }
 
 function tailCommand(): Command {
-  return new Command('tail')
-    .description('the last releases: who got what')
-    .argument('<folder>', DIRECTORY)
+  return readingCommand('tail', 'the last releases: who got what')
     .option('-n, --lines <number>', 'how many', '10')
     .option('-f, --follow', 'go on with new ones', false)
     .option('--json', 'print whole records, a line of JSON each', false)
     .addHelpText('after', EXIT_STATUS)
-    .action(async (directory: string, options: TailOptions) => {
+    .action(async (directory: string | undefined, options: TailOptions) => {
       const { tailAudit } = await import('./releases.js');
       process.exitCode = await tailAudit(directory, options, terminalIo());
     });
 }
 
 function exportCommand(): Command {
-  return new Command('export')
-    .description('releases as lines of JSON')
-    .argument('<folder>', DIRECTORY)
+  return readingCommand('export', 'releases as lines of JSON')
     .option('--app-id <hex>', 'of this application only: its id, or the first 4 or more bytes')
     .option('--since <time>', 'not before this time: ISO 8601, UTC unless it has a zone, or unix seconds')
     .option('--until <time>', 'before this time')
     .option('--partial', 'the oldest files have been moved away', false)
     .addHelpText('after', EXIT_STATUS)
-    .action(async (directory: string, options: ExportOptions) => {
+    .action(async (directory: string | undefined, options: ExportOptions) => {
       const { exportAudit } = await import('./releases.js');
       process.exitCode = await exportAudit(directory, options, terminalIo());
     });

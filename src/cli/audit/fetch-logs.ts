@@ -5,7 +5,7 @@ import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js'
 import type { AdminCall } from '../kms/admin-client.js';
 import { copyLogs, inCopy } from './copy-logs.js';
 import { LogEvents } from './log-events.js';
-import { fetchList } from './remote-logs.js';
+import { fetchList, missingEnd } from './remote-logs.js';
 
 const EXPORTS = new Set<unknown>(['GetKmsKey', 'CreateBackup']);
 
@@ -29,7 +29,7 @@ export async function saveLogs(
     const problems = [...remote.problems, ...(await copyLogs(call, folder, remote.logs)).problems];
     const events = new LogEvents();
     let records = 0;
-    for (const { rootEpoch, signedRecords } of remote.logs) {
+    for (const { rootEpoch } of remote.logs) {
       const say = (problem: string): void => void problems.push(`log of root epoch ${rootEpoch}: ${problem}`);
       const root = roots[rootEpoch]?.toLowerCase().replace(/^0x/, '');
       if (root === undefined) {
@@ -50,9 +50,7 @@ export async function saveLogs(
           if (EXPORTS.has(release)) say(`record ${Number(n)} says that the roots left, and no signature covers it`);
         },
       });
-      report.problems.forEach(say);
-      if (report.problems.length === 0 && (report.signedThrough?.record ?? 0) < signedRecords)
-        say(`the KMS has signed ${signedRecords} records, but its files end before that signature`);
+      for (const problem of [...report.problems, ...missingEnd(report, remote.logs)]) say(problem);
     }
     return { records, problems: [...problems, ...events.missingLogs(remote.logs)] };
   });

@@ -13,16 +13,18 @@ import { type LogReport, verifyLog, type VerifyLogOptions } from '../../kms/audi
 import { type CommandOutput, type ExitStatus, printResult } from '../command-result.js';
 import { onLog } from './log-directory.js';
 import { LogEvents, rollbackLine } from './log-events.js';
+import { type LogSource, onSource, type SourceOptions } from './log-source.js';
 import { option } from './option.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
+import { missingEnd } from './remote-logs.js';
 
-export interface TailOptions {
+export interface TailOptions extends SourceOptions {
   readonly lines: string;
   readonly follow: boolean;
   readonly json: boolean;
 }
 
-export interface ExportOptions {
+export interface ExportOptions extends SourceOptions {
   readonly appId?: string;
   readonly since?: string;
   readonly until?: string;
@@ -34,8 +36,8 @@ type Release = Readonly<Record<string, unknown>>;
 /** Tells the user what was skipped in the log in `folder`. */
 type Warn = (
   folder: string,
-  found: Pick<LogReport, 'problems' | 'incompleteBytes' | 'isCutShort'>,
-  last: number,
+  found: Pick<LogReport, 'problems'> & Partial<Pick<LogReport, 'incompleteBytes' | 'isCutShort'>>,
+  last?: number,
 ) => void;
 
 /** Where `--follow` goes on in one log. */
@@ -49,8 +51,8 @@ const FOLLOW_MS = 500;
 
 /** `dstack audit tail`: the last releases, a line each. With `follow` it ends only with the process. */
 export async function tailAudit(
-  directory: string,
-  { lines, follow, json }: TailOptions,
+  path: string | undefined,
+  { lines, follow, json, ...from }: TailOptions,
   output: CommandOutput,
 ): Promise<ExitStatus> {
   const print = (releases: readonly Release[]): void => {
@@ -61,6 +63,12 @@ export async function tailAudit(
   };
   return printing(output, async (warn) => {
     if (!/^\d{1,9}$/.test(lines)) throw new CommandError('USAGE', '--lines is no number');
+    await onSource(path, { ...from, releases: Number(lines) }, output, (source) => tail(source, warn));
+  });
+
+  async function tail(source: LogSource, warn: Warn): Promise<void> {
+    const { path: directory, problems } = source;
+    warn(directory, { problems });
     if (await isProcessLog(directory)) {
       if (follow) throw new CommandError('USAGE', '--follow needs the folder of a log');
       const all = await processReleases(directory, { isPartial: true, needsSignature: false }, warn);
@@ -78,9 +86,9 @@ export async function tailAudit(
         if (isNeeded || found.some(({ event }) => event === 'rollback')) warn(log, reader, reader.end.count);
       }
       print(lastOf(inOrder(found), Number(lines)));
-      if (follow) await printNew(directory, seen, print, warn);
+      if (follow) await printNew(source, seen, print, warn);
     });
-  });
+  }
 }
 
 /** By root epoch, which no clock can upset; but after a rollback the logs took turns. */
@@ -91,12 +99,13 @@ function inOrder(records: readonly Release[]): readonly Release[] {
 
 /** Prints releases as they come, for ever. @param seen by folder of the log */
 async function printNew(
-  directory: string,
+  { path: directory, refresh }: LogSource,
   seen: Map<string, Position>,
   print: (releases: readonly Release[]) => void,
   warn: Warn,
 ): Promise<never> {
-  for (; ; await delay(FOLLOW_MS))
+  for (; ; await delay(FOLLOW_MS)) {
+    warn(directory, await refresh());
     for (const log of await logDirectories(directory)) {
       const { file, record } = seen.get(log) ?? { file: '', record: 0 };
       const names = (await segmentNames(log)).filter((name) => name >= file);
@@ -105,15 +114,16 @@ async function printNew(
       const { count } = reader.end;
       if (count > 0 && count < record) reader.report(`the log went back from record ${record} to ${count}`);
       // An incomplete line is being written.
-      warn(log, { problems: reader.problems, incompleteBytes: 0, isCutShort: false }, count);
+      warn(log, { problems: reader.problems });
       if (count > 0) seen.set(log, { file: names.at(-1) ?? file, record: count });
     }
+  }
 }
 
 /** `dstack audit export`: releases as lines of JSON. The log is verified on the way. */
 export async function exportAudit(
-  directory: string,
-  { appId, since, until, partial = false }: ExportOptions,
+  path: string | undefined,
+  { appId, since, until, partial = false, ...place }: ExportOptions,
   output: CommandOutput,
 ): Promise<ExitStatus> {
   await allowChecksWithoutBinding();
@@ -126,27 +136,30 @@ export async function exportAudit(
       if (textOf(release['appId']).startsWith(app) && (from === null || time >= from) && (to === null || time < to))
         output.out(printableJson(release));
     };
-    if (await isProcessLog(directory))
-      return (await processReleases(directory, { isPartial: partial, since: from }, warn)).forEach(onRelease);
-    await onLog(directory, async (logs) => {
-      const events = new LogEvents();
-      const reports: LogReport[] = [];
-      for (const log of logs) {
-        const report = await verifyLog({
-          directory: log,
-          root: null,
-          checkpoints: [],
-          isPartial: partial,
-          since: from,
-          onRelease,
-          onEvent: events.add,
-        });
-        warn(log, report, report.last);
-        reports.push(report);
-      }
-      if (!partial)
-        warn(directory, { problems: events.missingLogs(reports), incompleteBytes: 0, isCutShort: false }, 0);
+    await onSource(path, place, output, async (source) => {
+      const options = { isPartial: partial, since: from };
+      if (await isProcessLog(source.path)) (await processReleases(source.path, options, warn)).forEach(onRelease);
+      else await exportFolder(source, { ...options, onRelease }, warn);
     });
+  });
+}
+
+function exportFolder(
+  { path, logs, problems }: LogSource,
+  options: Pick<VerifyLogOptions, 'isPartial' | 'since' | 'onRelease'>,
+  warn: Warn,
+): Promise<void> {
+  warn(path, { problems });
+  return onLog(path, async (directories) => {
+    const events = new LogEvents();
+    const reports: LogReport[] = [];
+    for (const directory of directories) {
+      const report = await verifyLog({ ...options, directory, root: null, checkpoints: [], onEvent: events.add });
+      warn(directory, report, report.last);
+      warn(directory, { problems: missingEnd(report, logs) });
+      reports.push(report);
+    }
+    if (!options.isPartial) warn(path, { problems: events.missingLogs(reports) });
   });
 }
 
@@ -168,7 +181,7 @@ async function processReleases(
 function printing(output: CommandOutput, run: (warn: Warn) => Promise<void>): Promise<ExitStatus> {
   const said = new Set<string>();
   let status: ExitStatus = 0;
-  const warn: Warn = (folder, { problems, incompleteBytes, isCutShort }, last) => {
+  const warn: Warn = (folder, { problems, incompleteBytes = 0, isCutShort = false }, last) => {
     // An interrupted write hides no release: nothing leaves before its record is complete.
     if (problems.length > 0 || isCutShort) status = 1;
     const ending = `${isCutShort ? 'the file was cut short' : 'a write is incomplete'} after record ${last}`;

@@ -1,5 +1,6 @@
 import { z } from 'zod';
 import { firstRecordOf, MAX_SEGMENT } from '../../kms/audit/segment-files.js';
+import type { LogReport } from '../../kms/audit/verify-log.js';
 import { camelCased } from '../../lib/config/values.js';
 import { CommandError } from '../../lib/errors/command-error.js';
 import type { AdminCall } from '../kms/admin-client.js';
@@ -65,6 +66,13 @@ export async function fetchFile(
     offset += data.length;
     if (offset >= size) return { bytes: Buffer.concat(parts), previousFile, nextFile };
   }
+}
+
+/** The problem of a copy that is whole, but ends before the signature that the KMS has named. */
+export function missingEnd({ log, problems, signedThrough }: LogReport, logs: RemoteLogs['logs']): readonly string[] {
+  const signed = logs.find((each) => each.log === log)?.signedRecords ?? 0;
+  if (problems.length > 0 || (signedThrough?.record ?? 0) >= signed) return [];
+  return [`the KMS has signed ${signed} records, but the copy ends before that signature`];
 }
 
 function checked<T>(schema: z.ZodType<T>, response: unknown): T {

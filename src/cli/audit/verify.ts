@@ -7,11 +7,13 @@ import { type CommandOutput, type ExitStatus, printResult } from '../command-res
 import { table } from '../table.js';
 import { type Checkpoint, checkpointsFrom } from './checkpoints.js';
 import { onLog } from './log-directory.js';
-import { LogEvents, restoreLines, rollbackLine } from './log-events.js';
+import { acknowledgementLine, LogEvents, restoreLines, rollbackLine } from './log-events.js';
+import { onSource, type SourceOptions } from './log-source.js';
 import { option } from './option.js';
 import { isProcessLog, processLogsIn } from './process-log-file.js';
+import { missingEnd } from './remote-logs.js';
 
-export interface VerifyAuditOptions {
+export interface VerifyAuditOptions extends SourceOptions {
   /** One for each log, oldest first; empty for any. */
   readonly root: readonly string[];
   readonly checkpoint: readonly string[];
@@ -31,8 +33,8 @@ type Report = LogReport & { readonly source?: string };
 
 /** `dstack audit verify`: 0 when the logs of all root epochs are whole, 1 when one is not. */
 export async function verifyAudit(
-  directory: string,
-  { root, checkpoint, partial, json }: VerifyAuditOptions,
+  directory: string | undefined,
+  { root, checkpoint, partial, json, ...source }: VerifyAuditOptions,
   output: CommandOutput,
 ): Promise<ExitStatus> {
   await allowChecksWithoutBinding();
@@ -43,19 +45,22 @@ export async function verifyAudit(
       throw new CommandError('USAGE', '--root must be a compressed secp256k1 public key, which begins with 02 or 03');
     const sources = await Promise.all(checkpoint.map(async (name) => ({ name, found: await checkpointsFrom(name) })));
     const checkpoints = sources.flatMap(({ found }) => found);
-    const verify = (await isProcessLog(directory)) ? verifyProcessLogs : verifyFolder;
     const events = new LogEvents();
-    const reports = withAbsentLogs(await verify(directory, { roots, checkpoints, partial, events }), sources);
-    const { restores, rollbacks } = events;
+    const reports = await onSource(directory, source, output, async ({ path, logs, problems }) => {
+      const verify = (await isProcessLog(path)) ? verifyProcessLogs : verifyFolder;
+      const found = await verify(path, { roots, checkpoints, partial, events });
+      const ends = found.flatMap((report) => missingEnd(report, logs));
+      return withAbsentLogs(withProblems(found, [...problems, ...ends]), sources);
+    });
+    const { restores, rollbacks, acknowledgements } = events;
     const others = new Set(checkpoints.map(({ log }) => log).filter((log) => !isAmong(reports, log)));
     isWhole = reports.every(({ problems }) => problems.length === 0);
     return {
       text: [
         ...reports.flatMap((report) => ['', ...textOf(report, roots.length > 0, checkpoints)]).slice(1),
         ...restores.flatMap((record) => ['', ...restoreLines(record)]),
-        ...(rollbacks.length === 0
-          ? []
-          : ['', 'Rollbacks:', ...rollbacks.map((record) => `  ${rollbackLine(record)}`)]),
+        ...section('Rollbacks:', rollbacks.map(rollbackLine)),
+        ...section('Acknowledged:', acknowledgements.map(acknowledgementLine)),
         ...(others.size === 0
           ? []
           : ['', `Not here, so each must be the log of another replica: ${[...others].join(', ')}`]),
@@ -65,6 +70,7 @@ export async function verifyAudit(
         ...reports.at(-1),
         ...(restores.length === 0 ? {} : { restores }),
         ...(rollbacks.length === 0 ? {} : { rollbacks }),
+        ...(acknowledgements.length === 0 ? {} : { acknowledgements }),
         ...(others.size === 0 ? {} : { otherLogs: [...others] }),
         ...(reports.length > 1 ? { earlier: reports.slice(0, -1) } : {}),
       },
@@ -72,6 +78,9 @@ export async function verifyAudit(
   });
   return isWhole ? status : 1;
 }
+
+const section = (title: string, lines: readonly string[]): readonly string[] =>
+  lines.length === 0 ? [] : ['', title, ...lines.map((line) => `  ${line}`)];
 
 const isAmong = (reports: readonly Report[], name: string): boolean => reports.some(({ log }) => log === name);
 

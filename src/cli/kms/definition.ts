@@ -1,5 +1,6 @@
 import { Command } from 'commander';
 import { logLevelOption } from '../option-values.js';
+import { acknowledgeCommand } from './acknowledge-definition.js';
 import { kmsAdminCommands } from './admin-definition.js';
 import { kmsBackupCommands } from './backup/definition.js';
 import type { IssuerOptions } from './issuer.js';
@@ -35,7 +36,7 @@ export function kmsCommand(): Command {
       const { runKms } = await import('./run.js');
       await runKms(config ?? null, logLevel);
     });
-  for (const admin of kmsAdminCommands()) command.addCommand(admin);
+  for (const admin of [...kmsAdminCommands(), acknowledgeCommand()]) command.addCommand(admin);
   for (const backup of kmsBackupCommands()) command.addCommand(backup);
   return command;
 }

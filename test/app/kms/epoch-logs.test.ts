@@ -69,7 +69,7 @@ it('a root that takes the number of a lost one does not continue its log', async
   expect(readdirSync(directory)).toContainEqual(containing('epoch-1.replaced-'));
 }, 120_000);
 
-it("a rotation does not clear the alarm about a peer's audit log", async () => {
+it("a rotation does not clear the alarm about a peer's audit log, and an administrator still can", async () => {
   const kms = await Replica.bootstrap([APP]);
   writeFileSync(
     kms.path('keys', 'audit', 'peers.json'),
@@ -79,6 +79,10 @@ it("a rotation does not clear the alarm about a peer's audit log", async () => {
   const client = new TlsClient(portOf(kms.app));
   const { body } = await client.get('/metrics').finally(() => client.close());
   expect(String(body)).toContain('dstack_kms_peer_audit_logs_broken 1');
+  await kms.call('Acknowledge', { alarm: 'ab' });
+  expect(await kms.call('ReadAuditLog')).toMatchObject({ alarms: [] });
+  await kms.start();
+  expect(await kms.call('ReadAuditLog')).toMatchObject({ alarms: [] });
 }, 120_000);
 
 it('the room for the next root is taken with it, and a retired log keeps none', async () => {

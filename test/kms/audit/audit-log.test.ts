@@ -222,6 +222,40 @@ describe('a full disk', () => {
     await audit.close();
   });
 
+  it('keeps room for a handover from applications, restarts and backups', async () => {
+    const directory = newDirectory(onTestFinished);
+    const disk = new Disk(directory);
+    const open = async () => (await openLog(directory, disk, 262_144)).audit;
+    const untilRefused = async (append: (count: number) => Promise<void>): Promise<number> => {
+      let count = 0;
+      while ((await Promise.allSettled([append(count)]))[0].status === 'fulfilled') count++;
+      return count;
+    };
+    await (await open()).close();
+    disk.isFull = true;
+    rmSync(join(directory, 'next'));
+    for (let start = 0; start < 30; start++) {
+      const audit = await open();
+      await untilRefused((count) => audit.append(releaseOf(count.toString(16).padStart(40, '0'), 'app')));
+      await audit.signNow().catch(() => undefined);
+      await audit.close();
+    }
+    const audit = await open();
+    const backup = { id: '', latestRootEpoch: 0, latestRootEpochHash: '', threshold: 1, holders: [] };
+    expect(await untilRefused(() => audit.appendBackup('admin', backup))).toBeGreaterThan(1);
+    const together = await Promise.allSettled([
+      audit.appendSigned({ event: 'time' }),
+      audit.append(releaseTo('successor', { method: 'GetKmsKey' })),
+      audit.appendBackup('admin', backup),
+    ]);
+    expect(together.map(({ status }) => status)).toEqual(['rejected', 'fulfilled', 'rejected']);
+    await audit.appendSigned({ event: 'retention' });
+    expect(audit.problem).toContain('ENOSPC');
+    await audit.close();
+    expect(peersIn(directory).at(-1)).toBe('successor');
+    expect(await report(directory)).toMatchObject({ problems: [], unsigned: null });
+  });
+
   it('has its blocks before it is needed', async () => {
     const directory = newDirectory(onTestFinished);
     const { audit } = await openLog(directory);

@@ -95,7 +95,7 @@ it('a log that gave way to another counts as broken, and the new one gets no con
   expect(await run(other)).toEqual({ said, shown: [position(10)], broken: true });
   expect(await run(other)).toEqual({ said: [], shown: [position(10)], broken: true });
 
-  // What the guide says for a replica that was given a new disk on purpose.
+  // Operators of 0.3 clear the alarm by this edit.
   const file = join(directory, 'peers.json');
   writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), replaced: [] }));
   expect(await run(other)).toEqual({ said: [], shown: [position(10), other], broken: false });
@@ -134,4 +134,27 @@ it('a KMS with two names whose answers overtake each other has not lost anything
   answerLate(position(10));
   await round;
   expect([said, peers.checkpoints]).toEqual([[], [position(11)]]);
+});
+
+it('a cleared alarm about a cut log stays cleared, unless that cannot be stored, and the log is watched again', async () => {
+  let [shown, isFull] = [position(10), false];
+  const file = checkpointFile(newDirectory(onTestFinished));
+  const save = (known: KnownLogs) => (isFull ? Promise.reject(new Error('ENOSPC')) : file.save(known));
+  const memory = { ...file, save };
+  const peers = new PeerLogs({ peers: [URL_OF_PEER], root, ask: async () => shown, memory, log: SILENT });
+  const alarmsAt = async (count: number) => {
+    shown = position(count);
+    await peers.look();
+    return peers.list();
+  };
+  await alarmsAt(10);
+  expect(await alarmsAt(5)).toMatchObject([{ log: shown.log, url: URL_OF_PEER, records: 10, replacedBy: '' }]);
+  isFull = true;
+  await expect(peers.clear(shown.log)).rejects.toThrow('ENOSPC');
+  expect(await peers.list()).toHaveLength(1);
+  isFull = false;
+  await peers.clear(shown.log);
+  expect(await file.load()).toMatchObject({ broken: [], checkpoints: [] });
+  expect(await alarmsAt(5)).toEqual([]);
+  expect(await alarmsAt(4)).toMatchObject([{ records: 5 }]);
 });

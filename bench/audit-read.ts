@@ -1,0 +1,88 @@
+// `npm run bench -- --audit --memory`: the memory that a KMS needs to hand out a long audit log while it releases keys.
+import { execFile } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { appendFileSync, closeSync, openSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import autocannon from 'autocannon';
+import { bringUp } from '../src/cli/dev/bring-up.js';
+import { freePort } from '../src/cli/dev/free-port.js';
+import type { Workspace } from '../src/cli/dev/workspace.js';
+import { AuditLog } from '../src/kms/audit/audit-log.js';
+import { lastReleases } from '../src/kms/audit/read-log.js';
+import { SegmentFiles } from '../src/kms/audit/segment-files.js';
+import { AuditKeys } from '../src/kms/log-checkpoint.js';
+import { lockIfPossible } from '../src/kms/store/open-key-store.js';
+import { K256Key } from '../src/lib/crypto/sign-message.js';
+import { hex } from '../src/lib/encoding/hex.js';
+import { SILENT } from '../src/lib/log/log.js';
+import { residentMiB } from './resident-memory.js';
+import { kmsTargets } from './targets.js';
+
+const DSTACK = fileURLToPath(new URL('../src/bin/dstack.js', import.meta.url));
+const BOUND_MIB = 64;
+const WARM_UP_MS = 20_000;
+const TRAFFIC = { connections: 4, overallRate: 100, duration: 3_600 };
+
+/** @throws Error unless the copy is whole, every call gets its key, and the memory stays within the bound */
+export async function benchAuditRead(workspace: Workspace, records: number): Promise<void> {
+  const log = openSync(join(workspace.directory, 'log'), 'w');
+  await (await bringUp(workspace, () => undefined, log)).stop();
+  await fillLog(workspace.paths.keys, records);
+  const [port, token] = [await freePort(0), hex(randomBytes(32))];
+  const admin = `\n[core.admin]\nenabled = true\nport = ${port}\nauth_token = "${token}"\ntls = {}\n`;
+  appendFileSync(workspace.paths.kmsConfig, admin);
+  const running = await bringUp(workspace, () => undefined, log);
+  const { kmsUrl, kmsCa, clients } = running.system;
+  const pid = running.processes.find(({ name }) => name === 'KMS')?.pid ?? 0;
+  const pair = { cert: readFileSync(clients.app.cert, 'utf8'), key: readFileSync(clients.app.key, 'utf8') };
+  const [getAppKey] = kmsTargets(kmsUrl, readFileSync(kmsCa, 'utf8'), pair, 0);
+  const traffic = autocannon({ url: kmsUrl, ...getAppKey?.options, ...TRAFFIC }, () => undefined);
+  let [served, failed, peak] = [0, 0, 0];
+  traffic.on('response', (_client, status) => (status === 200 ? served++ : failed++));
+  traffic.on('reqError', () => failed++);
+  const sampler = setInterval(() => (peak = Math.max(peak, residentMiB(pid))), 20);
+  try {
+    await delay(WARM_UP_MS);
+    const [before, began] = [residentMiB(pid), performance.now()];
+    [served, peak] = [0, before];
+    const { stdout } = await promisify(execFile)(
+      process.execPath,
+      [DSTACK, 'audit', 'verify', '--admin', `https://127.0.0.1:${port}`, '--root-ca', kmsCa, '--json'],
+      { env: { ...process.env, DSTACK_KMS_ADMIN_TOKEN: token } },
+    );
+    const { releases } = JSON.parse(stdout) as { releases: number };
+    process.stdout.write(
+      `${releases} releases fetched and verified in ${((performance.now() - began) / 1000).toFixed(0)} s\n` +
+        `KMS: ${before.toFixed(0)} MiB before, at most ${(peak - before).toFixed(0)} MiB more (bound ${BOUND_MIB})\n` +
+        `meanwhile ${served} keys were released, and ${failed} calls failed\n`,
+    );
+    if (releases < records || failed > 0 || peak - before > BOUND_MIB) throw new Error('a bound is missed');
+  } finally {
+    clearInterval(sampler);
+    traffic.stop();
+    await running.stop();
+    closeSync(log);
+  }
+}
+
+/** Repeats the last release in the log of a stopped KMS. */
+async function fillLog(keys: string, records: number): Promise<void> {
+  const directory = join(keys, 'audit');
+  const [{ n: _n, time: _time, hash: _hash, ...release } = {}] = await lastReleases(directory, 1);
+  const k256 = new K256Key(readFileSync(join(keys, 'root-k256.key')));
+  const store = new SegmentFiles({ directory, segmentBytes: 4 * 2 ** 20, lockFile: lockIfPossible });
+  const audit = new AuditLog({
+    store,
+    keys: new AuditKeys(k256),
+    root: hex(k256.publicKey),
+    random: randomBytes,
+    log: SILENT,
+  });
+  await audit.start();
+  for (let done = 0; done < records; done += 1_000)
+    await Promise.all(Array.from({ length: 1_000 }, () => audit.appendSigned(release)));
+  await audit.close();
+}

@@ -1,0 +1,80 @@
+import { join } from 'node:path';
+import type { ArchivedRange } from '../../kms/audit/acknowledge.js';
+import { headerOfFile } from '../../kms/audit/epoch-log-files.js';
+import { firstRecordOf, segmentNames } from '../../kms/audit/segment-files.js';
+import { verifyLog } from '../../kms/audit/verify-log.js';
+import { allowChecksWithoutBinding } from '../../lib/crypto/secp256k1-choice.js';
+import { CommandError } from '../../lib/errors/command-error.js';
+import { inCopy } from '../audit/copy-logs.js';
+import { onLog } from '../audit/log-directory.js';
+import { fetchList, type RemoteLogs, TOO_OLD } from '../audit/remote-logs.js';
+import type { CommandResult } from '../command-result.js';
+import type { AdminCall } from './admin-client.js';
+
+/** Milliseconds for a call that deletes files. */
+const CALL_MS = 120_000;
+/** Milliseconds to wait for a folder that is in use. */
+const LOCK_MS = 100;
+
+export interface AcknowledgeOptions {
+  readonly alarm?: string;
+  readonly archived?: string;
+  readonly clock?: boolean;
+}
+
+/** `dstack kms acknowledge`. */
+export async function acknowledge(
+  call: AdminCall,
+  { alarm, archived, clock }: AcknowledgeOptions,
+): Promise<CommandResult> {
+  const remote = await fetchList(call, false);
+  if (remote === null) throw new CommandError('REFUSED', TOO_OLD);
+  if (archived !== undefined) return deleteArchived(call, archived, remote);
+  if (alarm !== undefined) {
+    await call('Acknowledge', { alarm });
+    return { text: [`The alarm about log ${alarm} is cleared on this KMS.`], json: { alarm } };
+  }
+  if (clock !== true) return listAlarms(remote);
+  const json = { clock: Math.floor(Date.now() / 1000) };
+  await call('Acknowledge', json, CALL_MS);
+  return { text: ['The clock of this KMS agrees with yours, and retention follows it.'], json };
+}
+
+function listAlarms({ alarms }: RemoteLogs): CommandResult {
+  const text = alarms.flatMap(({ log, url, replaced_by: successor, records }) => [
+    `The audit log of ${url || 'a peer'} had ${records} records, and was ${successor === '' ? 'cut or rewritten' : 'replaced by another'}.`,
+    `  When you know the cause, repeat this command with --alarm ${log}`,
+  ]);
+  if (alarms.length > 0) return { text, json: { alarms }, status: 1 };
+  return { text: ["This KMS has no alarm about a peer's audit log."], json: { alarms } };
+}
+
+async function deleteArchived(call: AdminCall, folder: string, remote: RemoteLogs): Promise<CommandResult> {
+  await allowChecksWithoutBinding();
+  // A KMS holds the lock of its current log, so its own folder cannot pass for a copy.
+  const archived = await onLog(folder, async (directories) => {
+    const ranges: ArchivedRange[] = [];
+    for (const directory of directories)
+      ranges.push(...(await inCopy(directory, () => rangeIn(directory, remote), LOCK_MS)));
+    return ranges;
+  });
+  for (const range of archived) await call('Acknowledge', { archived: range }, CALL_MS);
+  const text = archived.map(({ log, last }) => `The KMS has deleted log ${log} up to record ${last}. Keep ${folder}.`);
+  return {
+    text: text.length > 0 ? text : [`Nothing was deleted: ${folder} holds no finished file that this KMS still has.`],
+    json: { archived },
+  };
+}
+
+/** All files of one saved log but the last. The KMS compares the hash, so the root need not be known here. */
+async function rangeIn(directory: string, { logs }: RemoteLogs): Promise<readonly ArchivedRange[]> {
+  const refuse = (why: string): Error => new CommandError('REFUSED', `nothing was deleted, since ${directory} ${why}`);
+  const { log, first, problems } = await verifyLog({ directory, root: null, checkpoints: [], isPartial: true });
+  if (problems.length > 0) throw refuse(`is not whole: ${problems.join('; ')}`);
+  const own = logs.find((each) => each.log === log);
+  if (own === undefined) throw refuse('holds a log that this KMS does not have');
+  const kept = (await segmentNames(directory)).at(-1) ?? '';
+  if (kept <= own.firstFile) return [];
+  const head = (await headerOfFile(join(directory, kept)))?.previous ?? '';
+  return [{ log, first, last: (firstRecordOf(kept) ?? 1) - 1, head }];
+}
