@@ -182,7 +182,7 @@ class Staying {
   constructor(command: string, place: Place) {
     this.#command = command;
     // A service writes JSON to a pipe, which is not what the reader sees.
-    this.#process = /\bdstack (kms|agent|verifier|relay)\b/.test(command)
+    this.#process = /\bdstack (kms|agent|verifier|relay|policy serve)\b/.test(command)
       ? spawnOnTerminal(command, place)
       : spawn('bash', ['--norc', '-c', `exec ${command} 2>&1`], {
           ...place,

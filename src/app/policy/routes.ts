@@ -41,7 +41,7 @@ const decisionRequest = z.object({
 });
 const keyRequest = z.object({ appId: hex, name: z.string() });
 
-/** The URLs of the policy protocol (docs/reference/policy-protocol.md). None of them changes anything. */
+/** The URLs of the policy protocol (docs/guides/policy-service.md). None of them changes anything. */
 export function policyRoutes(file: WatchedJsonFile<PolicyParts>): PlainRoute[] {
   const served = new ServedFile(file);
   const appIdIn = (path: string): string => path.toLowerCase().replace(/^\/app\/(0x)?/, '');
