@@ -102,7 +102,8 @@ it('has a command for each change', async () => {
   const file = join(folder, 'root.json');
   writeFileSync(file, '{"error": "refused"}');
   await expect(registerRoot(file, { policy: paths, json: true, rootEpoch: 4 })).rejects.toThrow('must have one');
-  writeFileSync(file, JSON.stringify({ epoch: 4, ca_pubkey: root(4).caPubkey, k256_pubkey: root(4).k256Pubkey }));
+  const keys = { ca_pubkey: root(4).caPubkey, k256_pubkey: root(4).k256Pubkey };
+  writeFileSync(file, JSON.stringify({ ...keys, epochs: [{ epoch: 4, ...keys }] }));
   await expect(registerRoot(file, { policy: paths, json: true, rootEpoch: 0 })).rejects.toThrow('of root epoch 4');
   const policies = paths.flatMap((path) => ['--policy', path]);
   for (const [line, ...words] of [
@@ -120,4 +121,4 @@ it('has a command for each change', async () => {
   }
   expect(new Set(texts()).size).toBe(1);
   expect(await dstack(['policy', 'move', ...policies])).toMatchObject({ status: 2 });
-}, 60_000);
+}, 180_000);

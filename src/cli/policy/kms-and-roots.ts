@@ -10,7 +10,12 @@ import type { FileEdit } from './edit.js';
 type KmsOptions = PolicyOptions & { readonly measurement: readonly string[] };
 type RootOptions = PolicyOptions & { readonly rootEpoch: number };
 
-const rootFile = z.object({ ca_pubkey: hexText(91), k256_pubkey: hexText(33), epoch: z.int().optional() });
+const rootFile = z.object({
+  ca_pubkey: hexText(91),
+  k256_pubkey: hexText(33),
+  /** `dstack kms epochs` says which epoch the keys have. */
+  epochs: z.array(z.object({ epoch: z.int().default(0), k256_pubkey: z.string() })).default([]),
+});
 
 export function allowKms(options: KmsOptions): Promise<CommandResult> {
   const change = (policy: PolicyDocument): string[] => {
@@ -42,8 +47,9 @@ export async function registerRoot(file: string, options: RootOptions): Promise<
   const root = rootFile.safeParse(json).data;
   if (root === undefined || conflicts.length > 0)
     throw usage(`${file} must have one ca_pubkey and one k256_pubkey, as the output of a bootstrap or a new root has`);
-  if (root.epoch !== undefined && root.epoch !== options.rootEpoch)
-    throw changes.refused(`${file} has the keys of root epoch ${root.epoch}`);
+  const epoch = root.epochs.find((listed) => listed.k256_pubkey === root.k256_pubkey)?.epoch;
+  if (epoch !== undefined && epoch !== options.rootEpoch)
+    throw changes.refused(`${file} has the keys of root epoch ${epoch}`);
   return edit(options, (policy) => {
     changes.registerRoot(policy, options.rootEpoch, { caPubkey: root.ca_pubkey, k256Pubkey: root.k256_pubkey });
     return [];
