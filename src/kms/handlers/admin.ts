@@ -133,16 +133,12 @@ export function adminService({
       ),
 
       listRootEpochs: anonymous(async () => {
-        const { rotation, fleet } = serving();
-        const [{ doubts, ...report }, { problems, notes }] = await Promise.all([
-          rotation.report(true),
-          fleet.findings(),
-        ]);
+        const { fleet } = serving();
+        const [{ doubts, ...report }] = await Promise.all([epochReport(serving(), true), fleet.look()]);
         const certain = report.applicationProblems.filter((text) => !doubts.includes(text));
         return {
           ...report,
-          problems: [...report.problems, ...certain, ...problems],
-          notes: [...report.notes, ...notes],
+          problems: [...report.problems, ...certain, ...fleet.peers.policyProblems],
         };
       }),
 
@@ -155,7 +151,7 @@ export function adminService({
         async ({ replace, leaked }) => {
           const { rotation } = serving();
           await rotation.create(replace, leaked).catch(explainStore);
-          return rotation.report();
+          return epochReport(serving());
         },
         { postOnly: true },
       ),
@@ -166,7 +162,7 @@ export function adminService({
           await rotation
             .fetch({ sourceUrl, token, launchTicket, signal })
             .catch((error: unknown) => explainJoin(error, 'Failed to fetch roots'));
-          return rotation.report();
+          return epochReport(serving());
         },
         { postOnly: true },
       ),
@@ -175,7 +171,7 @@ export function adminService({
         async () => {
           const { rotation } = serving();
           await rotation.discard().catch(explainStore);
-          return rotation.report();
+          return epochReport(serving());
         },
         { postOnly: true },
       ),
@@ -189,7 +185,7 @@ export function adminService({
           else if (rootEpoch === undefined && appId.length === 20 && appEpoch !== undefined)
             await rotation.rollBack(hex(appId), appEpoch, peer);
           else throw invalidArgument('name either root_epoch, or an app_id of 20 bytes and app_epoch');
-          return rotation.report();
+          return epochReport(serving());
         },
         { postOnly: true },
       ),
@@ -218,6 +214,11 @@ export function adminService({
     },
     [healthRoute()],
   );
+}
+
+async function epochReport({ rotation, fleet }: ServingKms, ofFleet = false): ReturnType<RootRotation['report']> {
+  const report = await rotation.report(ofFleet);
+  return { ...report, notes: [...report.notes, ...fleet.backupNotes] };
 }
 
 function refusalsResponse(refusals: readonly ListedRefusal[]): MessageInitShape<typeof ListRefusalsResponseSchema> {

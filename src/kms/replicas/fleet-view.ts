@@ -73,17 +73,13 @@ export class FleetView {
     };
   }
 
-  /** Sentences for `dstack kms epochs`. Never rejects. */
-  async findings(): Promise<Record<'problems' | 'notes', readonly string[]>> {
-    await this.look();
+  /** For every report of the root epochs. */
+  get backupNotes(): readonly string[] {
     const { epochs, currentEpoch } = this.#options.keyring();
     const newest = epochs.length - 1;
     const isSaved = this.#backedUp === newest;
     const matters = newest > currentEpoch || (!isSaved && this.#options.policy !== null);
-    return {
-      problems: this.peers.policyProblems,
-      notes: matters ? [`Root epoch ${newest} is in ${isSaved ? 'a' : 'no'} backup that was confirmed as stored.`] : [],
-    };
+    return matters ? [`Root epoch ${newest} is in ${isSaved ? 'a' : 'no'} backup that was confirmed as stored.`] : [];
   }
 
   /**

@@ -102,8 +102,9 @@ it('a backup is refused without the registered root, and marked with an unregist
   expect(existsSync(b.path('late.json'))).toBe(false);
   expect(await b.check()).toMatch(/^failed .*lacks the registered root of epoch 1/);
 
-  await b.epochs('FetchRootEpochs', { source_url: a.url });
-  expect((await b.epochs()).notes).toContainEqual(containing('Root epoch 1 is in no backup'));
+  expect((await b.epochs('FetchRootEpochs', { source_url: a.url })).notes).toContainEqual(
+    containing('Root epoch 1 is in no backup'),
+  );
   expect((await saveBackup(b.call, b.path('late.json'))).status).toBeUndefined();
   expect((await b.epochs()).notes).toContainEqual(containing('Root epoch 1 is in a backup'));
 }, 120_000);
