@@ -125,9 +125,12 @@ async function kmsUp(workspace: Workspace, kms: DstackProcess): Promise<void> {
   });
 }
 
-async function describeSystem(workspace: Workspace, app: Application): Promise<System> {
+export async function describeSystem(
+  workspace: Workspace,
+  app: Application,
+  kmsUrl = `https://localhost:${workspace.kmsPort}`,
+): Promise<System> {
   const { directory, platform, gpus, paths } = workspace;
-  const kmsUrl = `https://localhost:${workspace.kmsPort}`;
   const kmsCa = kmsCaOf(workspace);
   const kms = tlsClient(kmsUrl, kmsCa, null);
   const response = ok(await kms.post('/prpc/GetTempCaCert?json', {})).json();
@@ -160,7 +163,7 @@ async function describeSystem(workspace: Workspace, app: Application): Promise<S
   };
 }
 
-async function agentUp({ paths }: Workspace, agent: DstackProcess): Promise<void> {
+export async function agentUp({ paths }: Workspace, agent: DstackProcess): Promise<void> {
   await opened(agent, { path: paths.agentSocket });
   const refusal = await refusalOf(paths, agent);
   if (refusal === null) return;
@@ -172,7 +175,11 @@ async function agentUp({ paths }: Workspace, agent: DstackProcess): Promise<void
 }
 
 /** Writes the policy of an operator: the KMS by its computed measurement, the applications by id and compose hash. */
-async function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Application | null): Promise<void> {
+export async function writePolicy(
+  workspace: Workspace,
+  kms: KmsMeasurement | null,
+  own: Application | null,
+): Promise<void> {
   const { otherApp, declared } = OTHER_APPS;
   const image = imageOf(workspace);
   const listed = (...hashes: readonly string[]): object => ({
@@ -189,8 +196,9 @@ async function writePolicy(workspace: Workspace, kms: KmsMeasurement, own: Appli
     [declared.appId]: { ...listed(declared.composeHash), declaredKeys: ['declared-key'] },
   };
   const registered = {
-    osImages: [...new Set([kms.osImageHash, image.osImageHash])],
-    kms: { mrAggregated: [kms.mrAggregated], allowAnyDevice: true },
+    osImages: [...new Set([kms?.osImageHash ?? image.osImageHash, image.osImageHash])],
+    // `dstack fleet` lists the machines of a fleet.
+    ...(kms === null ? {} : { kms: { mrAggregated: [kms.mrAggregated], allowAnyDevice: true } }),
     apps,
   };
   const { policy } = workspace.paths;

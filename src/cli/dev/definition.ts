@@ -7,7 +7,8 @@ import type { DevOptions } from './run.js';
  * In the home folder: the same keys wherever it is started, in no repository, and a short path for the sockets. Asked for
  * when it is needed, since users of containers may have no home.
  */
-const homeDirectory = ({ onboard }: DevOptions): string => join(homedir(), onboard ? '.dstack-onboard' : '.dstack-dev');
+const homeDirectory = ({ onboard, replicas }: DevOptions): string =>
+  join(homedir(), onboard ? '.dstack-onboard' : replicas ? '.dstack-fleet' : '.dstack-dev');
 
 const MORE_HELP = `
 With a command, the system gets free ports and a new folder, unless options name them. The command
@@ -50,7 +51,7 @@ export function devCommand(): Command {
         .choices(['tdx', 'gcp-tdx', 'nitro', 'nitro-tpm', 'sev-snp'])
         .default('tdx'),
     )
-    .option('--gpus <count>', 'give its machine 1 to 8 simulated NVIDIA GPUs', gpuCount)
+    .option('--gpus <count>', 'give its machine 1 to 8 simulated NVIDIA GPUs', upToEight)
     .option(
       '--image-document <n>',
       'tdx, sev-snp: verify its OS image by measurement documents; that for TDX has version 3 or 4',
@@ -63,6 +64,11 @@ export function devCommand(): Command {
       false,
     )
     .option('--chain', "keep the policy in contracts on a local chain; needs Foundry's anvil", false)
+    .addOption(
+      new Option('--replicas <count>', 'practise `dstack fleet` on 1 to 8 KMSs; without --dir, in ~/.dstack-fleet')
+        .argParser(upToEight)
+        .conflicts(['once', 'onboard', 'chain', 'platform']),
+    )
     .option('--kms-port <port>', 'port of the KMS; 0 takes a free one (default: 12001)', port)
     .option('--agent-port <port>', 'port of the external HTTPS listener of the guest agent (default: 8090)', port)
     .option('--once', 'exercise every documented call in a folder of its own, then exit', false)
@@ -93,7 +99,7 @@ function directoryOption(): Option {
   return new Option('--dir <path>', 'where its configuration, keys, sockets and logs are (default: ~/.dstack-dev)');
 }
 
-function gpuCount(text: string): number {
+function upToEight(text: string): number {
   if (!/^[1-8]$/.test(text)) throw new InvalidArgumentError('not a number of 1 to 8');
   return Number(text);
 }

@@ -39,6 +39,19 @@ export function newcomerLines(
   ];
 }
 
+/** The same with `--replicas`. */
+export function fleetLines({ directory }: Workspace): string[] {
+  return [
+    '',
+    'In a second terminal:',
+    `  cd ${typed(directory)} && . ./env`,
+    '  dstack fleet backup',
+    '  dstack fleet status',
+    '',
+    'This terminal is the host: it boots each machine that `dstack fleet` describes, and stops each retired one.',
+  ];
+}
+
 /** The same with `--compose`. */
 export function composeLines(
   workspace: Workspace,

@@ -16,6 +16,7 @@ export interface DevOptions {
   readonly up: boolean;
   readonly secrets?: string;
   readonly chain: boolean;
+  readonly replicas?: number;
   readonly platform: string;
   readonly gpus?: number;
   readonly imageDocument?: 3 | 4;
@@ -61,6 +62,7 @@ export async function runDev(options: DevOptions, argv: readonly string[], usual
     gpus: options.gpus ?? 0,
     imageDocument: options.imageDocument,
     onChain: options.chain,
+    replicas: options.replicas,
     composeFiles: options.compose ?? [],
     withContainers: options.up,
     secretsFile: options.secrets,

@@ -13,7 +13,7 @@ import { KEYS, openFolder, readManifest } from './folder.js';
 import { freePort } from './free-port.js';
 import { editedFiles, readSettings, updateFile } from './generated-files.js';
 import { valueAt } from './merge-edits.js';
-import { composeLines, newcomerLines } from './next-steps.js';
+import { composeLines, fleetLines, newcomerLines } from './next-steps.js';
 import { type DevelopmentPlatform, MACHINE_KINDS } from './platforms.js';
 import type { Progress } from './progress.js';
 import { listens } from './responses.js';
@@ -47,6 +47,8 @@ export interface DevelopmentRun extends Progress {
   readonly imageDocument?: Workspace['imageDocument'];
   /** Keeps the policy on a local chain. */
   readonly onChain?: boolean;
+  /** The size of a new fleet, in place of one KMS. */
+  readonly replicas?: number | undefined;
   /** Applications to run in place of the built-in one. */
   readonly composeFiles?: readonly string[];
   /** Runs their containers too. */
@@ -67,7 +69,7 @@ export interface DevelopmentRun extends Progress {
  * @throws Error when it cannot start, or a process of it ends
  */
 export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Promise<number | null> {
-  const { directory, say, command } = run;
+  const { directory, say, command, replicas } = run;
   const compose = await prepareCompose(run);
   const workspace = await prepare(run);
   const logFile = join(directory, 'services.log');
@@ -77,7 +79,9 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
   try {
     const withAgent = compose === null;
     const running = await Promise.race([
-      bringUp(workspace, say, log, { withAgent, onboard: run.onboard, quickStart: true }),
+      replicas === undefined
+        ? bringUp(workspace, say, log, { withAgent, onboard: run.onboard, quickStart: true })
+        : (await import('./bring-up-fleet.js')).bringUpFleet(workspace, say, log, { ...run, replicas, withAgent }),
       stopped,
     ]);
     if (running === undefined) return null;
@@ -102,7 +106,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
       const steps = withAgent
         ? newcomerLines(system(), workspace, startsAnew)
         : composeLines(workspace, compose.files, compose.rehearsal);
-      for (const line of steps) say(line);
+      for (const line of replicas === undefined ? steps : fleetLines(workspace)) say(line);
       if (page !== null) say(`Verify the application in a browser: ${page}`);
       const keys = startsAnew ? 'the next --onboard replaces its keys' : `its keys stay in ${typed(directory)}`;
       say(`Logs are in ${typed(logFile)}. Ctrl-C stops the system; ${keys}.`);
@@ -120,7 +124,7 @@ export async function runSystem(run: DevelopmentRun, stopped: Promise<void>): Pr
     // The services' log would bury the containers' last lines.
     if (run.isTemporary && !containersFailed) await copyLog(logFile);
     const failure = new Error(`${lastWords(logFile) ?? 'the system failed'}${logs}`, { cause });
-    throw isUp ? failure : withEdits(failure, directory);
+    throw isUp || replicas !== undefined ? failure : withEdits(failure, directory);
   } finally {
     closeSync(log);
   }
@@ -190,6 +194,7 @@ async function prepare({
   onChain = false,
   onboard,
   startsAnew,
+  replicas,
   kmsPort,
   agentPort,
   say,
@@ -198,7 +203,12 @@ async function prepare({
   if (!(await claim(directory)) || (await isRunning(directory)))
     throw new Error(`a development system is already running in ${typed(directory)}: use it, or stop it with Ctrl-C`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
-  const ports = { kms: await freePort(kmsPort), agent: await freePort(agentPort) };
+  if (replicas !== undefined && hasRootKeys(directory))
+    throw new Error(`${typed(directory)} has a single KMS: leave out --replicas, or give --dir another folder`);
+  if (replicas === undefined && !hasRootKeys(directory) && existsSync(join(directory, 'disks')))
+    throw new Error(`${typed(directory)} has a fleet: add --replicas, or give --dir another folder`);
+  // The ports of a fleet are in its fleet.toml.
+  const ports = { kms: replicas === undefined ? await freePort(kmsPort) : kmsPort, agent: await freePort(agentPort) };
   if (startsAnew) {
     // Refuses a folder with somebody else's files.
     openFolder(directory);
@@ -212,7 +222,7 @@ async function prepare({
   const chain = onChain ? await startChain(directory, say) : undefined;
   const workspace = createWorkspace(directory, ports, Date.now() / 1000, { platform, gpus, imageDocument, chain });
   checkFixedSettings(directory);
-  const edited = editedFiles(directory);
+  const edited = editedFiles(directory).filter((name) => replicas === undefined || name !== 'policy.json');
   if (edited.length > 0) say(`Keeping your edits to ${edited.join(', ')}. Delete a file to reset it.`);
   return workspace;
 }

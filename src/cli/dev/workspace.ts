@@ -93,7 +93,7 @@ export function createWorkspace(
   writeRoots(workspace);
   writeCollateral(workspace, now);
   updateSettings(root, join(root, 'images.json'), knownImages(workspace));
-  updateSettings(root, join(root, 'agent', 'sys-config.json'), systemConfig(workspace));
+  writeSystemConfig(workspace, [`https://localhost:${ports.kms}`]);
   updateSettings(root, paths.kmsConfig, kmsConfig(workspace));
   updateSettings(root, paths.agentConfig, agentConfig(workspace), 0o600);
   return workspace;
@@ -206,8 +206,9 @@ function knownImages(workspace: Workspace): Record<string, unknown> {
   return Object.fromEntries(images.map(({ osImageHash, launches }) => [osImageHash, launches]));
 }
 
-function systemConfig({ kmsPort, vmConfig }: Workspace): Record<string, unknown> {
-  return { kms_urls: [`https://localhost:${kmsPort}`], gateway_urls: [], vm_config: vmConfig };
+export function writeSystemConfig({ directory, vmConfig }: Workspace, kmsUrls: readonly string[]): void {
+  const config = { kms_urls: kmsUrls, gateway_urls: [], vm_config: vmConfig };
+  updateSettings(directory, join(directory, 'agent', 'sys-config.json'), config);
 }
 
 function kmsConfig({ directory, platform, kmsPort, paths, chain }: Workspace): Record<string, unknown> {

@@ -1,0 +1,104 @@
+import { copyFileSync, existsSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { printable } from '../../lib/encoding/printable.js';
+import { messageChain } from '../../lib/errors/base.js';
+import { caPublicKey, firstRootFile } from './bootstrap.js';
+import { agentUp, describeSystem, type RunningSystem, type System, writePolicy } from './bring-up.js';
+import { type DstackProcess, startDstack } from './child.js';
+import { kmsCaOf } from './clients.js';
+import { writeExpectFile } from './expectations.js';
+import { replaceFile } from './folder.js';
+import { readSettings } from './generated-files.js';
+import { PracticeFleet } from './practice-fleet.js';
+import { type Workspace, writeApplication, writeSystemConfig } from './workspace.js';
+
+const LOOK_MS = 250;
+const STOP_MS = 5_000;
+
+interface FleetOptions {
+  readonly replicas: number;
+  /** Of the first replica; 0 for free ports. */
+  readonly kmsPort: number;
+  readonly withAgent: boolean;
+}
+
+/**
+ * As `bringUp`, for `--replicas`. A later start only boots the machines, and reports what does not work: its user may be
+ * in the middle of a procedure.
+ */
+export async function bringUpFleet(
+  workspace: Workspace,
+  say: (line: string) => void,
+  log: number,
+  { replicas, kmsPort, withAgent }: FleetOptions,
+): Promise<RunningSystem> {
+  const { directory, paths } = workspace;
+  const isFirstStart = !existsSync(paths.system);
+  const fleet = new PracticeFleet(workspace, say);
+  if (!existsSync(paths.policy)) await writePolicy(workspace, null, null);
+  await fleet.writeFile(replicas, kmsPort);
+  say('starting the policy service …');
+  const service = await fleet.startPolicyService(log);
+  await fleet.followMachines();
+  if (isFirstStart) await fleet.setUp();
+  fleet.copyRoots();
+  copyFileSync(firstRootFile(workspace), kmsCaOf(workspace));
+  const app = writeApplication(workspace, caPublicKey(workspace));
+  const register = (): Promise<void> => writePolicy(workspace, null, app);
+  await register();
+  writeExpectFile(workspace, [app]);
+
+  let urls = fleet.urls();
+  const system = await describeSystem(workspace, app, urls[0]).catch((error: unknown) => {
+    if (isFirstStart) throw error;
+    const earlier = readSettings(paths.system) as unknown as System;
+    return { ...earlier, ...app, agentUrl: `https://127.0.0.1:${workspace.agentPort}` };
+  });
+  const writeSystem = (value: object): void => replaceFile(paths.system, JSON.stringify(value, null, 2), 0o644);
+  writeSystem(system);
+  let agent: DstackProcess | undefined;
+  const giveAddresses = async (): Promise<void> => {
+    writeSystemConfig(workspace, urls);
+    if (!withAgent) return;
+    say(agent === undefined ? 'starting the guest agent …' : 'restarting the guest agent with the new addresses …');
+    await agent?.stop(STOP_MS);
+    agent = startDstack('guest agent', ['agent', '--config', paths.agentConfig], log, directory, true);
+    await agentUp(workspace, agent);
+    agent.failed.catch((error: unknown) => say(messageChain(error)));
+  };
+  await giveAddresses().catch((error: unknown) => {
+    if (isFirstStart) throw error;
+    say(`the guest agent has no keys: ${messageChain(error)}`);
+  });
+
+  const watches = [
+    repeat(say, () => fleet.followMachines()),
+    repeat(say, async () => {
+      fleet.copyRoots();
+      const now = fleet.urls();
+      if (now.length === 0 || now.join() === urls.join()) return;
+      urls = now;
+      writeSystem({ ...readSettings(paths.system), kmsUrl: urls[0] });
+      await giveAddresses();
+      if (withAgent) say('the guest agent has its keys');
+    }),
+  ];
+  const stop = async (): Promise<void> => {
+    for (const watch of watches) watch.abort();
+    await Promise.all([agent?.stop(STOP_MS), fleet.stop(), service.stop(STOP_MS)]);
+  };
+  return { system, processes: [service], register, stop };
+}
+
+/** Says a lasting failure once, such as a fault in fleet.toml. */
+function repeat(say: (line: string) => void, step: () => Promise<void>): AbortController {
+  const control = new AbortController();
+  void (async () => {
+    for (let said = ''; !control.signal.aborted; await delay(LOOK_MS)) {
+      const failure = await step().then(() => '', messageChain);
+      if (failure !== '' && failure !== said) for (const line of failure.split('\n')) say(printable(line));
+      said = failure;
+    }
+  })();
+  return control;
+}

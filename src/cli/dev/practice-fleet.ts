@@ -1,0 +1,121 @@
+import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { messageChain } from '../../lib/errors/base.js';
+import { applyFleet } from '../fleet/commands.js';
+import { readFleetFile } from '../fleet/fleet-file.js';
+import { portOf } from '../fleet/fleet-schema.js';
+import { type Machine, readMachines } from '../fleet/machines.js';
+import { type DstackProcess, startDstack } from './child.js';
+import { replaceFile } from './folder.js';
+import { freePort } from './free-port.js';
+import { practiceFile, replicaTable } from './practice-file.js';
+import { PracticeHost } from './practice-host.js';
+import { listens, opened } from './responses.js';
+import { typed } from './shell.js';
+import type { Workspace } from './workspace.js';
+
+/** The exit status of `dstack fleet` where a person must act. */
+const PERSON_MUST_ACT = 4;
+/** Three are needed: for the first machine, for the others, and to join those. */
+const MAX_APPLIES = 5;
+
+/** Plays the host, and at the first start the operator, of the fleet.toml in a development folder. */
+export class PracticeFleet {
+  readonly #workspace: Workspace;
+  readonly #say: (line: string) => void;
+  readonly #file: string;
+  readonly #host: PracticeHost;
+  /** Each machine is booted once, so one that the user has killed stays down. */
+  readonly #booted = new Map<string, Machine>();
+
+  constructor(workspace: Workspace, say: (line: string) => void) {
+    this.#workspace = workspace;
+    this.#say = say;
+    this.#file = join(workspace.directory, 'fleet.toml');
+    this.#host = new PracticeHost(workspace.directory);
+  }
+
+  /** An existing file stays as it is. @param firstPort 0 for free ports */
+  async writeFile(count: number, firstPort: number): Promise<void> {
+    if (existsSync(this.#file)) return;
+    const taken = new Set([this.#workspace.agentPort]);
+    const port = async (offset: number): Promise<number> => {
+      const found = await freePort(firstPort === 0 ? 0 : firstPort + offset);
+      if (firstPort === 0 && taken.has(found)) return port(offset);
+      taken.add(found);
+      return found;
+    };
+    const replicas = [];
+    for (let at = 0; at < count; at++)
+      replicas.push({ name: `kms-${'abcdefgh'[at]}`, port: await port(at), adminPort: await port(1000 + at) });
+    const [service, issuer] = [`http://127.0.0.1:${await port(-1)}`, `https://localhost:${replicas[0]?.port}`];
+    const head = await practiceFile(this.#workspace.directory, service, issuer);
+    replaceFile(this.#file, head + replicas.map(replicaTable).join(''), 0o644);
+  }
+
+  async startPolicyService(log: number): Promise<DstackProcess> {
+    const { authApi } = readFleetFile(this.#file).config;
+    if (authApi.type !== 'webhook') throw new Error(`${typed(this.#file)} must keep its auth_api.webhook.url`);
+    const address = { host: '127.0.0.1', port: portOf(authApi.url) };
+    if (await listens(address)) throw new Error(`port ${address.port} of the policy service is in use`);
+    const { directory, paths } = this.#workspace;
+    const args = ['policy', 'serve', '--policy', paths.policy, '--listen', `${address.host}:${address.port}`];
+    const service = startDstack('policy service', args, log, directory, true);
+    await opened(service, address);
+    return service;
+  }
+
+  /** Takes the operator's steps until all replicas serve. */
+  async setUp(): Promise<void> {
+    for (let round = 1; ; round++) {
+      this.#say('running `dstack fleet apply` …');
+      const { status = 0, text } = await applyFleet({ file: this.#file, without: [] }, () => undefined);
+      if (status === 0) return;
+      if (status !== PERSON_MUST_ACT || round === MAX_APPLIES) throw new Error(text.join('\n'));
+      await this.followMachines();
+    }
+  }
+
+  /** Stops the machines that were retired, and boots the new ones. @throws Error if one does not boot */
+  async followMachines(): Promise<void> {
+    const machines = readMachines(this.#workspace).filter(({ isAdopted }) => !isAdopted);
+    for (const [name, { measurement, url }] of this.#booted) {
+      if (machines.some((one) => one.name === name && one.measurement === measurement && one.url === url)) continue;
+      this.#booted.delete(name);
+      await this.#host.stop(name);
+      this.#say(`${name} is retired, and has stopped`);
+    }
+    const boots = machines.filter(({ name }) => !this.#booted.has(name)).map((machine) => this.#boot(machine));
+    await Promise.allSettled(boots);
+    await Promise.all(boots);
+  }
+
+  urls(): string[] {
+    return readFleetFile(this.#file).replicas.map(({ url }) => url);
+  }
+
+  /** Puts the first and the current CA certificate where a single KMS has them. */
+  copyRoots(): void {
+    const { directory, paths } = this.#workspace;
+    const current = readFileSync(join(directory, 'kms-ca.pem'), 'utf8');
+    const [first, newest] = [join(paths.keys, 'epochs/0/root-ca.crt'), join(paths.keys, 'root-ca.crt')];
+    mkdirSync(dirname(first), { recursive: true });
+    if (!existsSync(first)) replaceFile(first, current, 0o644);
+    if (!existsSync(newest) || readFileSync(newest, 'utf8') !== current) replaceFile(newest, current, 0o644);
+  }
+
+  stop(): Promise<void> {
+    return this.#host.close();
+  }
+
+  async #boot(machine: Machine): Promise<void> {
+    const { name, url } = machine;
+    const log = `log: ${typed(this.#host.logOf(name))}`;
+    this.#booted.set(name, machine);
+    const kms = await this.#host.boot(machine).catch((cause: unknown) => {
+      throw new Error(`${name} did not boot (${log})`, { cause });
+    });
+    this.#say(`${name} has booted at ${url}, as process ${kms.pid}`);
+    kms.failed.catch((error: unknown) => this.#say(`${messageChain(error)} (${log}). The next start boots it again.`));
+  }
+}
