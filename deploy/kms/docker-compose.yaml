@@ -1,4 +1,5 @@
-# A KMS as a dstack application (docs/guides/kms-in-containers.md). Replace what stands in <angle brackets>.
+# A KMS as a dstack application. `dstack fleet apply` writes such a file for each replica. For a machine that you make
+# by hand (docs/reference/kms-by-hand.md), replace what stands in <angle brackets>.
 # All of this text is measured, and the key of the machine's disk depends on it. NEVER EDIT IT FOR A RUNNING KMS: that
 # machine could no longer open the disk with the root keys. Start a second KMS from the new file, and let it join.
 
@@ -10,10 +11,13 @@ x-configuration: &configuration |
   accept = [
     "no-session-binding",  # The boot flow of dstack's OS images cannot bind a session.
     "open-onboard",        # Keep the port in a private network until the KMS has its keys.
-    "open-handover",       # Without an admin port, nobody could open a window for the next KMS.
     "unpinned-root",       # The first KMS only: it has no root to name yet.
     "unwatched-audit-log", # The first KMS only: it has no peer yet.
   ]
+  # Another KMS gets the root keys only after `dstack kms handover`.
+  handover = "window"
+  # Older records are deleted, so that they do not fill the disk. Save them before that.
+  audit.retention_days = 400
   # Applications get no certificate for these names. List all other KMSs, also those that you plan.
   reserved_names = ["<DNS name of another KMS>"]
   attestation.collateral_cache_dir = "/var/lib/kms/cache/collateral"
@@ -23,6 +27,22 @@ x-configuration: &configuration |
   onboard.auto_bootstrap_domain = "<DNS name of this KMS>"
   # For the Onboard page in a browser.
   onboard.allowed_hosts = ["<DNS name of this KMS>"]
+
+  # A guest has no shell, so backups, rotations and the audit log need this port. The host can read this file.
+  [core.admin]
+  enabled = true
+  address = "0.0.0.0"
+  auth_token_hash = "<SHA-256 of the admin token>"
+  tls = {}
+
+  # Any two of these people together can restore the root keys (docs/guides/backup.md).
+  [core.backup]
+  threshold = 2
+  holders = [
+    { name = "security", recipient = "<public key of security>" },
+    { name = "operations", recipient = "<public key of operations>" },
+    { name = "escrow", recipient = "<public key of escrow>" },
+  ]
 
   [core.auth_api]
   type = "webhook"
@@ -42,6 +62,7 @@ services:
     restart: always
     ports:
       - "8000:8000"
+      - "8001:8001"
     volumes:
       # The guest agent, which makes the evidence of this KMS.
       - /var/run/dstack.sock:/var/run/dstack.sock

@@ -6,16 +6,13 @@ import { parse as parseToml } from 'smol-toml';
 import { beforeEach, expect, test } from 'vitest';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { type EngineState, simulateDockerEngine } from '../support/deploy/docker-engine.js';
+import { filled, ROOT_KEY } from '../support/deploy/filled-template.js';
 import { scratch } from '../support/native/addon.js';
 
 // The Compose file of the KMS, given to Docker Compose itself. Only the engine is simulated.
 
 const COMPOSE = process.env['DOCKER_COMPOSE'] || 'docker-compose';
-const ROOT_KEY = `02${'ab'.repeat(32)}`;
-const file = readFileSync(new URL('../../deploy/kms/docker-compose.yaml', import.meta.url), 'utf8')
-  .replace('<digest>', 'd1'.repeat(32))
-  .replace('<root public key>', ROOT_KEY)
-  .replaceAll(/<[^>]+>/g, 'kms.example.com');
+const file = filled(readFileSync(new URL('../../deploy/kms/docker-compose.yaml', import.meta.url), 'utf8'));
 
 beforeEach(({ task, skip }) => {
   task.meta.exercises = 'the Compose file of the KMS, in Docker Compose';

@@ -5,14 +5,11 @@ import { describe, expect, test } from 'vitest';
 import { parse } from 'yaml';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { assertKmsProfile, kmsWeaknesses } from '../../src/kms/config/weaknesses.js';
+import { filled } from '../support/deploy/filled-template.js';
 
 // What deploy/kms/ has for container engines and clusters.
 
 const textOf = (path: string): string => readFileSync(fileURLToPath(new URL(`../../${path}`, import.meta.url)), 'utf8');
-
-/** Fills in what the reader of the files has to. */
-const filled = (text: string): string =>
-  text.replace('<root public key>', `02${'ab'.repeat(32)}`).replaceAll(/<[^>]+>/g, 'kms.example.com');
 
 function expectLoads(config: string, mayBeFirst = false): void {
   const read = (text: string) => parseKmsConfig(parseToml(filled(text)), 'kms.toml', {});

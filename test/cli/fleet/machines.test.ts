@@ -15,6 +15,7 @@ import { type AttestedRoot, verifyRoot } from '../../../src/cli/fleet/verify-roo
 import { measureImage } from '../../../src/cli/image/measure.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { assertKmsProfile } from '../../../src/kms/config/weaknesses.js';
+import { filled } from '../../support/deploy/filled-template.js';
 import { startPractice } from '../../support/fleet/practice.js';
 import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../support/fleet/production-file.js';
 
@@ -58,6 +59,18 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
   const compose = join(machine.folder, 'app-compose.json');
   const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), { ...shape, compose });
   expect(machine).toMatchObject({ measurement: json.tdx?.running.mr_aggregated, osImage: json.os_image_hash });
+});
+
+it('has the service, the admin port and the retention of the template for machines that are made by hand', async () => {
+  const { fleet, a, read } = open();
+  await describeMachine(fleet, a, { ...LATER, tokenHash: 'ad'.repeat(32) });
+  const template = filled(readFileSync(new URL('../../../deploy/kms/docker-compose.yaml', import.meta.url), 'utf8'));
+  const [byHand, described] = [template, read('docker-compose.yaml')].map((text) => {
+    const { services, configs } = parseYaml(text);
+    const { admin, audit, handover, image } = parseKmsConfig(parseToml(configs['kms.toml'].content), '');
+    return { ...services.kms, labels: null, image, admin, handover, days: audit.retentionDays };
+  });
+  expect(described).toEqual(byHand);
 });
 
 it('copies named files into the Compose file, but no private key, and lets the host set no variable', async () => {
