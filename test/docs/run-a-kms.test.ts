@@ -1,25 +1,10 @@
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { it, onTestFinished } from 'vitest';
+import { homeFolder } from '../support/bin/dev.js';
 import { follow } from '../support/page.js';
-import { requireProgram } from '../support/require-program.js';
-import { laptopFleet } from '../support/laptop-fleet.js';
 
-it('whoever practises the page on a laptop has two KMSs, and an application that gets keys from them', async (context) => {
-  requireProgram(context, 'jq');
-  const { folder, own, interrupt } = await laptopFleet();
-  const stop = await follow('docs/guides/run-a-kms.md', {
-    folder,
-    own: {
-      ...own,
-      '<root public key>': () =>
-        (JSON.parse(readFileSync(join(folder, 'bootstrap.json'), 'utf8')) as { k256_pubkey: string }).k256_pubkey,
-      // The reader stops the KMS to write this setting.
-      'onboard.enabled = false': () => {
-        interrupt('kms-a');
-        return 'onboard.enabled = false';
-      },
-    },
-  });
-  onTestFinished(stop);
-}, 240_000);
+it('whoever practises the page has a sound fleet with a backup, and an application with keys', async () => {
+  const home = homeFolder();
+  // Other tests run at the same time.
+  const own = { '--replicas 3': '--replicas 3 --kms-port 0 --agent-port 0' };
+  onTestFinished(await follow('docs/guides/run-a-kms.md', { folder: home, env: { HOME: home }, own }));
+}, 180_000);

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { LOCAL_KEY_PROVIDER } from '../support/machine/guest/launch.js';
+import { filled } from '../support/deploy/filled-template.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
 import { OS_IMAGES, type OsImageName } from '../support/machine/os-images.js';
 import { KMS_URL, Production, type Terminal } from '../support/machine/production.js';
@@ -44,23 +44,17 @@ describe('production', () => {
       expect(await rootOf('https://kms-2.example.com:12002')).toBe(await rootOf(KMS_URL));
     });
 
-    it('measures what the page on registering computes', async () => {
-      await operator.follow('docs/guides/run-a-kms.md', {
+    it('measures what the page on a KMS by hand computes', async () => {
+      await operator.run('cd machines/kms');
+      await operator.follow('docs/reference/kms-by-hand.md', {
         from: '1. Compute the measurement',
         to: '2. Write the policy',
       });
-      const measured = await operator.run('jq -r .measurement bootstrap.json');
-      expect(await operator.run(`jq -r '.kms.mrAggregated[0]' ~/policy.json`)).toBe(measured);
+      await operator.run(
+        `dstack verify ~/kms/roots/0.json --expect expect.json --accept root-keys,simulated ${VENDOR_OPTIONS}`,
+      );
       await operator.run('cd ~');
       await operator.follow('docs/reference/kms-configuration.md');
-    });
-
-    it('registers no measurement where the inputs allow several', async () => {
-      const reader = await production.terminal('~/kms');
-      await reader.run(`jq '.key_provider_id = "${LOCAL_KEY_PROVIDER}"' app-compose.json >~/app-compose.json; cd`);
-      const step = { from: '2. Register it', to: '3. Deploy it' };
-      await expect(reader.follow('docs/guides/kms-in-containers.md', step)).rejects.toThrow(/^MR=.*\n.*\n: expected 4/);
-      expect(await reader.run('rm app-compose.json; echo "[$MR]"')).toBe('[]');
     });
 
     it('is told by `kms check` that its user could not store the root keys', async () => {
@@ -91,7 +85,12 @@ describe('production', () => {
     });
 
     it('runs the measured configuration after an edit, where the disk outlives that', async () => {
-      await operator.run('mkdir ~/kms-3 && cd ~/kms-3 && cp ~/kms/docker-compose.yaml .');
+      const template = await operator.run(
+        `sed "s/sha256:<digest>/$DIGEST/; /expected_root =/d; /join =/d; /auto_bootstrap_domain =/d" ${CHECKOUT}/deploy/kms/docker-compose.yaml`,
+      );
+      const names = { '<registry>': 'registry.example.com', '<policy service>': 'policy.example.com' };
+      production.write('by-hand.yaml', filled(template, names));
+      await operator.run('mkdir ~/kms-3 && cd ~/kms-3 && cp ~/by-hand.yaml docker-compose.yaml');
       await init('dstack-0.6.4');
       await deploy('kms-3', 'dstack-0.6.4');
       const kms = vmm.guest('kms-3');

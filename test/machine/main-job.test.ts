@@ -1,4 +1,4 @@
-import { createHash, createHmac } from 'node:crypto';
+import { createHmac } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import type { Guest } from '../support/machine/guest.js';
 import { CHECKOUT } from '../support/machine/laptop.js';
@@ -7,20 +7,10 @@ import { GATEWAY_APP_ID, KMS_URL, Production, type Terminal } from '../support/m
 import { GCP_PCR0, VENDOR_OPTIONS } from '../support/machine/vendors.js';
 
 const DEPLOYING = 'docs/guides/deploying.md';
-const ADMIN_TOKEN = 'ad'.repeat(32);
 
-/** The edits by which the KMS's guide adds an admin port. */
-const ADMIN_TABLE = [
-  '[core.admin]',
-  'enabled = true',
-  'address = "0.0.0.0"',
-  `auth_token_hash = "${createHash('sha256').update(ADMIN_TOKEN).digest('hex')}"`,
-  'tls = {}',
-];
-const WITH_ADMIN_PORT = {
-  'docker compose config': String.raw`sed -i 's/\[core.image]/${ADMIN_TABLE.join(String.raw`\n  `)}\n  [core.image]/; /8000:8000/ { p; s/8000/8001/g }' docker-compose.yaml && docker compose config`,
-  '"vm_port": 8000 }':
-    '"vm_port": 8000 }, { "protocol": "tcp", "host_address": "0.0.0.0", "host_port": 13001, "vm_port": 8001 }',
+/** This operator leaves the second replica out. */
+const ONE_REPLICA = {
+  '[[replica]]\nname = "kms-2"\nurl = "https://kms-2.example.com:12002"\nadmin = "https://kms-2.example.com:13002"\n': '',
 };
 
 /** A second service, which serves the data disk. */
@@ -52,22 +42,17 @@ describe('the main job', () => {
   const sign = (token: string, host = '$DOMAIN'): Promise<string> =>
     owner.run(`curl -sSk -H 'Authorization: Bearer ${token}' "https://${host}/sign?message=hello"`);
 
-  const editPolicy = (filter: string): Promise<string> =>
-    operator.run(`jq '${filter}' ~/policy.json >~/policy.new && mv ~/policy.new ~/policy.json`);
-  const registerRoot = async (file: string): Promise<string> =>
-    editPolicy(
-      `.rootEpochs += [${await operator.run(`jq -c '{caPubkey: .ca_pubkey, k256Pubkey: .k256_pubkey}' ${file}`)}]`,
-    );
-
   it('the KMS container is bootstrapped as the API reference says', async () => {
-    operator = await production.terminal(CHECKOUT, WITH_ADMIN_PORT);
-    await operator.follow('docs/guides/kms-in-containers.md', { to: 'Replace a KMS' });
-    const answer = JSON.parse(await operator.run('cat bootstrap.json')) as Record<string, string>;
-    expect(answer).toMatchObject({ measurement: await operator.run('echo $MR'), publicKey: answer['k256_pubkey'] });
+    operator = await production.terminal(CHECKOUT, ONE_REPLICA);
+    await operator.follow('docs/guides/kms-in-containers.md', { to: '4. Bootstrap it' });
+    const bootstrap = `curl -sS 'http://kms.example.com:12001/prpc/Onboard.Bootstrap?json' -d '{"domain":"kms.example.com"}'`;
+    const answer = JSON.parse(await operator.run(bootstrap)) as Record<string, string>;
+    const measurement = await operator.run('jq -r .measurement machines/kms/machine.json');
+    expect(answer).toMatchObject({ measurement, publicKey: answer['k256_pubkey'] });
+    await operator.run('dstack fleet apply && dstack fleet backup');
     const meta = await operator.run(`curl -sS --cacert kms-ca.pem '${KMS_URL}/prpc/GetMeta?json' -d '{}'`);
     expect(JSON.parse(meta)).toMatchObject({ k256_pubkey: answer['publicKey'] });
     await operator.run('cp kms-ca.pem ~');
-    await registerRoot('bootstrap.json');
   });
 
   it('the Python example starts from its Compose file, and dstack verify accepts it', async () => {
@@ -142,7 +127,7 @@ describe('the main job', () => {
     const NEW_URL = KMS_URL.replace('//', '//root-1.');
     const epochs = (words: string): Promise<string> =>
       operator.run(
-        `DSTACK_KMS_ADMIN_TOKEN=${ADMIN_TOKEN} dstack kms epochs ${words} --admin https://kms.example.com:13001 --root-ca kms-ca.pem`,
+        `DSTACK_KMS_ADMIN_TOKEN=$(cat secrets/admin-0.token) dstack kms epochs ${words} --admin https://kms.example.com:13001 --root-ca kms-ca.pem`,
       );
     const metaAt = (url: string): string => `curl -sSk '${url}/prpc/GetMeta?json' -d '{}'`;
     const showsNewRoot = (url: string): Promise<void> =>
@@ -166,12 +151,12 @@ describe('the main job', () => {
       for (const name of BOTH) await vmm.guest(name).run(`echo written by ${name} >/dstack/persistent/note`);
       await expectNotesThroughGateway(...BOTH);
       await epochs('create --json >root.json');
-      await registerRoot('root.json');
+      await operator.run('dstack policy register-root root.json --root-epoch 1 --policy ~/policy.json');
       const stranded = new RegExp(`would\\s+strand[^.]*${vmm.guest('signer').deployment.appId}`);
       await vi.waitFor(() => expect(epochs('')).rejects.toThrow(stranded), 60_000);
       await operator.run('dstack policy stay --policy ~/policy.json');
       await vi.waitFor(() => epochs(''), 60_000);
-      await editPolicy('.currentRootEpoch = 1');
+      await operator.run('dstack policy activate-root --root-epoch 1 --policy ~/policy.json');
       await showsNewRoot(NEW_URL);
       await operator.run(`${metaAt(NEW_URL)} | jq -r .ca_cert >~/kms-ca-1.pem`);
     });

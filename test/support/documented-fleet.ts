@@ -80,7 +80,7 @@ export async function joinFleet(
 }
 
 /** TOML in which every line has the whole path of its key, so that it fits into any table. */
-function dotted(value: object, path = ''): string {
+export function dotted(value: object, path = ''): string {
   return Object.entries(value)
     .map(([key, inner]: [string, unknown]) =>
       typeof inner === 'object' && inner !== null && !Array.isArray(inner)

@@ -3,6 +3,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { expect } from 'vitest';
 import { KMS_WEAKNESSES } from '../../../src/kms/config/weaknesses.js';
+import { HOLDERS } from '../deploy/filled-template.js';
+import { dotted } from '../documented-fleet.js';
 import { blocksOf, examplesOf, patternOf, Shell } from '../page.js';
 import { simulatedVerdict } from '../simulated-verdict.js';
 import { IMAGE_URL, startFront } from './front.js';
@@ -17,10 +19,19 @@ import { Vmm, VMM_TOKEN, VMM_URL } from './vmm.js';
 export const KMS_URL = 'https://kms.example.com:12001';
 export const GATEWAY_APP_ID = '9a'.repeat(20);
 
+/** Its `accept` replaces that of the measured file. test/deploy/manifests.test.ts checks the shipped lists. */
+const SIMULATED_CORE = {
+  accept: Object.keys(KMS_WEAKNESSES),
+  attestation: VENDOR_SETTINGS,
+  image: { gcp_pcr0: [GCP_PCR0], download_url: IMAGE_URL },
+};
+
 /** What every reader of the guides puts in place of their words. */
 const OWN = {
   '~/.local/lib/node_modules/dstack-node': CHECKOUT,
   '<MRENCLAVE of the key provider>': LOCAL_KEY_PROVIDER,
+  ...HOLDERS,
+  '[settings.core]\n': `[settings.core]\n${dotted(SIMULATED_CORE)}`,
   ...simulatedVerdict(VENDOR_OPTIONS),
 };
 
@@ -52,7 +63,7 @@ export class Production {
   }
 
   async start(): Promise<void> {
-    const policy = { gatewayAppId: GATEWAY_APP_ID, osImages: [], kms: { mrAggregated: [] }, apps: {} };
+    const policy = { gatewayAppId: GATEWAY_APP_ID, osImages: [], kms: { mrAggregated: [], allowAnyDevice: true }, apps: {} };
     this.write('policy.json', JSON.stringify(policy));
     for (const [name, { hash, files }] of Object.entries(OS_IMAGES))
       for (const [file, content] of Object.entries({ ...files, 'digest.txt': `${hash}\n` }))
@@ -117,9 +128,9 @@ export class Production {
     const shell = new Shell(this.laptop.spawn('exec bash --norc'));
     const replaced = (text: string): string =>
       Object.entries({ ...OWN, ...own }).reduce((result, [word, value]) => result.replaceAll(word, value), text);
-    const run = async (command: string): Promise<string> => {
+    const run = async (command: string, expected = 0): Promise<string> => {
       const { status, output } = await shell.run(command);
-      expect(status, `${command}\n${output}`).toBe(0);
+      expect(status, `${command}\n${output}`).toBe(expected);
       await this.vmm.settle();
       return output.trimEnd();
     };
@@ -131,9 +142,10 @@ export class Production {
       for (const block of blocks) {
         if (block.language !== 'console' && block.mark !== '')
           await run(`cat >${block.mark} <<'END'\n${replaced(block.text)}END`);
+        if (block.mark === 'fleet.toml') await run('sed -i "s/sha256:<digest>/$DIGEST/" fleet.toml');
         if (block.mark !== 'machine') continue;
         for (const { command, output } of examplesOf(block)) {
-          const printed = await run(replaced(command));
+          const printed = await run(replaced(command), output.includes('Your turn:') ? 4 : 0);
           if (output !== '') expect(`${printed}\n`, command).toMatch(patternOf(replaced(output)));
           if (command.startsWith('skopeo copy'))
             await this.#trustSimulatedHardware(command.replace(/.* docker:\/\//, ''));
@@ -145,12 +157,9 @@ export class Production {
 
   /** Adds one layer to the published image of the KMS, so that its measured Compose file can stay as it is shipped. */
   async #trustSimulatedHardware(image: string): Promise<void> {
-    // This list replaces that of the measured file. test/deploy/manifests.test.ts checks the shipped ones.
-    const accept = Object.keys(KMS_WEAKNESSES);
-    const core = { accept, attestation: VENDOR_SETTINGS, image: { gcp_pcr0: [GCP_PCR0], download_url: IMAGE_URL } };
     await this.laptop.run(`cd $(mktemp -d)
       cp -r ${VENDOR_FOLDER} vendors
-      echo '${JSON.stringify({ core })}' >kms.json
+      echo '${JSON.stringify({ core: SIMULATED_CORE })}' >kms.json
       printf '%s\\n' 'FROM ${image}' 'COPY vendors ${VENDOR_FOLDER}' 'COPY kms.json /etc/kms/' \\
         'ENV NODE_EXTRA_CA_CERTS=${VENDOR_FOLDER}/site-ca.pem' >Dockerfile
       docker pull --quiet ${image}
