@@ -142,7 +142,7 @@ function* forbiddenSettings(settings: Settings): Iterable<string> {
   for (const key of ['rpc', 'core', 'core.audit', 'core.attestation', 'core.image'])
     if (!isTable(valueAt(settings, key) ?? {})) yield `settings.${key}: must be a table`;
   for (const [key, value] of leavesOf(settings, 'settings'))
-    if ([value].flat().some((text) => typeof text === 'string' && /^\s*https?:\/\/[^/?#]*@/i.test(text)))
+    if (/https?:\/\/[^/?#"]*@/i.test(JSON.stringify(value)))
       yield `${key}: must have no user or password, since the host can read a machine's settings`;
 }
 

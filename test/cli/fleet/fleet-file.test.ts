@@ -36,6 +36,7 @@ it.each([
   [/auth_api.*/, '', 'line 12: settings.core.auth_api.webhook.url: is missing'],
   [/auth_api.*/, 'auth_api = { type = "file", file.path = "p" }', 'line 13: settings.core.auth_api.type: a guest'],
   [SITE, 'admin.auth_token = "hunter2"', 'line 14: settings.core.admin: is decided for each machine'],
+  [SITE, 'auth_api.chain.rpc_urls = [{ url = "https://a:hunter2@b" }]', 'rpc_urls: must have no user'],
   [SITE, 'audit = 5', 'line 14: settings.core.audit: must be a table'],
   [SITE, 'identity.isuer = "x"', 'line 14: settings.core.identity.isuer: is no key'],
   [SITE, 'accept = ["all"]', 'line 14: settings.core.accept: all is not in'],

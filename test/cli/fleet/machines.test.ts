@@ -18,6 +18,7 @@ import { assertKmsProfile } from '../../../src/kms/config/weaknesses.js';
 import { filled } from '../../support/deploy/filled-template.js';
 import { startPractice } from '../../support/fleet/practice.js';
 import { PRODUCTION_FLEET, PROVIDER, writeFleet } from '../../support/fleet/production-file.js';
+import { blocksOf } from '../../support/page.js';
 
 const FIRST = { tokenHash: '12'.repeat(32), expectedRoot: null, peers: [] };
 const LATER = { ...FIRST, expectedRoot: `02${'ab'.repeat(32)}`, peers: ['https://kms-b.example.com:12002'] };
@@ -59,6 +60,21 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
   const compose = join(machine.folder, 'app-compose.json');
   const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), { ...shape, compose });
   expect(machine).toMatchObject({ measurement: json.tdx?.running.mr_aggregated, osImage: json.os_image_hash });
+});
+
+it('measures a machine on an AMD host, which gets the minimum firmware with its files', async () => {
+  const minimum = String(blocksOf('docs/guides/sev-snp.md', 'Minimum firmware').find((one) => one.language === 'json')?.text);
+  const settings = String(blocksOf('docs/reference/fleet-file.md', 'On an AMD host')[0]?.text);
+  const text = PRODUCTION_FLEET.replace(PROVIDER, 'sev-snp').replace(/qemu.*/, 'cpu_type = "EPYC-v4"');
+  const file = writeFleet(text.replace('[settings.core]', settings));
+  writeFileSync(join(dirname(file), 'snp-minimum.json'), minimum);
+  const { fleet, a, read } = open(file);
+  const { measurement, folder } = await describeMachine(fleet, a, FIRST);
+  const options = { cpus: '4', memory: '4G', configId: true, compose: join(folder, 'app-compose.json') };
+  const { json } = await measureImage(join(fleet.directory, 'dstack-0.6.4'), { ...options, platform: 'sev-snp' });
+  expect(measurement).toBe(json.sev_snp?.mr_aggregated);
+  expect(JSON.parse(read('app-compose.json'))).toMatchObject({ key_provider: 'sev-snp' });
+  expect(parseYaml(read('docker-compose.yaml')).configs['snp-minimum.json'].content).toBe(minimum);
 });
 
 it('has the service, the admin port and the retention of the template for machines that are made by hand', async () => {
