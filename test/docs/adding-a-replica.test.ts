@@ -40,6 +40,9 @@ it('the practice host follows the page, and has the same keys after a restart', 
   writeFileSync(file, retired);
   await nextCommand();
   await says('kms-b is retired, and has stopped');
+  const issuer = /issuer = "(.*)"/.exec(retired)?.[1];
+  const discovery = await run(`curl -sS --cacert kms-ca.pem ${issuer}/.well-known/openid-configuration`);
+  expect(JSON.parse(discovery)).toMatchObject({ issuer });
   expect(examples).toEqual([]);
 
   dev.process.kill('SIGINT');

@@ -10,7 +10,8 @@ const DEPLOYING = 'docs/guides/deploying.md';
 
 /** This operator leaves the second replica out. */
 const ONE_REPLICA = {
-  '[[replica]]\nname = "kms-2"\nurl = "https://kms-2.example.com:12002"\nadmin = "https://kms-2.example.com:13002"\n': '',
+  '[[replica]]\nname = "kms-2"\nurl = "https://kms-2.example.com:12002"\nadmin = "https://kms-2.example.com:13002"\n':
+    '',
 };
 
 /** A second service, which serves the data disk. */

@@ -39,6 +39,7 @@ export async function bringUpFleet(
   await fleet.writeFile(replicas, kmsPort);
   say('starting the policy service …');
   const service = await fleet.startPolicyService(log);
+  await fleet.forwardIssuer();
   await fleet.followMachines();
   if (isFirstStart) await fleet.setUp();
   fleet.copyRoots();

@@ -1,9 +1,12 @@
+import { once } from 'node:events';
 import { existsSync, mkdirSync, readFileSync } from 'node:fs';
+import { connect, createServer, type Socket } from 'node:net';
 import { dirname, join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
 import { messageChain } from '../../lib/errors/base.js';
 import { applyFleet } from '../fleet/commands.js';
 import { readFleetFile } from '../fleet/fleet-file.js';
-import { portOf } from '../fleet/fleet-schema.js';
+import { hostOf, portOf } from '../fleet/fleet-schema.js';
 import { type Machine, readMachines } from '../fleet/machines.js';
 import { type DstackProcess, startDstack } from './child.js';
 import { replaceFile } from './folder.js';
@@ -48,7 +51,7 @@ export class PracticeFleet {
     const replicas = [];
     for (let at = 0; at < count; at++)
       replicas.push({ name: `kms-${'abcdefgh'[at]}`, port: await port(at), adminPort: await port(1000 + at) });
-    const [service, issuer] = [`http://127.0.0.1:${await port(-1)}`, `https://localhost:${replicas[0]?.port}`];
+    const [service, issuer] = [`http://127.0.0.1:${await port(-1)}`, `https://localhost:${await port(999)}`];
     const head = await practiceFile(this.#workspace.directory, service, issuer);
     replaceFile(this.#file, head + replicas.map(replicaTable).join(''), 0o644);
   }
@@ -63,6 +66,21 @@ export class PracticeFleet {
     const service = startDstack('policy service', args, log, directory, true);
     await opened(service, address);
     return service;
+  }
+
+  /** Plays the load balancer at the issuer's address, which must outlive every replica. It ends with this process. */
+  async forwardIssuer(): Promise<void> {
+    const { issuer } = readFleetFile(this.#file).config.identity;
+    if (issuer === null || hostOf(issuer) !== 'localhost' || this.urls().includes(issuer)) return;
+    const forward = async (client: Socket): Promise<void> => {
+      for (const address of this.urls().map((url) => ({ host: '127.0.0.1', port: portOf(url) })))
+        if (await listens(address)) return pipeline(client, connect(address), client);
+      client.destroy();
+    };
+    const server = createServer((client) => {
+      forward(client.on('error', () => undefined)).catch(() => client.destroy());
+    });
+    await once(server.listen(portOf(issuer), '127.0.0.1').unref(), 'listening');
   }
 
   /** Takes the operator's steps until all replicas serve. */

@@ -5,16 +5,7 @@ import { finishKms } from '../kms/finish.js';
 import { callOnboard } from '../kms/onboard-client.js';
 import type { Machine } from './machines.js';
 import { listing } from './policy-steps.js';
-import {
-  callForRoots,
-  fieldsOf,
-
-  isAdministered,
-  onboardUrl,
-  type Replica,
-  serves,
-  type Serving,
-} from './replicas.js';
+import { callForRoots, fieldsOf, isAdministered, onboardUrl, type Replica, serves, type Serving } from './replicas.js';
 import { refused, type Run } from './run.js';
 import { rootSchema } from './trusted-roots.js';
 import { hostOf } from './fleet-schema.js';

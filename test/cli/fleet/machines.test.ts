@@ -63,7 +63,9 @@ it('describes a strict KMS that waits in Onboard mode, and measures it as `dstac
 });
 
 it('measures a machine on an AMD host, which gets the minimum firmware with its files', async () => {
-  const minimum = String(blocksOf('docs/guides/sev-snp.md', 'Minimum firmware').find((one) => one.language === 'json')?.text);
+  const minimum = String(
+    blocksOf('docs/guides/sev-snp.md', 'Minimum firmware').find((one) => one.language === 'json')?.text,
+  );
   const settings = String(blocksOf('docs/reference/fleet-file.md', 'On an AMD host')[0]?.text);
   const text = PRODUCTION_FLEET.replace(PROVIDER, 'sev-snp').replace(/qemu.*/, 'cpu_type = "EPYC-v4"');
   const file = writeFleet(text.replace('[settings.core]', settings));

@@ -63,7 +63,12 @@ export class Production {
   }
 
   async start(): Promise<void> {
-    const policy = { gatewayAppId: GATEWAY_APP_ID, osImages: [], kms: { mrAggregated: [], allowAnyDevice: true }, apps: {} };
+    const policy = {
+      gatewayAppId: GATEWAY_APP_ID,
+      osImages: [],
+      kms: { mrAggregated: [], allowAnyDevice: true },
+      apps: {},
+    };
     this.write('policy.json', JSON.stringify(policy));
     for (const [name, { hash, files }] of Object.entries(OS_IMAGES))
       for (const [file, content] of Object.entries({ ...files, 'digest.txt': `${hash}\n` }))
