@@ -24,7 +24,7 @@ export async function bootstrapKms({ address, domain }: BootstrapOptions): Promi
       '',
       'These values came over plain HTTP. Before applications get keys, check them with',
       '`dstack verify --strict --accept root-keys`, and give --measurement the one that you computed',
-      '(docs/guides/run-a-kms.md). Let the KMS serve with:',
+      '(docs/reference/kms-by-hand.md). Let the KMS serve with:',
       `  dstack kms finish ${url.origin}`,
     ],
     json: made,

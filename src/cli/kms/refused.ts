@@ -52,7 +52,7 @@ function describe(one: Fields): readonly string[] {
 
 const APP_ADVICE = '  If compose hash and OS image are those that you deployed, register:';
 const KMS_ADVICE =
-  '  Compute the measurement from image and compose file (docs/guides/run-a-kms.md). If it is the same, register yours:';
+  '  Compute the measurement from image and compose file (docs/reference/kms-by-hand.md). If it is the same, register yours:';
 
 function objects(value: unknown): readonly Fields[] {
   return Array.isArray(value) ? value.filter(isJsonObject) : [];
