@@ -86,7 +86,7 @@ test('a KMS is set up in a browser: refused, registered, with a reload after eve
 
 test('a KMS joins another in a browser', async (context) => {
   needChromium(context);
-  const [source, replica] = [await startSource(), await start()];
+  const [source, replica] = [await startSource({ identity: { trust_domain: 'a.example' } }), await start()];
   await withPage(`http://127.0.0.1:${replica.port}/`, join(replica.workspace.directory, 'browser'), async (page) => {
     await shows(page, 'Your policy knows this machine');
     await expectAccessible(page, 'join-1');
@@ -100,6 +100,7 @@ test('a KMS joins another in a browser', async (context) => {
     await shows(page, 'Keep what identifies them');
     expect(await text(page, 'k256_pubkey')).toBe(source.root);
     expect(await text(page, 'keep')).not.toContain('Measurement');
+    await shows(page, `this KMS differs from ${source.url} in core.identity.trust_domain`);
     await expectAccessible(page, 'join-2-taken');
     await click(page, 'finish');
     await shows(page, 'The KMS is up');

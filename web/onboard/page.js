@@ -125,6 +125,7 @@ async function call(method, message) {
   const body = JSON.stringify(message);
   const answer = await fetch(`/prpc/Onboard.${method}?json`, { method: 'POST', headers, body });
   if (!answer.ok) throw new Error((await answer.json()).error);
+  return answer;
 }
 
 element('bootstrap').addEventListener('submit', async (event) => {
@@ -147,7 +148,11 @@ element('join').addEventListener('submit', async (event) => {
   show('not-joined', '');
   show('take', 'Joining …');
   const message = { source_url, expected_k256_pubkey, domain: nameIn(element('own-name').value) };
-  await call('Onboard', message).catch((error) => show('not-joined', error.message));
+  await call('Onboard', message)
+    .then((answer) => answer.json())
+    // Beside the button that starts the KMS.
+    .then(({ warnings = [] }) => show('not-finished', warnings.map((text) => `Warning: ${text}.`).join(' ')))
+    .catch((error) => show('not-joined', error.message));
   show('take', 'Join');
   element('take').disabled = false;
   await look();
