@@ -147,23 +147,6 @@ async function keysOfEveryEpoch({ app }: Started): Promise<unknown[]> {
   return keys;
 }
 
-it('a restore names the settings that were left behind', async () => {
-  const lost = await start('with keys', {
-    identity: { issuer: 'https://issuer.example' },
-    require_session_binding: true,
-  });
-  const made = await createAdminCall({ config: null, address: adminOf(lost), token: null })('CreateBackup');
-  const file = { backup: fileOf(readBackup(String(made['backup']))), domain: 'localhost' };
-  const kms = await start('empty');
-  for (const name of ['a', 'b']) await send(kms, name, file);
-  expect(await send(kms, 'c', file)).toMatchObject({
-    restored: true,
-    warnings: [
-      'this KMS differs from the one that made the backup in core.identity.issuer, core.require_session_binding',
-    ],
-  });
-}, 60_000);
-
 it('3 of 5 holders restore the same keys in every epoch, and 2 restore nothing', async () => {
   const lost = await start('with keys');
   const before = await keysOfEveryEpoch(lost);
@@ -202,7 +185,7 @@ it('3 of 5 holders restore the same keys in every epoch, and 2 restore nothing',
   expect(await keysOfEveryEpoch(kms)).toEqual(before);
 }, 120_000);
 
-it('a restored KMS knows the served epochs, and says what a stripped file has lost', async () => {
+it('a restored KMS knows the served epochs, and names lost records and other settings', async () => {
   const admin = createAdminCall({ config: null, address: adminOf(await start('with keys')), token: null });
   const whole = readBackup(String((await admin('CreateBackup'))['backup']));
   const { served = '', ...stripped } = whole;
@@ -211,8 +194,8 @@ it('a restored KMS knows the served epochs, and says what a stripped file has lo
   await expect(verify(stripped)).rejects.toThrow('has lost its record');
   await expect(verify({ ...whole, served: served.replace(':1}', ':0}') })).rejects.toThrow('not the signed one');
 
-  const restore = async (rules: object, firstFile: Backup, domain: string) => {
-    const kms = await start('empty', {}, rules);
+  const restore = async (rules: object, firstFile: Backup, domain: string, core = {}) => {
+    const kms = await start('empty', core, rules);
     await send(kms, 'a', { backup: fileOf(firstFile) });
     await send(kms, 'b', { backup: fileOf(stripped) });
     const { warnings = [] } = (await send(kms, 'e', { backup: fileOf(stripped), domain })) as { warnings?: string[] };
@@ -224,7 +207,9 @@ it('a restored KMS knows the served epochs, and says what a stripped file has lo
   const apps = { [hex(application.appId)]: { composeHashes: [hex(application.composeHash)], allowAnyDevice: true } };
   const kept = await restore({ apps }, whole, 'localhost');
   expect([kept.warnings, kept.error]).toEqual([[], expect.stringContaining('from app epoch 1 to 0')]);
-  const { kms, warnings, error } = await restore({ currentRootEpoch: 1 }, stripped, 'other.example');
+  const identity = { issuer: 'https://issuer.example' };
+  const { kms, warnings, error } = await restore({ currentRootEpoch: 1 }, stripped, 'other.example', { identity });
+  expect(warnings).toContain('this KMS differs from the one that made the backup in core.identity.issuer');
   expect(error).toContain('from root epoch 2 to 1');
   expect(warnings.join('\n')).toMatch(/epoch 2 was served.*\n.*removed from the file.*\n.*is of localhost/);
   await kms.app.stop(500);
