@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { tryAdoption } from './adoption.ts';
 import { buildRelease } from './build-release.ts';
 import { Checkout } from './checkout.ts';
 import { DECLARED } from './declared-surface.ts';
@@ -37,6 +38,9 @@ for (const version of readdirSync(RECORDINGS)) {
   const has = (words: string): boolean => commands.some((fact) => fact.startsWith(`dstack ${words} `));
   void test(`${version}, its commands against today's services`, (t) =>
     inCopyOf(archive, () => tryReleasedCommands(t, { release: buildRelease(commit), today: checkout, has })));
+  if (has('kms issuer'))
+    void test(`${version}, its KMS is adopted with its keys`, () =>
+      inCopyOf(archive, () => tryAdoption({ release: buildRelease(commit), today: checkout, has })));
   void test(`${version}, its clients against today's services`, (t) =>
     tryReleasedClients(t, buildRelease(commit), checkout));
 }

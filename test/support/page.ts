@@ -58,12 +58,14 @@ export interface Reader {
   readonly env?: Readonly<Record<string, string>>;
   /** The reader ends a command that stays before starting the next. */
   readonly restarts?: boolean;
+  /** Does the steps that the page's prose asks for before a command. */
+  readonly before?: (command: string, shell: Shell) => Promise<void>;
 }
 
 /** Does what a page says, from its first block to its last. Returns a function that ends the commands that stay. */
 export async function follow(
   path: string,
-  { folder, own = {}, env = {}, restarts }: Reader,
+  { folder, own = {}, env = {}, restarts, before }: Reader,
 ): Promise<() => Promise<void>> {
   expect(blocksOf(path).some(isFollowed), `${path} has commands to run`).toBe(true);
   const replaced = (text: string): string =>
@@ -93,6 +95,7 @@ export async function follow(
         command: replaced(example.command),
         output: replaced(example.output),
       }))) {
+        await before?.(command, shell);
         if (block.mark === 'stays') {
           if (restarts) await staying.pop()?.end();
           const started = new Staying(command, options);
