@@ -77,7 +77,7 @@ it.each([{ devices: [hash(2)] }, { allowAnyDevice: false }])('opens no device fo
 it('brings copies together, and activates no root about which they differ', async () => {
   const other = { ...withApp({ composeHashes: [], currentAppEpoch: 3 }), rootEpochs: [0, 1, 5].map(root) };
   const { paths, texts } = await filesWith(withApp(), other);
-  const options = { policy: paths, json: true, appId: ID };
+  const options = { policy: String(paths[0]), copy: paths.slice(1), json: true, appId: ID };
   expect((await revoke(undefined, options)).json).toMatchObject({ files: [{ written: true }, { written: false }] });
   await leaked(options);
   for (const text of texts()) expect(text).toMatch(/"currentAppEpoch": ?4/);
@@ -101,11 +101,15 @@ it('has a command for each change', async () => {
   const { folder, paths, texts } = await filesWith(withApp({ rootEpoch: 0 }), withApp({ rootEpoch: 0 }));
   const file = join(folder, 'root.json');
   writeFileSync(file, '{"error": "refused"}');
-  await expect(registerRoot(file, { policy: paths, json: true, rootEpoch: 4 })).rejects.toThrow('must have one');
+  await expect(
+    registerRoot(file, { policy: String(paths[0]), copy: paths.slice(1), json: true, rootEpoch: 4 }),
+  ).rejects.toThrow('must have one');
   const keys = { ca_pubkey: root(4).caPubkey, k256_pubkey: root(4).k256Pubkey };
   writeFileSync(file, JSON.stringify({ ...keys, epochs: [{ epoch: 4, ...keys }] }));
-  await expect(registerRoot(file, { policy: paths, json: true, rootEpoch: 0 })).rejects.toThrow('of root epoch 4');
-  const policies = paths.flatMap((path) => ['--policy', path]);
+  await expect(
+    registerRoot(file, { policy: String(paths[0]), copy: paths.slice(1), json: true, rootEpoch: 0 }),
+  ).rejects.toThrow('of root epoch 4');
+  const policies = paths.flatMap((path, at) => [at === 0 ? '--policy' : '--copy', path]);
   for (const [line, ...words] of [
     ['+ osImages', 'allow-kms', '--measurement', hash(1), '--os-image', hash(2)],
     ['- kms.mrAggregated', 'revoke-kms', '--measurement', `0x${hash(1)}`],

@@ -136,15 +136,15 @@ function resultOf(json: Readonly<Record<string, unknown>>): CommandResult {
 }
 
 function nextStep(root: JsonFields, epoch: number, mayActivate: boolean): readonly string[] {
-  const [ca, k256] = [root.string('ca_pubkey'), root.string('k256_pubkey')];
+  const ca = root.string('ca_pubkey');
   const register = [
     `Register epoch ${epoch}:`,
-    `  policy file  append to rootEpochs: { "caPubkey": "${ca}", "k256Pubkey": "${k256}" }`,
+    `  policy file  dstack policy register-root <this output with --json> --root-epoch ${epoch} --policy <file>`,
     `  chain        dstack chain register --root-epoch ${epoch} --roots <this output with --json> --evidence-url <url> ${ENTRIES}`,
   ];
   const activate = [
     `When every replica lists epoch ${epoch} without a problem, and it is backed up, activate it:`,
-    `  policy file  "currentRootEpoch": ${epoch}`,
+    `  policy file  dstack policy activate-root --root-epoch ${epoch} --policy <file>`,
     `  chain        dstack chain register --root-epoch ${epoch} --activate ${ENTRIES}`,
   ];
   switch (root.string('state')) {

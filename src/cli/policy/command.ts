@@ -14,7 +14,8 @@ import { overview } from './overview.js';
 
 /** Hex is in lower case, without 0x. */
 export interface PolicyOptions {
-  readonly policy?: string | readonly string[];
+  readonly policy?: string;
+  readonly copy?: readonly string[];
   readonly appId?: string;
   readonly composeHash?: string;
   readonly osImage?: readonly string[];
@@ -193,8 +194,9 @@ function versionOf(file: string | undefined, { composeHash }: PolicyOptions): st
 }
 
 /** Says when it takes the development policy, lest somebody believe that a revocation has reached production. */
-export function pathsOf({ policy }: PolicyOptions): readonly string[] {
-  if (policy !== undefined) return [policy].flat();
+export function pathsOf({ policy, copy = [] }: PolicyOptions): readonly string[] {
+  if (policy !== undefined) return [policy, ...copy];
+  if (copy.length > 0) throw usage('--copy needs --policy');
   const { policyFile, chainUrl } = selectedSystem('--policy');
   if (chainUrl !== undefined)
     throw usage(

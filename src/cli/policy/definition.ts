@@ -134,9 +134,10 @@ function editCommand(
   const command = new Command(name);
   return command
     .description(description)
+    .option('-p, --policy <file>', `the policy file ${DEFAULT_FILE}`)
     .option(
-      '-p, --policy <file>',
-      `the policy file; may be repeated ${DEFAULT_FILE}`,
+      '--copy <file>',
+      'another copy of the policy to edit; may be repeated',
       (path, before: readonly string[] = []) => [...before, path],
     )
     .option('--json', 'print the result as JSON', false)
