@@ -1,7 +1,7 @@
 import { readPrpcResponse } from '../../http/client/prpc-response.js';
 import { callUrl } from '../call-url.js';
 import { revokeKms } from '../policy/changes.js';
-import { saveLogOf } from './backup.js';
+import { confirmLastBackup, saveLogOf } from './backup.js';
 import { assertSound, isBackedUp } from './findings.js';
 import { finish, newestHeld, provision, setupOf, spreadRoots } from './handover.js';
 import { type Machine, readMachines, recordAdopted, retireMachine } from './machines.js';
@@ -34,6 +34,7 @@ export async function apply(run: Run): Promise<readonly string[]> {
   const [found, leaving] = await Promise.all([lookAt(run, 'listed'), lookAt(run, 'leaving')]);
   await spreadRoots(run, found, [...found, ...leaving]);
   const replicas = await lookAt(run, 'listed');
+  await confirmLastBackup(run, replicas.filter(isAdministered));
   assertDeployed(run, replicas);
   for (const machine of readMachines(fleet)) if (!isListed(fleet, machine)) await retire(run, machine);
   assertUpToDate(run);

@@ -1,3 +1,4 @@
+import { globSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { saveLogs } from '../audit/fetch-logs.js';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
@@ -32,6 +33,17 @@ export async function ensureBackup(run: Run): Promise<string> {
   return isBackedUp(replicas)
     ? `Every holder needs a copy of the newest folder in ${join(directory, 'backups')}.`
     : saveRoots(run, replicas);
+}
+
+/** Shows the newest backup to new replicas. They refuse it if it is for other holders. */
+export async function confirmLastBackup(
+  { fleet: { directory } }: Run,
+  replicas: readonly Administered[],
+): Promise<void> {
+  const file = globSync('backups/*/backup.json', { cwd: directory }).toSorted().at(-1);
+  if (file === undefined) return;
+  const unaware = replicas.filter(({ port }) => port.status.backed_up_hash === '');
+  await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readKept(join(directory, file)))));
 }
 
 /** False if that KMS does not serve its log. @throws CommandError REFUSED unless the log verifies */

@@ -8,6 +8,7 @@ import { outdatedReplicas } from './new-machines.js';
 import { listedMeasurements } from './policy-steps.js';
 import { type Administered, isAdministered, isListed, lookAt, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
+import { LOG_LIMITS } from '../../kms/epochs/key-history.js';
 
 /** `dstack fleet status`. */
 export async function status(run: Run): Promise<CommandResult> {
@@ -64,6 +65,7 @@ export async function status(run: Run): Promise<CommandResult> {
 /** The replicas' notes on stays and moves. Each knows only its own callers. */
 export function rotationNotes(replicas: readonly Administered[]): readonly string[] {
   const all = new Set(replicas.flatMap(({ port }) => port.roots.notes));
+  all.delete(LOG_LIMITS.whole);
   return [...all].map((note) => {
     const names = replicas.flatMap(({ name, port }) => (port.roots.notes.includes(note) ? name : []));
     return names.length === replicas.length ? note : `${names.join(', ')}: ${note}`;

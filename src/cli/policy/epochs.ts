@@ -84,7 +84,7 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
   // Copies that differ all get an epoch that none of them has served.
   const entries = paths.map((path) => loadPolicy(path).review().parts.apps?.get(options.appId));
   const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
-  return edit({ ...options, policy: paths }, (policy) => {
+  return edit({ ...options, policy: String(paths[0]) }, (policy) => {
     markLeaked(policy, options.appId, to);
     return [
       `Run this command for every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
