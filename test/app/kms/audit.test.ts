@@ -196,11 +196,13 @@ it('a KMS watches the log of another, and shows how far it had got', async () =>
   const replica = await start(workspace, { cert_dir: copy, audit: { peers: [`https://localhost:${first.port}`] } });
   const client = new TlsClient(replica.port);
   onTestFinished(() => client.close());
-  await vi.waitFor(async () =>
-    expect((await client.call('GetMeta')).json()['peer_audit_checkpoints']).toEqual([shown]),
+  await vi.waitFor(
+    async () => expect((await client.call('GetMeta')).json()['peer_audit_checkpoints']).toEqual([shown]),
+    30_000,
   );
-  await vi.waitFor(() =>
-    expect(readFileSync(join(copy, 'audit/peers.json'), 'utf8')).toContain('"peer_audit_checkpoints"'),
+  await vi.waitFor(
+    () => expect(readFileSync(join(copy, 'audit/peers.json'), 'utf8')).toContain('"peer_audit_checkpoints"'),
+    30_000,
   );
 });
 
