@@ -2,10 +2,7 @@ import { type ChildProcess, spawn, type StdioOptions } from 'node:child_process'
 import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { onTestFinished, vi } from 'vitest';
-
-// Starting a process can take long on a busy machine.
-vi.setConfig({ testTimeout: 60_000 });
+import { onTestFinished } from 'vitest';
 
 const DSTACK = fileURLToPath(new URL('../../../dist/src/bin/dstack.js', import.meta.url));
 
