@@ -4,10 +4,14 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { parse as parseToml } from 'smol-toml';
 import { beforeEach, expect, test } from 'vitest';
+import { readFleetFile, type ReplicaEntry } from '../../src/cli/fleet/fleet-file.js';
+import { describeMachine } from '../../src/cli/fleet/machines.js';
 import { parseKmsConfig } from '../../src/kms/config/kms-config.js';
 import { type EngineState, simulateDockerEngine } from '../support/deploy/docker-engine.js';
 import { filled, ROOT_KEY } from '../support/deploy/filled-template.js';
+import { PROVIDER, writeFleet } from '../support/fleet/production-file.js';
 import { scratch } from '../support/native/addon.js';
+import { blocksOf } from '../support/page.js';
 
 // The Compose file of the KMS, given to Docker Compose itself. Only the engine is simulated.
 
@@ -40,6 +44,21 @@ test('Compose starts the KMS without privileges, with a configuration that it ca
     execFileSync('tar', [flags, '--numeric-owner'], { input: Buffer.concat(archives), encoding: 'utf8' });
   expect(tar('-tvP')).toMatch(/^-r--r--r-- 0\/0 .* \/etc\/kms\/kms.toml\n$/);
   expect(parseKmsConfig(parseToml(tar('-xOP')), 'kms.toml').expectedRoots).toEqual([ROOT_KEY]);
+});
+
+test("Compose delivers the settings of the guide's fleet.toml unchanged", async () => {
+  const { text = '' } = blocksOf('docs/guides/kms-in-containers.md').find(({ mark }) => mark === 'fleet.toml') ?? {};
+  const own = filled(text, { '<MRENCLAVE of the key provider>': PROVIDER }).replaceAll('~/', '');
+  const fleet = readFleetFile(writeFleet(own.replace('auth_api', 'site_name = "$HOME"\nauth_api')));
+  const facts = { tokenHash: 'ad'.repeat(32), expectedRoot: ROOT_KEY, peers: [] };
+  const { folder } = await describeMachine(fleet, fleet.replicas[0] as ReplicaEntry, facts);
+  const { started, archives } = await up(readFileSync(join(folder, 'docker-compose.yaml'), 'utf8'));
+  const delivered = execFileSync('tar', ['-xOP'], { input: Buffer.concat(archives), encoding: 'utf8' });
+  expect(started).toBe(true);
+  expect(parseKmsConfig(parseToml(delivered), 'kms.toml')).toMatchObject({
+    siteName: '$HOME',
+    backup: { threshold: 2 },
+  });
 });
 
 test('Compose would refuse the file with a read-only root', async () => {
