@@ -6,9 +6,17 @@ import { installPackages } from './setup/packages.mjs';
 /** npm takes options that are not behind `--` for its own, and passes on only that they were there. */
 function optionsTakenByNpm() {
   const given = (name) => process.env[`npm_config_${name}`] !== undefined;
-  const values = ['compose', 'secrets', 'platform', 'gpus', 'image_document', 'dir', 'kms_port', 'agent_port'].filter(
-    given,
-  );
+  const values = [
+    'compose',
+    'secrets',
+    'platform',
+    'gpus',
+    'replicas',
+    'image_document',
+    'dir',
+    'kms_port',
+    'agent_port',
+  ].filter(given);
   if (values.length > 0)
     fail('npm keeps these options for itself: put ` -- ` before them, as in `npm start -- --platform nitro`');
   return ['once', 'onboard', 'chain'].filter(given).map((name) => `--${name}`);

@@ -80,7 +80,9 @@ export async function bringUpFleet(
       if (now.length === 0 || now.join() === urls.join()) return;
       urls = now;
       writeSystem({ ...readSettings(paths.system), kmsUrl: urls[0] });
-      await giveAddresses();
+      await giveAddresses().catch((cause: unknown) => {
+        throw new Error('the guest agent has no keys from those addresses yet', { cause });
+      });
       if (withAgent) say('the guest agent has its keys');
     }),
   ];
