@@ -44,7 +44,9 @@ interface Measured extends CommandResult {
   readonly json: Partial<ApplicationValues> & {
     readonly os_image_hash: string;
     readonly is_dev: boolean | null;
-    readonly [more: string]: unknown;
+    readonly known_measurements: object;
+    readonly unknown?: object;
+    readonly assumptions?: readonly string[];
   };
 }
 

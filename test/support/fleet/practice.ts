@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { startPolicyService } from '../../../src/app/policy/policy-service.js';
 import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/cli/dev/practice-file.js';
+import type * as Host from '../../../src/cli/dev/practice-host.js';
 import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';
 import { readMachines } from '../../../src/cli/fleet/machines.js';
 import { sparePort } from '../spare-port.js';
@@ -30,7 +31,7 @@ export interface Practice {
 
 /** The host of `dstack dev --replicas`, with an empty policy and no replicas. The holders' keys are in `holders/`. */
 export async function startPractice(): Promise<Practice> {
-  const { PracticeHost } = (await import(COMPILED_HOST)) as typeof import('../../../src/cli/dev/practice-host.js');
+  const { PracticeHost } = (await import(COMPILED_HOST)) as typeof Host;
   const directory = mkdtempSync(join(tmpdir(), 'fleet-'));
   const ports: number[] = [];
   while (ports.length < 24) ports.push(await sparePort());
