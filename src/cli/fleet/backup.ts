@@ -60,7 +60,8 @@ export async function saveLogOf(
   return saved !== null;
 }
 
-async function saveRoots({ fleet, say }: Run, replicas: readonly Administered[]): Promise<string> {
+async function saveRoots(run: Run, replicas: readonly Administered[]): Promise<string> {
+  const { fleet, say } = run;
   if (fleet.config.backup === null) throw refused(`${fleet.path} names no holders in settings.core.backup`);
   const registered = policiesOf(fleet).map(({ general }) => (general?.rootEpochs.length ?? 0) - 1);
   const newest = Math.max(...registered, ...replicas.map(newestHeld));
@@ -68,7 +69,7 @@ async function saveRoots({ fleet, say }: Run, replicas: readonly Administered[])
     one.port.status.shared_settings.length > 0 &&
     !otherSettings(fleet, one).some((name) => name.startsWith('core.backup'));
   // A replica with a root that nobody has registered would put that into the backup.
-  const [source, ...others] = replicas
+  const [source] = replicas
     .filter((one) => newestHeld(one) === newest && hasHolders(one))
     .toSorted(
       (a, b) => a.port.roots.epochs.length - b.port.roots.epochs.length || Number(b.isReady) - Number(a.isReady),
@@ -85,6 +86,7 @@ async function saveRoots({ fleet, say }: Run, replicas: readonly Administered[])
   const file = join(folder, 'backup.json');
   const { status = 0, text } = await saveBackup(source.port.call, file);
   if (status !== 0) throw refused(...text);
-  for (const { port } of others) await confirmBackup(port.call, readKept(file));
+  const unaware = (await wholeFleet(run)).filter((one) => hasHolders(one) && !isBackedUp([one]));
+  for (const { port } of unaware) await confirmBackup(port.call, readKept(file));
   return `Give every holder a copy of ${folder}.`;
 }

@@ -6,6 +6,8 @@ import type { FleetFile } from './fleet-file.js';
 import { newestHeld } from './handover.js';
 import { type Administered, isAdministered, lookAt, type Replica, serves } from './replicas.js';
 import { lasting, refused, type Run } from './run.js';
+import { readMachines } from './machines.js';
+import { listedMeasurements } from './policy-steps.js';
 
 /** Names the shared settings in which a replica differs from the file. A KMS of 0.3 shows none. */
 export function otherSettings(fleet: FleetFile, { port, isAdopted }: Administered): readonly string[] {
@@ -48,8 +50,20 @@ export function faultsOf(fleet: FleetFile, replicas: readonly Replica[]): readon
   };
   return [
     ...policyFaults(fleet, replicas),
+    ...listedAgain(fleet, replicas),
     ...replicas.flatMap((one) => faultsOfOne(one).map((text) => `${one.name}: ${text}`)),
   ];
+}
+
+function listedAgain(fleet: FleetFile, replicas: readonly Replica[]): readonly string[] {
+  const listed = new Set<string | null>(listedMeasurements(fleet));
+  for (const { measurement } of [...readMachines(fleet), ...replicas]) listed.delete(measurement);
+  return readMachines(fleet, 'retired')
+    .filter(({ measurement }) => listed.has(measurement))
+    .map(
+      ({ name, measurement }) =>
+        `the policy allows the retired KMS ${name}. Put the newest policy back, or remove ${measurement} with \`dstack policy revoke-kms\``,
+    );
 }
 
 export function policyFaults({ policyFiles }: FleetFile, replicas: readonly Replica[]): readonly string[] {

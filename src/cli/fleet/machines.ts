@@ -41,9 +41,12 @@ export type Machine = Readonly<MachineRecord & { name: string; folder: string }>
 const disk = new DurableFiles();
 const jsonText = (value: object): string => `${JSON.stringify(value, null, 2)}\n`;
 
-/** Those that are not retired, by name. @throws CommandError USAGE for a damaged record */
-export function readMachines({ directory }: Pick<FleetFile, 'directory'>): Machine[] {
-  const parent = join(directory, 'machines');
+/** Sorted by name. @throws CommandError USAGE for a damaged record */
+export function readMachines(
+  { directory }: Pick<FleetFile, 'directory'>,
+  which: 'machines' | 'retired' = 'machines',
+): Machine[] {
+  const parent = join(directory, which);
   return (existsSync(parent) ? readdirSync(parent, { withFileTypes: true }) : [])
     .filter((entry) => !entry.isFile() && !entry.name.startsWith('.'))
     .map(({ name }) => name)

@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { newestTokenHash } from './admin-tokens.js';
 import type { ReplicaEntry } from './fleet-file.js';
 import { describeMachine, outdatedBy, readMachines } from './machines.js';
-import { changePolicy, listing } from './policy-steps.js';
+import { changePolicy, listing, policiesOf } from './policy-steps.js';
 import type { Replica } from './replicas.js';
 import { PersonMustAct, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
@@ -10,6 +10,13 @@ import { newestServed, trustedRoots } from './trusted-roots.js';
 /** Writes the files of each entry that has none yet, and lists its computed measurement. */
 export async function describeAndList(run: Run, entries: readonly ReplicaEntry[], tokenFromEpoch = 0): Promise<void> {
   const { fleet, without, say } = run;
+  // An old copy of the folder would list machines again that a leak has retired.
+  const known = trustedRoots(fleet);
+  for (const { currentRootEpoch: epoch, rootEpochs } of policiesOf(fleet).flatMap(({ general }) => general ?? []))
+    if (rootEpochs.length > 0 && rootEpochs[epoch]?.k256Pubkey !== known[epoch]?.k256_pubkey)
+      throw refused(
+        `root epoch ${epoch} of the policy was not verified here: use the newest copy of this folder, or name that root's verified certificate in root_ca`,
+      );
   const outdated = outdatedReplicas(run);
   for (const entry of entries.filter(({ name, isAdopted }) => !isAdopted && !without.includes(name))) {
     let machine = readMachines(fleet).find(({ name }) => name === entry.name);
@@ -19,7 +26,7 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
         throw refused(`${entry.name} has an address of ${twin.name}, which is not retired yet: give it another`);
       say(`Describing ${entry.name}, and computing its measurement.`);
       const others = fleet.replicas.filter((other) => other !== entry);
-      const lasting = others.filter(({ name }) => !outdated.has(name));
+      const lasting = others.filter(({ name, isAdopted }) => !isAdopted && !outdated.has(name));
       machine = await describeMachine(fleet, entry, {
         tokenHash: await newestTokenHash(fleet, tokenFromEpoch),
         expectedRoot: trustedRoots(fleet)[Math.max(0, newestServed(fleet))]?.k256_pubkey ?? null,

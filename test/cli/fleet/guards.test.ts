@@ -123,6 +123,15 @@ it('retires nothing before two others have the keys and its log is saved', async
   expect(operator.policy.kms.mrAggregated).toHaveLength(2);
 });
 
+it('notices an old policy that lists a retired machine, and an old folder that would list one', async () => {
+  const { measurement } = JSON.parse(readFileSync(path('retired/c/machine.json'), 'utf8'));
+  await operator.editPolicy(`allow-kms --measurement ${measurement}`);
+  expect(await operator.run('status', 1)).toContain('allows the retired KMS c');
+  await operator.editPolicy(`revoke-kms --measurement ${measurement}`);
+  rmSync(path('roots/2.json'));
+  expect(await operator.run('apply', 1)).toContain('use the newest copy of this folder');
+});
+
 it('adopts a rotated fleet by its CA certificate, and replaces its root with one old machine down', async () => {
   operator.env = { DSTACK_KMS_ADMIN_TOKEN: readFileSync(path('secrets/admin-0.token'), 'utf8').trim() };
   for (const name of ['roots', 'secrets', 'audit']) rmSync(path(name), { recursive: true });
