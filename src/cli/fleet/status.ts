@@ -9,6 +9,7 @@ import { listedMeasurements } from './policy-steps.js';
 import { type Administered, isAdministered, isListed, lookAt, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
 import { LOG_LIMITS } from '../../kms/epochs/key-history.js';
+import { fetchList } from '../audit/remote-logs.js';
 
 /** `dstack fleet status`. */
 export async function status(run: Run): Promise<CommandResult> {
@@ -24,6 +25,7 @@ export async function status(run: Run): Promise<CommandResult> {
     ...toApply,
     ...faultsOf(fleet, replicas),
     ...asked.flatMap(warningsOf),
+    ...(await Promise.all(asked.map(alarmsOf))).flat(),
     ...new Set(
       asked.flatMap(({ port: { roots } }) =>
         roots.problems.filter((text) => roots.application_problems.includes(text)),
@@ -114,6 +116,12 @@ function warningsOf({
     ...warnings.map(({ reason, detail }) => `${name}: ${detail || reason}`),
     ...(changed.length > 0 ? [`${name}: it needs a restart for ${changed.join(', ')}`] : []),
   ];
+}
+
+async function alarmsOf({ name, port }: Administered): Promise<readonly string[]> {
+  const { alarms = [], problems = [] } = (await fetchList(port.call, false)) ?? {};
+  const alarm = "a peer's audit log was cut or replaced, as `dstack kms acknowledge` on this replica shows";
+  return [...problems, ...(alarms.length > 0 ? [alarm] : [])].map((text) => `${name}: ${text}`);
 }
 
 function unchecked({ fleet }: Run, replicas: readonly Replica[]): readonly string[] {
