@@ -53,7 +53,12 @@ export async function bringUpFleet(
   const system = await describeSystem(workspace, app, urls[0]).catch((error: unknown) => {
     if (isFirstStart) throw error;
     const earlier = readSettings(paths.system) as unknown as System;
-    return { ...earlier, ...app, agentUrl: `https://127.0.0.1:${workspace.agentPort}` };
+    return {
+      ...earlier,
+      ...app,
+      kmsUrl: urls[0] ?? earlier.kmsUrl,
+      agentUrl: `https://127.0.0.1:${workspace.agentPort}`,
+    };
   });
   const writeSystem = (value: object): void => replaceFile(paths.system, JSON.stringify(value, null, 2), 0o644);
   writeSystem(system);

@@ -1,4 +1,3 @@
-import { globSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { saveLogs } from '../audit/fetch-logs.js';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
@@ -9,6 +8,7 @@ import { type Administered, wholeFleet } from './replicas.js';
 import { keep, lasting, readKept, refused, type Run } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
 import { messageChain } from '../../lib/errors/base.js';
+import { lastBackup, sinceLastBackup } from './last-backup.js';
 
 /** `dstack fleet backup`. The roots come first, so that no fault of a log or a policy keeps them in. */
 export async function backUp(run: Run): Promise<readonly string[]> {
@@ -25,25 +25,22 @@ export async function backUp(run: Run): Promise<readonly string[]> {
   return [`The audit logs are verified, and saved in ${join(run.fleet.directory, 'audit')}.`];
 }
 
-/** The step of a rotation. Returns a sentence for the operator. */
+/** Follows every change of an epoch. Returns a sentence for the operator. */
 export async function ensureBackup(run: Run): Promise<string> {
   const { config, path, directory } = run.fleet;
-  if (config.backup === null) return `No backup has the new root, since ${path} names no holders.`;
+  if (config.backup === null) return `No backup was made, since ${path} names no holders.`;
   const replicas = await wholeFleet(run);
-  return isBackedUp(replicas)
+  return isBackedUp(replicas) && sinceLastBackup(run.fleet) === 'nothing'
     ? `Every holder needs a copy of the newest folder in ${join(directory, 'backups')}.`
     : saveRoots(run, replicas);
 }
 
 /** Shows the newest backup to new replicas. They refuse it if it is for other holders. */
-export async function confirmLastBackup(
-  { fleet: { directory } }: Run,
-  replicas: readonly Administered[],
-): Promise<void> {
-  const file = globSync('backups/*/backup.json', { cwd: directory }).toSorted().at(-1);
-  if (file === undefined) return;
+export async function confirmLastBackup({ fleet }: Run, replicas: readonly Administered[]): Promise<void> {
+  const file = lastBackup(fleet);
+  if (file === null) return;
   const unaware = replicas.filter(({ port }) => port.status.backed_up_hash === '');
-  await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readKept(join(directory, file)))));
+  await Promise.allSettled(unaware.map(({ port }) => confirmBackup(port.call, readKept(file))));
 }
 
 /** False if that KMS does not serve its log. @throws CommandError REFUSED unless the log verifies */

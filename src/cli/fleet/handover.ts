@@ -27,7 +27,7 @@ export function sourceAmong(replicas: readonly Replica[]): Serving {
   const [source] = able.toSorted((a, b) => rank(b) - rank(a));
   if (source !== undefined) return source;
   throw refused(
-    'no replica is ready to hand the root keys over: see `dstack fleet status`. If all are lost, restore a backup',
+    'no replica is ready to hand the root keys over: see `dstack fleet status`. If all are lost, restore a backup as docs/guides/disaster-recovery.md says for a fleet',
   );
 }
 

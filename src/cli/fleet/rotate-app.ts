@@ -9,6 +9,7 @@ import { type Administered, fieldsOf, SLOW_CALL_MS } from './replicas.js';
 import { fleetForRotation } from './rotate-root.js';
 import { refused, type Run } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
+import { ensureBackup } from './backup.js';
 
 const checkSchema = z.object({ problems: z.array(z.string()) });
 
@@ -46,6 +47,7 @@ export async function rotateApp(
   await assertSound(run);
   return [
     `Every replica has ${appId} at app epoch ${to}.`,
+    await ensureBackup(run),
     ...(isLeaked
       ? [
           'Copy its data out while it runs. Allow a new version, replace and seal its secrets, and deploy it on a fresh disk.',

@@ -15,6 +15,7 @@ import { isAdministered, isListed, lookAt, type Replica, serves, wholeFleet } fr
 import { keepJson, PersonMustAct, refused, type Run } from './run.js';
 import { writeTokenKeys } from './token-keys.js';
 import { distrustPendingRoot, isSameRoot, newestServed, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
+import { shellWord } from '../shell-word.js';
 
 /** `dstack fleet rotate --leaked`. */
 export async function rotateAfterLeak(run: Run, activate: boolean): Promise<readonly string[]> {
@@ -75,7 +76,7 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
   const root = (isActive ? trustedRoots(fleet)[rootEpoch] : undefined) ?? (await makeRoot(run, replicas, rootEpoch));
   if (!isActive && !activate)
     throw new PersonMustAct(
-      `Root epoch ${rootEpoch} is made and verified. From its activation on, the old KMSs serve nothing, and no guest with the old pin boots.`,
+      `Root epoch ${rootEpoch} is made and verified. From its activation on, the old KMSs serve nothing, and no dstack guest with the old pin boots.`,
       'Running guests keep their keys, so restart none before its data is copied out.',
       'Run `dstack fleet rotate --leaked --activate`.',
     );
@@ -197,7 +198,8 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   ];
   const move =
     'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
-  const allowed = allowedVersions(fleet).filter((hash) => versions.includes(hash));
+  const allowed = allowedEntries(fleet).filter(({ hash }) => versions.includes(hash));
+  const files = fleet.policyFiles.map((path, at) => `${at === 0 ? '--policy' : '--copy'} ${shellWord(path)}`).join(' ');
   const stays = new Set(replicas.flatMap(({ port }) => port.roots.application_problems));
   if (allowed.length + stays.size > 0)
     throw new PersonMustAct(
@@ -206,9 +208,18 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
       ...stays,
       ...(allowed.length === 0
         ? []
-        : [`Revoke the versions that had the leaked keys with \`dstack policy revoke\`: ${allowed.join(', ')}.`]),
+        : [
+            'Revoke each version that had the leaked keys, once its data is out:',
+            ...new Set(
+              allowed.map(
+                ({ appId, hash }) =>
+                  `  dstack policy revoke --app-id ${appId} --compose-hash ${shellWord(hash)} ${files}`,
+              ),
+            ),
+          ]),
       'Then run `dstack fleet rotate --leaked --activate` again.',
     );
+  done.push(await ensureBackup(run));
   await rm(leakFile(fleet));
   return fleet.policyFiles.length > 0
     ? [...done, 'No machine and no version from before the leak is allowed any more.']
@@ -225,6 +236,13 @@ function newMeasurements(fleet: FleetFile): ReadonlyMap<string | null, string> {
 }
 
 function allowedVersions(fleet: FleetFile): string[] {
-  const entries = policiesOf(fleet).flatMap(({ apps }) => [...(apps?.values() ?? [])]);
-  return [...new Set(entries.flatMap((entry) => (typeof entry === 'string' ? [] : entry.composeHashes)))];
+  return [...new Set(allowedEntries(fleet).map(({ hash }) => hash))];
+}
+
+function allowedEntries(fleet: FleetFile): Record<'appId' | 'hash', string>[] {
+  return policiesOf(fleet)
+    .flatMap(({ apps }) => [...(apps ?? [])])
+    .flatMap(([appId, entry]) =>
+      typeof entry === 'string' ? [] : entry.composeHashes.map((hash) => ({ appId, hash })),
+    );
 }

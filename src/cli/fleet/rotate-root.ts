@@ -122,7 +122,8 @@ async function activation(run: Run, epoch: number): Promise<readonly string[]> {
   const tokens = await writeTokenKeys(run, replicas[0]);
   return [
     `Every replica serves root epoch ${epoch}. Its certificate is ${join(run.fleet.directory, 'kms-ca.pem')}.`,
-    ...rotationNotes(replicas),
+    await ensureBackup(run),
+    ...rotationNotes(run.fleet, replicas),
     ...(tokens?.keys.some(({ state }) => state === 'retired')
       ? [`Repeat this command after one token lifetime, to drop the retired key from ${tokens.folder}.`]
       : []),

@@ -5,11 +5,13 @@ import { newestHeld } from './handover.js';
 import { readLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
 import { outdatedReplicas } from './new-machines.js';
-import { listedMeasurements } from './policy-steps.js';
+import { listedMeasurements, policiesOf } from './policy-steps.js';
 import { type Administered, isAdministered, isListed, lookAt, type Replica, serves } from './replicas.js';
 import type { Run } from './run.js';
-import { LOG_LIMITS } from '../../kms/epochs/key-history.js';
+import { appList, LOG_LIMITS } from '../../kms/epochs/key-history.js';
 import { fetchList } from '../audit/remote-logs.js';
+import { sinceLastBackup } from './last-backup.js';
+import type { FleetFile } from './fleet-file.js';
 
 /** `dstack fleet status`. */
 export async function status(run: Run): Promise<CommandResult> {
@@ -20,6 +22,7 @@ export async function status(run: Run): Promise<CommandResult> {
   const leak = readLeak(fleet);
   const isLeaking = leak !== null;
   const needsBackup = fleet.config.backup !== null && asked.length > 0 && !isBackedUp(replicas);
+  const changed = sinceLastBackup(fleet);
   const problems = [
     ...(isLeaking ? ['the steps after a leak are not finished'] : []),
     ...toApply,
@@ -32,6 +35,7 @@ export async function status(run: Run): Promise<CommandResult> {
       ),
     ),
     ...(new Set(asked.map(({ port }) => port.status.version)).size > 1 ? ['the replicas run different releases'] : []),
+    ...(changed === 'epochs' ? ['the last backup has earlier epochs, so a restore would bring retired keys back'] : []),
     ...(needsBackup ? ['no replica knows of a stored backup of the newest root'] : []),
   ];
   const steps: readonly (readonly [boolean, string])[] = [
@@ -39,13 +43,14 @@ export async function status(run: Run): Promise<CommandResult> {
     [isLeaking, 'rotate --leaked'],
     [toApply.length > 0 || !replicas.every(serves), 'apply'],
     [asked.some((one) => newestHeld(one) > one.rootEpoch), 'rotate --activate'],
-    [needsBackup, 'backup'],
+    [needsBackup || changed === 'epochs', 'backup'],
   ];
   const next = steps.flatMap(([isDue, command]) => (isDue ? `dstack fleet ${command}` : []))[0] ?? null;
   const notes = [
     ...without.map((name) => `${name} was left out.`),
     ...unchecked(run, replicas),
-    ...rotationNotes(asked),
+    ...(changed === 'rules' ? ['The policy has changed since the last backup, which has the earlier one.'] : []),
+    ...rotationNotes(fleet, asked),
   ];
   const rows = replicas.map(rowOf);
   return {
@@ -65,13 +70,18 @@ export async function status(run: Run): Promise<CommandResult> {
 }
 
 /** The replicas' notes on stays and moves. Each knows only its own callers. */
-export function rotationNotes(replicas: readonly Administered[]): readonly string[] {
+export function rotationNotes(fleet: FleetFile, replicas: readonly Administered[]): readonly string[] {
   const all = new Set(replicas.flatMap(({ port }) => port.roots.notes));
   all.delete(LOG_LIMITS.whole);
-  return [...all].map((note) => {
+  // With a policy service, a replica can name only the stays of its own callers.
+  const stays = [...(policiesOf(fleet)[0]?.apps ?? [])].flatMap(([id, entry]) =>
+    typeof entry === 'object' && entry.rootEpoch !== undefined ? `${id} on root epoch ${entry.rootEpoch}` : [],
+  );
+  const notes = [...all].map((note) => {
     const names = replicas.flatMap(({ name, port }) => (port.roots.notes.includes(note) ? name : []));
     return names.length === replicas.length ? note : `${names.join(', ')}: ${note}`;
   });
+  return [...notes, ...(stays.length > 0 ? [`The policy keeps ${appList(stays)}.`] : [])];
 }
 
 function rowOf(replica: Replica): Readonly<Record<string, string | number | null>> {

@@ -7,6 +7,8 @@ import { appList, type Findings, type KeyHistory, LOG_LIMITS, NAMED_APPS, surviv
 
 export interface ApplicationSources {
   readonly policy: Pick<AppAuthorizer, 'epochSource' | 'appRootEpoch' | 'info'>;
+  /** The oldest root under which this KMS lets a guest boot. An earlier stay awaits its confirmation. */
+  readonly oldestServed: number;
   readonly history: () => Promise<KeyHistory>;
   readonly timing: Pick<Timing, 'sleep'>;
 }
@@ -50,7 +52,7 @@ export async function applicationReport(
   const isUrgent = roots.firstSafeEpoch() > roots.currentEpoch;
   const parts = [
     next === undefined ? NOTHING : await stranded(apps, next, isUrgent, sources.policy.epochSource),
-    oldest < roots.currentEpoch && !isUrgent ? staying(apps, roots, oldest) : NOTHING,
+    oldest < roots.currentEpoch && !isUrgent ? staying(apps, roots, oldest, oldest >= sources.oldestServed) : NOTHING,
     isUrgent ? NOTHING : leftBehind(apps, roots),
   ];
   if (parts.every((part) => part === NOTHING)) return NOTHING;
@@ -157,7 +159,7 @@ function leftBehind({ history, gateway, candidates, stays }: Applications, roots
   return { problems: [], notes: [text] };
 }
 
-function staying(apps: Applications, roots: Roots, oldest: number): Findings {
+function staying(apps: Applications, roots: Roots, oldest: number, isConfirmed: boolean): Findings {
   const { history, gateway, stays } = apps;
   const [current, firstSafe] = [roots.currentEpoch, roots.firstSafeEpoch()];
   const behind = [...stays].flatMap(([id, epoch]) => (epoch < current ? [id] : []));
@@ -186,7 +188,9 @@ function staying(apps: Applications, roots: Roots, oldest: number): Findings {
         `These have booted under a later root, and at the usual address they get neither keys nor certificates: ${names}.`,
     ),
   );
-  if (gateway !== undefined && history.gatewayRoots.get(gateway) !== current) {
+  if (gateway !== undefined && !isConfirmed)
+    notes.push(`A gateway that pins root epoch ${oldest} does not boot until every replica has confirmed the stay.`);
+  else if (gateway !== undefined && history.gatewayRoots.get(gateway) !== current) {
     const isSafe = (history.gatewayRoots.get(gateway) ?? oldest) >= firstSafe;
     const boots = (stays.get(gateway) ?? current) <= (history.apps.get(gateway)?.newestRoot ?? oldest);
     const action = isSafe

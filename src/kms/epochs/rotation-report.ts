@@ -59,7 +59,12 @@ export async function reportOf(
   const isRotated = keyring.epochs.length > 1 || served.appEpochs.size > 0;
   const epochs = epochRows(keyring, registries, served);
   const awaited = epochs.slice(keyring.currentEpoch + 1).find(({ state }) => AWAITING.has(state))?.epoch;
-  const sources = { policy: rules.authorizer, history: () => logs.history(), timing };
+  const sources = {
+    policy: rules.authorizer,
+    oldestServed: served.oldestRootEpoch,
+    history: () => logs.history(),
+    timing,
+  };
   const apps =
     registry?.rootEpoch === keyring.currentEpoch ? await applicationReport(keyring, registry, awaited, sources) : null;
   const doubts = apps?.doubts ?? [];

@@ -359,7 +359,8 @@ it('a late stay keeps the gateway too, so that its advised restart works', async
   const world = await after({ gateway: 'F3', app: 'F3' }, ['prepare'], ['activate']);
   const kms = world.fleet.at(0);
   await stay({ policy: kms.workspace.policyFile, json: true, appId: appIdOf('app'), rootEpoch: 0 });
-  await kms.epochs('RollBackEpoch', { root_epoch: 0 });
+  expect((await kms.epochs()).notes.join()).not.toContain('Restart the gateway');
+  expect((await kms.epochs('RollBackEpoch', { root_epoch: 0 })).notes.join()).toContain('Restart the gateway');
   await world.boot(world.guest('gateway'));
   expect(await trouble(world)).toBeNull();
 });

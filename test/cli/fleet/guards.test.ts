@@ -110,6 +110,8 @@ it('marks the leak of an application once, however often it runs', async () => {
   for (let round = 0; round < 2; round++) await operator.run(`rotate --leaked --app ${APP.appId} --to 1`);
   expect(operator.policy.apps[APP.appId]).toMatchObject({ currentAppEpoch: 1, leak: { appEpoch: 0 } });
   expect(await operator.key(operator.portOf('b'))).toContain('leaked');
+  await operator.editPolicy(`app-epoch --app-id ${APP.appId} --to 2`);
+  expect(await operator.run('status', 1)).toContain('a restore would bring retired keys back');
 });
 
 it('retires nothing before two others have the keys and its log is saved', async () => {

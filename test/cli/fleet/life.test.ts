@@ -30,6 +30,7 @@ async function underTraffic(work: () => Promise<void>): Promise<void> {
 
 async function expectBackupOf(epoch: number): Promise<void> {
   const file = globSync(join(practice.directory, 'backups/*/backup.json')).toSorted().at(-1);
+  expect(JSON.parse(readFileSync(join(String(file), '../policy.json'), 'utf8'))).toEqual(operator.policy);
   const holder = join(practice.directory, 'holders/alice.key');
   const root = operator.policy.rootEpochs[epoch].k256Pubkey;
   expect(
@@ -91,6 +92,7 @@ it('gives one application new keys, once', async () => {
   const keys = new Set(await Promise.all(addresses.map((port) => operator.key(port))));
   expect([...keys]).toEqual([expect.stringMatching(/^[0-9a-f]{64}$/)]);
   expect(keys).not.toContain(key);
+  await expectBackupOf(1);
 });
 
 it('leaves a leaked root and a prepared one in five commands', async () => {

@@ -59,6 +59,7 @@ async function report({
     active ? undefined : 1,
     {
       policy: { epochSource, appRootEpoch, info },
+      oldestServed: 0,
       history: async () => ({ ...HISTORY, ...history }),
       timing: { sleep: async (ms) => void (now += ms) },
     },
@@ -161,6 +162,7 @@ it.each([
     undefined,
     {
       policy: { ...FILE, appRootEpoch: async () => 1, info },
+      oldestServed: 0,
       history: async () => ({ ...HISTORY, gatewayRoots: new Map([[GATEWAY, root]]) }),
       timing: { sleep: async () => undefined },
     },

@@ -1,0 +1,30 @@
+// A restore brings back the policy and the served epochs of its backup, so an old backup undoes what came after it.
+import { existsSync, globSync } from 'node:fs';
+import { basename, dirname, join } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import { appEpochsOf } from '../../kms/policy/file/file-epochs.js';
+import { policyDigest } from '../../kms/policy/file/policy-digest.js';
+import type { PolicyParts } from '../../kms/policy/file/policy-format.js';
+import { loadPolicy } from '../policy/edit.js';
+import type { FleetFile } from './fleet-file.js';
+
+/** The newest backup.json beside the file. */
+export function lastBackup({ directory }: FleetFile): string | null {
+  const file = globSync('backups/*/backup.json', { cwd: directory }).toSorted().at(-1);
+  return file === undefined ? null : join(directory, file);
+}
+
+/** How the policy has changed since that backup. */
+export function sinceLastBackup(fleet: FleetFile): 'nothing' | 'rules' | 'epochs' | 'unknown' {
+  const [[path], backup] = [fleet.policyFiles, lastBackup(fleet)];
+  if (path === undefined || backup === null) return 'unknown';
+  const copy = join(dirname(backup), basename(path));
+  if (!existsSync(copy)) return 'unknown';
+  const [saved, present] = [loadPolicy(copy).review().parts, loadPolicy(path).review().parts];
+  if (!isDeepStrictEqual(epochsIn(saved), epochsIn(present))) return 'epochs';
+  return policyDigest(saved) === policyDigest(present) ? 'nothing' : 'rules';
+}
+
+function epochsIn({ general, apps }: PolicyParts): object {
+  return [general?.currentRootEpoch, new Map([...appEpochsOf(apps ?? new Map())].filter(([, epoch]) => epoch > 0))];
+}
