@@ -1,6 +1,7 @@
 // secrets/admin-<n>.token is sent only to a KMS that proves root epoch n or a later one. Each leak begins a new token.
 import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { FleetFile } from './fleet-file.js';
 import { type Machine, readMachines } from './machines.js';
@@ -12,6 +13,7 @@ export interface AdminToken {
 }
 
 const folderOf = (fleet: FleetFile): string => join(fleet.directory, 'secrets');
+const fileOf = (fleet: FleetFile, firstEpoch: number): string => join(folderOf(fleet), `admin-${firstEpoch}.token`);
 const hashOf = (text: string): string => createHash('sha256').update(text).digest('hex');
 
 /** Makes a token unless there is one for `firstEpoch` or later, and returns the hash of the newest. */
@@ -22,8 +24,12 @@ export async function newestTokenHash(fleet: FleetFile, firstEpoch = 0): Promise
   if (newest !== undefined && newest.firstEpoch >= firstEpoch) return hashOf(newest.text);
   const text = randomBytes(32).toString('hex');
   await keep(join(folderOf(fleet), '.gitignore'), '*\n');
-  await keep(join(folderOf(fleet), `admin-${firstEpoch}.token`), `${text}\n`, 0o600);
+  await keep(fileOf(fleet, firstEpoch), `${text}\n`, 0o600);
   return hashOf(text);
+}
+
+export function discardToken(fleet: FleetFile, firstEpoch: number): Promise<void> {
+  return rm(fileOf(fleet, firstEpoch), { force: true });
 }
 
 /** @throws CommandError REFUSED */

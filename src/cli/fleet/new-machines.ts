@@ -1,10 +1,11 @@
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { newestTokenHash } from './admin-tokens.js';
 import type { ReplicaEntry } from './fleet-file.js';
-import { describeMachine, outdatedBy, readMachines } from './machines.js';
+import { describeMachine, type Machine, outdatedBy, readMachines } from './machines.js';
 import { changePolicy, listing, policiesOf } from './policy-steps.js';
 import type { Replica } from './replicas.js';
-import { PersonMustAct, refused, type Run } from './run.js';
+import { keep, PersonMustAct, refused, type Run } from './run.js';
 import { newestServed, trustedRoots } from './trusted-roots.js';
 
 /** Writes the files of each entry that has none yet, and lists its computed measurement. */
@@ -33,8 +34,22 @@ export async function describeAndList(run: Run, entries: readonly ReplicaEntry[]
         peers: (lasting.length > 0 ? lasting : others).map(({ url }) => url),
       });
     }
-    if (!machine.isAdopted) await changePolicy(run, listing(machine));
+    if (!machine.isAdopted) await listOnce(run, machine);
   }
+}
+
+/** A measurement that has left the policy may have been revoked, so only a person puts it back. */
+async function listOnce(run: Run, machine: Machine): Promise<void> {
+  const { name, measurement, folder } = machine;
+  const marker = join(folder, 'listed');
+  if (!existsSync(marker)) {
+    await changePolicy(run, listing(machine));
+    await keep(marker, '');
+  } else if (policiesOf(run.fleet).some(({ kms }) => kms?.mrAggregated.includes(measurement ?? '') === false))
+    throw refused(
+      `the policy no longer allows ${name}. If it was revoked, remove it from ${run.fleet.path}.`,
+      `If the policy is an old copy, put the newest back, or run \`dstack policy allow-kms --measurement ${measurement} --policy <file>\`.`,
+    );
 }
 
 /** The keys of fleet.toml that have changed since each machine was described, by its name. */

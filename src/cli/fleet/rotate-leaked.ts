@@ -9,13 +9,22 @@ import type { FleetFile } from './fleet-file.js';
 import { closeWindows, finish, provision, setupOf, sourceAmong, spreadRoots, withWindow } from './handover.js';
 import { type Leak, leakFile, readLeak } from './leak-file.js';
 import { readMachines, retireMachine } from './machines.js';
-import { assertDeployed, describeAndList } from './new-machines.js';
-import { changePolicy, policiesOf, registration } from './policy-steps.js';
+import { assertDeployed, describeAndList, outdatedReplicas } from './new-machines.js';
+import { changePolicy, listedMeasurements, policiesOf, registration } from './policy-steps.js';
 import { isAdministered, isListed, lookAt, type Replica, serves, wholeFleet } from './replicas.js';
-import { keepJson, PersonMustAct, refused, type Run } from './run.js';
+import { keep, keepJson, PersonMustAct, readKept, refused, type Run } from './run.js';
 import { writeTokenKeys } from './token-keys.js';
-import { distrustPendingRoot, isSameRoot, newestServed, type Root, trustedRoots, trustRoot } from './trusted-roots.js';
+import {
+  caFile,
+  distrustPendingRoot,
+  isSameRoot,
+  newestServed,
+  type Root,
+  trustedRoots,
+  trustRoot,
+} from './trusted-roots.js';
 import { shellWord } from '../shell-word.js';
+import { discardToken } from './admin-tokens.js';
 
 /** `dstack fleet rotate --leaked`. */
 export async function rotateAfterLeak(run: Run, activate: boolean): Promise<readonly string[]> {
@@ -59,6 +68,7 @@ async function begin(run: Run): Promise<Leak> {
     throw refused(`root epoch ${leaked} is the newest that was served: make it the current one in the policy first`);
   say(`Recording that the roots up to epoch ${leaked} have leaked.`);
   await distrustPendingRoot(fleet);
+  await discardToken(fleet, leaked + 1);
   const leak = { rootEpoch: leaked + 1, machines, versions: allowedVersions(fleet) };
   await keepJson(leakFile(fleet), leak);
   return leak;
@@ -67,12 +77,19 @@ async function begin(run: Run): Promise<Leak> {
 async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<Leak> {
   const { fleet, say } = run;
   const { rootEpoch } = before;
+  const changed = new Set([...outdatedReplicas(run).values()].flat());
+  if (changed.size > 0)
+    throw new PersonMustAct(
+      `The new machines were described with another ${[...changed].join(', ')}, and a machine cannot change.`,
+      `Replace every [[replica]] in ${fleet.path} once more, and run \`dstack fleet rotate --leaked\`.`,
+    );
   await describeAndList(run, fleet.replicas, rootEpoch);
   const replicas = await lookAt(run, 'listed');
   assertDeployed(run, replicas);
   const isActive =
     newestServed(fleet) >= rootEpoch ||
     policiesOf(fleet).some(({ general }) => general?.currentRootEpoch === rootEpoch);
+  if (isActive && !replicas.some(serves)) throw lostRoot(fleet, rootEpoch);
   const root = (isActive ? trustedRoots(fleet)[rootEpoch] : undefined) ?? (await makeRoot(run, replicas, rootEpoch));
   if (!isActive && !activate)
     throw new PersonMustAct(
@@ -84,14 +101,28 @@ async function replaceRoot(run: Run, before: Leak, activate: boolean): Promise<L
     ? before
     : { ...before, versions: [...new Set([...before.versions, ...allowedVersions(fleet)])] };
   await keepJson(leakFile(fleet), leak);
+  const [policy] = fleet.policyFiles;
+  if (!isActive && policy !== undefined) await keep(policyBeforeActivation(fleet), readKept(policy));
   await activation(run, rootEpoch, root);
   await spreadRoots(run, await lookAt(run, 'listed'));
   say(await ensureBackup(run));
+  await rm(policyBeforeActivation(fleet), { force: true });
   await checkHandovers(run, rootEpoch);
   await retireOldMachines(run);
   const rest = { ...leak, machines: [] };
   await keepJson(leakFile(fleet), rest);
   return rest;
+}
+
+const policyBeforeActivation = (fleet: FleetFile): string => join(fleet.directory, 'leak-policy.json');
+
+function lostRoot(fleet: FleetFile, epoch: number): PersonMustAct {
+  const copy = fleet.policyFiles.length > 0 ? `, which is ${policyBeforeActivation(fleet)}` : '';
+  return new PersonMustAct(
+    `No new machine has root epoch ${epoch}. If a backup has it, restore that.`,
+    `If it is lost, put back the policy from before the activation${copy}, and remove ${caFile(fleet, epoch)} if it exists.`,
+    'Then repeat this command, which makes another root.',
+  );
 }
 
 /** One new machine joins an old one, and creates the root in the same call. */
@@ -190,6 +221,11 @@ async function retireOldMachines(run: Run): Promise<void> {
 async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readonly string[]> {
   const { fleet } = run;
   await assertSound(run);
+  const strangers = listedMeasurements(fleet).filter((one) => !newMeasurements(fleet).has(one));
+  if (strangers.length > 0)
+    throw refused(
+      `the policy allows KMSs that are not in ${fleet.path}: remove ${strangers.join(', ')} with \`dstack policy revoke-kms\``,
+    );
   const replicas = await wholeFleet(run);
   const tokens = await writeTokenKeys(run, replicas[0]);
   const done = [

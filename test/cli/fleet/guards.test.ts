@@ -50,6 +50,14 @@ it('makes no second root when its own files are lost', async () => {
   }
 });
 
+it('does not undo the revocation of a replica', async () => {
+  const [measurement] = operator.policy.kms.mrAggregated;
+  await operator.editPolicy(`revoke-kms --measurement ${measurement}`);
+  expect(await operator.run('apply', 1)).toContain('no longer allows a');
+  expect(operator.policy.kms.mrAggregated).not.toContain(measurement);
+  await operator.editPolicy(`allow-kms --measurement ${measurement}`);
+});
+
 it('lets one of two commands run at a time', async () => {
   for (const [command, status] of [
     ['apply', 0],
@@ -151,6 +159,17 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   await practice.deploy('d');
   expect(await operator.run('rotate --leaked --activate', 4)).toContain('Deploy e');
   await practice.deploy('e');
+  operator.edit('"alice"', '"carol"');
+  expect(await operator.run('rotate --leaked --activate', 4)).toContain('another settings.core.backup.holders');
+  operator.edit('"carol"', '"alice"');
+
+  // The only machine with the new root loses its disk.
+  await operator.start('rotate --leaked --activate', (line) => line.includes('window of d'));
+  for (const name of ['d', 'e']) await practice.wipe(name);
+  await practice.deploy('d', 'e');
+  expect(await operator.run('rotate --leaked --activate', 4)).toContain('leak-policy.json');
+  renameSync(path('leak-policy.json'), practice.policyFile);
+  rmSync(path('roots/3.pem'));
   expect(await operator.run('rotate --leaked --activate')).toMatch(/Retiring a.*log is not saved/);
   expect(operator.policy.currentRootEpoch).toBe(3);
 });
