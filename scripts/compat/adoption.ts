@@ -9,6 +9,10 @@ import { getKey, withDev, withKms } from './services.ts';
 export async function tryAdoption({ release, today }: Releases): Promise<void> {
   // It renews the folder's paths and collateral.
   await withDev(release, { folder: 'fleet', options: '' }, async () => undefined);
+  // The service refuses to start on an entry that is silent about devices, and names it.
+  const policy = readJson('fleet/policy.json');
+  policy.apps['ab'.repeat(20)].allowAnyDevice = true;
+  writeFileSync('fleet/policy.json', JSON.stringify(policy));
   const address = async (): Promise<string> => `127.0.0.1:${await today.call('freePort', 0)}`;
   const service = await address();
   const head = `version = 1

@@ -5,6 +5,7 @@ import { decodeJwt } from 'jose';
 import { expect, test, vi } from 'vitest';
 import { agentClient } from '../support/bin/agent.js';
 import { commandsOf, DSTACK, homeFolder, paste, startDev } from '../support/bin/dev.js';
+import { OTHER_APPS } from '../../src/cli/dev/clients.js';
 
 vi.setConfig({ testTimeout: 120_000 });
 
@@ -131,7 +132,9 @@ test('a second system in the same folder is refused, and no end of the first lea
 
 test('a client counts as a running machine, which gets no new keys after a leak', async () => {
   const home = homeFolder();
-  const getKey = commandsOf((await startDev(home)).lines).slice(-1);
+  const getKey = commandsOf((await startDev(home)).lines)
+    .slice(-1)
+    .map((command) => command.replace('app.curl', 'other-app.curl'));
   const folder = join(home, '.dstack-dev');
   const read = (name: string) => JSON.parse(readFileSync(join(folder, name), 'utf8'));
   const entryOf = (root: Record<string, string>) => ({ caPubkey: root['ca_pubkey'], k256Pubkey: root['k256_pubkey'] });
@@ -141,8 +144,8 @@ test('a client counts as a running machine, which gets no new keys after a leak'
     return expect.poll(() => paste(home, getKey)[0], { timeout: 15_000, interval: 250 });
   };
 
-  const { appId } = read('system.json');
-  // Its version stays allowed, so that only its evidence speaks against it.
+  const { appId } = OTHER_APPS.otherApp;
+  // Its version stays allowed and is in no audit record, so that only its evidence speaks against it.
   const leaked = { ...policy.apps[appId], currentAppEpoch: 1, leak: { appEpoch: 0, composeHashes: [] } };
   const apps = { ...policy.apps, [appId]: leaked };
   await answerUnder({ apps }).toContain('keys of this application have leaked');

@@ -21,7 +21,8 @@ export async function backUp(run: Run): Promise<readonly string[]> {
       (error: unknown) => faults.push(messageChain(error)),
     );
   faults.push(...(await lasting(async () => policyFaults(run.fleet, await wholeFleet(run)))));
-  if (faults.length > 0) throw refused('the roots are saved, but the rest of the backup is incomplete:', ...faults);
+  if (faults.length > 0)
+    throw refused('the roots are saved, but not the rest. Mend this, and repeat the command:', ...faults);
   return [`The audit logs are verified, and saved in ${join(run.fleet.directory, 'audit')}.`];
 }
 

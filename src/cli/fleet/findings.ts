@@ -50,7 +50,6 @@ export function faultsOf(fleet: FleetFile, replicas: readonly Replica[]): readon
   };
   return [
     ...policyFaults(fleet, replicas),
-    ...listedAgain(fleet, replicas),
     ...replicas.flatMap((one) => faultsOfOne(one).map((text) => `${one.name}: ${text}`)),
   ];
 }
@@ -66,13 +65,14 @@ function listedAgain(fleet: FleetFile, replicas: readonly Replica[]): readonly s
     );
 }
 
-export function policyFaults({ policyFiles }: FleetFile, replicas: readonly Replica[]): readonly string[] {
-  const files = policyFiles.map((name) => ({ name, ...loadPolicy(name).review() }));
+export function policyFaults(fleet: FleetFile, replicas: readonly Replica[]): readonly string[] {
+  const files = fleet.policyFiles.map((name) => ({ name, ...loadPolicy(name).review() }));
   const [first, ...others] = [
     ...files.map(({ name, parts }) => ({ name, digest: policyDigest(parts) })),
     ...replicas.filter(isAdministered).map(({ name, port }) => ({ name, digest: port.status.policy_digest })),
   ].filter(({ digest }) => digest !== '');
   return [
+    ...listedAgain(fleet, replicas),
     ...files.flatMap(({ name, problems }) => problems.map((text) => `${name}: ${text}`)),
     ...others.flatMap(({ name, digest }) =>
       digest === first?.digest ? [] : `${name}: its policy differs from that of ${first?.name}`,

@@ -38,8 +38,10 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
     leak === null &&
     activate &&
     (await wholeFleet(run)).every(({ port, rootEpoch }) => port.roots.epochs[rootEpoch - 1]?.leaked)
-  )
+  ) {
+    await assertSound(run);
     return [`The steps after the last leak are finished. For another leak, run this command without --activate.`];
+  }
   const hasOldMachines = fleet.replicas.some(({ name, isAdopted }) => isAdopted || leak?.machines.includes(name));
   // Once the root is replaced, a call without --activate is about another leak.
   if (leak === null || hasOldMachines || (leak.machines.length === 0 && !activate))

@@ -136,7 +136,8 @@ it('retires nothing before two others have the keys and its log is saved', async
 it('notices an old policy that lists a retired machine, and an old folder that would list one', async () => {
   const { measurement } = JSON.parse(readFileSync(path('retired/c/machine.json'), 'utf8'));
   await operator.editPolicy(`allow-kms --measurement ${measurement}`);
-  expect(await operator.run('status', 1)).toContain('allows the retired KMS c');
+  for (const command of ['status', 'backup'])
+    expect(await operator.run(command, 1)).toContain('allows the retired KMS c');
   await operator.editPolicy(`revoke-kms --measurement ${measurement}`);
   rmSync(path('roots/2.json'));
   expect(await operator.run('apply', 1)).toContain('use the newest copy of this folder');

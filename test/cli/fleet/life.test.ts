@@ -120,4 +120,6 @@ it('leaves a leaked root and a prepared one in five commands', async () => {
   expect(readMachines(practice).map(({ tokenHash }) => tokenHash)).not.toContain(old?.tokenHash);
   await expectBackupOf(2);
   await operator.run('status');
+  await operator.editPolicy(`allow-kms --measurement ${old?.measurement}`);
+  expect(await operator.run('rotate --leaked --activate', 1)).toContain('allows the retired KMS d');
 });
