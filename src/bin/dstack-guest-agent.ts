@@ -1,7 +1,7 @@
 // `dstack agent` under the name, and with the options, that the units of existing images start.
 import { buildVersion } from '../lib/files/build-version.js';
 import { agentCommand } from '../cli/agent/definition.js';
-import { applyHabits } from '../cli/command-habits.js';
+import { applyHabits } from '../cli/root-command.js';
 import { runProgram } from '../cli/run-program.js';
 
 const { version, rev } = buildVersion();

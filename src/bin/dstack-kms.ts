@@ -1,10 +1,9 @@
 // `dstack` in the lean container of the KMS: the server and its administration, and no other command.
 import { auditCommand } from '../cli/audit/definition.js';
-import { applyHabits } from '../cli/command-habits.js';
 import { configCommand } from '../cli/config/definition.js';
 import { kmsCommand } from '../cli/kms/definition.js';
 import { policyCommand } from '../cli/policy/definition.js';
-import { rootCommand } from '../cli/root-command.js';
+import { applyHabits, rootCommand } from '../cli/root-command.js';
 import { runProgram } from '../cli/run-program.js';
 
 const program = rootCommand()

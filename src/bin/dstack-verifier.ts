@@ -1,5 +1,5 @@
 // `dstack verifier` under the name, and with the options, of upstream's program, which existing Compose files start.
-import { applyHabits } from '../cli/command-habits.js';
+import { applyHabits } from '../cli/root-command.js';
 import { runProgram } from '../cli/run-program.js';
 import { upstreamVerifierCommand } from '../cli/verifier/definition.js';
 import { buildVersion } from '../lib/files/build-version.js';

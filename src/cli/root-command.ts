@@ -1,4 +1,4 @@
-import { Command } from 'commander';
+import { Command, Help, type Option } from 'commander';
 import { buildVersion } from '../lib/files/build-version.js';
 import { expandPathOptions } from './option-values.js';
 
@@ -13,4 +13,19 @@ export function rootCommand(): Command {
       .enablePositionalOptions()
       .hook('preAction', (_program, command) => expandPathOptions(command))
   );
+}
+
+/** Settings common to all commands: exit status 2 when used wrongly, and help without defaults that say nothing. */
+export function applyHabits(command: Command): void {
+  command
+    .exitOverride((error) => process.exit(error.exitCode === 0 ? 0 : 2))
+    .showSuggestionAfterError()
+    .configureHelp({ optionDescription });
+  for (const subcommand of command.commands) applyHabits(subcommand);
+}
+
+function optionDescription(option: Option): string {
+  const { defaultValue: value } = option;
+  const isEmpty = value === false || value === '' || (Array.isArray(value) && value.length === 0);
+  return isEmpty ? option.description : Help.prototype.optionDescription(option);
 }

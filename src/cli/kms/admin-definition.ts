@@ -4,6 +4,7 @@ import type { CommandResult } from '../command-result.js';
 import { epochArgument, hexArgument } from '../option-values.js';
 import type { RollbackOptions } from './epochs.js';
 import { terminalIo } from '../terminal-io.js';
+import type { AcknowledgeOptions } from './acknowledge.js';
 
 const EXIT_STATUS = '\nExit status: 0 done, 1 refused, 2 used wrongly, 3 the KMS does not answer.';
 
@@ -130,4 +131,25 @@ function minutes(text: string): number {
   const value = Number(text);
   if (text.trim() === '' || !(value >= 0 && value <= 60)) throw new InvalidArgumentError('It must be from 0 to 60.');
   return value;
+}
+
+const ACKNOWLEDGE_HELP = `
+Without --alarm, --archived or --clock, the command lists the alarms and changes nothing.
+
+Exit status: 0 done, 1 refused or an alarm is listed, 2 used wrongly, 3 the KMS does not answer.`;
+
+export function acknowledgeCommand(): Command {
+  return adminCommand(
+    'acknowledge',
+    "clear an alarm about a peer's audit log, or make room for records; this is audited",
+  )
+    .addOption(new Option('--alarm <log>', 'clear the alarm about this log').conflicts(['archived', 'clock']))
+    .addOption(
+      new Option('--archived <folder>', 'delete the finished audit files that this copy holds').conflicts('clock'),
+    )
+    .option('--clock', "confirm the KMS's clock by that of this machine, so that retention catches up")
+    .addHelpText('after', ACKNOWLEDGE_HELP)
+    .action((options: Parameters<typeof administer>[0] & AcknowledgeOptions) =>
+      administer(options, async (call) => (await import('./acknowledge.js')).acknowledge(call, options)),
+    );
 }

@@ -1,7 +1,6 @@
 import { Command } from 'commander';
 import { logLevelOption } from '../option-values.js';
-import { acknowledgeCommand } from './acknowledge-definition.js';
-import { kmsAdminCommands } from './admin-definition.js';
+import { acknowledgeCommand, kmsAdminCommands } from './admin-definition.js';
 import { kmsBackupCommands } from './backup/definition.js';
 import type { IssuerOptions } from './issuer.js';
 import { limitKmsHeap } from '../../daemon/heap-limits.js';

@@ -1,6 +1,5 @@
 // `dstack verify` without the other commands: the npm package has it as a bundle of its own, which starts faster.
-import { applyHabits } from '../command-habits.js';
-import { rootCommand } from '../root-command.js';
+import { applyHabits, rootCommand } from '../root-command.js';
 import { runProgram } from '../run-program.js';
 import { verifyCommand } from './definition.js';
 
