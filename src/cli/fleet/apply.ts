@@ -6,7 +6,7 @@ import { assertSound, isBackedUp } from './findings.js';
 import { finish, newestHeld, provision, setupOf, spreadRoots } from './handover.js';
 import { type Machine, readMachines, recordAdopted, retireMachine } from './machines.js';
 import { assertDeployed, describeAndList, outdatedReplicas } from './new-machines.js';
-import { changePolicy, listedMeasurements, policiesOf, registration } from './policy-steps.js';
+import { changePolicy, listedMeasurements, newestRegistered, policiesOf, registration } from './policy-steps.js';
 import {
   isAdministered,
   isListed,
@@ -133,9 +133,8 @@ async function retire(run: Run, machine: Machine): Promise<void> {
 async function assertKeptElsewhere(run: Run, name: string, leaving: Replica | null): Promise<void> {
   const faults = await lasting(async () => {
     const staying = (await lookAt(run, 'listed')).filter(serves);
-    const registered = policiesOf(run.fleet).map(({ general }) => (general?.rootEpochs.length ?? 0) - 1);
     const newest = Math.max(
-      ...registered,
+      newestRegistered(run.fleet),
       ...[...staying, ...(leaving === null ? [] : [leaving])].filter(serves).map(newestHeld),
     );
     const holders = staying.filter((one) => one.isReady && newestHeld(one) >= newest);

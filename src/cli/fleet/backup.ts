@@ -3,7 +3,7 @@ import { saveLogs } from '../audit/fetch-logs.js';
 import { confirmBackup, saveBackup } from '../kms/backup/save.js';
 import { isBackedUp, otherSettings, policyFaults } from './findings.js';
 import { newestHeld } from './handover.js';
-import { policiesOf } from './policy-steps.js';
+import { newestRegistered } from './policy-steps.js';
 import { type Administered, wholeFleet } from './replicas.js';
 import { keep, lasting, readKept, refused, type Run } from './run.js';
 import { trustedRoots } from './trusted-roots.js';
@@ -61,8 +61,7 @@ export async function saveLogOf(
 async function saveRoots(run: Run, replicas: readonly Administered[]): Promise<string> {
   const { fleet, say } = run;
   if (fleet.config.backup === null) throw refused(`${fleet.path} names no holders in settings.core.backup`);
-  const registered = policiesOf(fleet).map(({ general }) => (general?.rootEpochs.length ?? 0) - 1);
-  const newest = Math.max(...registered, ...replicas.map(newestHeld));
+  const newest = Math.max(newestRegistered(fleet), ...replicas.map(newestHeld));
   const hasHolders = (one: Administered): boolean =>
     one.port.status.shared_settings.length > 0 &&
     !otherSettings(fleet, one).some((name) => name.startsWith('core.backup'));

@@ -28,6 +28,7 @@ export function isBackedUp(replicas: readonly Replica[]): boolean {
 
 /** The faults under which no root or app epoch may change, a sentence each. */
 export function faultsOf(fleet: FleetFile, replicas: readonly Replica[]): readonly string[] {
+  if (replicas.length === 0) return ['no replica was checked'];
   const serving = replicas.filter(serves);
   const [current, newest] = [
     Math.max(...serving.map(({ rootEpoch }) => rootEpoch)),

@@ -60,3 +60,8 @@ export function policiesOf({ policyFiles }: FleetFile): ReturnType<PolicyDocumen
 export function listedMeasurements(fleet: FleetFile): readonly string[] {
   return policiesOf(fleet).flatMap(({ kms }) => [...(kms?.mrAggregated ?? [])]);
 }
+
+/** The newest root epoch that a policy file registers; -1 for none. */
+export function newestRegistered(fleet: FleetFile): number {
+  return Math.max(0, ...policiesOf(fleet).map(({ general }) => general?.rootEpochs.length ?? 0)) - 1;
+}

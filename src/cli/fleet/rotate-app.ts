@@ -22,6 +22,10 @@ export async function rotateApp(
 ): Promise<readonly string[]> {
   const policies = policiesOf(run.fleet);
   if (policies.some(({ apps }) => apps?.has(appId) !== true)) throw refused(`the policy has no application ${appId}`);
+  if (isLeaked && policies.some(({ general }) => general?.gatewayAppId.toLowerCase().endsWith(appId)))
+    throw refused(
+      'this is the gateway, whose old certificate guests would still accept: run `dstack fleet rotate --leaked` without --app',
+    );
   const replicas = await fleetForRotation(run);
   const states = (): Promise<AppState[]> => Promise.all(replicas.map((one) => stateOn(run, one, appId)));
   const current = Math.max(...(await states()).map(({ epoch }) => epoch));

@@ -58,6 +58,17 @@ it('does not undo the revocation of a replica', async () => {
   await operator.editPolicy(`allow-kms --measurement ${measurement}`);
 });
 
+it('reports no success when every replica is left out', async () => {
+  for (const command of ['status', 'apply'])
+    expect(await operator.run(`${command} --without a --without b --without c`, 1)).toContain('no replica was checked');
+});
+
+it("demands a new root after a leak of the gateway's keys", async () => {
+  writeFileSync(path('copy.json'), JSON.stringify({ ...operator.policy, gatewayAppId: `0x${APP.appId}` }));
+  editForThisTest('policy.json', 'copy.json');
+  expect(await operator.run(`rotate --leaked --app ${APP.appId} --to 1`, 1)).toContain('this is the gateway');
+});
+
 it('lets one of two commands run at a time', async () => {
   for (const [command, status] of [
     ['apply', 0],

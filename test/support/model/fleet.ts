@@ -47,7 +47,7 @@ export class Fleet {
   readonly policies: Policy[] = [];
   /** Whether the owner has ever published an earlier version again. */
   hasGoneBack = false;
-  /** Whether an audit log may have been out of reach, or an administrator has called a leak a false alarm. */
+  /** True once a second replica or a rollback has taken part. A leak mark may then miss a revoked version. */
   mayForget = false;
   readonly replicas: Member[] = [];
   readonly backups: SavedBackup[] = [];
