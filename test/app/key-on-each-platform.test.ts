@@ -19,7 +19,7 @@ import { createAgentDirectory } from '../support/agent-directory.js';
 import { temporaryFolder } from '../support/images/small-image.js';
 import { DSTACK } from '../support/kms-process.js';
 import { call } from '../support/running-agent.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { hex, unhex } from '../support/vectors.js';
 
 // Current machines get their keys from a KMS that runs on a kms.toml of dstack 0.6 and verifies their images. HAProxy

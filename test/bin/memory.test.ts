@@ -10,7 +10,7 @@ import { AGENT_V8_FLAGS } from '../../src/daemon/heap-limits.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { startKms } from '../support/bin/kms.js';
 import { type RunningService, startService } from '../support/bin/service.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const WITH_CORES = 'ulimit -c unlimited';
 

@@ -19,7 +19,7 @@ import { addRoot, OS_IMAGE } from '../support/chain/machines.js';
 import { startTestChain } from '../support/chain/test-chain.js';
 import { clock, configOf, createWorkspace, IMAGE, machineOf, testApp } from '../support/development-kms.js';
 import { portOf } from '../support/recorded-kms.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 vi.setConfig({ testTimeout: 180_000 });
 

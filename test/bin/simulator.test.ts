@@ -9,7 +9,7 @@ import { promisify } from 'node:util';
 import { expect, onTestFinished, test } from 'vitest';
 import { FIXTURE_DIR } from '../support/agent-fixture.js';
 import { call } from '../support/running-agent.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const DSTACK = fileURLToPath(new URL('../../dist/src/bin/dstack.js', import.meta.url));
 

@@ -9,7 +9,7 @@ import { TerminalLog } from '../../src/daemon/terminal-log.js';
 import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { createWorkspace } from '../support/development-kms.js';
 import { root } from '../support/packed-package.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { CTRL_C, CTRL_Q, CTRL_S, spawnOnTerminal } from '../support/terminal.js';
 import { LogDestination } from '../../src/daemon/log-destination.js';
 import { recordLog } from '../../src/daemon/service-process.js';

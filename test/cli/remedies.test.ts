@@ -25,7 +25,7 @@ import { root } from '../support/packed-package.js';
 import { portOf } from '../support/recorded-kms.js';
 import { requireProgram } from '../support/require-program.js';
 import { runShown } from '../support/shown-command.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 afterEach(stopAll);
 

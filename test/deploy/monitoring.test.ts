@@ -10,7 +10,7 @@ import { agentClient, agentDirectory } from '../support/bin/agent.js';
 import { attestedClient, machineOf, testApp } from '../support/development-kms.js';
 import { Replica } from '../support/kms/replica.js';
 import { LISTED, observedWorkspace } from '../support/observed-kms.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const read = (path: string): string => readFileSync(join(import.meta.dirname, '../..', path), 'utf8');
 const ALERTS = read('deploy/monitoring/alerts.yaml');

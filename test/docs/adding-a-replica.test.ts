@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { homeFolder, spawnDev } from '../support/bin/dev.js';
 import { blocksOf, examplesOf, patternOf } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const PAGE = 'docs/guides/adding-a-replica.md';
 

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { homeFolder, spawnDev } from '../support/bin/dev.js';
 import { blocksOf, follow } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const PAGE = 'docs/guides/after-a-leak.md';
 

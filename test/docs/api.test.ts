@@ -2,7 +2,7 @@ import { join } from 'node:path';
 import { it, onTestFinished } from 'vitest';
 import { scratch } from '../support/native/addon.js';
 import { follow } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const checkout = join(import.meta.dirname, '../..');
 

@@ -4,7 +4,7 @@ import { dstack } from '../support/bin/run-dstack.js';
 import { PLATFORMS } from '../support/cli/machines.js';
 import { scratch } from '../support/native/addon.js';
 import { follow } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 it('examines a development system, and writes a report that verifies', async () => {
   const [folder, port] = [await scratch(), await sparePort()];

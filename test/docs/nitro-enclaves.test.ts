@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
 import { startService } from '../support/bin/service.js';
 import { follow } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 it('an image is measured, and an enclave gets its keys through the relay', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'nitro-'));

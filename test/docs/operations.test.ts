@@ -5,7 +5,7 @@ import { it, onTestFinished } from 'vitest';
 import { createMachine } from '../support/development-machine.js';
 import { scratch } from '../support/native/addon.js';
 import { follow } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 it('an administrator reaches the admin port of the page with its token', async () => {
   const folder = await scratch();

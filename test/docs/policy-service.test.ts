@@ -7,7 +7,7 @@ import { editPolicies } from '../../src/cli/policy/edit.js';
 import { dstack } from '../support/bin/run-dstack.js';
 import { scratch } from '../support/native/addon.js';
 import { blocksOf, examplesOf, follow } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const PAGE = 'docs/guides/policy-service.md';
 

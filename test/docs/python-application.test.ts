@@ -5,7 +5,7 @@ import { parse } from 'yaml';
 import { scratch } from '../support/native/addon.js';
 import { installPacked } from '../support/packed-package.js';
 import { blocksOf, examplesOf, follow } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const PAGE = 'docs/guides/python-application.md';
 

@@ -4,7 +4,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { scratch } from '../support/native/addon.js';
 import { root } from '../support/packed-package.js';
 import { blocksOf, examplesOf, follow } from '../support/page.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const PAGE = 'docs/guides/quick-start.md';
 const commandsOf = (page: string): string[] =>

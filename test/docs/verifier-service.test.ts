@@ -18,7 +18,7 @@ import { scratch } from '../support/native/addon.js';
 import { blocksOf, follow } from '../support/page.js';
 import { requireProgram } from '../support/require-program.js';
 import { call, clock } from '../support/running-agent.js';
-import { sparePort } from '../support/spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { startTestVerifier } from '../support/verifier/running-verifier.js';
 
 const PAGE = 'docs/guides/verifier-service.md';

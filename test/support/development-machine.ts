@@ -3,7 +3,7 @@ import { parse, stringify } from 'smol-toml';
 import { computeKmsMeasurement } from '../../src/cli/dev/kms-measurement.js';
 import { MACHINE_KINDS } from '../../src/cli/dev/platforms.js';
 import { createWorkspace, type Workspace } from '../../src/cli/dev/workspace.js';
-import { sparePort } from './spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 /** A machine of the development platform for a KMS that a test configures itself. */
 export interface DevelopmentMachine {

@@ -7,7 +7,7 @@ import { type RunningService, startService } from './bin/service.js';
 import { createMachine } from './development-machine.js';
 import { post } from './kms/onboard-client.js';
 import { type Reader } from './page.js';
-import { sparePort } from './spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { TlsClient } from './tls-client.js';
 
 export interface DocumentedFleet extends Required<Pick<Reader, 'folder' | 'own'>> {

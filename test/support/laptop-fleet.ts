@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { onTestFinished } from 'vitest';
 import type { Reader } from './page.js';
 import { simulatedVerdict } from './simulated-verdict.js';
-import { sparePort } from './spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 const DSTACK = fileURLToPath(new URL('../../bin/dstack.mjs', import.meta.url));
 const AGENT_ANSWERS =

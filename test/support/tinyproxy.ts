@@ -8,7 +8,7 @@ import { pipeline } from 'node:stream';
 import { createServer } from 'node:tls';
 import { onTestFinished, type TestContext, vi } from 'vitest';
 import { temporaryFolder } from './images/small-image.js';
-import { sparePort } from './spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 import { requireProgram } from './require-program.js';
 
 export const PROXY_PASSWORD = 'hunter2';

@@ -10,7 +10,7 @@ import { createWorkspace, IMAGE, SEED, testApp, type Workspace } from './develop
 import { DSTACK } from './kms-process.js';
 import { start, stopAll } from './kms/replicas.js';
 import { newestRoot } from './kms/rotation.js';
-import { sparePort } from './spare-port.js';
+import { sparePort } from '../../src/cli/dev/free-port.js';
 
 export const SOON = { timeout: 60_000, interval: 100 };
 

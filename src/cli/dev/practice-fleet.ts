@@ -41,13 +41,7 @@ export class PracticeFleet {
   /** An existing file stays as it is. @param firstPort 0 for free ports */
   async writeFile(count: number, firstPort: number): Promise<void> {
     if (existsSync(this.#file)) return;
-    const taken = new Set([this.#workspace.agentPort]);
-    const port = async (offset: number): Promise<number> => {
-      const found = await freePort(firstPort === 0 ? 0 : firstPort + offset);
-      if (firstPort === 0 && taken.has(found)) return port(offset);
-      taken.add(found);
-      return found;
-    };
+    const port = (offset: number): Promise<number> => freePort(firstPort === 0 ? 0 : firstPort + offset);
     const replicas = [];
     for (let at = 0; at < count; at++)
       replicas.push({ name: `kms-${'abcdefgh'[at]}`, port: await port(at), adminPort: await port(1000 + at) });

@@ -1,7 +1,5 @@
 import { createHash } from 'node:crypto';
-import { once } from 'node:events';
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, realpathSync, rmSync } from 'node:fs';
-import { createServer } from 'node:net';
 import { join } from 'node:path';
 import { PLATFORM_NAMES } from '../../attestation/tee-variant.js';
 import { messageChain } from '../../lib/errors/base.js';
@@ -10,7 +8,7 @@ import { hasRootKeys } from './bootstrap.js';
 import { bringUp, type System } from './bring-up.js';
 import type { ComposeContext } from './compose-agents.js';
 import { KEYS, openFolder, readManifest } from './folder.js';
-import { freePort } from './free-port.js';
+import { claim, freePort } from './free-port.js';
 import { editedFiles, readSettings, updateFile } from './generated-files.js';
 import { valueAt } from './merge-edits.js';
 import { composeLines, fleetLines, newcomerLines } from './next-steps.js';
@@ -200,7 +198,8 @@ async function prepare({
   say,
 }: DevelopmentRun): Promise<Workspace> {
   assertNoTeeDevice();
-  if (!(await claim(directory)) || (await isRunning(directory)))
+  // The claim also finds a start that has no sockets yet.
+  if (!(await claim(createHash('sha256').update(directory).digest('hex'))) || (await isRunning(directory)))
     throw new Error(`a development system is already running in ${typed(directory)}: use it, or stop it with Ctrl-C`);
   if (gpus > 0 && platform === 'nitro') throw new Error('an AWS Nitro Enclave has no GPUs');
   if (replicas !== undefined && hasRootKeys(directory))
@@ -232,17 +231,6 @@ async function startChain(directory: string, say: DevelopmentRun['say']): Promis
   openFolder(directory);
   const { startSystemChain } = await import('./chain/system-chain.js');
   return startSystemChain(directory);
-}
-
-/** False if another start has the folder, even one without sockets yet. An abstract socket ends with its process. */
-async function claim(directory: string): Promise<boolean> {
-  if (process.platform !== 'linux') return true;
-  const name = `\0dstack-dev-${createHash('sha256').update(directory).digest('hex')}`;
-  const lock = createServer((socket) => socket.destroy()).unref();
-  return once(lock.listen(name), 'listening').then(
-    () => true,
-    ({ code }: NodeJS.ErrnoException) => code !== 'EADDRINUSE',
-  );
 }
 
 async function isRunning(directory: string): Promise<boolean> {

@@ -5,7 +5,7 @@ import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { htpasswdCheck } from '../../../src/kms/handlers/htpasswd.js';
 import { clock, configOf, createWorkspace, type Workspace } from '../../support/development-kms.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 const stops: (() => Promise<unknown>)[] = [];
 afterEach(async () => {

@@ -8,7 +8,7 @@ import { type Behaviour, forwardTo, startProxy } from '../../support/chain/rpc-p
 import { startTestChain } from '../../support/chain/test-chain.js';
 import { attestedClient, createWorkspace, IMAGE, machineOf, testApp } from '../../support/development-kms.js';
 import { portOf } from '../../support/recorded-kms.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../../support/tls-client.js';
 import { Replica } from '../../support/kms/replica.js';
 

@@ -10,7 +10,7 @@ import { clock, createWorkspace } from '../../support/development-kms.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
 import { post, serving } from '../../support/kms/onboard-client.js';
 import { portOf } from '../../support/recorded-kms.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 async function kmsWith(rpc: object = {}) {
   const workspace = createWorkspace();

@@ -23,7 +23,7 @@ import { post, serving } from '../../support/kms/onboard-client.js';
 import { restart, start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.js';
 import { fileGovernance, newestRoot, pinnedClient, verifier } from '../../support/kms/rotation.js';
 import { openSession, type SessionClient } from '../../support/session-client.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import type { ClientIdentity } from '../../support/tls-client.js';
 
 const APP = testApp('application');

@@ -7,7 +7,7 @@ import { createKmsApp, type KmsApp } from '../../../src/app/kms/kms.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { attestedClient, clock, configOf, createWorkspace, machineOf, testApp } from '../../support/development-kms.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 it('serves from [listeners.*] and a keyring, with the same keys after cert_dir is lost', async () => {
   const { directory, keys, core } = createWorkspace();

@@ -22,7 +22,7 @@ import { RELEASING, type ReleasingMethod } from '../../support/kms/releasing-met
 import { PolicyService } from '../../support/policy-service.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { openSession, sessionEvidence } from '../../support/session-client.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../../support/tls-client.js';
 
 /** Every other method. The key of the temporary CA is public by design. */

@@ -8,7 +8,7 @@ import { messageChain } from '../../../src/lib/errors/base.js';
 import { attestedClient, machineOf } from '../../support/development-kms.js';
 import { Replica, STANDALONE } from '../../support/kms/replica.js';
 import { chainGovernance, fileGovernance, newestRoot, pinnedClient } from '../../support/kms/rotation.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 /** A key directory of version 0.1.0, its application, and the key `a` that that version gave it (stored.txt). */
 const RELEASE = join(import.meta.dirname, '../../vectors/releases/0.1.0/stored.tar.gz');

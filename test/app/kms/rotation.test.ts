@@ -16,7 +16,7 @@ import { post, serving } from '../../support/kms/onboard-client.js';
 import { restart, start, type Started, startSource, stopAll, stops } from '../../support/kms/replicas.js';
 import { fileGovernance, type ListedRoot, newestRoot, pinnedClient, verifier } from '../../support/kms/rotation.js';
 import { agentDirectory, call } from '../../support/running-agent.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../../support/tls-client.js';
 
 const APP = testApp('rotating');

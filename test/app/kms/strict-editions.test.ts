@@ -8,7 +8,7 @@ import { kmsWeaknesses } from '../../../src/kms/config/weaknesses.js';
 import { policyFormat } from '../../../src/kms/policy/file/policy-format.js';
 import { clock, configOf, createWorkspace } from '../../support/development-kms.js';
 import { callAdmin } from '../../support/kms/admin-client.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 const ID = '11'.repeat(20);
 

@@ -17,7 +17,7 @@ import { IdentityFleet, ISSUER } from '../../support/identity-fleet.js';
 import { linesOf } from '../../support/kms/audit-files.js';
 import { startSource, stopAll } from '../../support/kms/replicas.js';
 import { fileGovernance, newestRoot } from '../../support/kms/rotation.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { type ClientIdentity, TlsClient } from '../../support/tls-client.js';
 
 const app = testApp('tokens');

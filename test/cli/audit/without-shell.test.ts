@@ -23,7 +23,7 @@ import { filesOf, FIRST_FILE, linesOf, printed } from '../../support/kms/audit-f
 import { releaseOf } from '../../support/kms/audit-log.js';
 import { Replica, stopAll, unattended } from '../../support/kms/replica.js';
 import { serving } from '../../support/kms/onboard-client.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../../support/tls-client.js';
 
 vi.setConfig({ testTimeout: 120_000 });
@@ -106,7 +106,7 @@ it('a copy grows by bounded pages wherever it is interrupted, and only a whole c
   for (let calls = 0; calls < 7; calls++)
     await expect(saveLogs(failingAfter(calls), copy, roots)).rejects.toThrow('interrupted');
   expect(Math.max(...pages.splice(0))).toBe(PAGE_BYTES);
-  expect(await saveLogs(kms.call, copy, roots)).toEqual({ records: linesOf(own).length, problems: [] });
+  expect(await saveLogs(kms.call, copy, roots)).toEqual({ records: linesOf(own).length, problems: [], notes: [] });
   await saveLogs(failingAfter(2), copy, roots);
   expect(Math.max(...pages)).toBeLessThan(1_000);
 

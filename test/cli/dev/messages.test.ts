@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { copyFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, onTestFinished, test, vi } from 'vitest';
@@ -70,4 +71,15 @@ test('an interrupted --once has not passed', { timeout: 180_000 }, async () => {
   await dev.until('starting the KMS …');
   dev.process.kill('SIGINT');
   expect(await dev.ended).toEqual([130, null]);
+});
+
+test('two starts get no free port twice, and none that the kernel hands out', () => {
+  const module = new URL('../../../dist/src/cli/dev/free-port.js', import.meta.url);
+  const take = `const { freePort } = await import('${module.href}'); for (let n = 0; n < 400; n++) console.log(String(await freePort(0)));`;
+  const inChild = `child_process.execFileSync(process.execPath, ['-e', process.argv[1]], { stdio: 'inherit' })`;
+  const ports = execFileSync(process.execPath, ['-e', take + inChild, take], { encoding: 'utf8' })
+    .trim()
+    .split('\n');
+  expect(new Set(ports).size).toBe(800);
+  expect(Math.max(...ports.map(Number))).toBeLessThan(32_768);
 });

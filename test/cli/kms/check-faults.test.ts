@@ -29,7 +29,7 @@ import { Replica } from '../../support/kms/replica.js';
 import { stopAll, unattended } from '../../support/kms/replicas.js';
 import { portOf } from '../../support/recorded-kms.js';
 import { requireProgram } from '../../support/require-program.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 afterEach(stopAll);
 

@@ -13,7 +13,7 @@ import { defaultValidity } from '../../../src/lib/x509/validity.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { startSource, stopAll } from '../../support/kms/replicas.js';
 import { fileGovernance, newestRoot } from '../../support/kms/rotation.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import * as mock from '../../support/test-kms.js';
 import { TlsClient } from '../../support/tls-client.js';
 

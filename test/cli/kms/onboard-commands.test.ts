@@ -6,7 +6,7 @@ import { createKmsApp } from '../../../src/app/kms/kms.js';
 import { parseKmsConfig } from '../../../src/kms/config/kms-config.js';
 import { dstack } from '../../support/bin/run-dstack.js';
 import { clock, createWorkspace, type Workspace } from '../../support/development-kms.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 vi.setConfig({ testTimeout: 60_000 });
 

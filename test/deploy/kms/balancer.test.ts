@@ -10,7 +10,7 @@ import { rootOf } from '../../support/cluster/root.js';
 import { Replica } from '../../support/kms/replica.js';
 import { PolicyService } from '../../support/policy-service.js';
 import { call } from '../../support/running-agent.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 const PROXY = '127.0.0.9';
 const VISITOR = '127.0.0.77';

@@ -7,7 +7,7 @@ import { expect, onTestFinished } from 'vitest';
 import { IMAGE } from '../../support/development-kms.js';
 import { blocksOf, examplesOf } from '../../support/page.js';
 import { call } from '../../support/running-agent.js';
-import { sparePort } from '../../support/spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { type Guest, SOON, startService } from '../../support/token-services.js';
 import { commandWith, fileOf, PAGE, ROOT, Terminal } from './terminal.js';
 

@@ -2,7 +2,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { onTestFinished } from 'vitest';
 import { createWorkspace, type Workspace } from '../development-kms.js';
 import { Replica, STANDALONE } from '../kms/replica.js';
-import { sparePort } from '../spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { TlsClient } from '../tls-client.js';
 import { type RunningService, type ServiceOptions, startService } from './service.js';
 

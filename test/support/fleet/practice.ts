@@ -6,7 +6,7 @@ import { practiceFile, type PracticeReplica, replicaTable } from '../../../src/c
 import type * as Host from '../../../src/cli/dev/practice-host.js';
 import { createWorkspace, type Workspace } from '../../../src/cli/dev/workspace.js';
 import { readMachines } from '../../../src/cli/fleet/machines.js';
-import { sparePort } from '../spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 
 // Only the compiled host finds the `dstack` that it starts.
 const COMPILED_HOST = new URL('../../../dist/src/cli/dev/practice-host.js', import.meta.url).href;

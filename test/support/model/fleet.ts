@@ -11,7 +11,7 @@ import { generateRootKeys, storedKeySet } from '../../../src/kms/roots/generate-
 import { NOW } from '../development-kms.js';
 import { keyDirectory } from '../key-directory.js';
 import { post } from '../kms/onboard-client.js';
-import { sparePort } from '../spare-port.js';
+import { sparePort } from '../../../src/cli/dev/free-port.js';
 import { connected, type Connection, demand, USUAL_HOST } from './connection.js';
 import { Machine } from './machine.js';
 import { type Entry, type Floor, Member, oldestRoot, type Policy, verifyWithoutThreads, versionOf } from './member.js';
