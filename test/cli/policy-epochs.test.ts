@@ -65,6 +65,13 @@ it('says which move ends the last stay', async () => {
   expect(warnings).toEqual([]);
 });
 
+it('does not take a new app epoch for a remedy when the gateway has leaked', async () => {
+  const { file, text } = await policyWith(0);
+  writeFileSync(file.policy, JSON.stringify({ ...JSON.parse(text()), gatewayAppId: `0x${A.toUpperCase()}` }));
+  await expect(leaked({ ...file, appId: A })).rejects.toThrow('this is the gateway');
+  expect(text()).not.toContain('leak');
+});
+
 it('collects the versions of every leak, and allows none of them again', async () => {
   const { file } = await policyWith(0, { composeHashes: [`0x${hash(0).toUpperCase()}`, 'abcd'] });
   const app = { ...file, appId: A };

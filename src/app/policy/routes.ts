@@ -49,7 +49,8 @@ export function policyRoutes(file: WatchedJsonFile<PolicyParts>): PlainRoute[] {
     route('GET', '/', () => served.describe()),
     route('GET', '/health', async () => {
       if (Object.values(file.read()).includes(null)) throw file.problem;
-      return { status: file.missingSeconds > 0 ? 'stale' : 'ok' };
+      if (file.missingSeconds > 0) return { status: 'stale' };
+      return { status: file.mistakes === null ? 'ok' : 'mistake' };
     }),
     { ...route('GET', '/app/', async ({ path }) => served.appEpochs(appIdIn(path))), withName: true },
     route('GET', '/sevSnpTcbRequirements', () => served.snpMinimum()),

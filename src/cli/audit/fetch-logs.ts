@@ -21,12 +21,13 @@ export async function saveLogs(
   folder: string,
   roots: readonly string[],
   onRecord?: (record: LogRecord, rootEpoch: number) => void,
-): Promise<{ records: number; problems: string[] } | null> {
+): Promise<{ records: number; problems: string[]; notes: string[] } | null> {
   const remote = await fetchList(call, true);
   if (remote === null || remote.logs.length + remote.problems.length === 0) return null;
   await allowChecksWithoutBinding();
   return inCopy(folder, async () => {
-    const problems = [...remote.problems, ...(await copyLogs(call, folder, remote.logs)).problems];
+    const copied = await copyLogs(call, folder, remote.logs);
+    const problems = [...remote.problems, ...copied.problems];
     const events = new LogEvents();
     let records = 0;
     for (const { rootEpoch } of remote.logs) {
@@ -52,6 +53,6 @@ export async function saveLogs(
       });
       for (const problem of [...report.problems, ...missingEnd(report, remote.logs)]) say(problem);
     }
-    return { records, problems: [...problems, ...events.missingLogs(remote.logs)] };
+    return { records, problems: [...problems, ...events.missingLogs(remote.logs)], notes: copied.notes };
   });
 }

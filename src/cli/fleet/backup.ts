@@ -53,6 +53,7 @@ export async function saveLogOf(
   say(`Saving and verifying the audit log of ${name}.`);
   const roots = trustedRoots(fleet).map(({ k256_pubkey }) => k256_pubkey);
   const saved = await saveLogs(port.call, join(fleet.directory, 'audit', name), roots, onRecord);
+  for (const note of saved?.notes ?? []) say(`Warning: ${name}: ${note}.`);
   if (saved !== null && saved.problems.length > 0)
     throw refused(`the audit log of ${name} does not verify:`, ...saved.problems);
   return saved !== null;

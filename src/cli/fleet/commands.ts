@@ -10,7 +10,7 @@ import { readFleetFile } from './fleet-file.js';
 import { assertNoOpenLeak } from './leak-file.js';
 import { readMachines } from './machines.js';
 import { rotateApp } from './rotate-app.js';
-import { rotateAfterLeak } from './rotate-leaked.js';
+import { revokeAfterLeak, rotateAfterLeak } from './rotate-leaked.js';
 import { rotateRoot } from './rotate-root.js';
 import { PersonMustAct, refused, type Run } from './run.js';
 import { status } from './status.js';
@@ -23,6 +23,7 @@ export interface FleetOptions {
 export interface RotateOptions extends FleetOptions {
   readonly activate?: boolean;
   readonly leaked?: boolean;
+  readonly revoke?: boolean;
   readonly app?: string;
   readonly to?: number;
 }
@@ -43,7 +44,7 @@ export function backupFleet(options: FleetOptions, say: Run['say']): Promise<Com
 }
 
 export async function rotateFleet(options: RotateOptions, say: Run['say']): Promise<CommandResult> {
-  const { activate = false, leaked = false, app, to } = options;
+  const { activate = false, leaked = false, revoke = false, app, to } = options;
   if (app !== undefined)
     return alone(
       options,
@@ -51,6 +52,8 @@ export async function rotateFleet(options: RotateOptions, say: Run['say']): Prom
       unlessLeaking((run) => rotateApp(run, app, to, leaked)),
     );
   if (to !== undefined) throw new CommandError('USAGE', '--to needs --app');
+  if (revoke && !leaked) throw new CommandError('USAGE', '--revoke needs --leaked');
+  if (revoke) return alone(options, say, revokeAfterLeak);
   return alone(
     options,
     say,

@@ -9,10 +9,11 @@ export function fleetCommand(): Command {
   const rotate = subcommand('rotate', 'prepare and activate the next root, or give one application new keys')
     .option('--activate', 'make the prepared root the current one', false)
     .option('--leaked', 'the keys so far have leaked. A root is then made on new machines', false)
+    .option('--revoke', 'end the steps after a leak: revoke every version that had the leaked root', false)
     .addOption(
       new Option('--app <hex>', 'the application, in place of the root')
         .argParser(hexArgument(20))
-        .conflicts('activate'),
+        .conflicts(['activate', 'revoke']),
     )
     .option('--to <number>', 'its new app epoch', epochArgument);
   return new Command('fleet')

@@ -23,6 +23,7 @@ import { hostOf, portOf } from './fleet-schema.js';
 
 /** Milliseconds. */
 const CONNECT_MS = 5_000;
+const NOTICE_MS = 8_000;
 export const SLOW_CALL_MS = 35_000;
 
 const texts = z.array(z.string()).default([]);
@@ -74,11 +75,16 @@ export function onboardUrl({ url }: Machine): URL {
 }
 
 /** The machines that fleet.toml lists, or those that it no longer does. */
-export function lookAt({ fleet, without }: Run, which: 'listed' | 'leaving'): Promise<readonly Replica[]> {
+export function lookAt({ fleet, without, say }: Run, which: 'listed' | 'leaving'): Promise<readonly Replica[]> {
   const machines = readMachines(fleet).filter(
     (one) => isListed(fleet, one) === (which === 'listed') && !without.includes(one.name),
   );
-  return Promise.all(machines.map((machine) => look(fleet, machine)));
+  return Promise.all(
+    machines.map((machine) => {
+      const notice = setTimeout(say, NOTICE_MS, `${machine.name} is slow to answer. It may be waiting for its policy.`);
+      return look(fleet, machine).finally(() => clearTimeout(notice));
+    }),
+  );
 }
 
 /** @throws CommandError unless every listed replica answers on its admin port */
@@ -134,7 +140,9 @@ async function serving(fleet: FleetFile, machine: Machine, certificate: Uint8Arr
   const { url, admin } = machine;
   const { rootEpoch, root, measurement } = identify(fleet, url, certificate);
   if (!machine.isAdopted && measurement !== machine.measurement)
-    throw refused(`${url} runs another machine than ${machine.folder} describes`);
+    throw refused(
+      `${url} runs another machine than ${machine.folder} describes: check where that address leads, and what was deployed there`,
+    );
   await keepCa(fleet, rootEpoch, root, url);
   // An adopted machine may have been upgraded in place.
   const found = { ...machine, measurement, state: 'serving', rootEpoch } as const;

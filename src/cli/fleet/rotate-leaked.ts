@@ -23,7 +23,6 @@ import {
   trustedRoots,
   trustRoot,
 } from './trusted-roots.js';
-import { shellWord } from '../shell-word.js';
 import { discardToken } from './admin-tokens.js';
 
 /** `dstack fleet rotate --leaked`. */
@@ -34,14 +33,7 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
     !fleet.replicas.some(({ isAdopted }) => isAdopted) &&
     !readMachines(fleet).some((one) => isListed(fleet, one));
   let leak = isAllNew ? await begin(run) : readLeak(fleet);
-  if (
-    leak === null &&
-    activate &&
-    (await wholeFleet(run)).every(({ port, rootEpoch }) => port.roots.epochs[rootEpoch - 1]?.leaked)
-  ) {
-    await assertSound(run);
-    return [`The steps after the last leak are finished. For another leak, run this command without --activate.`];
-  }
+  if (leak === null && activate && (await followsLeak(run))) return finishedBefore(run);
   const hasOldMachines = fleet.replicas.some(({ name, isAdopted }) => isAdopted || leak?.machines.includes(name));
   // Once the root is replaced, a call without --activate is about another leak.
   if (leak === null || hasOldMachines || (leak.machines.length === 0 && !activate))
@@ -56,6 +48,31 @@ export async function rotateAfterLeak(run: Run, activate: boolean): Promise<read
     );
   if (leak.machines.length > 0) leak = await replaceRoot(run, leak, activate);
   return conclude(run, leak);
+}
+
+/** `dstack fleet rotate --leaked --revoke`. */
+export async function revokeAfterLeak(run: Run): Promise<readonly string[]> {
+  const leak = readLeak(run.fleet);
+  if (leak === null && (await followsLeak(run))) return finishedBefore(run);
+  if (leak === null || leak.machines.length > 0)
+    throw refused('the leaked root is not replaced yet: repeat this command without --revoke');
+  await changePolicy(run, {
+    order: 'revoke every version that had the leaked keys',
+    edit(policy) {
+      for (const entry of policy.apps())
+        for (const hash of leak.versions) policy.remove([...entry, 'composeHashes'], hash);
+    },
+  });
+  return conclude(run, leak);
+}
+
+async function followsLeak(run: Run): Promise<boolean> {
+  return (await wholeFleet(run)).every(({ port, rootEpoch }) => port.roots.epochs[rootEpoch - 1]?.leaked);
+}
+
+async function finishedBefore(run: Run): Promise<readonly string[]> {
+  await assertSound(run);
+  return ['The steps after the last leak are finished. For another leak, run `dstack fleet rotate --leaked`.'];
 }
 
 async function begin(run: Run): Promise<Leak> {
@@ -237,25 +254,14 @@ async function conclude(run: Run, { rootEpoch, versions }: Leak): Promise<readon
   const move =
     'Deploy the gateway and then each application with that pin and those addresses, on fresh disks and with new secrets.';
   const allowed = allowedEntries(fleet).filter(({ hash }) => versions.includes(hash));
-  const files = fleet.policyFiles.map((path, at) => `${at === 0 ? '--policy' : '--copy'} ${shellWord(path)}`).join(' ');
   const stays = new Set(replicas.flatMap(({ port }) => port.roots.application_problems));
   if (allowed.length + stays.size > 0)
     throw new PersonMustAct(
       ...done,
       move,
       ...stays,
-      ...(allowed.length === 0
-        ? []
-        : [
-            'Revoke each version that had the leaked keys, once its data is out:',
-            ...new Set(
-              allowed.map(
-                ({ appId, hash }) =>
-                  `  dstack policy revoke --app-id ${appId} --compose-hash ${shellWord(hash)} ${files}`,
-              ),
-            ),
-          ]),
-      'Then run `dstack fleet rotate --leaked --activate` again.',
+      ...new Set(allowed.map(({ appId, hash }) => `Version ${hash} of ${appId} had the leaked keys.`)),
+      'When all data is out of the old guests, run `dstack fleet rotate --leaked --revoke`.',
     );
   done.push(await ensureBackup(run));
   await rm(leakFile(fleet));

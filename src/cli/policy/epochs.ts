@@ -21,8 +21,7 @@ export function stay(options: PolicyOptions): Promise<CommandResult> {
         `root epoch ${current} is active already, and the file does not say which root the guests booted under: give --root-epoch ${current - 1} if they have not moved, or else --root-epoch ${current}. If only some have moved, name each application with --app-id`,
       );
     // A gateway that pins the earlier root would not survive the restart that these guests need.
-    const gateway =
-      epoch < shown ? policy.apps(partOf(policy, 'general').gatewayAppId.toLowerCase().replace(/^0x/, '')) : [];
+    const gateway = epoch < shown ? policy.apps(gatewayOf(policy)) : [];
     fields.push(...gateway.map((entry) => [...entry, 'rootEpoch']).filter((field) => policy.get(field) === undefined));
     for (const field of fields) policy.set(field, epoch);
     const notes = [`A stay on root epoch ${epoch} lasts until \`dstack policy move\` ends it.`];
@@ -85,6 +84,10 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
   const entries = paths.map((path) => loadPolicy(path).review().parts.apps?.get(options.appId));
   const to = options.to ?? 1 + Math.max(...entries.map((app) => (typeof app === 'object' ? app.currentAppEpoch : 0)));
   return edit({ ...options, policy: String(paths[0]) }, (policy) => {
+    if (gatewayOf(policy) === options.appId)
+      throw refused(
+        'this is the gateway, whose old certificate guests would still accept: replace the root, as docs/guides/after-a-leak.md says',
+      );
     markLeaked(policy, options.appId, to);
     return [
       `Run this command for every copy of the policy, so that all have the mark and app epoch ${to}. Running instances keep the leaked keys, and none boots again: copy their data out first.`,
@@ -93,6 +96,10 @@ export async function leaked(options: AppOptions & { readonly to?: number }): Pr
       `Before you seal, run \`dstack kms epochs --app-id ${options.appId}\` on every replica. It looks for such an image, and for versions and epochs that this mark misses.`,
     ];
   });
+}
+
+function gatewayOf(policy: PolicyDocument): string {
+  return partOf(policy, 'general').gatewayAppId.toLowerCase().replace(/^0x/, '');
 }
 
 function rootsOf(policy: PolicyDocument) {

@@ -180,7 +180,7 @@ function staying(apps: Applications, roots: Roots, oldest: number, isConfirmed: 
   );
   notes.push(
     ...diskNotes(movable, apps),
-    `The usual address shows root epoch ${oldest}. A guest that pins root epoch ${current} needs kms_urls like https://root-${current}.<name of the KMS>:<port>.`,
+    `The usual address shows root epoch ${oldest}${isConfirmed ? '' : ' once the stay is confirmed'}. A guest that pins root epoch ${current} needs kms_urls like https://root-${current}.<name of the KMS>:<port>.`,
     ...sentence(
       later,
       gateway,

@@ -50,7 +50,7 @@ export function registryProblem(
   registry: CurrentRoot | undefined,
   served: ServedEpochs,
 ): string | null {
-  const setback = served.setback(registry?.rootEpoch ?? 0);
+  const setback = served.setback(roots, registry?.rootEpoch ?? 0);
   if (registry === undefined)
     return setback === null
       ? null

@@ -49,7 +49,8 @@ export class LiveKeyring {
     return this.#change(async () => {
       if (!this.keyring.isOutdated(wanted)) return;
       const { served } = this.#services;
-      const objection = served.setback(wanted.rootEpoch) ?? served.rivalry(this.keyring, wanted.rootEpoch);
+      const objection =
+        served.setback(this.keyring, wanted.rootEpoch) ?? served.rivalry(this.keyring, wanted.rootEpoch);
       if (objection !== null) throw invalidArgument(objection);
       await this.#switchTo(wanted.rootEpoch, oldestRootOf(wanted));
       this.#services.log.warn({ epoch: wanted.rootEpoch }, `activated root epoch ${wanted.rootEpoch}`);

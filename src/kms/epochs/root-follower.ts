@@ -70,7 +70,7 @@ export class RootFollower {
       this.#sought = missing.hash;
       this.#fetching = this.#fetch().finally(() => (this.#fetching = null));
     }
-    if (!keyring.isOutdated(registry) || served.setback(registry.rootEpoch) !== null) return undefined;
+    if (!keyring.isOutdated(registry) || served.setback(keyring, registry.rootEpoch) !== null) return undefined;
     this.#activating ??= this.#live
       .activate(registry)
       .catch((error: unknown) => log.error({ error: messageChain(error) }, 'the new root cannot be activated'))

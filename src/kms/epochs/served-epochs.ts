@@ -108,8 +108,10 @@ export class ServedEpochs {
   }
 
   /** Why `epoch` cannot be the current root epoch; null if it can. */
-  setback(epoch: number): string | null {
+  setback(roots: Pick<Keyring, 'firstSafeEpoch'>, epoch: number): string | null {
     if (epoch >= this.#rootEpoch) return null;
+    if (epoch < roots.firstSafeEpoch())
+      return `the policy went back from root epoch ${this.#rootEpoch} to ${epoch}, which has leaked: put the newest policy back`;
     return `the policy went back from root epoch ${this.#rootEpoch} to ${epoch}: undo that, or confirm it with \`dstack kms epochs rollback --root-epoch ${epoch}\` while the KMS runs`;
   }
 
@@ -125,7 +127,7 @@ export class ServedEpochs {
    */
   async rememberRoot(keyring: Keyring, oldest = 0): Promise<void> {
     const { currentEpoch } = keyring;
-    const objection = this.setback(currentEpoch) ?? this.rivalry(keyring, currentEpoch);
+    const objection = this.setback(keyring, currentEpoch) ?? this.rivalry(keyring, currentEpoch);
     if (objection !== null) throw new PolicyError('EPOCH_NOT_HELD', objection);
     if (currentEpoch > this.#rootEpoch) this.#raiseRoot(keyring, currentEpoch);
     const hasStayEnded = oldest > this.#oldestRootEpoch;

@@ -38,6 +38,8 @@ export interface KmsPolicy {
   reload(): readonly FileNews[];
   /** @throws PolicyError when the policy can decide about nobody */
   assertUsable(): Promise<void>;
+  /** Describes the mistakes in the files, as they were last read. */
+  mistakes(): readonly string[];
   metrics(): readonly Metric[];
   /** Stops the periodic checks, after which files are read only for a decision, and downloads of images. */
   close(): void;
@@ -57,7 +59,7 @@ export function createKmsPolicy(
   version: string,
   log: Log,
 ): KmsPolicy {
-  const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'news'>[] = [];
+  const files: Pick<WatchedJsonFile<Parts>, 'check' | 'missingSeconds' | 'mistakes' | 'news'>[] = [];
   const now = (): number => performance.now();
   const watch: Watch = (path, graceSeconds, format) => {
     const file = new WatchedJsonFile({ path, graceMs: graceSeconds * 1000, log, now }, format);
@@ -93,6 +95,7 @@ export function createKmsPolicy(
   return {
     ...policy,
     reload,
+    mistakes: () => files.flatMap((file) => file.mistakes ?? []),
     metrics: () => [unusableFor(files.map((file) => file.missingSeconds)), ...(deciding.metrics?.() ?? [])],
     close: () => {
       clearInterval(timer);

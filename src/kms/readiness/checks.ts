@@ -29,7 +29,7 @@ export const WITHOUT_AMD_LIST =
 /** The parts of a KMS that the checks read. */
 export interface WatchedServices {
   readonly readiness: Readiness;
-  readonly policy: { assertUsable(): Promise<void> };
+  readonly policy: { assertUsable(): Promise<void>; mistakes(): readonly string[] };
   readonly sources: {
     readonly time: { readonly signedAt: number };
     state(): {
@@ -77,7 +77,8 @@ export function watchServingKms(
       policyProblem(services, self),
       ownPlatformProblem(services, self),
     ]);
-    return ofPolicy ?? ofPlatform;
+    const [mistake] = services.policy.mistakes();
+    return ofPolicy ?? ofPlatform ?? (mistake === undefined ? null : warning('the policy has a mistake', mistake));
   });
   readiness.set('audit log', () => auditProblem(audit));
   readiness.set('certificates', () => certificateProblem(shown, clock()));

@@ -117,6 +117,11 @@ export class WatchedJsonFile<T extends Parts> {
     return this.#problem ?? new PolicyError('BACKEND_UNAVAILABLE', `${this.#options.path} was not read`);
   }
 
+  /** Describes all that is wrong with the file, also in single entries; null if nothing is. */
+  get mistakes(): string | null {
+    return this.#problem === null ? null : messageChain(this.#problem);
+  }
+
   /** Seconds since the first part went missing; 0 when none is. */
   get missingSeconds(): number {
     return this.#missing.size === 0 ? 0 : (this.#options.now() - Math.min(...this.#missing.values())) / 1000;
@@ -136,7 +141,7 @@ export class WatchedJsonFile<T extends Parts> {
       (line) => `${this.#format.name}: ${line}`,
     );
     this.#told = this.#last;
-    return { changes, problem: this.#problem === null ? null : messageChain(this.#problem) };
+    return { changes, problem: this.mistakes };
   }
 
   /** null when stat(2) fails. */

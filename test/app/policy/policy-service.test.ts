@@ -1,4 +1,4 @@
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { request } from 'undici';
 import { expect, it, onTestFinished } from 'vitest';
@@ -91,6 +91,25 @@ it('keeps the last valid version for ten minutes, and shows that', async () => {
   time = 600_000;
   expect(await ask('/file/app', NOBODY)).toMatch(/^503/);
   expect(await ask('/health')).toMatch(/^503/);
+});
+
+it('shows an application that is listed twice, as does a KMS that reads the file', async () => {
+  const app = testApp('twice');
+  const kms = await Replica.bootstrap([app]);
+  const json = JSON.parse(readFileSync(kms.workspace.policyFile, 'utf8'));
+  const entry = { composeHashes: [], allowAnyDevice: true };
+  const apps = { [NOBODY.appId]: entry, [`0x${NOBODY.appId}`]: entry };
+  expect(await (await serving({ apps })).ask('/health')).toMatch(/^200 .*"mistake"/);
+  writeFileSync(kms.workspace.policyFile, JSON.stringify({ ...json, apps: { ...json.apps, ...apps } }));
+  await kms.key(app);
+  await expect
+    .poll(() => kms.call('GetStatus', {}), { timeout: 10_000 })
+    .toMatchObject({
+      ready: true,
+      checks: expect.arrayContaining([
+        expect.objectContaining({ status: 'warning', detail: expect.stringContaining('must not be there twice') }),
+      ]),
+    });
 });
 
 it('refuses malformed requests', async () => {

@@ -39,6 +39,7 @@ it('saves and verifies the logs of all roots, also of a KMS that the policy refu
   expect(await save()).toEqual({
     records: linesOf(copy).length + linesOf(join(copy, 'epoch-1')).length,
     problems: [],
+    notes: [],
     epochs: [0, 1, 1],
   });
   rmSync(kms.path('keys', 'audit', FIRST_FILE));
@@ -64,14 +65,22 @@ it('keeps saved records when the log of the KMS goes back, or begins anew', asyn
   await kms.stop();
   rmSync(audit, { recursive: true });
   await kms.start();
-  expect(await saveLogs(kms.call, copy, roots)).toEqual({ records: 3, problems: [] });
+  expect(await saveLogs(kms.call, copy, roots)).toEqual({
+    records: 3,
+    problems: [],
+    notes: [containing('begun another log')],
+  });
   const aside = readdirSync(copy).filter((name) => name.startsWith('earlier-'));
   expect(aside.map((name) => linesOf(join(copy, name)))).toEqual([saved]);
 
   await kms.key(APP);
   const file = join(audit, FIRST_FILE);
   writeFileSync(file, readFileSync(file, 'latin1').replace('GetKey', 'GetKez'), 'latin1');
-  expect(await saveLogs(kms.call, copy, roots)).toEqual({ records: 3, problems: [containing('was changed')] });
+  expect(await saveLogs(kms.call, copy, roots)).toEqual({
+    records: 3,
+    problems: [containing('was changed')],
+    notes: [],
+  });
 });
 
 it('neither side takes a path from the other, and a KMS without the log gives null', async () => {

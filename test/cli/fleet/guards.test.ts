@@ -70,15 +70,9 @@ it("demands a new root after a leak of the gateway's keys", async () => {
 });
 
 it('lets one of two commands run at a time', async () => {
-  for (const [command, status] of [
-    ['apply', 0],
-    ['backup', 0],
-    ['rotate', 4],
-  ] as const) {
-    const both = await Promise.all([operator.start(command), operator.start(command)]);
-    const ran = both.filter(({ text }) => !text.includes('another command is changing'));
-    expect(new Set(ran.map((one) => one.status)), JSON.stringify(both)).toEqual(new Set([status]));
-  }
+  await operator.runTwice('apply');
+  await operator.runTwice('backup');
+  await operator.runTwice('rotate', 4);
   expect(operator.policy.rootEpochs).toHaveLength(2);
   const lock = await lockIfPossible({ path: path('.fleet.lock'), pollIntervalMs: 10, deadlineMs: 100 });
   onTestFinished(() => lock.release());
@@ -105,7 +99,7 @@ it('prints the change for a policy that it cannot edit, and waits for it', async
   editForThisTest(/^policy = .*/m, '');
   expect(await operator.run('rotate --activate', 4)).toContain('Change the policy: activate root epoch 1');
   await operator.editPolicy('activate-root --root-epoch 1');
-  await operator.run('rotate --activate');
+  await operator.runTwice('rotate --activate');
 });
 
 it('reports no success with a replica down, unless it is left out by name', async () => {
@@ -126,7 +120,7 @@ it('reports no success with a replica down, unless it is left out by name', asyn
 
 it('marks the leak of an application once, however often it runs', async () => {
   expect(await operator.run(`rotate --leaked --app ${APP.appId}`, 2)).toContain('--to 1');
-  for (let round = 0; round < 2; round++) await operator.run(`rotate --leaked --app ${APP.appId} --to 1`);
+  for (let round = 0; round < 2; round++) await operator.runTwice(`rotate --leaked --app ${APP.appId} --to 1`);
   expect(operator.policy.apps[APP.appId]).toMatchObject({ currentAppEpoch: 1, leak: { appEpoch: 0 } });
   expect(await operator.key(operator.portOf('b'))).toContain('leaked');
   await operator.editPolicy(`app-epoch --app-id ${APP.appId} --to 2`);
@@ -167,7 +161,7 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   await practice.stop('a');
   operator.edit(/\n\[\[replica[^]*/, '');
   practice.addReplicas('d', 'e');
-  await operator.run('rotate --leaked', 4);
+  await operator.runTwice('rotate --leaked', 4);
   await practice.deploy('d');
   expect(await operator.run('rotate --leaked --activate', 4)).toContain('Deploy e');
   await practice.deploy('e');
@@ -182,6 +176,6 @@ it('adopts a rotated fleet by its CA certificate, and replaces its root with one
   expect(await operator.run('rotate --leaked --activate', 4)).toContain('leak-policy.json');
   renameSync(path('leak-policy.json'), practice.policyFile);
   rmSync(path('roots/3.pem'));
-  expect(await operator.run('rotate --leaked --activate')).toMatch(/Retiring a.*log is not saved/);
+  expect(await operator.runTwice('rotate --leaked --activate')).toMatch(/Retiring a.*log is not saved/);
   expect(operator.policy.currentRootEpoch).toBe(3);
 });

@@ -95,7 +95,7 @@ it('gives one application new keys, once', async () => {
   await expectBackupOf(1);
 });
 
-it('leaves a leaked root and a prepared one in five commands', async () => {
+it('leaves a leaked root and a prepared one in four commands', async () => {
   await operator.run('rotate', 4);
   const stolen = operator.policy.rootEpochs[2];
   const [old] = readMachines(practice);
@@ -104,16 +104,18 @@ it('leaves a leaked root and a prepared one in five commands', async () => {
   await operator.runKilled('rotate --leaked', 4);
   await practice.deploy('g', 'h', 'i');
   expect(await operator.run('apply', 1)).toContain('the leaked root is being replaced');
+  expect(await operator.run('rotate --leaked --revoke', 1)).toContain('not replaced yet');
   await operator.runKilled('rotate --leaked', 4);
   expect(practice.log('g'), 'the new token is not sent under the leaked root').not.toContain('ListRootEpochs');
   expect(await operator.runKilled('rotate --leaked --activate', 4)).toMatch(
-    new RegExp(`g to h.*Revoke .*${APP.composeHash}`, 's'),
+    new RegExp(`g to h.*${APP.composeHash}.*--revoke`, 's'),
   );
   expect(practice.log('g')).toContain('ListRootEpochs');
   expect(await operator.key(operator.portOf('h'))).toContain('a root has leaked');
   expect(await operator.key(Number(addresses[0]))).not.toMatch(/^[0-9a-f]{64}$/);
-  await operator.editPolicy(`revoke --app-id ${APP.appId}`);
-  await operator.runKilled('rotate --leaked --activate');
+  await operator.editPolicy(`allow --app-id ${APP.appId} --compose-hash ${'ab'.repeat(32)}`);
+  await operator.runKilled('rotate --leaked --revoke');
+  expect(operator.policy.apps[APP.appId].composeHashes).toEqual(['ab'.repeat(32)]);
 
   expect(operator.policy).toMatchObject({ currentRootEpoch: 2, kms: { mrAggregated: measurements() } });
   expect(operator.policy.rootEpochs).not.toContainEqual(stolen);

@@ -80,3 +80,10 @@ it('a registration that is not confirmed is a problem only for a KMS without tha
   expect(unconfirmedProblem(keyringOf('A|B'), registryOf('A|B'))).toBeNull();
   expect(unconfirmedProblem(keyringOf('A|X'), registryOf('A|B'))).toContain('is being registered for epoch 1');
 });
+
+it('advises no rollback to a root that has leaked', () => {
+  const { served } = servedOf('ABC');
+  const roots = { firstSafeEpoch: () => 1 };
+  expect(served.setback(roots, 0)).toMatch(/which has leaked: put the newest policy back$/);
+  expect(served.setback(roots, 1)).toContain('rollback --root-epoch 1');
+});

@@ -46,6 +46,14 @@ export class Operator {
     return text;
   }
 
+  /** Starts the command twice at once. Each run either yields to the other or ends as expected. Returns all output. */
+  async runTwice(command: string, expected = 0): Promise<string> {
+    const both = await Promise.all([this.start(command), this.start(command)]);
+    const ran = both.filter(({ status, text }) => status !== 1 || !text.includes('another command is changing'));
+    expect(new Set(ran.map(({ status }) => status)), JSON.stringify(both)).toEqual(new Set([expected]));
+    return ran.map(({ text }) => text).join('');
+  }
+
   /** Kills the command whenever it announces a step for the first time, until it ends by itself. Returns all output. */
   async runKilled(command: string, expected = 0): Promise<string> {
     const seen = new Set<string>();

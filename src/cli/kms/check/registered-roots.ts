@@ -97,7 +97,7 @@ export async function compareWithRegistry(config: KmsConfig): Promise<readonly O
     missing !== null &&
     !held.followsLeak(missing.epoch) &&
     registry.roots !== undefined &&
-    (served.setback(registry.roots.rootEpoch) ?? registeredRival(registry.roots, served)) === null;
+    (served.setback(held, registry.roots.rootEpoch) ?? registeredRival(registry.roots, served)) === null;
   if (isOnlyMissing && (await isSetAside(directory, roots.slice(0, missing.epoch), missing.hash)))
     findings.push({
       status: 'warning',
